@@ -34,7 +34,7 @@ pub use components::{
     load_pairs_each, log_consumer,
 };
 pub use components::{
-    PrimaryWatch, SwitchoverDatabases, precheck_items, refuse_cycles, reverse_missing, shared_topics,
+    PrimaryWatch, SwitchoverDatabases, assess, precheck_items, refuse_cycles, reverse_missing, shared_topics,
     sub_step, untracked_plan,
 };
 pub use context::Context;

@@ -36,7 +36,7 @@ pub enum ReportedFact {
     },
     /// Incremental synchronization is about to fail at this.
     Blocked(SyncBlocker),
-    /// Incremental synchronization has caught up once.
+    /// Incremental synchronization has caught up once, or a switchover's verification has opened the logs.
     CaughtUp,
     /// Rows that were found equal may differ, for this reason, which holds no row values. Voids the last verification and
     /// restarts one under way. Ignored below feature level 8.

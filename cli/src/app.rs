@@ -7,8 +7,8 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand, error::ErrorKind};
 use crate::{
     client::Context,
     commands::{
-        admin, alert, api_key, audit, cluster, component, config, datasource, explain, node, ocp, parameter,
-        project, ticket, token, user,
+        admin, alert, api_key, assess, audit, cluster, component, config, datasource, explain, node, ocp,
+        parameter, project, ticket, token, user,
     },
     credentials::Credentials,
     error::CliError,
@@ -23,7 +23,7 @@ use crate::{
     name = "omsnode",
     version,
     propagate_version = true,
-    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage or not confirmed, 3 both sides differ, 4 --timeout is over, 130 interrupted.\nStart with: omsnode migrate --help, or omsnode start"
+    after_help = "Exit codes: 0 done, 1 failed, 2 wrong usage or not confirmed, 3 both sides differ, 4 --timeout is over, 5 a switchover waits for you, 130 interrupted.\nStart with: omsnode migrate --help, or omsnode start"
 )]
 struct Cli {
     #[command(flatten)]
@@ -77,6 +77,8 @@ struct Global {
 
 #[derive(Subcommand, Debug)]
 enum Command {
+    /// Report what would stop a migration, or the application afterwards
+    Assess(Box<assess::AssessArgs>),
     /// Migrate and verify databases with one command, without a daemon
     #[cfg(feature = "daemon")]
     Migrate(crate::commands::migrate::MigrateArgs),
@@ -195,6 +197,7 @@ impl Command {
         match self {
             #[cfg(feature = "daemon")]
             Self::Migrate(_) | Self::Grants(_) | Self::Start(_) | Self::Join(_) => false,
+            Self::Assess(arguments) => !arguments.has_urls(),
             Self::Admin { command } => matches!(command, admin::AdminCommand::Backup { .. }),
             Self::Config { .. }
             | Self::Explain(_)
@@ -285,6 +288,9 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
         }
         #[cfg(feature = "daemon")]
         Command::Grants(arguments) => crate::commands::grants::run(arguments, &context.out),
+        #[cfg(feature = "daemon")]
+        Command::Assess(arguments) if arguments.has_urls() => assess::run_alone(&arguments, context),
+        Command::Assess(arguments) => client(Box::pin(assess::run(*arguments, context))),
         Command::Leave(arguments) => client(Box::pin(node::leave(arguments, context))),
         Command::Config { command } => config::run(&command, &context.out),
         Command::Datasource { command } => client(Box::pin(datasource::run(*command, context))),

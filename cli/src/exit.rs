@@ -16,6 +16,8 @@ pub enum Exit {
     Differences = 3,
     /// The time given with `--timeout` is over.
     TimedOut = 4,
+    /// A switchover is not done: it waits for the user.
+    NeedsUser = 5,
     /// Ended by Ctrl-C, or by a second signal while stopping.
     Interrupted = 130,
 }

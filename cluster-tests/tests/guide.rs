@@ -10,7 +10,11 @@ use std::{
 use oms_testbed::{OmsNode, Scenario, Server, ServerKind};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::wording::{CHECK_URL, OTHER_MIGRATION, all_equal};
+use crate::{
+    switchover_grants::grant_switchover,
+    table_states::value,
+    wording::{CHECK_URL, OTHER_MIGRATION, all_equal},
+};
 
 const SHOP: [&str; 7] = [
     "CREATE DATABASE shop",
@@ -148,6 +152,53 @@ async fn the_migration_guide_works_as_written() {
         .collect();
     assert_eq!(states, [Some("passed")].into(), "{said}");
     assert_eq!(scenario.assert_equal("shop", &TABLES).await.unwrap(), 5);
+
+    Box::pin(migrate_switches_over(&scenario, exported)).await;
+}
+
+/// With a trigger, and a default that OceanBase cannot keep.
+async fn migrate_switches_over(scenario: &Scenario, exported: &str) {
+    let (source, destination) = (&scenario.source, &scenario.destination);
+    let directory = tempfile::tempdir().unwrap();
+    run(destination, &["DROP DATABASE shop"]).await;
+    let notes = [
+        "CREATE TABLE shop.notes (id INT PRIMARY KEY, n INT, body TEXT DEFAULT 'none')",
+        "CREATE TRIGGER shop.more BEFORE INSERT ON shop.notes FOR EACH ROW SET NEW.n = NEW.n + 1",
+    ];
+    run(source, &notes).await;
+    grant_switchover(&scenario.node, source, "source", "mariadb").await;
+    grant_switchover(&scenario.node, destination, "destination", "oceanbase").await;
+    let written = blocks("migrate.md", "Switch over with the same command", "sh").concat();
+    let (plain, _) = written.split_once(" --switch-over").unwrap();
+    let migrate = |rest: &str, code: i32| {
+        ended(
+            shell(scenario, directory.path(), &format!("{exported}\n{plain}{rest}")),
+            code,
+        )
+    };
+    let said = migrate("", 0);
+    for name in ["shop.notes.more", "warning: "] {
+        assert!(said.contains(name), "{name}: {said}");
+    }
+    let item = "default/shop.notes.body";
+    let said = migrate(" --switch-over --yes", 5);
+    assert!(said.contains(item), "{said}");
+    let said = migrate(" --switch-over --set-read-only --yes", 2);
+    assert!(said.contains("--set-read-only"), "{said}");
+    // Nobody has said that writes are stopped.
+    migrate(&format!(" --switch-over --accept {item}"), 2);
+    run(source, &["INSERT INTO shop.notes (id, n) VALUES (1, 1)"]).await;
+    let said = migrate(" --switch-over --yes", 0);
+    assert!(said.contains("shop.more"), "{said}");
+    run(destination, &["INSERT INTO shop.notes VALUES (2, 10, 'new')"]).await;
+    migrate("", 0);
+    for server in [source, destination] {
+        assert_eq!(
+            value(server, "SELECT GROUP_CONCAT(n ORDER BY id) FROM shop.notes").await,
+            "2,11"
+        );
+    }
+    assert_eq!(migrate(" --release --yes", 0).matches(": RELEASED").count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

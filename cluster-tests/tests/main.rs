@@ -1,6 +1,7 @@
 //! End-to-end tests: real nodes between real servers.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod assess;
 mod bad_days;
 mod bad_decisions;
 mod bad_input;
@@ -102,9 +103,14 @@ mod stops;
 mod structure;
 mod switch_back;
 mod switchover;
+mod switchover_emergency;
+mod switchover_grants;
 mod switchover_interrupted;
+mod switchover_late_writes;
 mod switchover_prepared;
 mod switchover_programs;
+mod switchover_rehearsal;
+mod switchover_schemas;
 mod table_states;
 mod testbed_binary;
 mod tidb;

@@ -66,6 +66,13 @@ impl Ends {
             if asks.is_none_or(|s| s.kind() != SwitchStepKind::WritesStopped) {
                 return switchover;
             }
+            if switchover.awaits_items {
+                for item in switchover.items.iter().filter(|i| i.needs_user()) {
+                    node.client(&["project", "switchover", "defer", name, &item.name])
+                        .unwrap();
+                }
+                continue;
+            }
             node.client(&["project", "switchover", "confirm", name, "writes-stopped"])
                 .unwrap();
         }

@@ -184,6 +184,9 @@ phrases! {
     "actors/src/components/incr_sync/mod.rs" {
         LOOPED_LEFT_OUT = " of the other direction left out",
     }
+    "actors/src/components/precheck/items.rs" {
+        NOT_CHECKED = "not checked",
+    }
     "actors/src/components/store.rs" {
         CAPTURE_STARTED = "capturing from",
     }
@@ -262,7 +265,7 @@ phrases! {
         WILL_BE_EMPTIED = "will be emptied",
         WILL_BE_COMPARED = "will be compared",
     }
-    "cli/src/commands/project/switchover.rs" {
+    "cli/src/commands/project/switchover/view.rs" {
         SWITCHOVER_DONE = "is done: writes were stopped for",
     }
     "cli/src/commands/project/verify.rs" {

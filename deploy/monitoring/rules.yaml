@@ -38,6 +38,18 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Verification of {{ $labels.project }} found differences."
+      - alert: OmsnodeOldDatabaseWritten
+        expr: max by (project) (omsnode_old_database_written_tables) > 0
+        for: 0s
+        labels: {severity: critical}
+        annotations:
+          summary: "The old database of {{ $labels.project }} was written after the switchover."
+      - alert: OmsnodeOldDatabaseUnwatched
+        expr: max by (project) (omsnode_old_database_unwatched) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes at the old database of {{ $labels.project }} may go unseen."
       - alert: OmsnodeSourceLogExpiring
         expr: omsnode_source_retention_headroom_seconds < 3600
         for: 1m

@@ -121,7 +121,7 @@ fn is_running(host: &ComponentHost, project: &ProjectId) -> bool {
 }
 
 /// Whether nobody will ask this node for the project's log: there is no such project, or its Store runs
-/// on another node, or was removed there.
+/// on another node and has reached the source there, or was removed there.
 fn is_useless(state: &MetaState, me: u64, project: &ProjectId) -> bool {
     let Some(record) = state.project(project.as_str()) else {
         return true;
@@ -130,7 +130,11 @@ fn is_useless(state: &MetaState, me: u64, project: &ProjectId) -> bool {
         .components
         .iter()
         .find(|c| c.kind == ComponentKind::Store.as_str())
-        .is_some_and(|store| store.node != me && (store.state() == ComponentState::Running || store.removed))
+        .is_some_and(|store| {
+            // An emergency cut-over needs the log of the node that has captured last.
+            let is_latest = store.facts.as_ref().is_some_and(|f| f.captured_on == me);
+            store.node != me && (store.removed || (store.state() == ComponentState::Running && !is_latest))
+        })
 }
 
 #[cfg(test)]

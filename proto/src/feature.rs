@@ -88,6 +88,8 @@ pub enum Feature {
     SwitchoverRoutines,
     /// A switchover verifies before writes stop.
     SwitchoverPreparation,
+    /// A switchover creates accounts and stored routines before writes stop.
+    EarlyObjects,
     /// The schema history is stored under `ddl: stop`.
     SchemaHistory,
     /// Projects track markers and topic offsets, and record their end at the destination.
@@ -98,8 +100,14 @@ pub enum Feature {
     VerificationExpiry,
     /// Confirming the write stop while `prepared` runs.
     EarlyConfirmation,
+    /// A switchover compares the schemas, and open items hold up the write stop.
+    SwitchoverSchemas,
     /// Cancelling the switchover of a paused or failed project.
     CancelInAnyState,
+    /// A switchover names the open transactions that it waits for, and watches the source afterwards.
+    LateWrites,
+    /// A switchover without the source, and the definitions that are kept for it.
+    EmergencySwitchover,
     /// A database selected as a whole stays selected, even without tables.
     WholeDatabaseSelection,
     /// The state machine refuses replication cycles.
@@ -157,11 +165,15 @@ impl Feature {
             | Self::SwitchoverRoutines
             | Self::SwitchoverPreparation => 7,
             Self::SchemaHistory
+            | Self::EarlyObjects
             | Self::DestinationTracking
             | Self::CaptureRestart
             | Self::VerificationExpiry
             | Self::EarlyConfirmation
+            | Self::SwitchoverSchemas
             | Self::CancelInAnyState
+            | Self::LateWrites
+            | Self::EmergencySwitchover
             | Self::WholeDatabaseSelection
             | Self::LateFullImport
             | Self::TableStates

@@ -47,6 +47,7 @@ mod names;
 mod nearest;
 mod spec;
 mod status;
+mod switchover;
 mod timestamp;
 
 pub use connection::ConnectionConventions;

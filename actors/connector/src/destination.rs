@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{Collator, Failure, Sink, SqlDialect, TableName};
+use oms_core::{Collator, Failure, Sink, SqlDialect, TableName, ValueRules};
 use oms_proto::v1::SchemaObject;
 
 use crate::{Route, TableRebuilder};
@@ -47,6 +47,11 @@ pub trait DestinationDatabase: Send + Sync {
         _tell: &(dyn Fn(DdlWait) + Sync),
     ) -> Result<(), Failure> {
         Ok(())
+    }
+
+    /// Returns the rules by which the sink refuses values, or `None` if they are known only by writing. Read-only.
+    async fn value_rules(&self) -> Result<Option<Box<dyn ValueRules>>, Failure> {
+        Ok(None)
     }
 
     /// Describes a session that blocks all DDL, if one is visible. Called while a statement is taking long.

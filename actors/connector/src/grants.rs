@@ -24,4 +24,7 @@ pub struct GrantRequest {
     pub steps: Steps,
     /// Whether DDL is replicated.
     pub replicates_ddl: bool,
+    /// Whether the project switches over. The account then gets all that its end needs for a switchover without options, for
+    /// reverse replication and for switching back, whatever `steps` says.
+    pub switches_over: bool,
 }

@@ -6,6 +6,7 @@
 //! are on a [`Route`]. The rest of omsnode holds a [`DataSource`], and asks it for a role or for its capabilities.
 
 mod address;
+mod application;
 mod column_changes;
 mod connector;
 mod credentials;
@@ -19,10 +20,12 @@ mod registry;
 mod route;
 mod schema_change;
 mod schema_check;
+mod schema_drift;
 mod source;
 mod table_rebuild;
 
 pub use address::Address;
+pub use application::{ApplicationCheck, Workload};
 pub use column_changes::{CapturedTable, ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
 pub use connector::{Connector, ConnectorDescriptor, Database, WriteFreeze};
 pub use credentials::{Credentials, DataSourceLogin};
@@ -36,5 +39,9 @@ pub use registry::ConnectorRegistry;
 pub use route::{ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects};
 pub use schema_change::{SchemaChange, SchemaEffect};
 pub use schema_check::{SchemaCheck, SchemaFindings};
-pub use source::{Catalog, PreparedTransactions, Routine, SelectionChange, SourceDatabase, SourceOptions};
+pub use schema_drift::{DriftAction, DriftReport};
+pub use source::{
+    Catalog, OpenTransaction, OpenTransactions, PreparedTransactions, Routine, SelectionChange,
+    SourceDatabase, SourceOptions,
+};
 pub use table_rebuild::{KeptForeignKey, RebuiltTable, TableRebuilder};

@@ -6,13 +6,14 @@ use async_trait::async_trait;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName};
 use oms_plan::SwitchoverScope;
 use oms_proto::{
-    meta::{ProjectRecord, SelectedObject},
+    meta::{KeptObjects, ProjectRecord, SelectedObject},
     v1::{ProjectSpec, SchemaObject, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::{ColumnChanges, SchemaCheck};
+use crate::{ApplicationCheck, ColumnChanges, DriftAction, DriftReport, SchemaCheck};
 
-/// The operations that need both the source and the destination of a migration. Its own methods modify neither.
+/// The operations that need both the source and the destination of a migration. Of its own methods, only
+/// [`Route::schema_drift`] modifies an object of the user.
 #[async_trait]
 pub trait Route: Send + Sync {
     /// Runs the prechecks of both databases. With `reverse`, the destination's tables belong to an application. A
@@ -27,15 +28,47 @@ pub trait Route: Send + Sync {
         selection: &[SelectedObject],
     ) -> Result<SchemaPlan, Failure>;
 
+    /// As [`Route::plan_schema`], after trying at the destination what the plan needs and not every release has. This and all
+    /// later plans do without what the destination lacks. Scratch objects are removed, and no project replicates or verifies
+    /// them.
+    ///
+    /// The precheck item is `None` if there was nothing to try, and passes only if everything was tried.
+    async fn rehearse_schema(
+        &self,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<(SchemaPlan, Option<PrecheckItem>), Failure> {
+        Ok((self.plan_schema(spec, selection).await?, None))
+    }
+
     /// Returns the triggers of the selected tables, as objects that are deferred until the switchover.
     async fn triggers(&self, selection: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure>;
 
     /// Returns the comparison of a project's tables and their definitions, for verification.
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck>;
 
+    /// Returns the checks of the application, or `None` if the two databases do not speak the same SQL.
+    fn application(&self) -> Option<&dyn ApplicationCheck> {
+        None
+    }
+
     /// Returns the comparison of a project's columns; `None` unless the source has the capability `column_changes`.
     fn column_changes(&self, _project: &ProjectRecord) -> Option<Arc<dyn ColumnChanges>> {
         None
+    }
+
+    /// Compares views, keys, checks and defaults, and applies the source's changes as far as `action` allows. What the user changed
+    /// at the destination stays. Safe to repeat. Whatever is refused, lost or unreadable is an item. The default is for sources
+    /// without such objects.
+    ///
+    /// # Errors
+    /// Transient ones only.
+    async fn schema_drift(
+        &self,
+        _scope: &SwitchoverScope,
+        _action: DriftAction,
+    ) -> Result<DriftReport, Failure> {
+        Ok(DriftReport::default())
     }
 
     /// Returns the handler of the objects other than rows that a switchover moves.
@@ -60,13 +93,26 @@ pub trait ServerObjects: Send + Sync {
     /// fixes it.
     async fn hidden(&self) -> Result<Vec<String>, Failure>;
 
-    /// Predicts the changes to the source's triggers and events, with or without `reverse` replication. Read-only.
+    /// Predicts the changes to the source's triggers and events, with or without `reverse` replication. Changes nothing, but
+    /// may test a privilege with a statement that always fails.
     async fn preview(&self, _reverse: bool) -> Result<ObjectsPreview, Failure> {
         Ok(ObjectsPreview::default())
     }
 
-    /// Lists the objects to move. Read-only.
+    /// As [`ServerObjects::preview`] with reverse replication, but sends the source only queries. Its refusal is then not certain.
+    async fn preview_read_only(&self) -> Result<ObjectsPreview, Failure> {
+        Ok(ObjectsPreview::default())
+    }
+
+    /// Lists the objects to move, and predicts which are left to the user. May try them on scratch objects at the destination,
+    /// and leaves nothing changed.
     async fn list(&self) -> Result<ObjectsReport, Failure>;
+
+    /// As [`ServerObjects::list`], and creates the objects that do nothing by themselves while changes are still applied. Their
+    /// items stay open: [`ServerObjects::create`] brings them up to date.
+    async fn prepare(&self) -> Result<ObjectsReport, Failure> {
+        self.list().await
+    }
 
     /// Lists the objects as manual work for the user, for a switchover that began below feature level 7 and moves
     /// nothing itself.
@@ -86,6 +132,15 @@ pub trait ServerObjects: Send + Sync {
     /// Enables the destination's events, and prevents the source's triggers and events from acting on rows that are
     /// replicated back.
     async fn activate(&self) -> Result<ObjectsReport, Failure>;
+
+    /// Reads what [`ServerObjects::create_kept`] needs, while the source lives. Read-only. The caller adds the time and the constraints.
+    async fn keep(&self) -> Result<KeptObjects, Failure>;
+
+    /// As [`ServerObjects::create`], from what was kept, which may be nothing. Does not use the source. The caller adds `kept.items`.
+    async fn create_kept(&self, kept: &KeptObjects) -> Result<ObjectsReport, Failure>;
+
+    /// The part of [`ServerObjects::activate`] that is done at the destination. Does not use the source.
+    async fn activate_kept(&self) -> Result<ObjectsReport, Failure>;
 }
 
 /// The predicted effect of a switchover on triggers and events.

@@ -20,6 +20,8 @@ pub struct SourceOptions {
     pub reader_id: u32,
     /// The project that reads: what a source keeps for a capture, such as a replication slot, is named after it.
     pub project: Option<ProjectId>,
+    /// Captures take the project's replication slot and may advance it, without [`Source::prepare`]. Only after the Store has ended.
+    pub takes_slot: bool,
     /// The tables whose changes are needed.
     pub tables: CapturedTables,
     /// How [`Self::tables`] has changed since the project was created, oldest first.
@@ -63,6 +65,7 @@ impl Default for SourceOptions {
         Self {
             reader_id: 0,
             project: None,
+            takes_slot: false,
             tables: CapturedTables::these([]),
             selection_changes: Vec::new(),
             for_messages: false,
@@ -121,11 +124,30 @@ pub trait SourceDatabase: Send + Sync {
     }
 
     /// Runs the precheck `LOOP_TEST` of a reverse project: whether the writes of `writer` to these tables are kept from
-    /// being replicated back. May write to omsnode's own tables, but must leave nothing in them.
+    /// being replicated back. There are none if the other direction ends before this one begins. May write to omsnode's own
+    /// tables, but must leave nothing in them.
     async fn loop_test(&self, writer: ClaimToken, side: PrecheckSide, tables: &[TableName]) -> PrecheckItem;
 
     /// Looks for prepared two-phase transactions, which may commit after writes have stopped.
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure>;
+
+    /// Lists the open transactions that have written, or wait to. It leaves out those that are known to touch none of these tables, and
+    /// may leave out [prepared ones](SourceDatabase::prepared_transactions).
+    async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure>;
+
+    /// For a source whose log does not mark omsnode's writes: returns those of the tables that anyone outside the project's topology has
+    /// written since a position, and the position up to which it has looked. `None` if the source cannot tell. Read-only.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0008` if the source no longer knows that position.
+    async fn written_by_others(
+        &self,
+        _project: &ProjectId,
+        _tables: &[TableName],
+        _since: &Position,
+    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+        Ok(None)
+    }
 
     /// Returns the reason why a second reader cannot read the source's changes while the Store does, or `None` if it
     /// can.
@@ -165,6 +187,32 @@ pub enum PreparedTransactions {
     Some(String),
     /// The account cannot see them; why, and what to grant.
     Hidden(String),
+}
+
+/// The open writing transactions of a source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum OpenTransactions {
+    /// All of them.
+    Listed(Vec<OpenTransaction>),
+    /// The account cannot see them; why, and what to grant.
+    Hidden(String),
+}
+
+/// An open writing transaction. Nothing here holds statements or values; a text that the server does not show is empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenTransaction {
+    /// Tells it from other transactions of its session.
+    pub id: String,
+    /// The number by which the server ends its session.
+    pub session: String,
+    /// The session's account.
+    pub user: String,
+    /// The client's address.
+    pub host: String,
+    /// For how long it has been open.
+    pub age_seconds: Option<u64>,
+    /// Set if the server does not show its tables, and its session's default database has none of those that were asked about.
+    pub other_database: Option<String>,
 }
 
 /// Lists the objects that a database currently has, as far as they are visible to the account. Read-only.

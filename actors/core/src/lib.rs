@@ -51,6 +51,7 @@ mod temporal;
 pub mod testing;
 mod tso_position;
 mod value;
+mod value_rules;
 
 pub use backoff::Backoff;
 pub use capabilities::{Capabilities, LoopPrevention, MessageSection};
@@ -101,6 +102,7 @@ pub use table_pair::{ColumnPair, TablePair};
 pub use temporal::{CivilDate, CivilDateTime, Duration, format_fraction};
 pub use tso_position::TsoPosition;
 pub use value::{Value, ValueKind};
+pub use value_rules::{ColumnRule, ValueRules};
 
 pub use oms_types::{
     ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ProjectId, TRACES, codes,

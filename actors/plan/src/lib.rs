@@ -9,6 +9,7 @@
 mod check;
 mod effective;
 mod ends;
+mod findings;
 mod ids;
 mod messages;
 mod objects;
@@ -25,6 +26,7 @@ mod testing;
 pub use check::check_spec;
 pub use effective::effective_spec;
 pub use ends::{add_message_section, check_ends};
+pub use findings::{FindingEntry, Findings};
 pub use ids::{log_family, server_id};
 pub use messages::{
     MessageOrigin, creates_topics, in_common, message_options, message_settings, oversized, publication,
@@ -38,7 +40,7 @@ pub use selection::{
     transforms,
 };
 pub use support::{Operation, can_copy_added_tables, must_copy_added_tables, route_obstacle};
-pub use switchover::{SwitchoverScope, items};
+pub use switchover::{SwitchoverScope, items, kept};
 pub use tables::{
     all_mappings, captured_tables, filtered, mappings, merged, qualified_name, selected_table,
     server_charsets, table_name, transformed,

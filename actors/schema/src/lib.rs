@@ -10,15 +10,18 @@
 //!   views, retries, edits and skips.
 //! * [`DdlStatement::parse`] parses a logged statement, [`SchemaTracker`] applies statements to the source's schema,
 //!   and [`convert_ddl`] converts a statement for the destination.
+//! * [`table_drift`] compares the keys, checks and defaults of a destination table with the source's present ones.
 //! * [`compatible`] tells whether an existing destination table can hold every row of a source table.
 
 mod add_column;
 mod choose;
 mod compare;
 mod constant_default;
+mod construct;
 mod convert;
 mod convert_ddl;
 mod definition;
+mod drift;
 mod error;
 mod plan;
 mod statement;
@@ -30,6 +33,7 @@ pub use add_column::{UNFINISHED_COLUMN, add_column, modify_column};
 pub use choose::ColumnProjection;
 pub use compare::{OTHER_COLUMN_ORDER, SchemaDifference, compatible, differences};
 pub use constant_default::constant_default;
+pub use construct::Construct;
 pub use convert::{
     CharsetRules, CheckPolicy, ConversionNote, ConversionOutcome, ConversionRefusal, ConvertOptions,
     ConvertedObject, DestinationStatement, ForeignKeyPolicy, IndexPolicy, NoteSeverity, convert_database,
@@ -46,10 +50,11 @@ pub use definition::{
     ReferenceAction, RowPeriod, SubPartitioning, SubpartitionDefinition, TableDefinition, TableOptions,
     ViewCheck, ViewDefinition,
 };
+pub use drift::{DriftOrigin, DriftPart, TableDrift, table_drift};
 pub use error::SchemaError;
 pub use plan::{
-    MigrationPlan, ObjectError, ObjectOperation, ObjectRecord, ObjectState, OperationRefused, PlanRequest,
-    PlannedObject, SourceObject, plan,
+    DeferredPart, DeferredParts, MigrationPlan, ObjectError, ObjectOperation, ObjectRecord, ObjectState,
+    OperationRefused, PlanRequest, PlannedObject, RehearsalPlan, SourceObject, plan,
 };
 pub use statement::{
     AlterClause, AlterTable, ColumnKey, ColumnPosition, ColumnSpec, CreateTable, CreateTableLike, CreateView,

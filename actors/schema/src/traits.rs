@@ -45,7 +45,8 @@ impl SourceTraits {
     }
 }
 
-/// The capabilities of the destination server. Probed when the project starts, never derived from a version.
+/// The capabilities of the destination server: those of its family's newest releases, less what it was found to lack
+/// ([`crate::Construct`]). Never derived from a version.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DestinationTraits {
     /// Its family.
@@ -169,6 +170,24 @@ pub struct SupportedFeatures {
     pub database_comments: bool,
     /// System versioning and periods.
     pub periods: bool,
+    /// FULLTEXT indexes.
+    pub fulltext_indexes: bool,
+    /// Adding one to a table that is there already.
+    pub fulltext_indexes_later: bool,
+    /// SPATIAL indexes.
+    pub spatial_indexes: bool,
+    /// INVISIBLE or IGNORED indexes.
+    pub invisible_indexes: bool,
+    /// INVISIBLE columns.
+    pub invisible_columns: bool,
+    /// An expression default on columns that are not large.
+    pub expression_defaults: bool,
+    /// A TIMESTAMP that is NOT NULL and has no default.
+    pub timestamp_without_default: bool,
+    /// CHECK constraints that are enforced.
+    pub checks: bool,
+    /// PARTITION BY.
+    pub partitioning: bool,
     /// Defaults from sequences. For a caller to set that creates the sequences.
     #[serde(default)]
     pub sequences: bool,
@@ -224,6 +243,15 @@ impl SupportedFeatures {
             view_attributes: !oceanbase,
             database_comments: mariadb,
             periods: mariadb,
+            fulltext_indexes: true,
+            fulltext_indexes_later: true,
+            spatial_indexes: true,
+            invisible_indexes: true,
+            invisible_columns: true,
+            expression_defaults: true,
+            timestamp_without_default: true,
+            checks: true,
+            partitioning: true,
             sequences: false,
         }
     }

@@ -4,9 +4,11 @@
 //! a string or a comment ends. Grammars that need more, such as numbers and operators, read those from [`Lexer::rest`].
 
 mod dialect;
+mod fingerprint;
 mod lexer;
 mod quote;
 
 pub use dialect::{CommentSyntax, Dialect};
+pub use fingerprint::{fingerprint, leading_tokens};
 pub use lexer::{LexError, Lexer, Token, TokenKind};
 pub use quote::{EscapeMode, quote_identifier, unquote};

@@ -1,5 +1,6 @@
 //! The components of a migration project.
 
+mod assessment;
 mod continuity;
 mod definitions;
 mod failed_change;
@@ -33,6 +34,7 @@ mod table_sync;
 mod topic_creation;
 mod truncation;
 
+pub use assessment::assess;
 pub(crate) use definitions::{BaselineReader, HistorySettings, HistorySource};
 pub use definitions::{
     DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewDatabases, NewTables,
@@ -59,7 +61,9 @@ pub(crate) use schema_migration::{MissedTables, SchemaMigration, SchemaPhase};
 pub(crate) use shard_columns::ShardColumnWatch;
 pub use shared_store::SharedStore;
 pub use store::{LogReaders, Store, StoreSettings};
-pub(crate) use switchover::{ContinuousVerification, Switchover, VerificationFactory};
+pub(crate) use switchover::{
+    CapturedLog, ContinuousVerification, ObjectKeeper, Switchover, VerificationFactory,
+};
 pub use switchover::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 pub use table_sync::SkippedChange;
 pub(crate) use table_sync::{

@@ -25,8 +25,9 @@ use super::{
     recopy::StoppedSync,
     recorder::{BufferedRecord, CaptureWriter},
     retention, store_log,
+    switchover::note_capture,
 };
-use crate::{Behavior, Context, Live, ReportedFact, RunCompletion};
+use crate::{Behavior, Context, Live, Metadata, ReportedFact, RunCompletion};
 
 /// Name under which incremental synchronization holds back retention.
 pub(crate) const CONSUMER: &str = "incr-sync";
@@ -128,6 +129,7 @@ pub struct Store {
     awaits_apply: bool,
     keeps_slot: Option<Live<bool>>,
     primary: Option<PrimaryWatch>,
+    notes_node: Option<Metadata>,
 }
 
 impl Store {
@@ -147,6 +149,7 @@ impl Store {
             awaits_apply: false,
             keeps_slot: None,
             primary: None,
+            notes_node: None,
         }
     }
 
@@ -198,6 +201,11 @@ impl Store {
     #[must_use]
     pub fn watching(self, primary: Option<PrimaryWatch>) -> Self {
         Self { primary, ..self }
+    }
+
+    /// The same, which records its node whenever it has reached the source, so that an emergency cut-over finds the log.
+    pub(crate) fn noting_node(self, notes_node: Option<Metadata>) -> Self {
+        Self { notes_node, ..self }
     }
 
     async fn other_primary(&self) -> Failure {
@@ -252,6 +260,9 @@ impl Store {
             self.source.prepare().await?;
         }
         self.source.check_position(&from).await?;
+        if let Some(metadata) = &self.notes_node {
+            note_capture(metadata, context).await?;
+        }
         context.log.info(format!("capturing from {from}"));
         let mut capture = self.source.open_capture(&from).await?;
 

@@ -73,6 +73,19 @@ pub(crate) async fn open(
     begin(settings, start).await
 }
 
+/// Opens the log in the Store's directory as it is, without the source. `None`: this node has none of the project's present start.
+pub(crate) async fn open_existing(settings: &StoreSettings) -> Result<Option<(SegmentLog, LogId)>, Failure> {
+    let found = SegmentLog::identity(&settings.dir).await.map_err(failure_of)?;
+    let found = found.filter(|id| id.0.starts_with(&settings.log_family));
+    let Some((log_id, start)) = found.zip(settings.start.clone()) else {
+        return Ok(None);
+    };
+    if is_of_another_start(settings).await {
+        return Ok(None);
+    }
+    Ok(Some((open_as(settings, log_id, start).await?.0, log_id)))
+}
+
 /// Records the project's start position beside its log.
 pub(crate) async fn note_start(settings: &StoreSettings, start: &Position) {
     // A full disk must not keep the log from its readers. Without the file a stale log stops the project.

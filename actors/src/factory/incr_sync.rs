@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes};
+use oms_meta::emergency_switchover;
 use oms_plan::{
     NewTables, Operation, all_mappings, facts, filtered, mappings, merged,
     options::{conflicts::conflict_rule, incremental},
@@ -19,7 +20,7 @@ use super::{Assignment, ddl, shared_log};
 use crate::{
     Behavior, DdlPosition, DdlReplicationSettings, IncrSync, IncrSyncSettings, SafeModeTables, SettleTarget,
     UserInterventions,
-    components::{NewTableWatch, cascade_scope},
+    components::{NewTableWatch, ObjectKeeper, cascade_scope},
     destination::DestinationGuard,
 };
 
@@ -53,6 +54,7 @@ impl Assignment<'_> {
         let sync = IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
             .guarded(guard)
             .watching(self.new_table_watch()?)
+            .keeping(self.object_keeper())
             .with_history(history)
             .leaving_out(left_out)
             .comparing_columns(columns, spec.follows_columns() || follows_catalog)
@@ -96,6 +98,15 @@ impl Assignment<'_> {
         }))
     }
 
+    /// None while it settles, so that a stop of writes is not made longer.
+    fn object_keeper(&self) -> Option<ObjectKeeper> {
+        let project = self.project;
+        let is_whole = project.public.as_ref().is_some_and(|p| p.parent.is_empty());
+        let can_switch = is_whole && !self.spec.publishes() && self.obstacle(Operation::Switchover).is_none();
+        let keeps = can_switch && !project.settle && emergency_switchover(project).is_none();
+        keeps.then(|| ObjectKeeper::new(self.metadata()))
+    }
+
     fn sync_settings(&self) -> Result<IncrSyncSettings, Failure> {
         let (project, spec, source) = (self.project, &self.spec, self.source.capabilities());
         let store = facts(project, ComponentKind::Store).unwrap_or_default();
@@ -131,6 +142,7 @@ impl Assignment<'_> {
             settle: match project.settle {
                 true => Some(SettleTarget {
                     behind: position(Some(&project.settle_behind))?,
+                    is_log_end: emergency_switchover(project).is_some_and(|s| s.captured.is_some()),
                 }),
                 false => None,
             },

@@ -15,7 +15,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use oms_connector::{DataSource, SelectionChange, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure, TableName};
-use oms_meta::{direction_ended, prepares_constraints};
+use oms_meta::{direction_ended, emergency_switchover, prepares_constraints};
 use oms_plan::{
     Operation, mappings, message_options,
     options::{incremental::applies_partial_rows, schema::restrict_to_level},
@@ -29,7 +29,9 @@ use oms_proto::{
 
 use crate::{
     Behavior, Live, LogRegistry, Metadata,
-    components::{MissedTables, Precheck, SchemaMigration, SchemaPhase, Switchover, TopicCreation},
+    components::{
+        MissedTables, ObjectKeeper, Precheck, SchemaMigration, SchemaPhase, Switchover, TopicCreation,
+    },
     destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
 };
 
@@ -210,6 +212,7 @@ impl Assignment<'_> {
                 .filter(|r| r.partial)
                 .map(|r| r.emptied.iter().map(table_name).collect()),
             recorded: self.project.objects.clone(),
+            kept_plan: emergency_switchover(self.project).map(|_| ObjectKeeper::constraints(self.project)),
             phase: match self.component.step() {
                 StepKind::IndexTransfer => SchemaPhase::AfterRows,
                 StepKind::TransferAppSwitch if prepares_constraints(self.project) => {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, ProjectId};
-use oms_meta::reads_from_stop;
+use oms_meta::{direction_ended, emergency_switchover, keeps_slot};
 use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
 
 use super::{Assignment, full_import::sync_epoch, shared_log};
 use crate::{
-    Behavior, Live, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings, components::StoppedSync,
+    Behavior, Live, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings,
+    components::{CapturedLog, StoppedSync},
 };
 
 impl Assignment<'_> {
@@ -79,13 +80,22 @@ impl Assignment<'_> {
             )),
             false => None,
         };
-        let store = Store::new(source, log_registry, settings)
+        let store = Store::new(source, log_registry.clone(), settings.clone())
             .watching(primary)
+            .noting_node((!spec.publishes()).then(|| self.metadata()))
             .starting_at_present(restarts)
             .moving_checkpoint(sync)
             .after_import(end_of_import(self.metadata(), id))
             .confirming(noted_as_applied(self.metadata(), id), capabilities.awaits_apply)
             .keeping_slot(switches_over(self.metadata(), id));
+        if emergency_switchover(project).is_some() && !direction_ended(project) {
+            return Ok(Arc::new(CapturedLog {
+                metadata: self.metadata(),
+                log_registry,
+                settings,
+                store,
+            }));
+        }
         Ok(Arc::new(match self.reconciles() {
             Some(wanted) => store.recreating_log(wanted),
             None => store,
@@ -116,6 +126,6 @@ fn switches_over(metadata: Metadata, project: &ProjectId) -> Live<bool> {
     Live::new(move || {
         metadata
             .state()
-            .map_or(true, |state| state.project(&project).is_some_and(reads_from_stop))
+            .map_or(true, |state| state.project(&project).is_some_and(keeps_slot))
     })
 }

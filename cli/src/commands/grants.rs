@@ -27,6 +27,8 @@ enum Step {
     Verification,
     /// Replication of DDL (`incremental.ddl: follow` or `columns`)
     Ddl,
+    /// Switchover, reverse replication and switching back; includes all other steps
+    Switchover,
 }
 
 #[derive(Args, Debug)]
@@ -70,6 +72,7 @@ pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError>
             verification: has(Step::Verification),
         },
         replicates_ddl: has(Step::Ddl),
+        switches_over: has(Step::Switchover),
         account: arguments.user,
         databases: arguments.database,
     };

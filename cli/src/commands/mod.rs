@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod alert;
 pub(crate) mod api_key;
+pub(crate) mod assess;
 pub(crate) mod audit;
 pub(crate) mod cluster;
 pub(crate) mod component;

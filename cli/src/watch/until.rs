@@ -1,6 +1,8 @@
 //! The stop conditions of a watch (`--until`) and its outcome.
 
-use oms_proto::v1::{ErrorInfo, ObjectChangeState, Project, ProjectState, Step, StepKind, StepState};
+use oms_proto::v1::{
+    ErrorInfo, ObjectChange, ObjectChangeState, Project, ProjectState, Step, StepKind, StepState,
+};
 use oms_types::codes;
 
 /// Where to stop watching.
@@ -14,6 +16,9 @@ pub(crate) enum Until {
     Finished,
     /// The project is RELEASED
     Released,
+    /// The addition of objects with this number has ended
+    #[value(skip)]
+    Added(u32),
 }
 
 /// How a watch ended.
@@ -37,7 +42,7 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
             .or_else(|| project.steps.iter().find_map(|s| s.error.clone()));
         return Some(WatchOutcome::Failed(error.unwrap_or_default()));
     }
-    if state == ProjectState::Released {
+    if state == ProjectState::Released && !matches!(until, Until::Added(_)) {
         return Some(ended(until, project));
     }
     // The project's steps do not speak for tables that are being added.
@@ -50,20 +55,14 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
             ObjectChangeState::Pending | ObjectChangeState::Running | ObjectChangeState::Integrating => {
                 return None;
             }
-            ObjectChangeState::Failed => {
-                let cause = change.error.clone().unwrap_or_default();
-                return Some(WatchOutcome::Failed(ErrorInfo {
-                    code: codes::api::ADDITION_FAILED.as_str().to_owned(),
-                    message: format!("adding objects: {} {}", cause.code, cause.message),
-                    ..cause
-                }));
-            }
+            ObjectChangeState::Failed => return Some(addition_failed(change)),
             _ => {}
         }
     }
     let step = |kind: StepKind| project.steps.iter().find(|s| s.kind() == kind).map(Step::state);
     match until {
         Until::Released => None,
+        Until::Added(number) => added(project, number),
         Until::Monitoring
             if matches!(
                 step(StepKind::IncrTransfer),
@@ -85,6 +84,33 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
         Until::Monitoring | Until::Finished if state == ProjectState::Finished => Some(ended(until, project)),
         Until::Monitoring | Until::Finished => None,
     }
+}
+
+fn addition_failed(change: &ObjectChange) -> WatchOutcome {
+    let cause = change.error.clone().unwrap_or_default();
+    WatchOutcome::Failed(ErrorInfo {
+        code: codes::api::ADDITION_FAILED.as_str().to_owned(),
+        message: format!("adding objects: {} {}", cause.code, cause.message),
+        ..cause
+    })
+}
+
+fn added(project: &Project, number: u32) -> Option<WatchOutcome> {
+    use ObjectChangeState as S;
+    let change = project.changes.iter().find(|change| change.number == number)?;
+    let why = match change.state() {
+        S::Succeeded => return Some(WatchOutcome::Reached("the objects are added".to_owned())),
+        S::Aborted => "the addition was aborted",
+        S::Canceled => "the addition was cancelled",
+        _ if project.state() == ProjectState::Released => "the project was released",
+        S::Failed => return Some(addition_failed(change)),
+        S::Unspecified | S::Pending | S::Running | S::Integrating => return None,
+    };
+    Some(WatchOutcome::Failed(ErrorInfo {
+        code: codes::api::CONFLICT.as_str().to_owned(),
+        message: format!("the objects are not added: {why}"),
+        ..Default::default()
+    }))
 }
 
 fn ended(until: Until, project: &Project) -> WatchOutcome {
@@ -110,7 +136,7 @@ fn verified(project: &Project) -> WatchOutcome {
 
 #[cfg(test)]
 mod tests {
-    use oms_proto::v1::{ObjectChange, VerificationResult};
+    use oms_proto::v1::VerificationResult;
 
     use super::*;
 
@@ -167,9 +193,10 @@ mod tests {
         let finished_differs = project(P::Finished, &[(K::FullVerifier, S::Finished)], Some(false));
         let released = project(P::Released, &[], None);
         let suspended = project(P::Suspend, &[(K::IncrTransfer, S::Running)], None);
-        let [adding, not_added, added] = [
+        let [adding, not_added, aborted, added] = [
             ObjectChangeState::Running,
             ObjectChangeState::Failed,
+            ObjectChangeState::Aborted,
             ObjectChangeState::Succeeded,
         ]
         .map(|state| Project {
@@ -186,6 +213,11 @@ mod tests {
             Some(WatchOutcome::Failed(_)) => "failed",
         };
         for (until, p, expected) in [
+            (Until::Added(0), &adding, "goes on"),
+            (Until::Added(0), &not_added, "failed"),
+            (Until::Added(0), &aborted, "failed"),
+            (Until::Added(0), &added, "reached"),
+            (Until::Monitoring, &aborted, "reached"),
             (Until::Monitoring, &adding, "goes on"),
             (Until::Verified, &adding, "goes on"),
             (Until::Monitoring, &not_added, "failed"),

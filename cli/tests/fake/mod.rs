@@ -296,6 +296,9 @@ impl project_service_server::ProjectService for Fake {
             .clone();
         Ok(stream(items))
     }
+    async fn assess_project(&self, _: Request<AssessProjectRequest>) -> Result<Response<Assessment>, Status> {
+        Err(Status::unimplemented("tested against real servers"))
+    }
     async fn create_project(&self, r: Request<CreateProjectRequest>) -> Result<Response<Project>, Status> {
         let spec = r.into_inner().spec;
         let project = Project {

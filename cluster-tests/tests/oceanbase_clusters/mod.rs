@@ -4,6 +4,7 @@ mod binlog;
 mod ocp;
 mod ocp_stand_in;
 mod proxy;
+mod rehearsal;
 mod releases;
 mod service;
 mod wire;

@@ -1,9 +1,9 @@
-//! MySQL 5.5 and 5.6 are not refused for what they lack. Against a stand-in only.
+//! MySQL 5.5 and 5.6 and MariaDB 10.4 are not refused for what they lack. Against a stand-in only.
 
 mod stand_in;
 
 use oms_proto::v1::{DdlSynchronization, IncrementalOptions, StepKind, StepState, SwitchoverState};
-use oms_testbed::{Bank, BankOptions, Scenario, ServerKind};
+use oms_testbed::{Bank, BankOptions, Scenario, ServerKind, ServerOptions};
 use stand_in::{Release, StandIn};
 
 /// From the release to itself with every step, and back after a switchover.
@@ -103,4 +103,46 @@ async fn a_stand_in_of_55_is_source_and_destination() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stand_in_of_56_is_source_and_destination() {
     Box::pin(is_source_and_destination(Release::Mysql56)).await;
+}
+
+/// No session can set `explicit_defaults_for_timestamp` there.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stand_in_of_mariadb_104_gives_no_timestamp_the_clock() {
+    let (kind, release) = (ServerKind::MariaDb, Release::MariaDb104);
+    let scenario = Scenario::start_with(kind, ServerOptions::source(), kind, release.options());
+    let scenario = Box::pin(scenario).await.unwrap();
+    let (project, node) = (&scenario.project, &scenario.node);
+    let mut there = scenario.destination.client().await.unwrap();
+    there.query_drop("GRANT ALL ON *.* TO 'oms'@'%'").await.unwrap();
+    let stand_in = StandIn::before(&scenario.destination, release).await;
+    node.client(&[
+        "datasource",
+        "update",
+        "dst",
+        "--port",
+        &stand_in.port.to_string(),
+    ])
+    .unwrap();
+    let mut client = scenario.source.client().await.unwrap();
+    let shop = [
+        "SET SESSION explicit_defaults_for_timestamp = ON",
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.t (id INT PRIMARY KEY, paid TIMESTAMP NOT NULL)",
+        "INSERT INTO shop.t VALUES (1, '2020-02-03 04:05:06')",
+    ];
+    client.run_all(&shop).await.unwrap();
+    let mut spec = scenario.spec(&["shop"]);
+    spec.incremental = Some(IncrementalOptions {
+        ddl: DdlSynchronization::Follow as i32,
+        ..Default::default()
+    });
+    scenario.launch(spec).await.unwrap();
+    let verified = project.wait_step(node, StepKind::FullVerifier, &[StepState::Finished]);
+    assert!(verified.await.unwrap().verification.unwrap().consistent);
+    let changes = ["ALTER TABLE shop.t ADD n INT", "UPDATE shop.t SET n = 1"];
+    client.run_all(&changes).await.unwrap();
+    project.wait_caught_up(node).await.unwrap();
+    assert_eq!(scenario.assert_equal("shop", &["t"]).await.unwrap(), 1);
+    let shown = there.query_strings("SHOW CREATE TABLE shop.t").await.unwrap();
+    assert!(!shown[0][1].contains("current_timestamp"), "{shown:?}");
 }

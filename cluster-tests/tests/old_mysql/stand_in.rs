@@ -1,4 +1,4 @@
-//! A forwarder that makes a MySQL 5.7 look like 5.5 or 5.6, of which no build can be installed.
+//! A forwarder that makes a MySQL 5.7 look like 5.5 or 5.6, or a MariaDB like 10.4, of which no build can be installed.
 //!
 //! It misspells the names that the older server lacks, so that the real one answers with its own errors 1054, 1193 and 1064. As
 //! 5.5 it also sends the log in that release's form. Everything else is 5.7's.
@@ -50,6 +50,9 @@ const SINCE_56: [(&str, &str); 21] = [
     ("/*!506", "/*!999"),
 ];
 
+/// Before MariaDB 10.6.9 the first is a read-only variable, as the second is in every release.
+const SINCE_MARIADB_106: [(&str, &str); 1] = [("session explicit_defaults_for_timestamp", "session version")];
+
 const COM_QUERY: u8 = 0x03;
 const COM_STMT_PREPARE: u8 = 0x16;
 const COM_BINLOG_DUMP: u8 = 0x12;
@@ -62,6 +65,7 @@ const EVENT_HEADER: usize = 19;
 pub(super) enum Release {
     Mysql55,
     Mysql56,
+    MariaDb104,
 }
 
 impl Release {
@@ -69,6 +73,7 @@ impl Release {
         match self {
             Self::Mysql55 => "5.5.62-log",
             Self::Mysql56 => "5.6.51-log",
+            Self::MariaDb104 => "10.4.34-MariaDB-log",
         }
     }
 
@@ -80,14 +85,18 @@ impl Release {
                 .gtid(false)
                 .set("binlog_checksum", "NONE")
                 .set("log_bin_use_v1_row_events", "1"),
-            Self::Mysql56 => options,
+            Self::Mysql56 | Self::MariaDb104 => options,
         }
     }
 
     fn statement(self, mut text: Vec<u8>) -> Vec<u8> {
         let version = format!("'{}'", self.version());
         let older = if self == Self::Mysql55 { &SINCE_56[..] } else { &[] };
-        for (name, other) in SINCE_57
+        let lacking = match self {
+            Self::Mysql55 | Self::Mysql56 => &SINCE_57[..],
+            Self::MariaDb104 => &SINCE_MARIADB_106[..],
+        };
+        for (name, other) in lacking
             .iter()
             .chain(older)
             .chain(&[("version()", version.as_str())])

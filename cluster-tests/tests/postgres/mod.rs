@@ -1,5 +1,6 @@
 //! PostgreSQL as a source.
 
+mod assess;
 pub(crate) mod bank;
 mod changes;
 mod corpus;
@@ -12,6 +13,7 @@ mod rewound;
 mod schema;
 mod shards;
 mod slot;
+mod switchover_schemas;
 
 use std::time::{Duration, Instant};
 

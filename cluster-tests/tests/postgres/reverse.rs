@@ -142,11 +142,22 @@ async fn restore_under_the_reverse_project(bed: &Bed) {
     let restore = "LOCK omsnode_meta.fence; DELETE FROM omsnode_meta.fence; INSERT INTO omsnode_meta.fence TABLE saved; \
         DELETE FROM public.transfers WHERE n = -2; DROP TABLE saved";
     admin.execute(restore).await.unwrap();
+    // That was a write of others at the old database.
+    crate::table_states::until("the written table", async || {
+        omsnode(&bed.node, 0, "project show test").contains("`public`.`transfers`")
+    })
+    .await;
+    let refused = omsnode(&bed.node, 1, "project wait BACK --timeout 2m");
+    assert!(refused.contains("OMS-SWITCH-0002"), "{refused}");
+    omsnode(&bed.node, 0, "project switchover clear BACK");
+    let end = admin.query_one("SELECT pg_current_wal_lsn()").await.unwrap();
     write(-3).await;
     let arrived = admin
         .query_one("SELECT sum(n) FROM public.transfers WHERE n < 0")
         .await;
     assert_eq!(arrived.unwrap(), "-6");
+    let advanced = format!("SELECT bool_and(confirmed_flush_lsn >= '{end}') FROM pg_replication_slots");
+    super::until(&admin, &advanced).await;
 }
 
 async fn over_and_back(release: u32, destination: ServerKind) {
@@ -230,6 +241,7 @@ async fn over_and_back(release: u32, destination: ServerKind) {
     finish(&bed.node, "BACK");
 
     bed.sql = bed.source.client().await.unwrap();
+    super::until(&bed.sql, "SELECT count(*) = 0 FROM pg_replication_slots").await;
     assert_same_bank(&bed).await;
     let kinds = "SELECT (b, at, span, list, doc, raw, m, n::text, t) = (true, 'epoch'::timestamptz, '1 day 2 hours'::interval, \
         '{1,NULL}'::int[], '{\"a\": [1.5, \"é\"]}'::jsonb, '\\x005cff'::bytea, 'wild'::mood, '1.5'::text, E'tab\\t😀\\\\'::text) FROM kinds";
@@ -292,6 +304,57 @@ async fn release_10() {
 #[tokio::test(flavor = "multi_thread")]
 async fn release_18() {
     Box::pin(over_and_back(18, ServerKind::MariaDb)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_transactions_delay_the_switchover_and_do_not_fail_it() {
+    let bed = bed(16, ServerKind::MariaDb).await;
+    bed.migrate("").await;
+    let (job, admin) = (
+        bed.source.client().await.unwrap(),
+        bed.source.superuser().await.unwrap(),
+    );
+    let switchover = async || bed.project.get(&bed.node).await.unwrap().switchovers.remove(0);
+    let begin = "BEGIN; INSERT INTO uses SELECT max(id) + 1 FROM uses";
+    job.execute(begin).await.unwrap();
+    omsnode(
+        &bed.node,
+        0,
+        "project switchover start test --no-reverse none --max-lag 60",
+    );
+    let waits =
+        "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'SELECT 1 WHERE txid_snapshot_xmin%'";
+    super::until(&admin, waits).await;
+    // For longer than the slot takes to follow what is applied.
+    bed.sql
+        .execute("INSERT INTO transfers VALUES (1, 'meanwhile')")
+        .await
+        .unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+    job.execute("COMMIT").await.unwrap();
+    omsnode(&bed.node, 0, "project switchover show test --watch");
+    let prepared = switchover().await;
+    assert!(
+        prepared.steps.iter().all(|step| step.attempt <= 1),
+        "{prepared:#?}"
+    );
+
+    job.execute(begin).await.unwrap();
+    let session = job.query_one("SELECT pg_backend_pid()").await.unwrap();
+    omsnode(&bed.node, 0, "project switchover confirm test writes-stopped");
+    crate::table_states::until("the session's name", async || {
+        let steps = switchover().await.steps;
+        steps
+            .iter()
+            .any(|step| step.summary.split(' ').any(|word| word == session))
+    })
+    .await;
+    job.execute("COMMIT").await.unwrap();
+    finish(&bed.node, "test");
+    assert_eq!(
+        bed.at_destination("SELECT MAX(id) FROM shop.uses").await[0][0],
+        "4"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

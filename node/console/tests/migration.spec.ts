@@ -316,6 +316,11 @@ test("the applications switch over", async ({ page }) => {
   });
   await expect(row(page, "Stop writes at the source")).toContainText("Needs you");
   await inspect(page, "switchover-checklist");
+  await expect(async () => {
+    const defer = button(page, "Do it after writes stop");
+    if (await defer.count()) await defer.first().click();
+    await expect(button(page, "Writes have stopped")).toBeVisible({ timeout: 2000 });
+  }).toPass({ timeout: 60_000 });
   await act(main(page), "Writes have stopped", { confirm });
   // seekdb has no events.
   await expect(row(page, "Create the remaining objects")).toContainText("Needs you");

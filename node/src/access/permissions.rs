@@ -121,6 +121,8 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "CopyDataSource",
             "DeleteDataSource",
             "CreateProject",
+            // It runs statements at both ends, and may show their literals.
+            "AssessProject",
             "StartProject",
             "PauseProject",
             "ResumeProject",

@@ -68,6 +68,7 @@ impl AlertConditions {
                 level,
             };
             all.of_project(&subject, project, spec.publishes(), thresholds);
+            all.of_old_database(&subject, project, thresholds);
             for component in record
                 .components
                 .iter()
@@ -231,6 +232,41 @@ impl AlertConditions {
                 self.add(event, subject, (0, None), message);
             }
         }
+    }
+
+    /// What the watch of a switchover has found. Lost writes are urgent at any level of the project.
+    fn of_old_database(&mut self, subject: &Subject<'_>, project: &Project, thresholds: AlertThresholds) {
+        let Some(watch) = project.switchovers.last().and_then(|s| s.source_watch.as_ref()) else {
+            return;
+        };
+        let tables: Vec<String> = watch
+            .written
+            .iter()
+            .map(|written| written.table.clone())
+            .collect();
+        if !tables.is_empty() {
+            let urgent = Subject {
+                id: subject.id.clone(),
+                name: subject.name.clone(),
+                project: subject.project,
+                level: AlertLevel::High,
+            };
+            let message = format!(
+                "Others have written the old database after the switchover, and that is not replicated: {}. Stop the writer, and run `omsnode project switchover clear`.",
+                oms_core::listed(&tables)
+            );
+            self.add("oms_old_database_written", &urgent, (0, None), message);
+        }
+        let (error, timing) = match (&watch.gap, &watch.failure) {
+            (Some(gap), _) => (gap, (0, None)),
+            (None, Some(failure)) => (failure, (thresholds.failed_ms, Some(failure.failed_at_ms))),
+            (None, None) => return,
+        };
+        let message = format!(
+            "Writes at the old database may go unseen after {}. `omsnode project show` has the details.",
+            titled(&error.code)
+        );
+        self.add("oms_old_database_unwatched", subject, timing, message);
     }
 
     fn of_project(

@@ -28,6 +28,7 @@ pub(super) fn statements(r: GetGrantsRequest) -> Result<GetGrantsResponse, Failu
             verification: true,
         }),
         replicates_ddl: r.replicates_ddl,
+        switches_over: r.switches_over,
     };
     CONNECTORS
         .grants(kind, &request)

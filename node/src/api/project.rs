@@ -1,5 +1,7 @@
 //! The gRPC project service. Lifecycle calls are handled here, the others in the submodules.
 
+mod assess;
+mod assessment_page;
 mod changes;
 mod conflicts;
 mod create;
@@ -20,6 +22,7 @@ use futures::Stream;
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_plan::{Operation, effective_spec, route_obstacle, spec_of, summary};
+use oms_proto::v1::{AssessProjectRequest, Assessment};
 use oms_proto::{
     meta::{ChangeProject, DecideObject, DeleteProject, ProjectChange, ProjectRecord, TuneProject},
     v1::{
@@ -152,6 +155,14 @@ impl ProjectService for ProjectApi {
     ) -> Result<Response<Self::PreviewProjectStream>, Status> {
         let spec = request.into_inner().spec.unwrap_or_default();
         self.preview(spec).await.map(Response::new).map_err(status)
+    }
+
+    async fn assess_project(
+        &self,
+        request: Request<AssessProjectRequest>,
+    ) -> Result<Response<Assessment>, Status> {
+        let assessed = Box::pin(self.assessment(request.into_inner())).await;
+        assessed.map(Response::new).map_err(status)
     }
 
     async fn get_project(&self, request: Request<GetProjectRequest>) -> Result<Response<Project>, Status> {

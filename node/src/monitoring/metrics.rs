@@ -47,6 +47,16 @@ const METRICS: &[MetricDescription] = &[
         "Rows that differ and tables that failed in the last verification. The same on all nodes.",
     ),
     (
+        "old_database_written_tables",
+        &["project"],
+        "Tables that others have written at the old database since the switchover, or since the alert was cleared. The same on all nodes.",
+    ),
+    (
+        "old_database_unwatched",
+        &["project"],
+        "1 while the watch of the old database fails, or has a gap that was not cleared. The same on all nodes.",
+    ),
+    (
         "component_failovers_total",
         COMPONENT,
         "Times that a component went to another node after a failure. The same on all nodes.",
@@ -240,6 +250,11 @@ fn of_projects(state: &MetaState, values: &mut Values) {
                 (found.source_only + found.destination_only + found.mismatched + found.failed_tables) as f64,
             );
         }
+        let watch = project.switchovers.last().and_then(|s| s.source_watch.as_ref());
+        let written = watch.map_or(0, |watch| watch.written.len());
+        values.put("old_database_written_tables", &[name], written as f64);
+        let is_unwatched = watch.is_some_and(|watch| watch.gap.is_some() || watch.failure.is_some());
+        values.put("old_database_unwatched", &[name], is_unwatched.into());
         for component in &record.components {
             values.put(
                 "component_failovers_total",

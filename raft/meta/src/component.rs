@@ -367,6 +367,9 @@ fn merge_facts(into: &mut ComponentFacts, from: &ComponentFacts) {
     }
     into.caught_up |= from.caught_up;
     into.shares_log |= from.shares_log;
+    if from.captured_on != 0 {
+        into.captured_on = from.captured_on;
+    }
     if from.verification.is_some() {
         into.verification = from.verification;
     }

@@ -3,13 +3,13 @@
 use oms_proto::{
     Feature,
     meta::{
-        DataSourceRecord, ProjectRecord, ReportSwitchover, UpsertObjects, command::Body,
+        DataSourceRecord, ProjectRecord, ReportSwitchover, StartSwitchover, UpsertObjects, command::Body,
         report_switchover::Outcome as ReportOutcome,
     },
-    v1::{Connection, ObjectKind, ProjectSpec, StepKind, SwitchoverItem, TableSelection},
+    v1::{Connection, ObjectKind, ProjectSpec, StepKind, SwitchoverDecision, SwitchoverItem, TableSelection},
 };
 
-use crate::{MetaCommand, capabilities_of};
+use crate::{MetaCommand, capabilities_of, switchover::clears_alert};
 
 /// What this binary can do. Rises when a command, or a field that changes what a command does, is added.
 ///
@@ -109,6 +109,13 @@ fn reports_programs(c: &ReportSwitchover) -> bool {
         || c.items.iter().any(detailed)
 }
 
+/// Whether a switchover reports on its comparison of the schemas.
+fn reports_schemas(c: &ReportSwitchover) -> bool {
+    matches!(c.outcome, Some(ReportOutcome::SchemaApplied(_)))
+        || c.keys_changed
+        || c.items.iter().any(|i| i.schema_difference)
+}
+
 /// The feature level that every node needs before a command may be proposed.
 ///
 /// A node that does not know a command refuses it. So that all nodes do, the state machine refuses commands above
@@ -128,6 +135,25 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             .as_ref()
             .map_or(BASE, of_spec)
             .max(Feature::ProjectSettings.level()),
+        Body::KeepObjects(_)
+        | Body::StartSwitchover(StartSwitchover { emergency: true, .. })
+        | Body::ReportSwitchover(ReportSwitchover {
+            outcome: Some(ReportOutcome::Captured(_)),
+            ..
+        }) => Feature::EmergencySwitchover.level(),
+        Body::ReportComponent(r) if r.facts.as_ref().is_some_and(|f| f.captured_on != 0) => {
+            Feature::EmergencySwitchover.level()
+        }
+        Body::StartSwitchover(StartSwitchover {
+            watches_source: true, ..
+        })
+        | Body::ReportSwitchover(ReportSwitchover {
+            outcome: Some(ReportOutcome::Note(_) | ReportOutcome::Watched(_)),
+            ..
+        }) => Feature::LateWrites.level(),
+        Body::DecideSwitchover(c) if c.request.as_ref().is_some_and(|r| clears_alert(r.decision())) => {
+            Feature::LateWrites.level()
+        }
         Body::ReportComponent(r) if r.destination.is_some() => Feature::DestinationTracking.level(),
         Body::ChangeProject(c) if c.accept_destination => Feature::DestinationTracking.level(),
         Body::CreateDataSource(c) => of_data_source(c.record.as_ref()),
@@ -159,8 +185,20 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {
             Feature::TableStates.level()
         }
+        Body::ReportSwitchover(c) if c.items.iter().any(|i| !i.creation_mark.is_empty()) => {
+            Feature::EarlyObjects.level()
+        }
         Body::ReportBlocker(_) => Feature::ResumeOptions.level(),
         Body::ChangeOperations(_) => Feature::Operations.level(),
+        Body::StartSwitchover(c) if c.compares_schemas => Feature::SwitchoverSchemas.level(),
+        Body::ReportSwitchover(c) if reports_schemas(c) => Feature::SwitchoverSchemas.level(),
+        Body::DecideSwitchover(c)
+            if c.request
+                .as_ref()
+                .is_some_and(|r| r.decision() == SwitchoverDecision::Defer) =>
+        {
+            Feature::SwitchoverSchemas.level()
+        }
         Body::StartSwitchover(c) if c.moves_programs || c.move_accounts => {
             Feature::SwitchoverRoutines.level()
         }

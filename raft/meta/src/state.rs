@@ -121,6 +121,7 @@ impl MetaState {
             Some(Body::DecideSwitchover(c)) => self.decide_switchover(now, c),
             Some(Body::AdvanceSwitchover(c)) => self.advance_switchover(now, c),
             Some(Body::ReportSwitchover(c)) => self.report_switchover(now, c),
+            Some(Body::KeepObjects(c)) => self.keep_objects(c),
             Some(Body::StartRecopy(c)) => self.start_recopy(now, c),
             Some(Body::RequestTableCopy(c)) => self.request_table_copy(now, c),
             Some(Body::ReportTableStates(c)) => self.report_table_states(now, c),

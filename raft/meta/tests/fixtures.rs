@@ -140,6 +140,7 @@ fn facts() -> ComponentFacts {
         verification_expired: String::new(),
         settled: String::new(),
         shares_log: false,
+        captured_on: 0,
     }
 }
 
@@ -245,6 +246,7 @@ fn project() -> ProjectRecord {
         source_has_all_rows: false,
         copied_by_parent: false,
         parent_databases: Vec::new(),
+        kept_objects: None,
         public: Some(v1::Project {
             owner: String::new(),
             department: String::new(),
@@ -788,6 +790,28 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "keep_objects",
+            B::KeepObjects(KeepObjects {
+                project: "p_1".into(),
+                epoch: 2,
+                objects: Some(KeptObjects {
+                    read_at_ms: 3,
+                    counters: vec![KeptCounter {
+                        table: Some(name("a", "b")),
+                        column: "c".into(),
+                        next: 4,
+                    }],
+                    routines: vec![KeptRoutine {
+                        name: "n".into(),
+                        statement: "s".into(),
+                        ..Default::default()
+                    }],
+                    has_all_routines: true,
+                    ..Default::default()
+                }),
+            }),
+        ),
+        (
             "change_operations",
             oms_meta::operation(change_operations::Change::ResolveAlert(4)),
         ),
@@ -837,6 +861,7 @@ fn shape(name: &str) -> u32 {
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
         "start_recopy" | "report_recopy" | "report_blocker" | "change_operations" => 7,
         "request_table_copy" | "report_table_states" | "report_new_tables" => 8,
+        "keep_objects" => 8,
         _ => 2,
     }
 }

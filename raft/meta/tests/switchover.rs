@@ -1,7 +1,10 @@
 //! Switchovers: what is allowed when, and that nothing of the source's log is lost whoever crashes or changes their mind.
 #![allow(clippy::indexing_slicing)]
 
+mod emergency;
 mod interruptions;
+mod late_writes;
+mod open_items;
 
 use crate::made;
 
@@ -956,6 +959,7 @@ impl World {
                 stop if stop < self.log => Said::Written(error("OMS-SWITCH-0002")),
                 _ => Said::QuietUntil(self.log.to_string()),
             },
+            SwitchoverWork::ApplySchema => Said::SchemaApplied("applied".into()),
             SwitchoverWork::CreatePrograms => Said::ProgramsCreated("created".into()),
             SwitchoverWork::ActivatePrograms => Said::ProgramsActivated("activated".into()),
             SwitchoverWork::WayBack => Said::Done("changes come back".into()),

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_connector::{
-    Catalog, DataSource, Database, PreparedTransactions, Route, Routine, SourceDatabase, SourceOptions,
+    Catalog, DataSource, Database, OpenTransactions, PreparedTransactions, Route, Routine, SourceDatabase,
+    SourceOptions,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, ObjectType, PrecheckItem, PrecheckPlan, PrecheckSide, Source,
@@ -82,6 +83,11 @@ impl SourceDatabase for HbaseDatabase {
 
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
         Ok(PreparedTransactions::None)
+    }
+
+    async fn open_transactions(&self, _: &[TableName]) -> Result<OpenTransactions, Failure> {
+        // HBase has no transactions.
+        Ok(OpenTransactions::Listed(Vec::new()))
     }
 
     async fn single_reader(&self) -> Result<Option<String>, Failure> {

@@ -8,7 +8,7 @@ use oms_core::{Failure, PrecheckItem, PrecheckPlan, TableName};
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::{SwitchoverScope, mappings, spec_of};
 use oms_proto::{
-    meta::{ProjectRecord, SelectedObject},
+    meta::{KeptObjects, ProjectRecord, SelectedObject},
     v1::{ProjectSpec, SchemaObject},
 };
 
@@ -133,6 +133,18 @@ impl ServerObjects for OnlyCells {
     }
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
+        self.list().await
+    }
+
+    async fn keep(&self) -> Result<KeptObjects, Failure> {
+        Ok(KeptObjects::default())
+    }
+
+    async fn create_kept(&self, _: &KeptObjects) -> Result<ObjectsReport, Failure> {
+        self.list().await
+    }
+
+    async fn activate_kept(&self) -> Result<ObjectsReport, Failure> {
         self.list().await
     }
 }

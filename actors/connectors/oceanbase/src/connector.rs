@@ -7,7 +7,10 @@ use oms_codec::DbType;
 use oms_connector::{
     Connector, ConnectorDescriptor, Credentials, Database, GrantRequest, SinkSettings, SourceOptions,
 };
-use oms_core::{Capabilities, Failure, LoopPrevention, PrecheckItem, PrecheckPlan, Sink, Source};
+use oms_core::{
+    Capabilities, Failure, LoopPrevention, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source,
+    TableName,
+};
 use oms_mysql::connection::{Endpoint, Flavor};
 use oms_mysql_control::{MysqlFamilyMember, grants, is_system_database, open};
 use oms_plan::MessageOrigin;
@@ -19,7 +22,7 @@ use oms_proto::{
 use crate::{
     OceanBaseSink, OceanBaseSource,
     binlog::{BinlogSource, missing_privileges, service},
-    precheck, tenant,
+    other_writers, precheck, tenant,
 };
 
 const POLLED: ConnectorDescriptor = ConnectorDescriptor {
@@ -142,6 +145,18 @@ impl MysqlFamilyMember for Tenant {
             source = source.leaving_out(filter.project());
         }
         Ok(Arc::new(source))
+    }
+
+    async fn written_by_others(
+        &self,
+        endpoint: &Endpoint,
+        project: &ProjectId,
+        tables: &[TableName],
+        since: &Position,
+    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+        Box::pin(other_writers::written(endpoint, project, tables, since))
+            .await
+            .map(Some)
     }
 
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {

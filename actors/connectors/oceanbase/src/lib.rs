@@ -7,6 +7,7 @@
 mod binlog;
 mod connector;
 mod dialect;
+mod other_writers;
 mod precheck;
 mod reader;
 mod scn;

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Catalog, ColumnChanges, DataSource, Database, DestinationDatabase, LinkProbe, PreparedTransactions,
-    Route, Routine, SourceDatabase, SourceOptions, WriteFreeze,
+    Catalog, ColumnChanges, DataSource, Database, DestinationDatabase, LinkProbe, OpenTransactions,
+    PreparedTransactions, Route, Routine, SourceDatabase, SourceOptions, WriteFreeze,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -22,7 +22,7 @@ use crate::{
     connection::{Endpoint, Session, Side},
     destination::FromMysqlFamily,
     dialect::PostgresSql,
-    precheck,
+    open_transactions, precheck,
     route::ToMysqlFamily,
     source::PostgresSource,
     sql,
@@ -142,6 +142,11 @@ impl SourceDatabase for PostgresDatabase {
     async fn single_reader(&self) -> Result<Option<String>, Failure> {
         let copies_slots = self.session().await?.version >= 120_000;
         Ok((!copies_slots).then(|| "PostgreSQL before version 12 cannot copy a replication slot".to_owned()))
+    }
+
+    async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {
+        let listed = open_transactions::list(&self.session().await?, tables).await?;
+        Ok(OpenTransactions::Listed(listed))
     }
 
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_connector::{
-    DataSource, DestinationDatabase, Route, SchemaCheck, SchemaFindings, SchemaPlan, SchemaSession,
-    ServerObjects, SinkSettings,
+    DataSource, DestinationDatabase, DriftAction, DriftReport, Route, SchemaCheck, SchemaFindings,
+    SchemaPlan, SchemaSession, ServerObjects, SinkSettings,
 };
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, Sink, SqlDialect};
 use oms_mysql_control::MysqlFamilyDestination;
@@ -64,6 +64,10 @@ impl Route for FromMysqlFamily {
 
     fn schema_check(&self, _: &ProjectRecord) -> Arc<dyn SchemaCheck> {
         Arc::new(RowsOnly)
+    }
+
+    async fn schema_drift(&self, scope: &SwitchoverScope, _: DriftAction) -> Result<DriftReport, Failure> {
+        Box::pin(self.family.changed_views(scope)).await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

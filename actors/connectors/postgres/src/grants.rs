@@ -10,9 +10,20 @@ use crate::{
 /// To be run by a superuser in the database that moves. The request's databases are its schemas.
 pub(crate) fn grants(request: &GrantRequest) -> Option<Vec<String>> {
     let role = identifier(&request.account);
-    if request.role == AccountRole::Destination {
-        return Some(for_writing(request, &role));
-    }
+    Some(match request.role {
+        _ if request.switches_over => {
+            let mut statements = for_reading(request, &role);
+            let mut writing = for_writing(request, &role);
+            writing.retain(|statement| !statements.contains(statement));
+            statements.extend(writing);
+            statements
+        }
+        AccountRole::Source => for_reading(request, &role),
+        AccountRole::Destination => for_writing(request, &role),
+    })
+}
+
+fn for_reading(request: &GrantRequest, role: &str) -> Vec<String> {
     let mut statements = Vec::new();
     for schema in request.databases.iter().map(|name| identifier(name)) {
         statements.push(format!("GRANT USAGE ON SCHEMA {schema} TO {role};"));
@@ -23,7 +34,7 @@ pub(crate) fn grants(request: &GrantRequest) -> Option<Vec<String>> {
             "GRANT SELECT ON ALL SEQUENCES IN SCHEMA {schema} TO {role};"
         ));
     }
-    if request.steps.incremental {
+    if request.steps.incremental || request.switches_over {
         statements.push(format!("ALTER ROLE {role} REPLICATION;"));
         let (name, schemas) = (
             string(&request.account),
@@ -50,7 +61,7 @@ pub(crate) fn grants(request: &GrantRequest) -> Option<Vec<String>> {
         );
         statements.push(format!("DO {tag} {body} {tag};"));
     }
-    Some(statements)
+    statements
 }
 
 /// For reverse replication, and for the switchovers around it.

@@ -12,6 +12,7 @@ mod decoder;
 mod destination;
 mod dialect;
 mod grants;
+mod open_transactions;
 mod precheck;
 mod route;
 mod schema;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{ColumnChanges, Route, SchemaCheck, SchemaPlan, ServerObjects};
+use oms_connector::{ColumnChanges, DriftAction, DriftReport, Route, SchemaCheck, SchemaPlan, ServerObjects};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::SwitchoverScope;
@@ -49,6 +49,19 @@ impl Route for ToMysqlFamily {
         })
     }
 
+    async fn rehearse_schema(
+        &self,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<(SchemaPlan, Option<PrecheckItem>), Failure> {
+        let (plan, existing_tables, item) = self.destination.rehearse(&self.source, spec, selection).await?;
+        let plan = SchemaPlan {
+            objects: plan.objects.iter().map(schema::api_object).collect(),
+            existing_tables,
+        };
+        Ok((plan, item))
+    }
+
     async fn triggers(&self, selection: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure> {
         schema::triggers(&self.source.session().await?, selection).await
     }
@@ -64,6 +77,18 @@ impl Route for ToMysqlFamily {
             destination: Some(self.destination.clone()),
             project: project.clone(),
         }))
+    }
+
+    async fn schema_drift(
+        &self,
+        scope: &SwitchoverScope,
+        action: DriftAction,
+    ) -> Result<DriftReport, Failure> {
+        Box::pin(
+            self.destination
+                .schema_drift(Arc::new(self.source.clone()), scope, action),
+        )
+        .await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

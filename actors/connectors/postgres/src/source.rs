@@ -186,7 +186,7 @@ impl Source for PostgresSource {
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
-        let slot_use = if self.is_prepared.load(Ordering::Relaxed) {
+        let slot_use = if self.options.takes_slot || self.is_prepared.load(Ordering::Relaxed) {
             SlotUse::Own
         } else {
             SlotUse::Copy

@@ -59,17 +59,21 @@ impl Connector for TidbConnector {
     }
 
     fn grants(&self, request: &GrantRequest) -> Option<Vec<String>> {
-        let (privileges, other) = match request.role {
-            AccountRole::Source => ("SELECT, SHOW VIEW", "SELECT ON `mysql`.`tidb`"),
-            AccountRole::Destination => (
-                "SELECT, INSERT, UPDATE, DELETE",
-                "SELECT, INSERT, UPDATE, DELETE, CREATE ON `omsnode_meta`.*",
+        let settings = "SELECT ON `mysql`.`tidb`";
+        let checkpoints = "SELECT, INSERT, UPDATE, DELETE, CREATE ON `omsnode_meta`.*";
+        let (privileges, others) = match request.role {
+            // Switching back raises AUTO_INCREMENT counters by ALTER.
+            _ if request.switches_over => (
+                "SELECT, INSERT, UPDATE, DELETE, ALTER, SHOW VIEW",
+                vec![settings, checkpoints],
             ),
+            AccountRole::Source => ("SELECT, SHOW VIEW", vec![settings]),
+            AccountRole::Destination => ("SELECT, INSERT, UPDATE, DELETE", vec![checkpoints]),
         };
         let databases = request.databases.iter();
         let own = databases.map(|database| format!("{privileges} ON {}.*", quote_identifier(database)));
         let account = account_name(&request.account);
-        let all = own.chain([other.to_owned()]);
+        let all = own.chain(others.into_iter().map(str::to_owned));
         Some(all.map(|what| format!("GRANT {what} TO {account};")).collect())
     }
 }

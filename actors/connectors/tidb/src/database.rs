@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_connector::{
-    Catalog, DataSource, Database, DdlPorts, DestinationDatabase, LinkProbe, PreparedTransactions, Route,
-    Routine, SchemaReader, SourceDatabase, SourceOptions,
+    Catalog, DataSource, Database, DdlPorts, DestinationDatabase, LinkProbe, OpenTransactions,
+    PreparedTransactions, Route, Routine, SchemaReader, SourceDatabase, SourceOptions,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -133,6 +133,15 @@ impl SourceDatabase for TidbDatabase {
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
         // TiDB has no XA.
         Ok(PreparedTransactions::None)
+    }
+
+    async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {
+        match self.sql.as_source() {
+            Some(sql) => sql.open_transactions(tables).await,
+            None => Ok(OpenTransactions::Hidden(
+                "the open transactions of this source cannot be listed".to_owned(),
+            )),
+        }
     }
 }
 

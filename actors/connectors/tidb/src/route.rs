@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{Route, SchemaCheck, SchemaPlan, ServerObjects};
+use oms_connector::{
+    ApplicationCheck, DriftAction, DriftReport, Route, SchemaCheck, SchemaPlan, ServerObjects,
+};
 use oms_core::{Failure, PrecheckItem, PrecheckPlan};
 use oms_mysql::connection::Endpoint;
 use oms_mysql_control::{MysqlFamilyDestination, api_object};
@@ -43,14 +45,41 @@ impl Route for TidbRoute {
         })
     }
 
+    async fn rehearse_schema(
+        &self,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<(SchemaPlan, Option<PrecheckItem>), Failure> {
+        let definitions = TidbSchemaSource(self.source.clone());
+        let (plan, existing_tables, item) = self.destination.rehearse(&definitions, spec, selection).await?;
+        let plan = SchemaPlan {
+            objects: plan.objects.iter().map(api_object).collect(),
+            existing_tables,
+        };
+        Ok((plan, item))
+    }
+
     async fn triggers(&self, _: &[SelectedObject]) -> Result<Vec<SchemaObject>, Failure> {
         // TiDB has none.
         Ok(Vec::new())
     }
 
+    fn application(&self) -> Option<&dyn ApplicationCheck> {
+        self.family.application()
+    }
+
     fn schema_check(&self, project: &ProjectRecord) -> Arc<dyn SchemaCheck> {
         self.destination
             .schema_check(Arc::new(TidbSchemaSource(self.source.clone())), project)
+    }
+
+    async fn schema_drift(
+        &self,
+        scope: &SwitchoverScope,
+        action: DriftAction,
+    ) -> Result<DriftReport, Failure> {
+        let source = Arc::new(TidbSchemaSource(self.source.clone()));
+        Box::pin(self.destination.schema_drift(source, scope, action)).await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

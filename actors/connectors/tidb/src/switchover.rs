@@ -11,8 +11,8 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, Side},
 };
 use oms_mysql_control::MysqlFamilyDestination;
-use oms_plan::{SwitchoverScope, items};
-use oms_proto::v1::SwitchoverItem;
+use oms_plan::{SwitchoverScope, items, kept};
+use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 
 use crate::{schema::translate, source::open};
 
@@ -58,7 +58,8 @@ impl TidbObjects {
                     object.name
                 );
                 report.items.retain(|item| item.name != name);
-                report.items.push(items::left(name, what, &[], String::new()));
+                let why = "TiCDC does not replicate sequences".to_owned();
+                report.items.push(items::left(name, what, &[], why));
                 count += 1;
             }
         }
@@ -80,6 +81,10 @@ impl ServerObjects for TidbObjects {
 
     async fn list(&self) -> Result<ObjectsReport, Failure> {
         self.with_sequences(self.family.list().await?).await
+    }
+
+    async fn prepare(&self) -> Result<ObjectsReport, Failure> {
+        self.with_sequences(self.family.prepare().await?).await
     }
 
     async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {
@@ -114,5 +119,29 @@ impl ServerObjects for TidbObjects {
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
         self.family.activate().await
+    }
+
+    async fn keep(&self) -> Result<KeptObjects, Failure> {
+        let mut objects = self.family.keep().await?;
+        for (table, ceiling) in self.ceilings().await? {
+            objects.counters.push(kept::counter(&table, "", ceiling));
+        }
+        let sequences = self.with_sequences(ObjectsReport::default()).await?.items;
+        objects
+            .items
+            .extend(sequences.into_iter().map(|item| SwitchoverItem {
+                what:
+                    "create the sequence at the destination, after the numbers that its rows use".to_owned(),
+                ..item
+            }));
+        Ok(objects)
+    }
+
+    async fn create_kept(&self, objects: &KeptObjects) -> Result<ObjectsReport, Failure> {
+        self.family.create_kept(objects).await
+    }
+
+    async fn activate_kept(&self) -> Result<ObjectsReport, Failure> {
+        self.family.activate_kept().await
     }
 }

@@ -1,7 +1,7 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 59] = [
+pub const PRECHECK_KEYS: [&str; 60] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -30,6 +30,7 @@ pub const PRECHECK_KEYS: [&str; 59] = [
     "DB_MERGED_TABLES",
     "DB_MYSQL_SHOW_VIEW_PRIVILEGE",
     "DB_NO_FOREIGN_KEY",
+    "DB_REHEARSAL",
     "DB_REPLICA_IDENTITY",
     "DB_SCHEMA_CONVERSION",
     "DB_SERVICE_STATUS",

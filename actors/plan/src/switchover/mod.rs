@@ -1,12 +1,14 @@
 //! The scope of a switchover, read from the metadata.
 
 pub mod items;
+pub mod kept;
 
 use oms_core::TableName;
 use oms_meta::{MetaState, switched_over};
 use oms_proto::{
+    Feature,
     meta::ProjectRecord,
-    v1::{SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverItem},
+    v1::{SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverAccount, SwitchoverItem},
 };
 
 use crate::{all_mappings, mappings};
@@ -20,6 +22,8 @@ pub struct SwitchoverScope {
     pub earlier: Vec<SwitchoverItem>,
     /// Whether a project reads the destination's log already.
     pub is_read_back: bool,
+    /// Whether objects may be created before writes stop: all nodes keep [`SwitchoverItem::creation_mark`].
+    pub creates_early: bool,
 }
 
 impl SwitchoverScope {
@@ -34,6 +38,7 @@ impl SwitchoverScope {
                 .map(|s| s.items.clone())
                 .unwrap_or_default(),
             is_read_back: public.is_some_and(|p| state.way_back(p).is_some()),
+            creates_early: state.supports(Feature::EarlyObjects),
         }
     }
 
@@ -58,6 +63,26 @@ impl SwitchoverScope {
     pub fn all_tables(&self) -> Vec<(TableName, TableName)> {
         let all = all_mappings(&self.record).into_iter();
         all.map(|m| (m.source, m.destination)).collect()
+    }
+
+    /// The switchovers that the project remembers, the oldest first.
+    fn switchovers(&self) -> &[Switchover] {
+        self.record.public.as_ref().map_or(&[], |p| &p.switchovers)
+    }
+
+    /// The latest creation mark of an item, also from a cancelled switchover; empty if there is none.
+    pub fn creation_mark(&self, name: &str) -> &str {
+        let mut items = self.switchovers().iter().rev().flat_map(|s| &s.items);
+        items
+            .find(|i| i.name == name && !i.creation_mark.is_empty())
+            .map_or("", |i| &i.creation_mark)
+    }
+
+    /// The accounts as they were last moved, also by a cancelled switchover.
+    pub fn moved_accounts(&self) -> &[SwitchoverAccount] {
+        let mut all = self.switchovers().iter().rev();
+        all.find(|s| s.move_accounts && !s.accounts.is_empty())
+            .map_or(&[], |s| &s.accounts)
     }
 
     /// The items of the switchover that is under way.

@@ -25,6 +25,7 @@ pub(super) fn convert(
     charset(work, column, &mut new, &label, report);
     generated(work, &mut new, &label, report);
     default(work, &mut new, &label, report);
+    timestamp_default(work, &mut new, &label, report);
     attributes(work, &mut new, &label, report);
     check(work, &mut new, table, &label, report);
     table.columns.push(new);
@@ -289,6 +290,30 @@ fn default(
     };
 }
 
+/// A server without `explicit_defaults_for_timestamp` would add `DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP`, and
+/// so overwrite values. Any explicit default prevents that.
+fn timestamp_default(
+    work: &ConversionContext<'_>,
+    new: &mut ColumnDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) {
+    let has_value = new.nullable || new.default.is_some() || new.generated.is_some();
+    if matches!(new.ty, DataType::Timestamp(_))
+        && !has_value
+        && !work.destination.supports.timestamp_without_default
+    {
+        let zero = "0000-00-00 00:00:00";
+        new.default = Some(DefaultValue::Text(zero.to_owned()));
+        report.weakened(
+            label,
+            "default; the destination gives every TIMESTAMP one",
+            "none",
+            zero,
+        );
+    }
+}
+
 fn expression_default(
     work: &ConversionContext<'_>,
     new: &ColumnDefinition,
@@ -318,6 +343,14 @@ fn expression_default(
     if new.ty.is_large() && !supports.expression_default_on_large {
         report.lost(label, "default of a column that can have none", text);
         return None;
+    }
+    if !new.ty.is_large() && !supports.expression_defaults {
+        let literal = syntax::as_literal(text);
+        match literal {
+            Some(_) => report.changed(label, "default", format!("({text})"), text),
+            None => report.lost(label, "default that is an expression", text),
+        }
+        return literal;
     }
     if let Some(function) = supports
         .functions_refused_in_defaults
@@ -386,6 +419,10 @@ fn attributes(
                 srid.to_string(),
             );
         }
+    }
+    if new.invisible && !supports.invisible_columns {
+        new.invisible = false;
+        report.weakened(label, "visibility", "INVISIBLE", "VISIBLE");
     }
     let has_value = new.nullable || new.default.is_some() || new.auto_increment || new.generated.is_some();
     if new.invisible && !has_value && !supports.invisible_not_null {

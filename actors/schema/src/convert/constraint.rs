@@ -19,6 +19,10 @@ pub(super) fn check(
         report.dropped(&label, "a check that is not enforced", &check.expression);
         return None;
     }
+    if !supports.checks {
+        report.lost(&label, "check; the destination enforces none", &check.expression);
+        return None;
+    }
     match expression::adapt(&check.expression, work.destination) {
         Some(adapted) => new.expression = adapted,
         None => {

@@ -17,7 +17,24 @@ pub(super) fn convert(
         IndexKind::Primary => "primary key".to_owned(),
         _ => format!("key {}", syntax::identifier(&index.name)),
     };
+    let is_supported = match index.kind {
+        IndexKind::FullText => supports.fulltext_indexes,
+        IndexKind::Spatial => supports.spatial_indexes,
+        IndexKind::Primary | IndexKind::Unique | IndexKind::Plain => true,
+    };
+    if !is_supported {
+        report.lost(
+            &label,
+            "key of a kind that the destination lacks",
+            clause(work, index),
+        );
+        return None;
+    }
     let mut new = index.clone();
+    if new.invisible && !supports.invisible_indexes {
+        new.invisible = false;
+        report.changed(&label, "visibility", "INVISIBLE", "VISIBLE");
+    }
     if let Some(size) = new.key_block_size.take() {
         report.dropped(&label, "KEY_BLOCK_SIZE", size.to_string());
     }
@@ -147,7 +164,7 @@ fn spatial_is_nullable(work: &ConversionContext<'_>, index: &IndexDefinition) ->
 }
 
 /// Whether an expression is `cast(… as … array)`, over the elements of a JSON array.
-pub(super) fn is_multivalued(expression: &str) -> bool {
+pub(crate) fn is_multivalued(expression: &str) -> bool {
     let lower = expression.to_ascii_lowercase();
     lower.starts_with("cast(") && lower.trim_end_matches(')').ends_with(" array")
 }

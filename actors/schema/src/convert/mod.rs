@@ -23,6 +23,7 @@ pub(crate) use charset::same_bytes;
 pub(crate) use constraint::is_generated_check_name;
 pub use database::convert_database;
 pub(crate) use divergence::{Divergence, Divergences, OF_BYTES};
+pub(crate) use index::is_multivalued;
 pub use table::convert_table;
 pub(crate) use table::{convert_existing_table, write_statements};
 pub use view::convert_view;

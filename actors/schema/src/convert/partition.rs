@@ -15,6 +15,10 @@ pub(super) fn convert(
         report.refuse_construct("partitions by SYSTEM_TIME");
         return None;
     }
+    if !supports.partitioning {
+        report.lost("table", "partitions; the destination has none", "PARTITION BY");
+        return None;
+    }
     if old
         .definitions
         .iter()

@@ -217,6 +217,7 @@ pub(crate) fn write_statements(
             index.is_unique()
                 || needed_by_auto_increment(definition, index)
                 || (!destination.supports.multivalued_indexes_later && has_multivalued(index))
+                || (!destination.supports.fulltext_indexes_later && index.kind == IndexKind::FullText)
                 || (options.foreign_keys == ForeignKeyPolicy::AfterTables
                     && needed_by_foreign_key(definition, index))
         });

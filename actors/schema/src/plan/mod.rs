@@ -4,6 +4,7 @@ mod build;
 mod constraint_names;
 mod order;
 mod record;
+mod rehearsal;
 mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use oms_core::{ObjectName, TableName, TableSchema};
 
 pub use build::plan;
 pub use record::{ObjectError, ObjectRecord, OperationRefused};
+pub use rehearsal::{DeferredPart, DeferredParts, RehearsalPlan};
 pub use state::{ObjectOperation, ObjectState};
 
 use crate::{ConvertOptions, DestinationTraits, SourceTraits, TableDefinition};

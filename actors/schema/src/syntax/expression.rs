@@ -33,6 +33,19 @@ pub(crate) fn unwrap_parentheses(expression: &str) -> String {
     }
 }
 
+/// The expression as a literal default, if it is one text or one number.
+pub(crate) fn as_literal(expression: &str) -> Option<crate::DefaultValue> {
+    let list = tokens(&unwrap_parentheses(&strip_introducers(expression)?));
+    let [only, _end] = list.as_slice() else {
+        return None;
+    };
+    match &only.kind {
+        TokenKind::Text(text) => Some(crate::DefaultValue::Text(text.clone())),
+        TokenKind::Number(number) => Some(crate::DefaultValue::Number(number.clone())),
+        _ => None,
+    }
+}
+
 /// Without `_charset` before texts. `None` if a text has an introducer that changes what it
 /// means: `_binary`, or characters outside of ASCII in another character set than UTF-8.
 pub(crate) fn strip_introducers(expression: &str) -> Option<String> {

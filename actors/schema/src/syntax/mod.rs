@@ -18,7 +18,7 @@ mod view_tables;
 
 pub(crate) use ddl::{parse_ddl, tier_of, without_modes};
 pub(crate) use expression::{
-    call_name, comparable, has_function, rename_columns, replace_columns, strip_introducers,
+    as_literal, call_name, comparable, has_function, rename_columns, replace_columns, strip_introducers,
     unwrap_parentheses, words,
 };
 pub(crate) use operations::{compares_strings, is_only_argument_of, json_decimals_as_text, operations};

@@ -2,6 +2,7 @@
 
 mod case;
 mod columns;
+mod constructs;
 mod corpus;
 mod divergences;
 mod engines;

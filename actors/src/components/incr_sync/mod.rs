@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::tables::SchemaOrigin;
 use super::{
-    NewTableWatch, TableStates,
+    NewTableWatch, ObjectKeeper, TableStates,
     definitions::{DdlDecision, FollowedSelection, HistorySettings, TableList},
     followed_log::CurrentLogHandle,
     log_feed::{LogEventSource, PositionIndex},
@@ -105,6 +105,8 @@ impl SafeModeTables {
 pub struct SettleTarget {
     /// It goes on at least to this position first.
     pub behind: Option<Position>,
+    /// The change log ends at `behind` for good. It settles there without the source, whatever tables are not streaming.
+    pub is_log_end: bool,
 }
 
 /// The user's actions that got the project past earlier stops.
@@ -150,6 +152,7 @@ pub struct IncrSync {
     merged: Option<MergedSource>,
     table_states: Option<Arc<TableStates>>,
     new_tables: Option<NewTableWatch>,
+    keeper: Option<ObjectKeeper>,
     left_out: Option<Arc<FilterCounters>>,
     loops: Option<LoopCount>,
     reconciling: Option<Live<bool>>,
@@ -188,6 +191,7 @@ impl IncrSync {
             merged: None,
             table_states: None,
             new_tables: None,
+            keeper: None,
             left_out: None,
             loops: None,
             reconciling: None,
@@ -258,6 +262,12 @@ impl IncrSync {
     #[must_use]
     pub(crate) fn watching(self, new_tables: Option<NewTableWatch>) -> Self {
         Self { new_tables, ..self }
+    }
+
+    /// The same, which keeps the source's counters and routines for an emergency cut-over.
+    #[must_use]
+    pub(crate) fn keeping(self, keeper: Option<ObjectKeeper>) -> Self {
+        Self { keeper, ..self }
     }
 
     /// The same, which reproduces the actions of foreign keys that the source does not log, and stops at keys of which it cannot.
@@ -525,7 +535,7 @@ impl IncrSync {
     fn settled<'c>(&self, settle: &SettleTarget, checkpoint: &'c ApplyCheckpoint) -> Option<&'c Position> {
         let at = &checkpoint.watermark.position;
         let far_enough = settle.behind.as_ref().is_none_or(|behind| at >= behind);
-        let replays = self.safe_until().is_some_and(|end| *at < end);
+        let replays = !settle.is_log_end && self.safe_until().is_some_and(|end| *at < end);
         (checkpoint.above.is_empty() && far_enough && !replays).then_some(at)
     }
 
@@ -659,13 +669,22 @@ impl IncrSync {
 #[async_trait]
 impl Behavior for IncrSync {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        let synchronizing = Box::pin(self.synchronize_across_upgrade(context));
-        let Some(new_tables) = &self.new_tables else {
-            return synchronizing.await;
+        let watching = async {
+            match &self.new_tables {
+                Some(new_tables) => new_tables.run(context).await,
+                None => std::future::pending().await,
+            }
+        };
+        let keeping = async {
+            match &self.keeper {
+                Some(keeper) => keeper.run(context).await,
+                None => std::future::pending().await,
+            }
         };
         tokio::select! {
-            end = synchronizing => end,
-            never = new_tables.run(context) => match never {},
+            end = Box::pin(self.synchronize_across_upgrade(context)) => end,
+            never = watching => match never {},
+            never = keeping => match never {},
         }
     }
 

@@ -263,6 +263,9 @@ impl IncrSync {
                 until,
                 unsaved,
             } = tables?;
+            let last = settings.settle.as_ref().filter(|settle| settle.is_log_end);
+            let log_end = last.and_then(|settle| settle.behind.clone());
+            let until = until.filter(|until| log_end.as_ref().is_none_or(|end| until <= end));
             if let Some(coordinator) = coordinator {
                 let has_keys = pairs.iter().any(|pair| !pair.source.cascades.is_empty());
                 let has_ties = has_keys && !self.source.logs_cascades().await?;
@@ -296,6 +299,7 @@ impl IncrSync {
                 Some(settle) => {
                     let all_stream = coordinator
                         .as_ref()
+                        .filter(|_| !settle.is_log_end)
                         .map_or(Ok(true), TableCoordinator::all_stream)?;
                     if let Some(at) = self.settled(settle, &round.checkpoint).filter(|_| all_stream) {
                         if let Some(guard) = &self.guard {
@@ -306,7 +310,10 @@ impl IncrSync {
                         context.cancel.cancelled().await;
                         return Ok(Some(RunCompletion::Stopped));
                     }
-                    Some(self.source.current_position().await?)
+                    match log_end {
+                        Some(end) => Some(end),
+                        None => Some(self.source.current_position().await?),
+                    }
                 }
             };
             let plan = self.plan(pairs, until.clone().or(stop_at));

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
-use oms_connector::{DataSource, Route, SourceDatabase, SourceOptions};
+use oms_connector::{DataSource, SchemaPlan, SourceDatabase, SourceOptions};
 use oms_core::{
     CapturedTables, Failure, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus,
     PrecheckSteps, Projection, TableName, TableNameMapping, TableSchema, are_connected, codes, listed,
@@ -24,7 +24,7 @@ use oms_transform::CompiledTransform;
 
 use super::{cascades, existing_rows, formats, merged_tables, retry::PrecheckRetries};
 
-/// Runs all prechecks that change nothing, and gives their items as the API shows them.
+/// Runs all prechecks that change nothing of the user's, and gives their items as the API shows them.
 ///
 /// # Errors
 /// `OMS-API-0001` when a data source cannot play its part. What is wrong at a server is an item.
@@ -97,7 +97,12 @@ async fn check_once(
             items.push(existing_rows::item(spec, destination, &plan.tables).await);
         }
         if let Some(route) = route.filter(|_| plan.steps.schema) {
-            items.push(conversions(&*route, spec, selection).await);
+            let (planned, rehearsal) = match route.rehearse_schema(spec, selection).await {
+                Ok((planned, rehearsal)) => (Ok(planned), rehearsal),
+                Err(failure) => (Err(failure), None),
+            };
+            items.push(conversions(planned, spec));
+            items.extend(rehearsal);
         }
         if start_at_us(spec).is_some() || !spec.start_position.is_empty() {
             items.push(start(spec, database, &plan).await);
@@ -209,7 +214,7 @@ async fn start(spec: &ProjectSpec, source: &dyn SourceDatabase, plan: &PrecheckP
 
 /// Names what cannot be created and what is lost, before anything is executed. Schema migration itself stops at the former,
 /// where each object can be decided.
-async fn conversions(route: &dyn Route, spec: &ProjectSpec, selection: &[SelectedObject]) -> PrecheckItem {
+fn conversions(planned: Result<SchemaPlan, Failure>, spec: &ProjectSpec) -> PrecheckItem {
     let item = |status, message: String, action: &str| PrecheckItem {
         key: "DB_SCHEMA_CONVERSION",
         side: PrecheckSide::Both,
@@ -219,7 +224,7 @@ async fn conversions(route: &dyn Route, spec: &ProjectSpec, selection: &[Selecte
         message,
         action: action.to_owned(),
     };
-    let plan = match route.plan_schema(spec, selection).await {
+    let plan = match planned {
         Ok(plan) => plan,
         Err(f) => return item(PrecheckStatus::NotChecked, f.text(), ""),
     };

@@ -12,7 +12,7 @@ mod shared_topics;
 use async_trait::async_trait;
 use oms_connector::DataSource;
 use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes};
-use oms_meta::MetaCommand;
+use oms_meta::{MetaCommand, MetaState};
 use oms_plan::table_name;
 use oms_proto::{
     meta::{SelectedObject, SetPrecheckItems},
@@ -55,6 +55,14 @@ fn read_only_for_others(items: &mut [v1::PrecheckItem], loops: &[v1::PrecheckIte
     }
 }
 
+/// Whether the other direction of a reverse project has ended for good, so that nothing reads what this one writes.
+fn follows_switchover(state: &MetaState, id: &str) -> bool {
+    let public = |id: &str| state.project(id).and_then(|record| record.public.as_ref());
+    public(id)
+        .and_then(|project| public(&project.reverse_of))
+        .is_some_and(|forward| forward.switchovers.iter().any(|s| s.forward_stopped))
+}
+
 impl Precheck {
     /// Whether what either direction writes can be told at both ends.
     async fn loops(&self, context: &Context) -> Result<Vec<v1::PrecheckItem>, Failure> {
@@ -70,9 +78,13 @@ impl Precheck {
                 self.selection.iter().map(|o| &o.destination).collect(),
             ),
         ];
+        let is_alone = follows_switchover(&*self.metadata.latest().await?, context.id.project().as_str());
         let mut items = Vec::new();
         for (end, side, names) in ends {
-            let tables: Vec<TableName> = names.into_iter().flatten().map(table_name).collect();
+            let tables: Vec<TableName> = match is_alone {
+                true => Vec::new(),
+                false => names.into_iter().flatten().map(table_name).collect(),
+            };
             let mut retries = PrecheckRetries::default();
             let item = loop {
                 let writer = ClaimToken {

@@ -99,6 +99,61 @@ pub(super) fn begun(object: &SchemaObject, now_ms: i64) -> SchemaObject {
     }
 }
 
+/// A table or view that this run does not create keeps the definition that it was created from: the switchover tells from that what
+/// has changed at the source.
+pub(super) fn keep_definition(
+    fresh: &mut SchemaObject,
+    recorded: &BTreeMap<SchemaObjectKey, &SchemaObject>,
+    phase: SchemaPhase,
+) {
+    let Some(old) = recorded.get(&key_of(fresh)) else {
+        return;
+    };
+    let exists = matches!(old.state(), ObjectState::Completed | ObjectState::Converted)
+        && fresh.state() != ObjectState::Ready;
+    if matches!(fresh.kind(), v1::ObjectKind::Table | v1::ObjectKind::View)
+        && (phase != SchemaPhase::First || exists)
+    {
+        fresh.source_definition.clone_from(&old.source_definition);
+    }
+}
+
+/// The postponed indexes that a table was created without, that the source still has, and that a fresh plan lacks. A plan does without
+/// what the destination has refused since, also to another project. They are tried all the same, so that none is lost unnoticed.
+pub(super) fn unplanned_indexes(
+    planned: &[SchemaObject],
+    recorded: &BTreeMap<SchemaObjectKey, &SchemaObject>,
+) -> Vec<SchemaObject> {
+    let fresh: BTreeMap<SchemaObjectKey, &SchemaObject> = planned.iter().map(|o| (key_of(o), o)).collect();
+    let mut indexes = Vec::new();
+    for (key, old) in recorded {
+        if old.kind() != v1::ObjectKind::Index || !old.postponed || fresh.contains_key(key) {
+            continue;
+        }
+        let table = (
+            v1::ObjectKind::Table as i32,
+            old.database.clone(),
+            old.table.clone(),
+            String::new(),
+        );
+        let was_created = recorded
+            .get(&table)
+            .is_some_and(|t| matches!(t.state(), ObjectState::Completed | ObjectState::Converted));
+        let named = format!("`{}` (", old.part.replace('`', "``"));
+        let is_wanted = fresh
+            .get(&table)
+            .is_some_and(|t| t.state() != ObjectState::Ready && t.source_definition.contains(&named));
+        if was_created && is_wanted {
+            let mut index = (*old).clone();
+            if index.state() == ObjectState::Failed {
+                index.set_state(ObjectState::Ready);
+            }
+            indexes.push(index);
+        }
+    }
+    indexes
+}
+
 /// Puts the user's decisions from the records over a fresh plan.
 pub(super) fn overlay(
     fresh: &mut SchemaObject,

@@ -10,7 +10,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use decisions::{SchemaObjectKey, begun, is, is_due, is_there, key_of, overlay, plain, stop_at_losses};
+use decisions::{
+    SchemaObjectKey, begun, is, is_due, is_there, keep_definition, key_of, overlay, plain, stop_at_losses,
+    unplanned_indexes,
+};
 use futures::{StreamExt as _, stream};
 pub(crate) use missed_tables::MissedTables;
 use oms_connector::{CreateError, DataSource, DdlWait, Route, SchemaPlan};
@@ -53,6 +56,8 @@ pub(crate) struct SchemaMigration {
     pub(crate) recorded: Vec<SchemaObject>,
     /// What it creates: each object has its phase.
     pub(crate) phase: SchemaPhase,
+    /// In an emergency cut-over: the plan that was kept, which takes the place of the source.
+    pub(crate) kept_plan: Option<Vec<SchemaObject>>,
 }
 
 /// The stage of a migration at which a schema object is created.
@@ -119,6 +124,10 @@ impl SchemaMigration {
     /// carries out a statement to its end although the client is gone: the run before this one was cut off in the middle of
     /// it, and the plan of this run was made before it ended.
     async fn came_meanwhile(&self, object: &SchemaObject) -> Result<bool, Failure> {
+        // The plan is older than what an earlier run has created.
+        if self.kept_plan.is_some() {
+            return Ok(true);
+        }
         let SchemaPlan {
             objects: planned,
             existing_tables: tables,
@@ -298,7 +307,13 @@ impl SchemaMigration {
         let SchemaPlan {
             objects: planned,
             existing_tables: tables,
-        } = self.route.plan_schema(&self.spec, &self.selection).await?;
+        } = match self.kept_plan.clone() {
+            Some(objects) => SchemaPlan {
+                objects,
+                ..Default::default()
+            },
+            None => self.route.plan_schema(&self.spec, &self.selection).await?,
+        };
         // A run that follows a transient failure must know what the one before it created.
         let project = context.id.project();
         let latest = self
@@ -310,17 +325,30 @@ impl SchemaMigration {
         let recorded: BTreeMap<SchemaObjectKey, &SchemaObject> =
             earlier.iter().map(|o| (key_of(o), o)).collect();
         let mut objects = planned;
-        objects.extend(self.route.triggers(&self.selection).await?);
+        if self.kept_plan.is_none() {
+            let indexes = unplanned_indexes(&objects, &recorded);
+            objects.extend(indexes);
+            objects.extend(self.route.triggers(&self.selection).await?);
+        } else {
+            for object in &mut objects {
+                let state = recorded.get(&key_of(object)).map(|old| old.state());
+                if matches!(state, Some(ObjectState::Completed | ObjectState::Converted)) {
+                    object.set_state(ObjectState::Completed);
+                }
+            }
+        }
         if let Some(only) = &self.only {
             objects.retain(|o| o.table.is_empty() || only.contains(&TableName::new(&o.database, &o.table)));
         }
         for object in &mut objects {
             overlay(object, &recorded, &tables);
+            keep_definition(object, &recorded, self.phase);
         }
         if stops_at_losses(&self.spec) {
             stop_at_losses(&mut objects, &recorded, context.clock.now_ms());
         }
-        self.record(context, objects.clone(), self.only.is_none()).await?;
+        let is_whole = self.only.is_none() && self.kept_plan.is_none();
+        self.record(context, objects.clone(), is_whole).await?;
         let total = objects.iter().filter(|o| is_due(o, self.phase)).count() as u64;
         context.progress.update(|p| p.total_objects = total);
         context.log.info(counted(total, "object"));

@@ -3,17 +3,22 @@
 //! The metadata records determine the next action ([`switchover_order`]). The component keeps no state of its own, so
 //! the next owner resumes where this one ended.
 
+mod captured_log;
 mod ends;
+mod kept_objects;
 mod logs;
+mod open_transactions;
 mod precheck;
 mod quiet;
 mod reverse;
+mod schema;
+mod source_watch;
 mod verification;
 
 use std::{sync::atomic::AtomicU32, time::Duration};
 
 use async_trait::async_trait;
-use oms_connector::{DataSource, ObjectsReport, PreparedTransactions};
+use oms_connector::{DataSource, DriftAction, ObjectsReport, PreparedTransactions};
 use oms_core::{ComponentId, Failure, Position, codes};
 use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
@@ -23,10 +28,13 @@ use oms_proto::{
 };
 
 use crate::{Behavior, Context, Metadata, ProjectDestination, RunCompletion, components::plural::counted};
+pub(crate) use captured_log::{CapturedLog, note_capture};
 pub use ends::SwitchoverDatabases;
+pub(crate) use kept_objects::ObjectKeeper;
 pub use logs::untracked_plan;
 use reverse::ReverseStep;
 pub use reverse::missing as reverse_missing;
+use source_watch::SourceWatcher;
 pub(crate) use verification::{ContinuousVerification, VerificationFactory};
 
 /// Between two looks at what is to be done, where nothing changes.
@@ -48,6 +56,7 @@ struct Report {
     accounts: Vec<SwitchoverAccount>,
     /// Where the destination's log ends; empty: nobody asked, or it cannot be read.
     destination_end: String,
+    keys_changed: bool,
 }
 
 impl Report {
@@ -67,6 +76,7 @@ impl From<ReportOutcome> for Report {
             items: Vec::new(),
             accounts: Vec::new(),
             destination_end: String::new(),
+            keys_changed: false,
         }
     }
 }
@@ -100,11 +110,16 @@ impl Switchover {
             let record = &ends.scope.record;
             Box::pin(ProjectDestination::new(&ends.destination, record)?.check_switchover(record)).await?;
         }
+        let is_emergency = ends.scope.switchover().is_some_and(|s| s.emergency);
         let report = match &order.work {
             SwitchoverWork::Precheck => {
+                // If they are hidden, the user hears of it before writes stop.
+                self.open_transactions(context, ends, order).await?;
                 self.can_come_back(context, ends).await?;
-                Box::pin(precheck::look(ends)).await?
+                let report = Box::pin(precheck::look(ends)).await?;
+                Box::pin(schema::add_to_precheck(report, ends)).await?
             }
+            SwitchoverWork::ApplySchema => Box::pin(schema::apply(ends)).await?,
             SwitchoverWork::StopWrites {
                 set_read_only: true,
                 before: None,
@@ -122,6 +137,9 @@ impl Switchover {
                         .freeze(ends.scope.has_reverse())
                         .await?;
                     context.log.info("the source is read-only");
+                }
+                if !Box::pin(self.await_transactions(context, ends, order)).await? {
+                    return Ok(None);
                 }
                 let stopped = ends.reads()?.current_position().await?;
                 context.log.info(format!("writes have stopped at {stopped}"));
@@ -155,19 +173,27 @@ impl Switchover {
             SwitchoverWork::CreatePrograms => {
                 let tables: Vec<_> = ends.scope.all_tables().into_iter().map(|(_, to)| to).collect();
                 let dropped = ends.destination.sink()?.drop_lookup_indexes(&tables).await?;
-                let mut created = ends.server_objects()?.create().await?;
+                let mut created = match is_emergency {
+                    true => Box::pin(kept_objects::create(ends, self.metadata.now_ms())).await?,
+                    false => ends.server_objects()?.create().await?,
+                };
                 if dropped > 0 {
                     let indexes = counted(dropped, "table");
                     created.summary.push_str(&format!(
                         "; the temporary index of {indexes} without a key was dropped"
                     ));
                 }
-                Report::of(ReportOutcome::ProgramsCreated, created)
+                // After the accounts and routines, which views may need.
+                let report = Report::of(ReportOutcome::ProgramsCreated, created);
+                Box::pin(schema::add_to(report, ends, DriftAction::AfterWriteStop)).await?
             }
             SwitchoverWork::ActivatePrograms => {
-                let mut activated = ends.server_objects()?.activate().await?;
-                // Elsewhere the sub-step `reverse` does it, which such a destination never has after a switchover.
-                if ends.destination.capabilities().needs_slot
+                let mut activated = match is_emergency {
+                    true => ends.server_objects()?.activate_kept().await?,
+                    false => ends.server_objects()?.activate().await?,
+                };
+                // Elsewhere the sub-step `reverse` does it, which neither an emergency nor such a destination has.
+                if (is_emergency || ends.destination.capabilities().needs_slot)
                     && let Some(project) = &ends.scope.record.public
                     && let Some(before) = reverse::writes_before(&*self.metadata.latest().await?, project)
                 {
@@ -253,6 +279,7 @@ impl Switchover {
             items: report.items,
             accounts: report.accounts,
             destination_end: report.destination_end,
+            keys_changed: report.keys_changed,
         });
         match self.metadata.propose(body).await {
             Ok(()) => Ok(true),
@@ -263,6 +290,13 @@ impl Switchover {
 
     /// Does what is to be done now, if anything; how long to wait for the next change at most.
     async fn once(&self, context: &Context) -> Result<Option<Duration>, Failure> {
+        let watcher = SourceWatcher {
+            metadata: &self.metadata,
+            context,
+        };
+        if watcher.is_due()? {
+            return Box::pin(watcher.run()).await.map(|()| Some(LOOK));
+        }
         let Some(ends) = self.ends(&context.id).await? else {
             return Ok(Some(LOOK));
         };

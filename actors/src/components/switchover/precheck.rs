@@ -60,7 +60,7 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<Report, Failure> 
         {
             return Err(Failure::new(codes::switchover::TRIGGER_NOT_REPLACEABLE, refusal));
         }
-        let listed = objects.list().await?;
+        let listed = objects.prepare().await?;
         let summary = format!("{said}; {}", listed.summary);
         return Ok(Report::of(
             ReportOutcome::Done,

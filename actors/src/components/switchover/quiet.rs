@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{DecodeProgress, Failure, LogEvent, Position, Source, TableMap, TableName};
+use oms_core::{
+    CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Position, Source, TableMap, TableName,
+    TableSchema,
+};
 
 /// Writes that are named.
 const NAMED: usize = 10;
@@ -18,16 +21,52 @@ pub(super) enum SourceActivity {
     Written(String),
 }
 
-/// The changes of a log, as far as they are named.
-#[derive(Default)]
-struct Writes {
-    named: Vec<String>,
+/// A committed change of the tables.
+pub(super) enum LoggedWrite {
+    /// Rows of a table, by its quoted name.
+    Rows { table: String, position: Position },
+    /// A statement, with its default database.
+    Ddl { database: String, position: Position },
+}
+
+/// Finds the changes of some tables in the records of a log.
+pub(super) struct WriteScan {
+    tables: Arc<TableMap>,
+    decoder: Box<dyn LogDecoder>,
     /// Tables that the transaction under way has changed.
     open: BTreeSet<u32>,
 }
 
-impl Writes {
-    fn take(&mut self, event: LogEvent, tables: &TableMap) {
+impl WriteScan {
+    /// For the records after a position.
+    pub(super) fn new(
+        source: &dyn Source,
+        schemas: Vec<TableSchema>,
+        from: &Position,
+    ) -> Result<Self, Failure> {
+        let tables = Arc::new(TableMap::new(schemas.into_iter().map(Arc::new).collect()));
+        Ok(Self {
+            decoder: source.decoder(tables.clone(), from)?,
+            tables,
+            open: BTreeSet::new(),
+        })
+    }
+
+    /// The changes that the next record commits.
+    pub(super) fn take(&mut self, record: &CapturedRecord) -> Result<Vec<LoggedWrite>, Failure> {
+        let (mut events, mut writes) = (Vec::new(), Vec::new());
+        loop {
+            let progress = self.decoder.decode_part(record, &mut events, PART)?;
+            for event in events.drain(..) {
+                self.note(event, &mut writes);
+            }
+            if progress == DecodeProgress::Done {
+                return Ok(writes);
+            }
+        }
+    }
+
+    fn note(&mut self, event: LogEvent, writes: &mut Vec<LoggedWrite>) {
         match event {
             LogEvent::Begin { .. } | LogEvent::Abort => self.open.clear(),
             LogEvent::Row(change) => {
@@ -35,14 +74,17 @@ impl Writes {
             }
             LogEvent::Commit { position, .. } => {
                 for index in std::mem::take(&mut self.open) {
-                    let table = tables.get(index).map(|t| t.name.to_string());
-                    let table = table.unwrap_or_else(|| format!("table {index}"));
-                    self.named.push(format!("{table} at {position}"));
+                    let table = self.tables.get(index).map(|t| t.name.to_string());
+                    writes.push(LoggedWrite::Rows {
+                        table: table.unwrap_or_else(|| format!("table {index}")),
+                        position: position.clone(),
+                    });
                 }
             }
-            LogEvent::Ddl(ddl) => self
-                .named
-                .push(format!("DDL in database `{}` at {}", ddl.database, ddl.position)),
+            LogEvent::Ddl(ddl) => writes.push(LoggedWrite::Ddl {
+                database: ddl.database,
+                position: ddl.position,
+            }),
             LogEvent::Heartbeat { .. } => {}
         }
     }
@@ -61,39 +103,31 @@ pub(super) async fn look(
     if *stop >= end {
         return Ok(SourceActivity::Quiet(end));
     }
-    let schemas = source.load_tables(names).await?;
-    let tables = Arc::new(TableMap::new(schemas.into_iter().map(Arc::new).collect()));
-    let mut decoder = source.decoder(tables.clone(), stop)?;
+    let mut scan = WriteScan::new(source, source.load_tables(names).await?, stop)?;
     let mut capture = source.open_capture(stop).await?;
-    let mut writes = Writes::default();
-    let mut events = Vec::new();
+    let mut named = Vec::new();
     loop {
         let record = capture.next().await?;
-        loop {
-            let progress = decoder.decode_part(&record, &mut events, PART)?;
-            for event in events.drain(..) {
-                writes.take(event, &tables);
-            }
-            if progress == DecodeProgress::Done {
-                break;
-            }
-        }
+        named.extend(scan.take(&record)?.into_iter().map(|write| match write {
+            LoggedWrite::Rows { table, position } => format!("{table} at {position}"),
+            LoggedWrite::Ddl { database, position } => format!("DDL in database `{database}` at {position}"),
+        }));
         let reached = record.position.is_some_and(|p| p >= end);
-        if reached || writes.named.len() >= NAMED {
+        if reached || named.len() >= NAMED {
             break;
         }
     }
-    if writes.named.is_empty() {
+    if named.is_empty() {
         return Ok(SourceActivity::Quiet(end));
     }
-    let more = if writes.named.len() >= NAMED {
+    let more = if named.len() >= NAMED {
         ", and perhaps more"
     } else {
         ""
     };
-    writes.named.truncate(NAMED);
+    named.truncate(NAMED);
     Ok(SourceActivity::Written(format!(
         "after the stop position {stop} the source was written: {}{more}",
-        writes.named.join("; ")
+        named.join("; ")
     )))
 }

@@ -95,11 +95,10 @@ pub(super) async fn loop_test(
         component: context.id.clone(),
         epoch: context.epoch,
     };
-    let (_, tables, _) = ends.destination_log(&context.id).await?;
     let item = ends
         .destination
         .as_source()?
-        .loop_test(writer, PrecheckSide::Source, &tables)
+        .loop_test(writer, PrecheckSide::Source, &[])
         .await;
     let failed = item.status == oms_core::PrecheckStatus::Failed;
     Ok(failed.then(|| {

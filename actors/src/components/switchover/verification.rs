@@ -15,7 +15,9 @@ use oms_verify::{ChangeTracker, RemainingRows, TableResult, TableVerdict, Untrac
 use tokio::time::Instant;
 
 use super::{SwitchoverDatabases, logs};
-use crate::{Behavior, Context, FullVerification, Metadata, RunCompletion, components::plural::counted};
+use crate::{
+    Behavior, Context, FullVerification, Metadata, ReportedFact, RunCompletion, components::plural::counted,
+};
 
 /// Between two rounds at least. They also pause twice as long as the logs took to read, which matters where these are polled.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -336,6 +338,10 @@ impl ContinuousVerification {
             }
             return self.conclude(context, None).await;
         };
+        if preparing {
+            // The Store has kept its replication slot from advancing until now.
+            context.reporter.facts(ReportedFact::CaughtUp).await?;
+        }
         let mut following = Following {
             owner: self,
             context,

@@ -10,7 +10,7 @@ use super::{
 };
 
 /// The present definitions of those of the tables that exist.
-pub(super) async fn present_tables(
+pub(crate) async fn present_tables(
     source: &dyn Source,
     names: &[TableName],
 ) -> Result<Vec<TableSchema>, Failure> {

@@ -22,6 +22,7 @@ mod states;
 mod worker;
 
 pub use bad_values::SkippedChange;
+pub(crate) use batch::present_tables;
 pub(crate) use coordinator::TableCoordinator;
 pub(crate) use ddl::DetachedTableDdl;
 pub(crate) use policy::{Refusal, edited_objects};

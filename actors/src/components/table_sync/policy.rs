@@ -151,6 +151,11 @@ impl TableStates {
         })
     }
 
+    /// Whether the table has a filter or a choice of columns.
+    pub(crate) fn is_filtered(&self, name: &TableName) -> bool {
+        self.settings.filtered.contains(name)
+    }
+
     /// Whether a filter may no longer hide what it should, after this change or an earlier one: filters name tables and columns.
     fn may_expose(&self, change: &SchemaChange) -> bool {
         let record = self.record();

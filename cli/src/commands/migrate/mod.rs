@@ -1,17 +1,20 @@
 //! `omsnode migrate`: runs one migration on an embedded node that lives as long as the command.
 
+mod embedded;
 mod plan;
 mod project;
+mod report;
+mod switchover;
 
 use std::path::PathBuf;
 
 use clap::Args;
-use oms_config::NodeConfig;
-use oms_node::{Daemon, StopReason};
+use oms_node::StopReason;
 
-use self::plan::MigrationPlan;
-use super::start::{ShutdownSignals, message_of, on_runtime, start_logging};
-use crate::{client::Context, error::CliError, exit::Exit, login::ApiToken, timeout::Timeout};
+pub(crate) use self::embedded::with_temporary_node;
+use self::{plan::MigrationPlan, switchover::SwitchoverArgs};
+use super::start::{ShutdownSignals, on_runtime};
+use crate::{client::Context, error::CliError, exit::Exit, timeout::Timeout};
 
 #[derive(Args, Debug)]
 #[command(
@@ -28,7 +31,7 @@ pub(crate) struct MigrateArgs {
     /// Copy and verify only, for a source that is not written to or has no binary log
     #[arg(long)]
     no_incremental: bool,
-    /// After the verdict "equal", go on applying changes until Ctrl-C
+    /// After the verdict "equal", go on applying changes until Ctrl-C; after a switchover, those of reverse replication
     #[arg(long, conflicts_with = "no_incremental")]
     keep_running: bool,
     /// Replicate schema changes, DROP and TRUNCATE included; a table is rebuilt if its change cannot be converted
@@ -37,6 +40,8 @@ pub(crate) struct MigrateArgs {
     /// After an error of one table, leave that table out and go on with the others
     #[arg(long, conflicts_with = "no_incremental")]
     park_tables: bool,
+    #[command(flatten)]
+    switchover: SwitchoverArgs,
     /// End the migration for good: remove the captured changes and the checkpoints at the destination
     #[arg(long, conflicts_with = "keep_running")]
     release: bool,
@@ -59,31 +64,12 @@ pub(crate) fn run(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cl
 
 async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
-    let config = NodeConfig {
-        data_dir: arguments.data_dir.clone(),
-        listen: "127.0.0.1:0".to_owned(),
-        // Nobody else has business with this node.
-        require_login: true,
-        ..NodeConfig::default()
-    };
     let migration = tokio::select! {
         migration = MigrationPlan::of(arguments, context) => migration?,
         () = signals.next() => return Err(CliError::Interrupted),
     };
-    let directory = config.data_dir.display().to_string();
-    std::fs::create_dir_all(&config.data_dir).map_err(CliError::io(&directory))?;
-    let _telemetry = start_logging(&config, Some(config.data_dir.join("omsnode.log")))?;
-    let mut daemon = Box::pin(Daemon::start(&config))
-        .await
-        .map_err(|e| CliError::Daemon {
-            code: e.code(),
-            message: message_of(&e),
-        })?;
-    let node = Context {
-        credentials: None,
-        token: ApiToken::find(Some(&config.data_dir.join(oms_node::LOCAL_TOKEN_FILE)), "")?,
-        ..context.at(&daemon.address().to_string())
-    };
+    let directory = arguments.data_dir.display();
+    let (_telemetry, mut daemon, node) = Box::pin(embedded::start(&arguments.data_dir, context)).await?;
     let keeps_log = migration.keeps_log.filter(|_| !arguments.release);
     let work = project::carry_out(&node, migration, arguments);
     let ended = tokio::select! {
@@ -103,7 +89,10 @@ async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cli
             "once capture has begun, {what} keeps WAL at the source until this command is run with --release"
         ))?;
     }
-    if matches!(ended, Ok(Exit::Differences) | Err(CliError::ProjectFailed { .. })) && !context.out.is_json()
+    if matches!(
+        ended,
+        Ok(Exit::Differences | Exit::Failure | Exit::NeedsUser) | Err(CliError::ProjectFailed { .. })
+    ) && !context.out.is_json()
     {
         context.out.note(&format!(
             "the same command tries again; for `omsnode project …` commands, first run `omsnode start --data-dir {directory}`"

@@ -27,15 +27,37 @@ pub(super) struct MigrationPlan {
 }
 
 impl MigrationPlan {
-    /// Checks the arguments, then asks for the passwords that they lack.
+    /// The plan with the options that the arguments choose.
     pub(super) async fn of(arguments: &MigrateArgs, context: &Context) -> Result<Self, CliError> {
+        let urls = [arguments.source.as_str(), arguments.destination.as_str()];
+        let mut plan = Self::between(urls, &arguments.database, !arguments.no_incremental, context).await?;
+        plan.spec.incremental = (arguments.follow_ddl || arguments.park_tables).then(|| {
+            let mut options = IncrementalOptions::default();
+            if arguments.follow_ddl {
+                options.set_ddl(DdlSynchronization::Follow);
+            }
+            if arguments.park_tables {
+                options.set_on_table_error(TableErrorPolicy::Park);
+            }
+            options
+        });
+        Ok(plan)
+    }
+
+    /// Checks the URLs of source and destination, then asks for the passwords that they lack.
+    pub(super) async fn between(
+        [source, destination]: [&str; 2],
+        databases: &[String],
+        incremental: bool,
+        context: &Context,
+    ) -> Result<Self, CliError> {
         let read = |name: &str, url: &str| {
             let read = ConnectionArgs::default().connection(Some(url));
             read.map_err(|error| CliError::Usage(format!("the {name}: {error}")))
         };
-        let mut source = read("source", &arguments.source)?;
-        let mut destination = read("destination", &arguments.destination)?;
-        let mut names = arguments.database.clone();
+        let mut source = read("source", source)?;
+        let mut destination = read("destination", destination)?;
+        let mut names = databases.to_vec();
         let usual_schema = source.0.kind().conventions().schema;
         match usual_schema {
             None => names.push(std::mem::take(&mut source.0.database)),
@@ -70,20 +92,10 @@ impl MigrationPlan {
             steps: Some(Steps {
                 schema: true,
                 full: true,
-                incremental: !arguments.no_incremental,
+                incremental,
                 verification: true,
             }),
             databases: databases.collect(),
-            incremental: (arguments.follow_ddl || arguments.park_tables).then(|| {
-                let mut options = IncrementalOptions::default();
-                if arguments.follow_ddl {
-                    options.set_ddl(DdlSynchronization::Follow);
-                }
-                if arguments.park_tables {
-                    options.set_on_table_error(TableErrorPolicy::Park);
-                }
-                options
-            }),
             ..ProjectSpec::default()
         };
         let ends = [
@@ -97,7 +109,7 @@ impl MigrationPlan {
         Ok(Self {
             ends,
             spec,
-            keeps_log: keeps_log.filter(|_| !arguments.no_incremental),
+            keeps_log: keeps_log.filter(|_| incremental),
         })
     }
 }

@@ -1,15 +1,18 @@
-//! Drives the project of `omsnode migrate` from its current state to a verification result.
+//! Drives the project of `omsnode migrate` from its current state to a verification result, or through its switchover.
 
 use oms_proto::v1::{
     Connection, CreateDataSourceRequest, CreateProjectRequest, DecideObjectRequest, DeleteDataSourceRequest,
-    ListDataSourcesRequest, ListProjectsRequest, ObjectDecision, Project, ProjectRequest, ProjectSpec,
-    ProjectState, ReleaseProjectRequest, StepKind, StepState, UpdateDataSourceRequest,
+    GetProjectRequest, ListDataSourcesRequest, ListProjectsRequest, ObjectDecision, Project, ProjectRequest,
+    ProjectSpec, ProjectState, ReleaseProjectRequest, StepKind, StepState, SwitchoverState,
+    UpdateDataSourceRequest,
 };
 use oms_types::codes;
 
 use super::{
     MigrateArgs,
     plan::{MigrationEndpoint, MigrationPlan, PROJECT},
+    report::{print_report, print_warnings},
+    switchover::{switch_over, switchover_of},
 };
 use crate::{
     client::Context,
@@ -27,7 +30,8 @@ pub(super) async fn carry_out(
 ) -> Result<Exit, CliError> {
     let mut client = context.projects().await?;
     let listed = client.list_projects(ListProjectsRequest::default()).await;
-    let mut stored = listed.map_err(context.failed())?.into_inner().projects;
+    let all = listed.map_err(context.failed())?.into_inner().projects;
+    let (mut stored, reverse): (Vec<_>, Vec<_>) = all.into_iter().partition(|p| p.reverse_of.is_empty());
     let is_ours = |project: &Project| project.spec.as_ref().is_some_and(|spec| spec.name == PROJECT);
     if !stored.iter().all(is_ours) {
         return Err(another_migration("other projects"));
@@ -59,6 +63,9 @@ pub(super) async fn carry_out(
                 PROJECT,
             )
             .await?;
+            for reverse in &reverse {
+                release(context, reverse).await?;
+            }
             return release(context, &project).await;
         }
         Some(project) => project,
@@ -87,8 +94,27 @@ pub(super) async fn carry_out(
         }
         _ => {}
     }
-    let ended = follow_resumed(context, &project, &until(Until::Verified)).await;
-    let exit = explain_prechecks(context, &project.id, ended).await?;
+    let switchover = switchover_of(&project).map(|switchover| switchover.state());
+    if switchover == Some(SwitchoverState::Done) {
+        return replicate_back(context, &project.id, arguments).await;
+    } else if switchover.is_some() && !arguments.switchover.switch_over {
+        let words = "a switchover is under way; go on with --switch-over. To cancel it, run `omsnode start` in the data directory, \
+                     and `omsnode project switchover cancel migration`";
+        return Err(CliError::Usage(words.to_owned()));
+    }
+    let mut exit = Exit::Ok;
+    if switchover.is_none() {
+        let ended = follow_resumed(context, &project, &until(Until::Verified)).await;
+        exit = explain_prechecks(context, &project.id, ended).await?;
+        print_warnings(context, &project.id).await?;
+    }
+    if exit == Exit::Ok && arguments.switchover.switch_over {
+        return match Box::pin(switch_over(context, &arguments.switchover)).await? {
+            Exit::Ok => replicate_back(context, &project.id, arguments).await,
+            other => Ok(other),
+        };
+    }
+    print_report(context, &project.id).await?;
     if exit != Exit::Ok || arguments.no_incremental {
         return Ok(exit);
     }
@@ -100,6 +126,40 @@ pub(super) async fn carry_out(
             "changes are no longer applied; stop writing to the source and run the same command again for a last verdict",
         )?;
     }
+    Ok(exit)
+}
+
+/// The project as it is now.
+pub(super) async fn current(context: &Context, name: &str) -> Result<Project, CliError> {
+    let request = GetProjectRequest {
+        project: name.to_owned(),
+    };
+    let found = context.projects().await?.get_project(request).await;
+    Ok(found.map_err(context.failed())?.into_inner())
+}
+
+/// After the switchover: reports, and applies the destination's changes to the source.
+async fn replicate_back(context: &Context, id: &str, arguments: &MigrateArgs) -> Result<Exit, CliError> {
+    print_report(context, id).await?;
+    let listed = context
+        .projects()
+        .await?
+        .list_projects(ListProjectsRequest::default())
+        .await;
+    let all = listed.map_err(context.failed())?.into_inner().projects;
+    let Some(mut reverse) = all.into_iter().find(|project| project.reverse_of == id) else {
+        return Ok(Exit::Ok);
+    };
+    if matches!(reverse.state(), ProjectState::Suspend | ProjectState::Failed) {
+        reverse = resume_confirmed(context, reverse.id, ResumeDecisionArgs::default()).await?;
+    }
+    if arguments.keep_running {
+        return follow(context, &reverse.id, reverse.version, &until(Until::Finished)).await;
+    }
+    let exit = follow_resumed(context, &reverse, &until(Until::Monitoring)).await?;
+    context.out.warning(
+        "reverse replication runs only with this command; add --keep-running for as long as you need the fallback",
+    )?;
     Ok(exit)
 }
 
@@ -129,7 +189,11 @@ fn is_same(project: &Project, wanted: &ProjectSpec) -> bool {
 
 /// Stores a data source. One that a migration uses may get another account, but stays the same server: the checkpoints mean
 /// nothing at another.
-async fn register(context: &Context, end: MigrationEndpoint, is_used: bool) -> Result<(), CliError> {
+pub(super) async fn register(
+    context: &Context,
+    end: MigrationEndpoint,
+    is_used: bool,
+) -> Result<(), CliError> {
     let mut client = context.data_sources().await?;
     let listed = client.list_data_sources(ListDataSourcesRequest::default()).await;
     let all = listed.map_err(context.failed())?.into_inner().data_sources;

@@ -60,7 +60,7 @@ pub(crate) struct AddArgs {
     /// File with `databases`, as in a spec; `-`: standard input
     #[arg(short, long, group = "what", value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Watch the project until the addition has ended; exit code 1 if it fails
+    /// Watch the project until the addition has ended; exit code 1 if it fails or is aborted
     #[arg(short, long)]
     watch: bool,
     #[command(flatten)]
@@ -181,12 +181,12 @@ async fn add(context: &Context, arguments: AddArgs) -> Result<Exit, CliError> {
         .map_err(context.failed())?
         .into_inner();
     // A project that has not started has the objects at once.
-    let is_open = project.changes.last().is_some_and(|c| c.finished_at_ms == 0);
-    if !(arguments.watch && is_open) {
+    let open = project.changes.last().filter(|c| c.finished_at_ms == 0);
+    let Some(change) = open.filter(|_| arguments.watch) else {
         return done(context, &project);
-    }
+    };
     let until = FollowArgs {
-        until: Until::Monitoring,
+        until: Until::Added(change.number),
         ..FollowArgs::default()
     };
     let following = follow(context, &project.id, project.version, &until);

@@ -128,6 +128,7 @@ pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliErr
         let words = format!("project {}: {}", name_of(&reverse), reverse.state().name());
         about.property("Changes come back by", words);
     }
+    super::source_watch::describe(context, &project, &mut about).await?;
     context.out.table(&about)?;
     let progress = progress_of(context, &project).await?;
     if !project.steps.is_empty() {

@@ -3,6 +3,7 @@
 mod changes;
 mod conflicts;
 mod ddl;
+mod emergency;
 mod inspect;
 mod lifecycle;
 mod logs;
@@ -10,6 +11,7 @@ mod objects;
 mod preview;
 mod recopy;
 mod several;
+mod source_watch;
 mod spec_file;
 mod switchover;
 mod tune;
@@ -32,10 +34,15 @@ use crate::{
     watch::{self, FollowArgs, Until},
 };
 
+pub(crate) use spec_file::read as read_spec;
 #[cfg(feature = "daemon")]
 pub(crate) use {
     inspect::explain_prechecks,
     lifecycle::{ResumeDecisionArgs, resume_confirmed},
+    switchover::{
+        view::{present as present_step, print_plan as print_switchover_plan},
+        watch::{SwitchoverGoal, follow as follow_switchover},
+    },
 };
 
 #[derive(Subcommand, Debug)]

@@ -2,16 +2,19 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    ObjectName, ProjectRequest, ProjectSpec, RecopyMode, RecopyTablesRequest, RecopyTablesResponse,
+    ObjectName, Project, ProjectRequest, ProjectSpec, RecopyMode, RecopyTablesRequest, RecopyTablesResponse,
+    StepKind, VerifyScope,
 };
 
-use super::{WatchArgs, changes::source_tables, lifecycle::show_or_follow};
+use super::{WatchArgs, changes::source_tables, lifecycle::show_or_follow, verify::verify};
 use crate::{
     client::Context,
     confirm::confirm,
     error::CliError,
     exit::Exit,
     output::{Table, amount},
+    timeout::Timeout,
+    watch::{FollowArgs, Until, follow_resumed},
 };
 
 /// Tables that a question names.
@@ -134,7 +137,30 @@ async fn run(
     confirm(context, &question, &name).await?;
     request.dry_run = false;
     let begun = client.recopy_tables(request).await.map_err(context.failed())?;
-    show_or_follow(context, &begun.into_inner().project.unwrap_or_default(), watching).await
+    let project = begun.into_inner().project.unwrap_or_default();
+    let has = |kind: StepKind| project.steps.iter().any(|step| step.kind() == kind);
+    if watching.until == Some(Until::Verified) && has(StepKind::IncrTransfer) && !has(StepKind::FullVerifier)
+    {
+        let verified = Box::pin(verify_after_copy(context, &project));
+        return watching.timeout.limit(&name, verified).await;
+    }
+    show_or_follow(context, &project, watching).await
+}
+
+/// Asks for a verification once the copies have caught up: a project without that step would never begin one.
+async fn verify_after_copy(context: &Context, project: &Project) -> Result<Exit, CliError> {
+    let arguments = FollowArgs {
+        until: Until::Monitoring,
+        ..FollowArgs::default()
+    };
+    follow_resumed(context, project, &arguments).await?;
+    verify(
+        context,
+        project.id.clone(),
+        VerifyScope::All,
+        Some(Timeout::default()),
+    )
+    .await
 }
 
 fn consequences(plan: &RecopyTablesResponse) -> String {

@@ -49,7 +49,7 @@ impl SpecFile {
 }
 
 /// Reads a spec file without a list of objects beside it.
-pub(super) fn read(file: &Path) -> Result<ProjectSpec, CliError> {
+pub(crate) fn read(file: &Path) -> Result<ProjectSpec, CliError> {
     let (bytes, name) = bytes(file)?;
     Ok(parse_spec(&bytes, &name)?)
 }

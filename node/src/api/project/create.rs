@@ -286,7 +286,7 @@ pub(super) fn capabilities(state: &MetaState, id: &str) -> Capabilities {
     descriptor.map_or(Capabilities::NONE, |d| d.capabilities)
 }
 
-fn new_id() -> Result<ProjectId, Failure> {
+pub(super) fn new_id() -> Result<ProjectId, Failure> {
     let random = uuid::Uuid::now_v7().simple().to_string();
     ProjectId::from_suffix(&random).map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))
 }

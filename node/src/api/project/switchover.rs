@@ -2,14 +2,14 @@
 
 use oms_actors::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 use oms_core::{Failure, codes};
-use oms_meta::{MetaCommand, planned_switchover, switchover_missing};
+use oms_meta::{MetaCommand, MetaState, planned_switchover, switchover_missing};
 use oms_plan::{Operation, can_be_prepared, deferred, spec_of};
 use oms_proto::{
     Feature,
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{
         ChangeVerification, DecideSwitchoverRequest, Project, StartSwitchoverRequest, StepKind,
-        SwitchStepKind, SwitchoverEstimate, SwitchoverPlan,
+        SwitchStepKind, SwitchoverDecision, SwitchoverEstimate, SwitchoverPlan,
     },
 };
 
@@ -33,6 +33,9 @@ impl ProjectApi {
         if !spec_of(record).publishes() {
             refuse_unsupported(&state, record, Operation::Switchover)?;
         }
+        if request.emergency {
+            return self.cut_over(&state, record, &request).await;
+        }
         if request.ask_before_stop && !request.set_read_only {
             let words = "`ask_before_stop` needs `set_read_only`: without it the switchover asks in any case";
             return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
@@ -54,10 +57,19 @@ impl ProjectApi {
             // While older nodes are in the cluster, routines are items for the user.
             moves_programs: state.supports(Feature::SwitchoverRoutines) || request.move_accounts,
             move_accounts: request.move_accounts,
+            compares_schemas: state.supports(Feature::SwitchoverSchemas),
+            watches_source: state.supports(Feature::LateWrites),
+            emergency: false,
         };
         if request.dry_run {
             let mut missing = switchover_missing(&state, record, &wanted);
             let can_begin = missing.is_empty();
+            // Predictions are about this switchover with its options, not about one that was cancelled.
+            let mut planned_record = Box::new(record.clone());
+            if let Some(public) = planned_record.public.as_mut().filter(|_| can_begin) {
+                public.switchovers.push(planned_switchover(&wanted));
+            }
+            let record = &*planned_record;
             if can_begin {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match ends.server_objects()?.hidden().await {
@@ -102,9 +114,20 @@ impl ProjectApi {
                     Err(failure) => missing.push(failure.text()),
                 }
             }
-            let plan = self.planned(record, &project, &wanted, missing, untracked).await;
+            let (mut destination_changes, mut items) = (Vec::new(), Vec::new());
+            if can_begin && wanted.compares_schemas {
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
+                match Box::pin(ends.planned_changes()).await {
+                    Ok(planned) => (destination_changes, items) = planned,
+                    Err(_) if !missing.is_empty() => {}
+                    Err(failure) => missing.push(failure.text()),
+                }
+            }
+            let mut plan = self.planned(record, &project, &wanted, missing, untracked).await;
+            plan.switchover.get_or_insert_default().items = items;
             return Ok(SwitchoverPlan {
                 source_changes,
+                destination_changes,
                 ..plan
             });
         }
@@ -119,6 +142,46 @@ impl ProjectApi {
             deferred_objects: deferred(&record.objects) as u64,
             ..Default::default()
         })
+    }
+
+    /// Begins an emergency cut-over, or says what keeps one from beginning. It does not connect to the source.
+    async fn cut_over(
+        &self,
+        state: &MetaState,
+        record: &ProjectRecord,
+        request: &StartSwitchoverRequest,
+    ) -> Result<SwitchoverPlan, Failure> {
+        let plain = StartSwitchoverRequest {
+            project: request.project.clone(),
+            dry_run: request.dry_run,
+            emergency: true,
+            ..Default::default()
+        };
+        if *request != plain {
+            let words = "`emergency` does not use the source, and takes no other option than `dry_run`";
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        }
+        let id = public(record)?.id;
+        let wanted = StartSwitchover {
+            project: id.clone(),
+            moves_programs: true,
+            emergency: true,
+            ..Default::default()
+        };
+        let mut plan = SwitchoverPlan {
+            deferred_objects: deferred(&record.objects) as u64,
+            ..Default::default()
+        };
+        if request.dry_run {
+            plan.missing = switchover_missing(state, record, &wanted);
+        } else {
+            self.0
+                .metadata
+                .propose(MetaCommand::StartSwitchover(wanted))
+                .await?;
+            plan.switchover = self.get(&id).await?.switchovers.pop();
+        }
+        Ok(plan)
     }
 
     /// What it would do and how long writes would be stopped. `untracked` comes with the estimated rows of all tables.
@@ -209,6 +272,7 @@ impl ProjectApi {
             deferred_objects,
             change_verification: untracked.map(|(known, _)| known),
             source_changes: Vec::new(),
+            destination_changes: Vec::new(),
         }
     }
 
@@ -216,9 +280,19 @@ impl ProjectApi {
         &self,
         mut request: DecideSwitchoverRequest,
     ) -> Result<Project, Failure> {
-        let id = self.get(&request.project).await?.id;
-        request.project.clone_from(&id);
+        let named = self.get(&request.project).await?;
         let (decision, step) = (request.decision(), request.step());
+        let is_of_watch = matches!(
+            decision,
+            SwitchoverDecision::ClearAlert | SwitchoverDecision::StopWatching
+        );
+        let has_watch = named.switchovers.last().is_some_and(|s| s.source_watch.is_some());
+        // The watch belongs to the project that has switched over.
+        let id = match is_of_watch && !has_watch && !named.reverse_of.is_empty() {
+            true => self.get(&named.reverse_of).await?.id,
+            false => named.id,
+        };
+        request.project.clone_from(&id);
         let body = MetaCommand::DecideSwitchover(DecideSwitchover {
             request: Some(request),
         });

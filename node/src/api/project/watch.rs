@@ -6,6 +6,7 @@ use futures::{Stream, TryStreamExt as _, future::join_all, stream};
 use oms_actors::ProjectDestination;
 use oms_connector::SourceOptions;
 use oms_core::{Failure, Position, codes};
+use oms_meta::{MetaState, running_watch};
 use oms_proto::v1::{
     CaughtUpProgress, ListProjectsRequest, ObjectChangeState, Project, ProjectSnapshot, ProjectSnapshots,
     ProjectState,
@@ -103,6 +104,7 @@ impl ProjectApi {
         if is_adding(&project)? || !all_tables_stream(&project)? {
             return Ok(false);
         }
+        ensure_only_writer(&state, &public(record)?)?;
         let committed = self.0.observer.committed(id, target).await;
         let destination =
             ProjectDestination::new(&self.0.data_source(&state, &record.destination_id)?, record)?;
@@ -241,6 +243,27 @@ fn all_tables_stream(project: &Project) -> Result<bool, Failure> {
         error.message
     );
     Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
+}
+
+/// Refuses to call a reverse project caught up while the old database has writes of others, which the new one lacks.
+fn ensure_only_writer(state: &MetaState, project: &Project) -> Result<(), Failure> {
+    let others = state
+        .project(&project.reverse_of)
+        .into_iter()
+        .chain(state.reverse_projects(&project.id));
+    let tables: Vec<String> = others
+        .filter_map(|other| running_watch(other.public.as_ref()?))
+        .flat_map(|watch| &watch.written)
+        .map(|written| written.table.clone())
+        .collect();
+    if tables.is_empty() {
+        return Ok(());
+    }
+    let words = format!(
+        "others have written the old database after the switchover, and that is not replicated: {}",
+        oms_core::listed(&tables)
+    );
+    Err(Failure::new(codes::switchover::SOURCE_WRITTEN, words))
 }
 
 /// Refuses to wait for a project that has failed, and says why it has.

@@ -18,7 +18,7 @@ use crate::{
     expiry::is_reverification,
     schedule::placement::{PlacementReason, SchedulerPass},
     steps::is_passed,
-    switchover::{failed_component, forward_stopped, is_cancelling, next_switch, under_way},
+    switchover::{failed_component, forward_stopped, is_cancelling, next_switch, running_watch, under_way},
     verification::verifies_failed,
 };
 
@@ -52,6 +52,10 @@ impl SchedulerPass<'_> {
                 Some(Body::DeleteProject(DeleteProject {
                     id: project.id.clone(),
                 }))
+            }
+            ProjectState::Finished if running_watch(project).is_some() => {
+                let (step, kind) = (StepKind::TransferAppSwitch, ComponentKind::Switchover);
+                self.start(record, project, kind, step, find(record, kind))
             }
             ProjectState::Unspecified
             | ProjectState::Init

@@ -10,9 +10,11 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use super::{
-    end_own, fails, is_quiet, note,
+    end_own, fails, is_quiet, note, open_items,
     order::{activation_waits, has_schema, items_are_complete, objects_are_made, programs_wait},
-    prepared::{VerificationWork, begins_again, constraints_wait, is_following, verification_order},
+    prepared::{
+        VerificationWork, begins_again, constraints_wait, is_following, schema_waits, verification_order,
+    },
     present, present_mut, shown, step_mut, under_way, under_way_mut, withdraw_confirmation, worker,
 };
 use crate::{
@@ -62,6 +64,13 @@ fn due(record: &ProjectRecord, now: i64) -> Option<Move> {
         // While all is well it does not end, and reports that the sub-step is done.
         (K::Prepared, S::Running) => verified(worker(record, ComponentKind::FullVerification)?, now)
             .filter(|next| matches!(next, Move::Fail(_))),
+        (K::Drained, S::Running) if switchover.emergency => {
+            let end = settled(record).and(switchover.captured.as_ref())?;
+            Some(Move::Done(format!(
+                "everything up to {} is applied",
+                end.description
+            )))
+        }
         (K::Drained, S::Running) => {
             let at = settled(record)?;
             is_quiet(switchover, step).then(|| Move::Done(format!("everything up to {at} is applied")))
@@ -158,6 +167,7 @@ pub(crate) fn next_switch(
         Some(SwitchStepKind::Objects) if has_schema(record) && !objects_are_made(record) => {
             needed.push(ComponentKind::SchemaMigration);
         }
+        Some(SwitchStepKind::Prepared) if schema_waits(switchover) => {}
         Some(SwitchStepKind::Prepared) if constraints_wait(record, switchover) => {
             needed.push(ComponentKind::SchemaMigration);
         }
@@ -190,9 +200,20 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     let Some(switchover) = under_way_mut(record) else {
         return;
     };
+    if open_items::hold(switchover, now) {
+        return;
+    }
+    match present(switchover).map(SwitchStep::kind) {
+        Some(SwitchStepKind::Prepared) => switchover.schema_applied = false,
+        // An emergency cut-over lists the differences: nobody has accepted them.
+        Some(SwitchStepKind::Drained) if !switchover.emergency => {
+            open_items::accept_differences(switchover, now);
+        }
+        _ => {}
+    }
     let stops_by_itself = switchover.set_read_only && !switchover.ask_before_stop;
     let (set_read_only, stop) = (switchover.set_read_only, switchover.stop_position.clone());
-    let prepares_constraints = switchover.prepares_constraints;
+    let (prepares_constraints, is_emergency) = (switchover.prepares_constraints, switchover.emergency);
     let is_confirmed = switchover.confirmed_at_ms != 0
         && present(switchover).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped);
     if is_confirmed {
@@ -221,6 +242,8 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     }
     let first = step.attempt == 1;
     match kind {
+        // The Store's report says where to settle.
+        SwitchStepKind::Drained if is_emergency => {}
         SwitchStepKind::Drained if !(record.settle && record.settle_behind == stop) => {
             restart(record, now, true, &stop);
         }
@@ -240,7 +263,7 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
         SwitchStepKind::Objects => {
             let failed = worker(record, ComponentKind::SchemaMigration)
                 .is_some_and(|c| c.state() == ComponentState::Failed);
-            if first || failed {
+            if first || failed || is_emergency {
                 renew(record, ComponentKind::SchemaMigration, now);
             }
         }
@@ -285,12 +308,17 @@ fn finish(record: &mut ProjectRecord, now: i64) {
         let stopped = now.saturating_sub(switchover.writes_stopped_at_ms);
         switchover.write_stop_ms = u64::try_from(stopped).unwrap_or_default();
         words = format!("writes were stopped for {} ms", switchover.write_stop_ms);
+        if switchover.emergency {
+            words = super::emergency::outcome(switchover);
+        }
         if !switchover.skips.is_empty() {
             words.push_str(&format!("; {} sub-steps were skipped", switchover.skips.len()));
         }
         note(switchover, now, format!("done: {words}"));
     }
-    end_own(record);
+    if !super::source_watch::begin(record, now) {
+        end_own(record);
+    }
     super::remove_store_again(record);
     if let Some(project) = record.public.as_mut() {
         project.set_state(ProjectState::Finished);

@@ -9,7 +9,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use super::{MAX_TEXT, ORDER, REMEMBERED, forward_stopped, note, shown, under_way};
+use super::{MAX_TEXT, ORDER, REMEMBERED, emergency, forward_stopped, note, shown, under_way};
 use crate::{
     capabilities_of,
     expiry::{is_reverification, requeue},
@@ -33,6 +33,9 @@ pub fn switchover_missing(
     let Some(project) = record.public.as_ref() else {
         return vec!["the project's record is empty".to_owned()];
     };
+    if wanted.emergency {
+        return emergency::missing(state, record, project);
+    }
     let mut missing = Vec::new();
     if !project.parent.is_empty() {
         missing.push(format!(
@@ -133,6 +136,8 @@ pub fn planned_switchover(wanted: &StartSwitchover) -> Switchover {
         moves_programs: wanted.moves_programs,
         move_accounts: wanted.move_accounts,
         ask_before_stop: wanted.ask_before_stop,
+        compares_schemas: wanted.compares_schemas,
+        watches_source: wanted.watches_source,
         prepares_constraints: wanted.prepares && wanted.prepares_constraints,
         max_lag_seconds: match wanted.max_lag_seconds {
             0 => DEFAULT_MAX_LAG_SECONDS,
@@ -167,6 +172,9 @@ impl MetaState {
         let missing = switchover_missing(self, record, c);
         if !missing.is_empty() {
             return refuse(codes::api::WRONG_STATE, missing.join("; "));
+        }
+        if c.emergency && record.public.as_ref().and_then(under_way).is_some() {
+            return self.cut_over(now, &c.project);
         }
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
@@ -206,6 +214,9 @@ impl MetaState {
             ..Default::default()
         });
         requeue(record);
-        bump(record, now)
+        match c.emergency {
+            true => self.cut_over(now, &c.project),
+            false => bump(record, now),
+        }
     }
 }

@@ -13,7 +13,8 @@ use oms_types::{ComponentKind, codes};
 use super::{
     MAX_SKIPS, MAX_TEXT,
     advance::{begin, renew},
-    end_own, end_workers, note, present, present_mut, shown, under_way_mut, worker,
+    clears_alert, emergency, end_own, end_workers, note, open_items, present, present_mut, shown,
+    source_watch, under_way_mut, worker,
 };
 use crate::{
     changes::restart,
@@ -38,6 +39,10 @@ impl MetaState {
                 format!("project {} does not exist", request.project),
             );
         };
+        if clears_alert(request.decision()) {
+            source_watch::clear(record, now, request.decision())?;
+            return bump(record, now);
+        }
         let state = record
             .public
             .as_ref()
@@ -52,11 +57,14 @@ impl MetaState {
             return wrong("no switchover is under way");
         };
         match request.decision() {
-            SwitchoverDecision::Unspecified => {
+            SwitchoverDecision::Unspecified
+            | SwitchoverDecision::ClearAlert
+            | SwitchoverDecision::StopWatching => {
                 return refuse(codes::api::INVALID_ARGUMENT, "the decision is not named");
             }
             SwitchoverDecision::Complete => complete(switchover, now, &request.item)?,
-            SwitchoverDecision::Skip => skip(record, now, request)?,
+            SwitchoverDecision::Defer => open_items::defer(switchover, now, &request.item)?,
+            SwitchoverDecision::Skip => skip(record, now, request, level)?,
             SwitchoverDecision::Cancel if restarts => {
                 cancel(record, now)?;
                 restart_failed(record, now);
@@ -64,6 +72,16 @@ impl MetaState {
             }
             _ if switchover.state() == SwitchoverState::Cancelling => {
                 return wrong("the switchover is being cancelled");
+            }
+            SwitchoverDecision::Confirm
+                if switchover.awaits_items && request.step() == SwitchStepKind::WritesStopped =>
+            {
+                open_items::confirm(switchover, now);
+                0
+            }
+            SwitchoverDecision::Retry if switchover.awaits_items => {
+                open_items::retry(record, now);
+                0
             }
             SwitchoverDecision::Confirm
                 if level >= Feature::EarlyConfirmation.level() && is_early(switchover, request.step()) =>
@@ -82,12 +100,14 @@ impl MetaState {
             SwitchoverDecision::Retry => retry(record, now)?,
             SwitchoverDecision::Cancel => cancel(record, now)?,
         };
+        open_items::release(record, now);
         bump(record, now)
     }
 }
 
 fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult {
-    let Some(item) = switchover.items.iter_mut().find(|i| i.name == name) else {
+    let mut items = switchover.items.iter_mut().chain(&mut switchover.planned_items);
+    let Some(item) = items.find(|i| i.name == name) else {
         return refuse(
             codes::api::NOT_FOUND,
             format!("{name:?} is not an item of this switchover"),
@@ -176,7 +196,12 @@ fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
     Ok(0)
 }
 
-fn skip(record: &mut ProjectRecord, now: i64, request: &DecideSwitchoverRequest) -> CommandResult {
+fn skip(
+    record: &mut ProjectRecord,
+    now: i64,
+    request: &DecideSwitchoverRequest,
+    level: u32,
+) -> CommandResult {
     let (kind, reason) = (request.step(), request.reason.trim());
     if reason.is_empty() || reason.chars().count() > MAX_TEXT {
         return refuse(
@@ -229,16 +254,23 @@ fn skip(record: &mut ProjectRecord, now: i64, request: &DecideSwitchoverRequest)
         .error
         .as_ref()
         .is_some_and(|e| e.code == codes::switchover::SOURCE_WRITTEN.as_str());
-    // Of these only the look at the source's log can be left out.
+    let has_waited = level >= Feature::LateWrites.level()
+        && step
+            .error
+            .as_ref()
+            .is_some_and(|e| e.code == codes::switchover::OPEN_TRANSACTIONS.as_str());
+    // Of these only the look at the source's log, or the wait for its transactions, can be left out.
     let unchecked = match kind {
         SwitchStepKind::ForwardStopped if switchover.forward_stopped => {
             return wrong("forward synchronization is being stopped for good, which cannot be skipped");
         }
         SwitchStepKind::ForwardStopped => true,
         SwitchStepKind::Objects => looks,
+        SwitchStepKind::WritesStopped => has_waited,
         _ => false,
     };
     skipped(switchover, error);
+    open_items::lift(switchover);
     if let Some(step) = present_mut(switchover) {
         step.error = None;
         if unchecked {
@@ -256,8 +288,12 @@ fn skip(record: &mut ProjectRecord, now: i64, request: &DecideSwitchoverRequest)
     if kind == SwitchStepKind::Prepared {
         switchover.change_verification = None;
     }
+    let is_emergency = switchover.emergency;
     if !unchecked {
         end_workers(record);
+    }
+    if is_emergency {
+        emergency::go_on(record, now);
     }
     Ok(0)
 }
@@ -273,17 +309,21 @@ fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
              is left",
         );
     }
+    open_items::lift(switchover);
     note(switchover, now, "cancelled by the user");
     if settles {
         note(switchover, now, "undone: incremental synchronization goes on");
     }
-    let undoes = switchover.source_writes.is_some();
+    let (undoes, is_emergency) = (switchover.source_writes.is_some(), switchover.emergency);
     if undoes {
         switchover.set_state(SwitchoverState::Cancelling);
     }
     end_workers(record);
     if settles {
         restart(record, now, false, "");
+    }
+    if is_emergency {
+        emergency::restart_components(record, ComponentKind::Store, now);
     }
     if !undoes {
         canceled(record, now);
@@ -302,8 +342,12 @@ fn restart_failed(record: &mut ProjectRecord, now: i64) {
     }
 }
 
-/// The project is released by force: nobody goes on with its switchover.
+/// The project is released: nobody goes on with its switchover, which takes force, or with its watch.
 pub(crate) fn abandon(record: &mut ProjectRecord, now: i64, level: u32) {
+    if record.public.as_ref().is_some_and(super::outlives_store) {
+        source_watch::end(record, now, "the project was released");
+        super::remove_store_again(record);
+    }
     if let Some(switchover) = under_way_mut(record) {
         let has_frozen = level >= Feature::CancelInAnyState.level() && switchover.source_writes.is_some();
         // Without a cancellation the applications may be at the destination, as when this record is from a backup.

@@ -15,11 +15,15 @@ pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
     let Some(switchover) = under_way_mut(record).filter(|s| s.state() == SwitchoverState::Running) else {
         return;
     };
+    if switchover.emergency {
+        return;
+    }
     let is_before_stop = match present(switchover).map(|s| (s.kind(), s.state())) {
         None | Some((K::Precheck, _)) => return,
         Some((K::Prepared, _) | (K::WritesStopped, S::Waiting | S::NeedsUser)) => true,
         Some(_) => false,
     };
+    super::open_items::lift(switchover);
     switchover.expirations = switchover.expirations.saturating_add(1);
     switchover.change_verification = None;
     switchover.drained_position.clear();
@@ -52,7 +56,7 @@ pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
     }
 }
 
-fn reopen(step: &mut SwitchStep) {
+pub(super) fn reopen(step: &mut SwitchStep) {
     *step = SwitchStep {
         kind: step.kind,
         state: S::Waiting as i32,

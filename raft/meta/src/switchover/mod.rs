@@ -3,28 +3,34 @@
 mod advance;
 mod begin;
 mod decide;
+mod emergency;
 mod expiry;
+mod open_items;
 mod order;
 mod prepared;
 mod report;
+mod source_watch;
 
 use oms_proto::{
     meta::{ComponentRecord, Desired, ProjectRecord},
     v1::{
-        ErrorInfo, Project, StepKind, SwitchStep, SwitchStepKind, SwitchStepState, Switchover,
+        ErrorInfo, Project, ProjectState, StepKind, SwitchStep, SwitchStepKind, SwitchStepState, Switchover,
         SwitchoverLogLine, SwitchoverState,
     },
 };
 use oms_types::ComponentKind;
 
 pub use begin::{DEFAULT_MAX_LAG_SECONDS, planned_switchover, switchover_missing};
+pub use emergency::emergency_switchover;
 pub use order::{SwitchoverOrder, SwitchoverWork, switchover_order};
 pub use prepared::{VerificationOrder, VerificationWork, prepares_constraints, verification_order};
 pub use report::MAX_PROGRAM_ITEMS;
+pub use source_watch::running_watch;
 
 pub(crate) use advance::{failed_component, next_switch};
 pub(crate) use decide::abandon;
 pub(crate) use expiry::expire_proof;
+pub(crate) use source_watch::clears_alert;
 
 /// Switchovers that a project remembers.
 const REMEMBERED: usize = 20;
@@ -156,12 +162,28 @@ fn end_own(record: &mut ProjectRecord) {
 
 /// Whether nothing is known of changes at the source behind the stop position, as far as anybody wants to know.
 fn is_quiet(switchover: &Switchover, step: &SwitchStep) -> bool {
-    switchover.stop_position.is_empty() || step.unchecked || !step.quiet_until.is_empty()
+    switchover.emergency
+        || switchover.stop_position.is_empty()
+        || step.unchecked
+        || !step.quiet_until.is_empty()
 }
 
 fn fails(step: &mut SwitchStep, error: ErrorInfo) {
     step.set_state(SwitchStepState::Failed);
     step.error = Some(error);
+}
+
+/// Whether the Store must neither advance nor drop its replication slot.
+pub fn keeps_slot(record: &ProjectRecord) -> bool {
+    reads_from_stop(record)
+        || prepared::opens_logs(record)
+        || record.public.as_ref().is_some_and(outlives_store)
+}
+
+/// Whether the slot stays after the switchover: the watch reads it, or the source is dead.
+fn outlives_store(project: &Project) -> bool {
+    let is_emergency = switched_over(project).is_some_and(|s| s.emergency);
+    running_watch(project).is_some() || is_emergency && project.state() == ProjectState::Finished
 }
 
 /// Whether a switchover of the project may still read the source's log from its stop position. Until writes are to stop it may

@@ -9,7 +9,7 @@ use oms_proto::{
 };
 use oms_types::ComponentKind;
 
-use super::{is_quiet, present, under_way, worker};
+use super::{is_quiet, prepared::schema_waits, present, under_way, worker};
 use crate::changes::settled;
 
 /// A task that the switchover component performs on the databases.
@@ -17,6 +17,8 @@ use crate::changes::settled;
 pub enum SwitchoverWork {
     /// Look whether the destination is close behind the source, and for what only the user can move.
     Precheck,
+    /// Apply the source's schema changes at the destination, and report the differences that remain.
+    ApplySchema,
     /// See to it that nobody writes, and say where the source's log ends then.
     StopWrites {
         /// Set the source read-only. Otherwise the user has stopped the writers.
@@ -77,6 +79,7 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         })
     };
     let work = match step.kind() {
+        SwitchStepKind::Prepared if runs && schema_waits(switchover) => Some(SwitchoverWork::ApplySchema),
         SwitchStepKind::Unspecified | SwitchStepKind::Prepared | SwitchStepKind::Verified => None,
         SwitchStepKind::Precheck => runs.then_some(SwitchoverWork::Precheck),
         SwitchStepKind::WritesStopped => runs.then_some(SwitchoverWork::StopWrites {
@@ -119,9 +122,9 @@ pub(super) fn objects_are_made(record: &ProjectRecord) -> bool {
     made || !has_schema(record)
 }
 
-/// Whether the user has done everything that only the user can do.
+/// Whether the user has done everything that only the user can do. An emergency cut-over lists that, and does not wait.
 pub(super) fn items_are_complete(switchover: &Switchover) -> bool {
-    switchover.items.iter().all(|i| i.completed_at_ms != 0)
+    switchover.emergency || switchover.items.iter().all(|i| i.completed_at_ms != 0)
 }
 
 /// Whether counters and programs are still to be brought to the destination.

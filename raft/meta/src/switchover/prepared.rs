@@ -42,7 +42,9 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
     let step = present(switchover)?;
     let runs = step.state() == SwitchStepState::Running;
     let work = match step.kind() {
-        SwitchStepKind::Prepared if runs && !constraints_wait(record, switchover) => {
+        SwitchStepKind::Prepared
+            if runs && !schema_waits(switchover) && !constraints_wait(record, switchover) =>
+        {
             VerificationWork::Prepare
         }
         SwitchStepKind::WritesStopped | SwitchStepKind::Drained => VerificationWork::Follow,
@@ -58,6 +60,14 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
     })
 }
 
+/// Whether the verification has yet to open the source's log. It takes a position, and then waits for the transactions that are
+/// open; a slot that advanced meanwhile would pass that position.
+pub(super) fn opens_logs(record: &ProjectRecord) -> bool {
+    let facts = worker(record, ComponentKind::FullVerification).and_then(|c| c.facts.as_ref());
+    verification_order(record).is_some_and(|o| o.work == VerificationWork::Prepare)
+        && !facts.is_some_and(|f| f.caught_up)
+}
+
 /// Whether a schema migration that works for the project's switchover does so before writes stop.
 pub fn prepares_constraints(record: &ProjectRecord) -> bool {
     let step = record.public.as_ref().and_then(under_way).and_then(present);
@@ -68,6 +78,11 @@ pub fn prepares_constraints(record: &ProjectRecord) -> bool {
 pub(super) fn verifies_changes(switchover: &Switchover) -> bool {
     let mut steps = switchover.steps.iter();
     steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.state() != SwitchStepState::Skipped)
+}
+
+/// The source's schema changes come before the constraints that waited, and before the verification for the same reason.
+pub(super) fn schema_waits(switchover: &Switchover) -> bool {
+    switchover.compares_schemas && !switchover.schema_applied
 }
 
 /// Constraints come first: their DDL would make the verification give up on their tables.

@@ -12,7 +12,7 @@ use super::{
     decide::canceled,
     end_workers, fails, note,
     prepared::verifies_changes,
-    present, present_mut, shown, step_mut, under_way_mut,
+    present, present_mut, shown, step_mut, under_way_mut, withdraw_confirmation,
 };
 use crate::{
     changes::restart,
@@ -29,9 +29,15 @@ impl MetaState {
     pub(crate) fn report_switchover(&mut self, now: i64, c: &ReportSwitchover) -> CommandResult {
         let reporter = match c.outcome {
             Some(Said::ChangeVerification(_) | Said::Prepared(_)) => ComponentKind::FullVerification,
+            Some(Said::Captured(_)) => ComponentKind::Store,
             _ => ComponentKind::Switchover,
         };
         let record = self.owned(&c.project, reporter, c.epoch)?;
+        match &c.outcome {
+            Some(Said::Watched(found)) => return super::source_watch::report(record, now, found),
+            Some(Said::Captured(end)) => return super::emergency::report_captured(record, now, end),
+            _ => {}
+        }
         let Some(switchover) = under_way_mut(record).filter(|s| s.number == c.number) else {
             return refuse(codes::api::CONFLICT, "this switchover is over");
         };
@@ -66,9 +72,18 @@ impl MetaState {
         }
         match (said, c.step()) {
             (Said::Failed(error), kind) => failed(switchover, now, kind, error),
+            (Said::Note(words), kind) => {
+                let words: String = words.chars().take(4 * MAX_TEXT).collect();
+                note_end(switchover, kind, now, &words);
+            }
             (Said::Done(words), kind @ SwitchStepKind::Precheck) if switchover.moves_programs => {
                 record_items(switchover, now, c);
                 over(switchover, now, kind, words);
+            }
+            (Said::SchemaApplied(words), SwitchStepKind::Prepared) if switchover.compares_schemas => {
+                switchover.schema_applied = true;
+                record_items(switchover, now, c);
+                note(switchover, now, format!("prepared: {words}"));
             }
             (Said::ProgramsCreated(words), SwitchStepKind::Objects) if switchover.moves_programs => {
                 // A report that comes twice must not reopen what was completed since.
@@ -141,6 +156,10 @@ impl MetaState {
                 );
             }
         }
+        // Incremental synchronization orders changes by the keys that it read when it began.
+        if c.keys_changed && !record.settle {
+            restart(record, now, false, "");
+        }
         bump(record, now)
     }
 }
@@ -152,7 +171,12 @@ fn record_items(switchover: &mut Switchover, now: i64, c: &ReportSwitchover) {
         item.completed_at_ms = if item.automatic { now } else { 0 };
         match switchover.items.iter_mut().find(|i| i.name == item.name) {
             Some(known) if known.completed_at_ms != 0 && !known.automatic => known.program = item.program,
-            Some(known) => *known = item,
+            // Only the comparison of the schemas knows what became of its items.
+            Some(known) if known.schema_difference && !item.schema_difference => {}
+            Some(known) => {
+                item.deferred = known.deferred;
+                *known = item;
+            }
             None => switchover.items.push(item),
         }
     }
@@ -161,7 +185,7 @@ fn record_items(switchover: &mut Switchover, now: i64, c: &ReportSwitchover) {
     }
 }
 
-fn bounded(error: &ErrorInfo) -> ErrorInfo {
+pub(super) fn bounded(error: &ErrorInfo) -> ErrorInfo {
     ErrorInfo {
         message: error.message.chars().take(4 * MAX_TEXT).collect(),
         ..error.clone()
@@ -175,6 +199,7 @@ fn failed(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, error: &E
         now,
         format!("{}: {} {}", shown(kind), error.code, error.message),
     );
+    withdraw_confirmation(switchover, now);
     if let Some(step) = present_mut(switchover) {
         fails(step, error);
     }

@@ -6,25 +6,26 @@ use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::{
     Address, Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, LinkProbe,
-    PreparedTransactions, Route, SchemaReader, SchemaSession, SinkSettings, SourceDatabase, SourceOptions,
-    TableRebuilder, WriteFreeze,
+    OpenTransactions, PreparedTransactions, Route, SchemaReader, SchemaSession, SinkSettings, SourceDatabase,
+    SourceOptions, TableRebuilder, WriteFreeze,
 };
 use oms_core::{
-    Capabilities, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Secret, Sink, Source,
-    SqlDialect, TableName, are_connected, codes,
+    Capabilities, ClaimToken, Failure, Position, PrecheckItem, PrecheckPlan, PrecheckSide, ProjectId, Secret,
+    Sink, Source, SqlDialect, TableName, ValueRules, are_connected, codes,
 };
 use oms_mysql::{
     MysqlCollator, MysqlSql,
     connection::{Endpoint, Flavor, Side, TlsMode, failure, identity},
     precheck::{check_replicas, run_source},
     replicas::{Standby, find_primary},
+    sink::MysqlValueRules,
 };
 use oms_plan::MessageOrigin;
 use oms_proto::v1::{self, CaptureMethod, Connection, ServerFacts};
 use oms_schema::ConvertOptions;
 
 use crate::{
-    MysqlFamilyMember, ddl::DdlSchemaReader, loop_test, route::MysqlFamilyRoute, schema,
+    MysqlFamilyMember, ddl::DdlSchemaReader, loop_test, open_transactions, route::MysqlFamilyRoute, schema,
     server::ServerSession,
 };
 
@@ -221,6 +222,22 @@ impl SourceDatabase for MysqlFamilyDatabase {
         })
     }
 
+    async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
+        open_transactions::list(&mut server, tables).await
+    }
+
+    async fn written_by_others(
+        &self,
+        project: &ProjectId,
+        tables: &[TableName],
+        since: &Position,
+    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+        self.member
+            .written_by_others(&self.endpoint, project, tables, since)
+            .await
+    }
+
     fn schema_reader(&self, log: Arc<dyn Source>) -> Option<Arc<dyn SchemaReader>> {
         Some(Arc::new(DdlSchemaReader {
             source: self.endpoint.clone(),
@@ -276,6 +293,11 @@ impl DestinationDatabase for MysqlFamilyDatabase {
         tell: &(dyn Fn(DdlWait) + Sync),
     ) -> Result<(), Failure> {
         schema::wait_for_ddl(&self.endpoint, tables, tell).await
+    }
+
+    async fn value_rules(&self) -> Result<Option<Box<dyn ValueRules>>, Failure> {
+        let rules = Box::pin(MysqlValueRules::of(&self.endpoint)).await?;
+        Ok(Some(Box::new(rules)))
     }
 
     async fn blocking_session(&self) -> Option<Failure> {

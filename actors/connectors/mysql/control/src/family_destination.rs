@@ -6,7 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_connector::{DataSource, SchemaCheck};
+use oms_connector::{DataSource, DriftAction, DriftReport, SchemaCheck};
 use oms_core::{Failure, ObjectName, PrecheckItem, PrecheckPlan, TableName, TableSchema};
 use oms_mysql::{
     connection::{Endpoint, Side},
@@ -24,11 +24,13 @@ use oms_schema::{
 
 use crate::{
     database::MysqlFamilyDatabase,
+    rehearsal::rehearse,
     schema,
     schema_check::{CheckedSource, ProjectSchemaCheck},
+    schema_drift,
     server::ServerSession,
     switchover::counters,
-    traits::destination_traits,
+    traits::{Refusals, destination_traits_with},
 };
 
 /// A source outside the MySQL family that translates its schema to MySQL DDL.
@@ -48,14 +50,33 @@ pub trait ForeignSource: Send + Sync {
         Vec::new()
     }
 
+    /// Whether its log has its DDL, so that DDL replication misses no change of a table.
+    fn logs_ddl(&self) -> bool {
+        true
+    }
+
     /// Returns the current databases, without the server's own.
     async fn databases(&self) -> Result<Vec<String>, Failure>;
 
     /// Returns the current tables of a database.
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure>;
+
+    /// Returns the current views of a database. The default is for sources that have none.
+    async fn views(&self, _database: &str) -> Result<BTreeSet<TableName>, Failure> {
+        Ok(BTreeSet::new())
+    }
 }
 
-/// The destination half of a route to a MySQL-family server. Changes nothing there.
+/// The traits of a source whose definitions are translated to MySQL's.
+pub(crate) fn translated_traits(source: &dyn ForeignSource) -> SourceTraits {
+    SourceTraits {
+        flavor: Flavor::MySql,
+        default_collations: BTreeMap::new(),
+        logged_generated: source.logged_generated(),
+    }
+}
+
+/// The destination half of a route to a MySQL-family server.
 #[derive(Clone)]
 pub struct MysqlFamilyDestination(pub(crate) Endpoint);
 
@@ -113,8 +134,37 @@ impl MysqlFamilyDestination {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+        Box::pin(self.plan_with(source, spec, selection, Refusals::Applied)).await
+    }
+
+    /// As [`oms_connector::Route::rehearse_schema`].
+    ///
+    /// # Errors
+    /// Those of [`Self::plan`].
+    pub async fn rehearse(
+        &self,
+        source: &dyn ForeignSource,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<(MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>), Failure> {
+        let (mut plan, mut existing) =
+            Box::pin(self.plan_with(source, spec, selection, Refusals::Ignored)).await?;
+        let outcome = rehearse(&self.0, &spec.name, &plan).await;
+        if outcome.outdates_plan {
+            (plan, existing) = self.plan(source, spec, selection).await?;
+        }
+        Ok((plan, existing, outcome.item))
+    }
+
+    async fn plan_with(
+        &self,
+        source: &dyn ForeignSource,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+        refusals: Refusals,
+    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
         let mut server = ServerSession::open(&self.0, Side::Destination).await?;
-        let destination = destination_traits(&mut server.conn, &server.info).await?;
+        let destination = destination_traits_with(&mut server.conn, &server.info, refusals).await?;
         let mut options = convert_options(spec, selection);
         options.renames.lower_case = destination.lower_case_names;
         let omit_views = spec.schema.as_ref().is_some_and(|s| s.omit_views);
@@ -132,11 +182,7 @@ impl MysqlFamilyDestination {
             schema::existing(&mut server.catalog(), selection, &options.renames).await?;
         let mut plan = plan(PlanRequest {
             objects,
-            source: &SourceTraits {
-                flavor: Flavor::MySql,
-                default_collations: BTreeMap::new(),
-                logged_generated: source.logged_generated(),
-            },
+            source: &translated_traits(source),
             destination: &destination,
             options: &options,
             existing_tables: &existing_tables,
@@ -147,6 +193,29 @@ impl MysqlFamilyDestination {
             object.record.notes.splice(0..0, notes);
         }
         Ok((plan, existing_tables.into_keys().collect()))
+    }
+
+    /// What [`oms_connector::Route::schema_drift`] gives for a route to this server.
+    ///
+    /// # Errors
+    /// Those of that method.
+    pub async fn schema_drift(
+        &self,
+        source: Arc<dyn ForeignSource>,
+        scope: &SwitchoverScope,
+        action: DriftAction,
+    ) -> Result<DriftReport, Failure> {
+        let source = CheckedSource::Foreign(source);
+        Box::pin(schema_drift::compare(&source, &self.0, scope, action)).await
+    }
+
+    /// What [`oms_connector::Route::schema_drift`] gives for a route from this server on which no definition is translated: an
+    /// item for each view that was created, changed or dropped here since the switchover.
+    ///
+    /// # Errors
+    /// Those of that method.
+    pub async fn changed_views(&self, scope: &SwitchoverScope) -> Result<DriftReport, Failure> {
+        Box::pin(schema_drift::changed_views(&self.0, scope)).await
     }
 
     /// Compares the tables of a project with what the source's definitions convert to.

@@ -1,72 +1,180 @@
 //! The GRANT statements for the accounts of a project.
 
 use oms_connector::{AccountRole, GrantRequest};
-use oms_mysql::{connection::Flavor, precheck::account_name};
+use oms_mysql::{
+    connection::Flavor,
+    precheck::{NEWER_OCEANBASE_PRIVILEGES, account_name},
+};
 use oms_sql::quote_identifier;
 
 /// The statements that give the account what the prechecks ask for. One text serves all versions of a flavor.
+///
+/// A client ends a script at its first error, so what only some servers accept comes last, oldest first.
 pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
-    let steps = request.steps;
+    let (mut own, others) = privileges(flavor, request);
+    let mut newer = NEWER_OCEANBASE_PRIVILEGES.to_vec();
+    newer.retain(|(privilege, _)| flavor == Flavor::OceanBase && own.contains(privilege));
+    own.retain(|privilege| newer.iter().all(|(other, _)| other != privilege));
 
+    let account = account_name(&request.account);
+    let grant = |privileges: &str, scope: &str| format!("GRANT {privileges} ON {scope} TO {account}");
+    let scopes: Vec<String> = request
+        .databases
+        .iter()
+        .map(|database| format!("{}.*", quote_identifier(database)))
+        .collect();
+    let mut statements = Vec::new();
+    for scope in &scopes {
+        statements.push(format!("{};", grant(&own.join(", "), scope)));
+    }
+    for (privileges, scope) in others {
+        statements.push(format!("{};", grant(privileges, scope)));
+    }
+    if request.switches_over {
+        statements.extend(for_stored_programs(flavor, &account));
+    }
+    if request.switches_over && !newer.is_empty() {
+        statements.push("-- A release that refuses one of these does not need it:".to_owned());
+    }
+    for (privilege, [first, second]) in newer {
+        let except = if privilege == "EVENT" {
+            ", but not seekdb 1.4"
+        } else {
+            ""
+        };
+        for scope in &scopes {
+            let statement = grant(privilege, scope);
+            statements.push(format!("{statement} /* from {first} and {second}{except} */;"));
+        }
+    }
+    if request.switches_over {
+        statements.extend(for_options(flavor, &account, &scopes));
+    }
+    statements
+}
+
+/// The privileges on each of the project's databases, and the others with their scopes.
+fn privileges(
+    flavor: Flavor,
+    request: &GrantRequest,
+) -> (Vec<&'static str>, Vec<(&'static str, &'static str)>) {
+    // Reverse replication exchanges the roles, and replicates DDL.
+    let (steps, switches) = (request.steps, request.switches_over);
+    let is_destination = request.role == AccountRole::Destination;
     let mut own = vec!["SELECT"];
-    let mut others: Vec<(&str, &str)> = Vec::new();
-    match request.role {
-        AccountRole::Source => {
-            own.push("SHOW VIEW");
-            if steps.incremental && flavor != Flavor::OceanBase {
-                others.push(("REPLICATION SLAVE, REPLICATION CLIENT", "*.*"));
-            }
-            // Without GTIDs, the position of a snapshot is found by the list of open transactions.
-            if steps.incremental && flavor == Flavor::Mysql {
-                others.push(("PROCESS", "*.*"));
-            }
+    let mut others = Vec::new();
+    if is_destination || switches {
+        own.extend(["INSERT", "UPDATE", "DELETE"]);
+        if steps.schema || request.replicates_ddl || switches {
+            own.extend([
+                "CREATE",
+                "ALTER",
+                "INDEX",
+                "DROP",
+                "REFERENCES",
+                "CREATE VIEW",
+                "SHOW VIEW",
+            ]);
+            // For the stored functions that views call.
+            own.push("CREATE ROUTINE");
         }
-        AccountRole::Destination => {
-            own.extend(["INSERT", "UPDATE", "DELETE"]);
-            if steps.schema || request.replicates_ddl {
-                own.extend([
-                    "CREATE",
-                    "ALTER",
-                    "INDEX",
-                    "DROP",
-                    "REFERENCES",
-                    "CREATE VIEW",
-                    "SHOW VIEW",
-                ]);
-                // For the stored functions that views call.
-                own.push("CREATE ROUTINE");
-            }
-            others.push(("SELECT, INSERT, UPDATE, DELETE, CREATE", "`omsnode_meta`.*"));
-        }
+        // The precheck of schema migration rehearses on a scratch table there.
+        let on_checkpoints = match is_destination && (steps.schema || switches) {
+            true => "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, INDEX, DROP",
+            false => "SELECT, INSERT, UPDATE, DELETE, CREATE",
+        };
+        others.push((on_checkpoints, "`omsnode_meta`.*"));
+    } else {
+        own.push("SHOW VIEW");
+    }
+    let is_captured = switches || (!is_destination && steps.incremental);
+    if is_captured && flavor != Flavor::OceanBase {
+        others.push(("REPLICATION SLAVE, REPLICATION CLIENT", "*.*"));
+    }
+    // It shows open transactions. Without GTIDs, MySQL's snapshots are placed in the log by them.
+    if switches || (is_captured && flavor == Flavor::Mysql) {
+        others.push(("PROCESS", "*.*"));
     }
     // Servers hide triggers, events and routines from accounts without these.
     own.push("TRIGGER");
+    // Not all releases of OceanBase have EVENT, and only a switchover cannot do without it.
+    if flavor != Flavor::OceanBase || switches {
+        own.push("EVENT");
+    }
+    if flavor == Flavor::OceanBase || switches {
+        own.push("EXECUTE");
+    }
+    if switches {
+        own.push("ALTER ROUTINE");
+    }
     match flavor {
-        Flavor::OceanBase => {
-            own.push("EXECUTE");
-            others.push(("SELECT", "`oceanbase`.*"));
-        }
-        Flavor::MariaDb => {
-            own.push("EVENT");
-            others.push(("SELECT", "`mysql`.`proc`"));
-        }
+        Flavor::OceanBase => others.push(("SELECT", "`oceanbase`.*")),
+        Flavor::MariaDb => others.push(("SELECT", "`mysql`.`proc`")),
         Flavor::Mysql | Flavor::TiDb => {
-            own.push("EVENT");
             // MySQL keeps routines in `mysql.proc` before 8.0, and has SHOW_ROUTINE from 8.0.20.
             others.push(("/*!80020 SHOW_ROUTINE, */ USAGE", "*.*"));
+            if switches {
+                others.push(("/*!80000 XA_RECOVER_ADMIN, */ USAGE", "*.*"));
+            }
         }
     }
-    let account = account_name(&request.account);
-    let statement = |privileges: &str, scope: &str| format!("GRANT {privileges} ON {scope} TO {account};");
-    let databases = request.databases.iter();
-    databases
-        .map(|database| statement(&own.join(", "), &format!("{}.*", quote_identifier(database))))
-        .chain(
-            others
-                .iter()
-                .map(|(privileges, scope)| statement(privileges, scope)),
-        )
-        .collect()
+    (own, others)
+}
+
+/// What lets a switchover create triggers, routines and events, and keep their definers.
+fn for_stored_programs(flavor: Flavor, account: &str) -> Vec<String> {
+    let mut lines = vec!["-- To move triggers, routines and events with their definers:".to_owned()];
+    if flavor != Flavor::OceanBase {
+        lines.push(format!("GRANT SELECT ON `mysql`.* TO {account};"));
+        lines.push("SET GLOBAL log_bin_trust_function_creators = ON;".to_owned());
+    }
+    match flavor {
+        // Only global SELECT shows the body of another account's routine, which switching back reads.
+        Flavor::OceanBase => lines.push(format!("GRANT SELECT, SUPER ON *.* TO {account};")),
+        Flavor::MariaDb => lines.extend([
+            format!("GRANT /*!100502 SET USER, */ USAGE ON *.* TO {account};"),
+            comment(&format!("Before 10.5.2: GRANT SUPER ON *.* TO {account};")),
+        ]),
+        // The privilege has had three names, and a versioned comment cannot say "before".
+        Flavor::Mysql | Flavor::TiDb => lines.extend([
+            format!(
+                "SET @statement = CONCAT('GRANT ', CASE WHEN VERSION() LIKE '5.%' THEN 'SUPER' \
+                 WHEN VERSION() REGEXP '^8[.][01][.]' THEN 'SET_USER_ID' ELSE 'SET_ANY_DEFINER' END, ' ON *.* TO {}');",
+                account.replace('\\', "\\\\").replace('\'', "''")
+            ),
+            "PREPARE definers FROM @statement;".to_owned(),
+            "EXECUTE definers;".to_owned(),
+            format!("GRANT /*!80016 SYSTEM_USER, */ USAGE ON *.* TO {account};"),
+        ]),
+    }
+    lines
+}
+
+/// What the options of a switchover need, as comments.
+fn for_options(flavor: Flavor, account: &str, scopes: &[String]) -> Vec<String> {
+    let read_only = match flavor {
+        Flavor::OceanBase => None,
+        Flavor::MariaDb => Some(("READ_ONLY ADMIN", "10.11")),
+        Flavor::Mysql | Flavor::TiDb => Some(("SYSTEM_VARIABLES_ADMIN, CONNECTION_ADMIN", "8.0")),
+    };
+    let mut lines = Vec::new();
+    if let Some((privileges, since)) = read_only {
+        lines.push(format!(
+            "Only for --set-read-only (before {since}, grant SUPER instead):"
+        ));
+        lines.push(format!("GRANT {privileges} ON *.* TO {account};"));
+    }
+    lines.push("Only for --move-accounts, with every privilege that the moved accounts have:".to_owned());
+    lines.push(format!("GRANT CREATE USER ON *.* TO {account};"));
+    for scope in scopes {
+        lines.push(format!("GRANT SELECT ON {scope} TO {account} WITH GRANT OPTION;"));
+    }
+    lines.iter().map(|line| comment(line)).collect()
+}
+
+/// A line break in a name must not end the comment.
+fn comment(text: &str) -> String {
+    format!("-- {}", text.replace(['\n', '\r'], " "))
 }
 
 #[cfg(test)]
@@ -85,6 +193,7 @@ mod tests {
                 ..Steps::default()
             },
             replicates_ddl: false,
+            switches_over: false,
         }
     }
 
@@ -99,5 +208,35 @@ mod tests {
         );
         let writer = grants(Flavor::Mysql, &request(AccountRole::Destination));
         assert!(writer[0].starts_with("GRANT SELECT, INSERT, UPDATE, DELETE, TRIGGER, EVENT ON"));
+    }
+
+    fn for_switchover(flavor: Flavor, database: &str) -> Vec<String> {
+        let request = GrantRequest {
+            databases: vec![database.to_owned()],
+            switches_over: true,
+            ..request(AccountRole::Source)
+        };
+        grants(flavor, &request)
+    }
+
+    #[test]
+    fn newer_privileges_of_oceanbase_come_last_and_alone() {
+        let mut statements = for_switchover(Flavor::OceanBase, "shop");
+        statements.retain(|line| !line.starts_with("--"));
+        let (older, newer) = statements.split_at(statements.len() - NEWER_OCEANBASE_PRIVILEGES.len());
+        for (statement, (privilege, [release, _])) in newer.iter().zip(NEWER_OCEANBASE_PRIVILEGES) {
+            let is_alone = statement.starts_with(&format!("GRANT {privilege} ON `shop`.*"));
+            assert!(is_alone && statement.contains(release), "{statement}");
+            assert!(older.iter().all(|other| !other.contains(privilege)), "{older:#?}");
+        }
+    }
+
+    #[test]
+    fn names_stay_text_in_comments_and_prepared_statements() {
+        let lines = for_switchover(Flavor::Mysql, "a\nb");
+        let mut comments = lines.iter().filter(|line| line.starts_with("--"));
+        assert!(comments.all(|line| !line.contains('\n')), "{lines:#?}");
+        let quoted = " TO ''o''''ms''@''10.%''');";
+        assert!(lines.iter().any(|line| line.ends_with(quoted)), "{lines:#?}");
     }
 }

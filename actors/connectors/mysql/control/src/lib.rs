@@ -4,6 +4,7 @@
 //! Another server that speaks their protocol and SQL implements [`MysqlFamilyMember`] and calls [`open`]; it then has
 //! routes to and from all others.
 
+mod application;
 mod catalog;
 mod column_changes;
 mod database;
@@ -13,11 +14,14 @@ mod grants;
 mod loop_test;
 mod member;
 mod mysql;
+mod open_transactions;
 mod precheck;
+mod rehearsal;
 mod route;
 mod routines;
 mod schema;
 mod schema_check;
+mod schema_drift;
 mod server;
 mod switchover;
 mod traits;

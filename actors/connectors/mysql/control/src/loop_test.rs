@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Writes a marker at one end under a name of the component's family, and looks for it in the log with the code that incremental
 /// synchronization uses. Nothing of it stays but what the log keeps.
 ///
-/// `tables` are those of this end. Idempotent: a later run under the same or a higher epoch begins again.
+/// `tables` are those of this end that both directions replicate. Idempotent: a later run under the same or a higher epoch begins again.
 pub(crate) async fn item(
     writer: ClaimToken,
     end: &MysqlFamilyDatabase,
@@ -75,18 +75,6 @@ pub(crate) async fn item(
     }
 }
 
-/// The part of the test that writes nothing, so that a switchover can ask for it while the applications still write.
-pub(crate) async fn engines(
-    end: &MysqlFamilyDatabase,
-    side: PrecheckSide,
-    tables: &[TableName],
-) -> Option<PrecheckItem> {
-    // Other items say why tables cannot be read.
-    let plain = plain_tables(end, tables).await.ok()?;
-    (end.capabilities().loop_prevention == LoopPrevention::LogMarker && !plain.is_empty())
-        .then(|| unmarked(side, &plain))
-}
-
 fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
     PrecheckItem {
         key: KEY,
@@ -98,7 +86,7 @@ fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
             "changes of tables without transactions carry no loop-prevention marker: {}",
             listed(tables)
         ),
-        action: "Convert them to InnoDB, remove them from the project, or switch over with `--no-reverse`."
+        action: "Convert them to InnoDB or remove them from the project. Reverse replication after a switchover needs neither."
             .to_owned(),
     }
 }
@@ -114,6 +102,9 @@ enum Seen {
 
 /// The tables that are not InnoDB.
 async fn plain_tables(end: &MysqlFamilyDatabase, tables: &[TableName]) -> Result<Vec<String>, Failure> {
+    if tables.is_empty() {
+        return Ok(Vec::new());
+    }
     let loaded = end.source(SourceOptions::default())?.load_tables(tables).await?;
     let plain = loaded.iter().filter(|t| !t.engine.eq_ignore_ascii_case("InnoDB"));
     Ok(plain.map(|t| format!("{} ({})", t.name, t.engine)).collect())

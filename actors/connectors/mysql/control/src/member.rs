@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_connector::{ConnectorDescriptor, SinkSettings, SourceOptions};
-use oms_core::{Failure, PrecheckItem, PrecheckPlan, Sink, Source};
+use oms_core::{Failure, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source, TableName};
 use oms_mysql::{
     catalog::Database,
     connection::{Endpoint, Flavor},
@@ -39,6 +39,17 @@ pub trait MysqlFamilyMember: Send + Sync {
         standby: Option<Endpoint>,
         options: SourceOptions,
     ) -> Result<Arc<dyn Source>, Failure>;
+
+    /// As [`oms_connector::SourceDatabase::written_by_others`].
+    async fn written_by_others(
+        &self,
+        _endpoint: &Endpoint,
+        _project: &ProjectId,
+        _tables: &[TableName],
+        _since: &Position,
+    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+        Ok(None)
+    }
 
     /// As [`oms_connector::DestinationDatabase::sink`].
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink>;

@@ -103,6 +103,12 @@ impl ServerSession {
         Ok(self.rows(statement).await?.map(drop))
     }
 
+    /// The number of the error with which the server refuses to prepare a statement, which has no quotes and is not executed.
+    pub(crate) async fn prepare_error(&mut self, statement: &str) -> Result<Option<u16>, Failure> {
+        let prepare = format!("PREPARE omsnode_probe FROM '{statement}'");
+        Ok(self.execute(&prepare).await?.err().map(|refusal| refusal.code))
+    }
+
     /// Executes statements up to the first that is refused.
     pub(crate) async fn execute_all(&mut self, statements: &[String]) -> StatementResult<()> {
         for statement in statements {

@@ -7,6 +7,9 @@ use oms_core::Failure;
 use oms_mysql::connection::{Flavor, ServerInfo, Side, failure};
 use oms_schema::{DestinationTraits, Flavor as Dialect, SourceTraits};
 
+use crate::rehearsal::recorded_refusals;
+
+const UNKNOWN_VARIABLE: u16 = 1193;
 const UNKNOWN_COLUMN: u16 = 1054;
 const SYNTAX_ERROR: u16 = 1064;
 const UNKNOWN_TYPE: u16 = 4161;
@@ -38,10 +41,63 @@ fn logged_generated(info: &ServerInfo) -> Vec<oms_core::GeneratedKind> {
     }
 }
 
+/// Whether traits take account of the constructs that the destination has refused in a rehearsal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusals {
+    Applied,
+    /// For the plan that is to be rehearsed.
+    Ignored,
+}
+
 pub(crate) async fn destination_traits(
     conn: &mut Conn,
     info: &ServerInfo,
 ) -> Result<DestinationTraits, Failure> {
+    destination_traits_with(conn, info, Refusals::Applied).await
+}
+
+pub(crate) async fn destination_traits_with(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    refusals: Refusals,
+) -> Result<DestinationTraits, Failure> {
+    let mut traits = family_traits(conn, info).await?;
+    let explicit = has_explicit_timestamp_defaults(conn, info.flavor).await;
+    traits.supports.timestamp_without_default = explicit.map_err(|e| failure(e, Side::Destination))?;
+    if refusals == Refusals::Applied {
+        for construct in recorded_refusals(conn).await? {
+            traits.supports.remove(construct);
+        }
+    }
+    Ok(traits)
+}
+
+/// Whether the sessions that execute DDL have `explicit_defaults_for_timestamp`.
+async fn has_explicit_timestamp_defaults(
+    conn: &mut Conn,
+    flavor: Flavor,
+) -> Result<bool, mysql_async::Error> {
+    match flavor {
+        Flavor::OceanBase | Flavor::TiDb => return Ok(true),
+        // The variable is global and read-only up to 10.6.8.
+        Flavor::MariaDb => match conn
+            .query_drop("SET SESSION explicit_defaults_for_timestamp = ON")
+            .await
+        {
+            Err(mysql_async::Error::Server(_)) => {}
+            set => return set.map(|()| true),
+        },
+        Flavor::Mysql => {}
+    }
+    let query = "SELECT @@explicit_defaults_for_timestamp + 0";
+    match conn.query_first::<u8, _>(query).await {
+        Err(mysql_async::Error::Server(error)) if error.code == UNKNOWN_VARIABLE => Ok(false),
+        value => value.map(|value| value == Some(1)),
+    }
+}
+
+/// What the newest releases of the server's family have, with this server's character sets and types.
+pub(crate) async fn family_traits(conn: &mut Conn, info: &ServerInfo) -> Result<DestinationTraits, Failure> {
     let side = Side::Destination;
     let collations = collations(conn, info, side).await?;
     let collations: BTreeSet<String> = collations.into_iter().map(|c| c.name).collect();

@@ -458,8 +458,17 @@ impl BinlogDecoder {
             return Err(EventError::corrupt("the name of a table is not UTF-8"));
         };
         let known = self.indexes.get(&TableName::new(database, table)).copied();
+        let (mut map, is_own) = (map.to_vec(), self.open.as_ref().is_some_and(|open| open.own));
         let holds = match known.and_then(|index| Some((index, self.tables.get(index)?))) {
-            Some((index, schema)) => Holds::Rows(Arc::new(TablePlan::new(index, schema, &event)?)),
+            Some((index, schema)) => match TablePlan::new(index, schema, &event) {
+                Ok(plan) => Holds::Rows(Arc::new(plan)),
+                // These rows are left out, whatever their definition. Without its map, the entry serves no other transaction.
+                Err(_) if is_own => {
+                    map.clear();
+                    Holds::Nothing
+                }
+                Err(error) => return Err(error),
+            },
             None => match &self.own {
                 Some(own) => own
                     .plan(&event)?
@@ -471,7 +480,7 @@ impl BinlogDecoder {
             event.table_id,
             MappedTable {
                 transaction: self.transaction,
-                map: map.to_vec(),
+                map,
                 holds,
             },
         );

@@ -118,8 +118,8 @@ impl Catalog<'_> {
             return Err(Failure::new(
                 code,
                 format!(
-                    "the body of the {kind} {full} is hidden from this account: GRANT SELECT ON mysql.proc (MariaDB, MySQL 5.7) or \
-                     GRANT SHOW_ROUTINE ON *.* (MySQL 8 and later)"
+                    "the body of the {kind} {full} is hidden from this account: GRANT SELECT ON mysql.proc (MariaDB, MySQL 5.7), \
+                     GRANT SHOW_ROUTINE ON *.* (MySQL 8 and later) or GRANT SELECT ON *.* (OceanBase)"
                 ),
             ));
         }

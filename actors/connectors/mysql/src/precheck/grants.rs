@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use mysql_async::{Conn, Error, prelude::Queryable};
 use oms_core::TableName;
 
+use super::oceanbase_privileges;
+use crate::connection::ServerInfo;
+
 /// The object to which a line of `SHOW GRANTS` applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GrantScope {
@@ -116,6 +119,18 @@ impl Grants {
         Self {
             entries: lines.iter().filter_map(|line| entry(line)).collect(),
         }
+    }
+
+    /// Adds the privileges that the server's release does not have: it neither grants them nor asks for them.
+    #[must_use]
+    pub fn with_implicit(mut self, info: &ServerInfo) -> Self {
+        let lacking = oceanbase_privileges::lacking(&info.version);
+        self.entries.push(Entry {
+            scope: GrantScope::Global,
+            privileges: lacking.into_iter().map(str::to_owned).collect(),
+            revoked: false,
+        });
+        self
     }
 
     /// Whether the privilege holds everywhere.

@@ -7,6 +7,7 @@ mod invalid_dates;
 mod ledger;
 mod log;
 mod objects;
+mod oceanbase_privileges;
 mod pair;
 mod privileges;
 mod replicas;
@@ -16,6 +17,7 @@ mod visibility;
 
 pub use grants::{GrantLine, GrantScope, Grants};
 pub(crate) use log::check_filters;
+pub use oceanbase_privileges::NEWER_OCEANBASE_PRIVILEGES;
 pub use privileges::account_name;
 pub use replicas::check_replicas;
 pub use run::{run, run_destination, run_source};

@@ -71,16 +71,12 @@ pub(super) async fn source(
         if !grants.has_global("REPLICATION SLAVE") && !grants.has_global("REPLICATION REPLICA") {
             missing.push("REPLICATION SLAVE ON *.*".to_owned());
         }
-        // MariaDB 10.5 renamed REPLICATION CLIENT; either name grants the same there.
-        let client = match info.flavor {
-            Flavor::MariaDb => "BINLOG MONITOR",
-            _ => "REPLICATION CLIENT",
-        };
+        // MariaDB 10.5 renamed REPLICATION CLIENT to BINLOG MONITOR; every release grants it by the old name.
         let may_ask = ["BINLOG MONITOR", "REPLICATION CLIENT", "SUPER"]
             .iter()
             .any(|p| grants.has_global(p));
         if !may_ask && !may_ask_status(conn).await? {
-            missing.push(format!("{client} ON *.*"));
+            missing.push("REPLICATION CLIENT ON *.*".to_owned());
         }
         ledger.none_of(
             "DB_ACCOUNT_INCR_READ_PRIVILEGE",

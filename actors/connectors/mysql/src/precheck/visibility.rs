@@ -66,7 +66,7 @@ async fn find(
     if info.flavor == Flavor::TiDb {
         return Ok(Vec::new());
     }
-    let grants = Grants::of(conn).await?;
+    let grants = Grants::of(conn).await?.with_implicit(info);
     let account: Option<String> = conn.query_first("SELECT CURRENT_USER()").await?;
     let account = account_name(&account.unwrap_or_default());
     let has_events = match conn

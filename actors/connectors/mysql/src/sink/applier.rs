@@ -12,6 +12,7 @@ use super::{
     invalid_dates,
     journal::Journal,
     lookup_index::LookupIndexer,
+    non_transactional::NonTransactionalWriter,
     packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue},
     plan::{TablePlan, TablePlans},
     repeats,
@@ -56,6 +57,8 @@ pub(crate) struct MysqlApplier {
     journal: Option<Journal>,
     /// Adds indexes to tables without a key.
     indexer: Option<LookupIndexer>,
+    /// Writes the tables without transactions, if there are any.
+    non_transactional: Option<NonTransactionalWriter>,
     /// The open transaction has changed rows.
     has_written: bool,
 }
@@ -77,6 +80,7 @@ impl MysqlApplier {
         resolver: Option<ConflictResolver>,
         journal: Option<Journal>,
         indexer: Option<LookupIndexer>,
+        non_transactional: Option<NonTransactionalWriter>,
     ) -> Self {
         let blocks = session.dialect().executes_blocks(&session.server);
         Self {
@@ -90,8 +94,16 @@ impl MysqlApplier {
             resolver,
             journal,
             indexer,
+            non_transactional,
             has_written: false,
         }
+    }
+
+    fn has_non_transactional(&self, ops: &[RowOp]) -> bool {
+        self.non_transactional.is_some()
+            && ops
+                .iter()
+                .any(|op| NonTransactionalWriter::takes(&self.plans, op))
     }
 
     /// Sees to it that these changes find their rows by an index. `begins`: they are the first of their transaction.
@@ -151,6 +163,7 @@ impl MysqlApplier {
         if !self.blocks
             || self.session.one_by_one
             || has_actions(ops)
+            || self.has_non_transactional(ops)
             || rows.map(Row::size).sum::<usize>() > block::MOST_BYTES
         {
             return Ok(None);
@@ -197,6 +210,22 @@ impl MysqlApplier {
     }
 
     async fn write_within(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        if !self.has_non_transactional(ops) {
+            return self.write_transactional(ops).await;
+        }
+        let (apart, within): (Vec<RowOp>, Vec<RowOp>) = ops
+            .iter()
+            .cloned()
+            .partition(|op| NonTransactionalWriter::takes(&self.plans, op));
+        // First what can be undone if a value is refused.
+        self.write_transactional(&within).await?;
+        match &mut self.non_transactional {
+            Some(writer) => writer.write(&self.plans, apart).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn write_transactional(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         if has_actions(ops) {
             if self.resolver.is_some() || self.journal.is_some() {
                 return Err(impossible(
@@ -567,7 +596,7 @@ impl Applier for MysqlApplier {
     }
 
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        if self.resolver.is_some() || has_actions(ops) {
+        if self.resolver.is_some() || has_actions(ops) || self.has_non_transactional(ops) {
             // What is undone for a conflict must not be the beginning, and actions read before they write.
             self.begin_with(has_actions(ops) && self.plans.cascades.may_scan_long)
                 .await?;

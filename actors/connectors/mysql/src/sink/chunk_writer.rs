@@ -73,7 +73,8 @@ impl MysqlChunkWriter {
 
     /// Writes rows as parameters or as a text, if the server takes them as they are. `false`: nothing was written.
     async fn write_as_is(&mut self, table: u32, rows: &[Row]) -> Result<bool, Failure> {
-        if rows.is_empty() {
+        // Both ways rely on a savepoint.
+        if rows.is_empty() || !self.plans.get(table)?.transactional {
             return Ok(false);
         }
         if self.by_statement > 0 {
@@ -287,8 +288,8 @@ impl ChunkWriter for MysqlChunkWriter {
         if self.current.is_some() {
             return Err(impossible("a chunk was begun within another"));
         }
-        self.plans.get(table)?;
-        self.fence.begin(&mut self.session).await?;
+        let plan = self.plans.get(table)?;
+        self.fence.begin_for(&mut self.session, plan).await?;
         self.current = Some((table, existing));
         self.void = false;
         Ok(())

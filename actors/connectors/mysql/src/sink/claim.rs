@@ -19,6 +19,7 @@ use super::{
     journal::{self, Journal},
     locker::LockAnnouncement,
     lookup_index::LookupIndexer,
+    non_transactional::NonTransactionalWriter,
     plan::TablePlans,
     receipt,
     record::MysqlRecordWriter,
@@ -271,6 +272,12 @@ impl Claim for MysqlClaim {
         let resolver = rule.map(|rule| ConflictResolver::new(rule, self.holder.clone(), lane));
         let keeps = || Journal::new(&self.shared.meta, &self.holder.component);
         let journal = self.shared.journals.then(keeps);
+        let mut non_transactional = None;
+        if resolver.is_none() && self.plans.iter().any(|plan| !plan.transactional) {
+            let mut session = self.session().await?;
+            let (fence, row) = self.writer_row(&mut session).await?;
+            non_transactional = Some(NonTransactionalWriter::new(session, fence, row));
+        }
         Ok(Box::new(MysqlApplier::new(
             session,
             fence,
@@ -278,6 +285,7 @@ impl Claim for MysqlClaim {
             resolver,
             journal,
             LookupIndexer::new(&self.shared, &self.server),
+            non_transactional,
         )))
     }
 
@@ -324,7 +332,7 @@ impl Claim for MysqlClaim {
         delete.extend_from_slice(&plan.target);
         delete.extend_from_slice(format!(" LIMIT {CLEAR_ROWS}").as_bytes());
         loop {
-            fence.begin(&mut session).await?;
+            fence.begin_for(&mut session, plan).await?;
             let outcome = session
                 .run(&delete)
                 .await

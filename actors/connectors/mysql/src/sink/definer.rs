@@ -48,8 +48,8 @@ impl MysqlDefiner {
         let fence = Fence::open(&mut session, holder, row.lane()).await?;
         for setting in settings {
             match session.run(setting.as_bytes()).await {
-                // Unknown here, or not for this account; the server then refuses what it cannot create.
-                Err(error) if matches!(error.number, Some(1193 | 1227)) => {}
+                // Unknown or read-only here, or not for this account; the server then refuses what it cannot create.
+                Err(error) if matches!(error.number, Some(1193 | 1227 | 1238)) => {}
                 other => drop(other?),
             }
         }

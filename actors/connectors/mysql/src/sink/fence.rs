@@ -17,6 +17,7 @@ use super::{
     block::CompoundStatement,
     literal,
     locker::LockAnnouncement,
+    plan::TablePlan,
     session::{Session, SqlError, StatementOutcome},
 };
 
@@ -198,6 +199,40 @@ impl Fence {
             return Err(self.holder.fenced());
         }
         Ok(())
+    }
+
+    /// Begins a transaction that locks the row without changing it, so that it may write tables without transactions. It must
+    /// do so before it writes any other, and set no savepoint.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004`.
+    pub(crate) async fn lock(&mut self, session: &mut Session) -> Result<(), Failure> {
+        self.check_others(session).await?;
+        session.run(b"BEGIN").await?;
+        let sql = format!(
+            "SELECT turn FROM {} WHERE {} FOR UPDATE",
+            session.meta().fence(),
+            self.row()
+        );
+        let held: Vec<(u64,)> = session.rows(sql).await?;
+        let Some(&(turn,)) = held.first() else {
+            session.run(b"ROLLBACK").await?;
+            return Err(self.holder.fenced());
+        };
+        self.turn = turn;
+        Ok(())
+    }
+
+    /// Begins a transaction that writes one table first.
+    pub(crate) async fn begin_for(
+        &mut self,
+        session: &mut Session,
+        table: &TablePlan,
+    ) -> Result<(), Failure> {
+        match table.transactional {
+            true => self.begin(session).await,
+            false => self.lock(session).await,
+        }
     }
 
     /// What begins a transaction ahead of its first changes in one packet: [`TransactionPrelude::STATEMENTS`] statements.

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::connection::Flavor;
 
-const OLD_FORMAT: UnfitValue = UnfitValue(
+pub(super) const OLD_FORMAT: UnfitValue = UnfitValue(
     "a date that does not exist, which this column cannot hold. From OceanBase 4.2.5 and 4.3.5.1 on, run ALTER SYSTEM SET \
      _enable_mysql_compatible_dates = true and MODIFY the column to its own type; otherwise correct the date at the source and \
      copy the table again",
@@ -65,7 +65,7 @@ pub(super) async fn check(
 }
 
 /// Both formats hold the zero date.
-fn is_invalid(value: Value<'_>) -> bool {
+pub(super) fn is_invalid(value: Value<'_>) -> bool {
     let date = match value {
         Value::Date(date) => date,
         Value::DateTime(time) => time.date,

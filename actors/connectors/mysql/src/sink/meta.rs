@@ -6,7 +6,7 @@ use oms_core::TableName;
 use super::literal;
 
 /// The table that every transaction of a sink changes first.
-pub(crate) const FENCE_TABLE: &str = "fence_v1";
+pub const FENCE_TABLE: &str = "fence_v1";
 /// The table of what was written, where both directions of a link run and no log tells them apart.
 pub const JOURNAL_TABLE: &str = "journal_v1";
 

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use oms_charset::Decoder;
-use oms_core::{Column, ColumnType, Failure, Row, RowBuilder, TableName, TablePair, Value, codes};
+use oms_core::{
+    Column, ColumnType, Failure, Row, RowBuilder, StorageEngineClass, TableName, TablePair, Value, codes,
+};
 use smallvec::SmallVec;
 
 use super::{
@@ -26,6 +28,8 @@ pub(crate) struct TablePlan {
     pub(crate) name: TableName,
     /// The destination, quoted.
     pub(crate) target: Vec<u8>,
+    /// Its changes roll back with the checkpoint.
+    pub(crate) transactional: bool,
     /// Written columns, in the order of the pair.
     pub(crate) columns: Vec<ColumnPlan>,
     /// Indexes into `columns`.
@@ -163,6 +167,7 @@ impl TablePlan {
         let key_plans = || pair.key.iter().flatten().filter_map(|i| columns.get(*i));
         Ok(Self {
             name,
+            transactional: StorageEngineClass::of(&pair.destination.engine) != StorageEngineClass::TableLocks,
             unique_columns,
             coarse_keys: collision::coarse_keys(pair, server, is_the_key)?,
             keeps_order,

@@ -19,7 +19,7 @@ const KIND: UnfitValue =
     UnfitValue("values of the source column's type have no exact form in the destination's type");
 const RANGE: UnfitValue = UnfitValue("out of the range of the destination's type");
 const DIGITS: UnfitValue = UnfitValue("more digits than the destination's type holds");
-const LONG: UnfitValue = UnfitValue("longer than the destination's type allows");
+pub(super) const LONG: UnfitValue = UnfitValue("longer than the destination's type allows");
 const SPECIAL: UnfitValue =
     UnfitValue("NaN, an infinity, or beyond the digits, years or dimensions that the destination has");
 const MEMBER: UnfitValue = UnfitValue("not a member of the destination's ENUM or SET");
@@ -319,7 +319,7 @@ pub(crate) fn checked_date_time(value: CivilDateTime, digits: u8) -> Result<Civi
     Ok(value)
 }
 
-fn fits_tier(length: usize, tier: u8) -> Result<(), UnfitValue> {
+pub(super) fn fits_tier(length: usize, tier: u8) -> Result<(), UnfitValue> {
     let most = (1u64 << (u32::from(tier).clamp(1, 4) * 8)) - 1;
     if length as u64 <= most { Ok(()) } else { Err(LONG) }
 }

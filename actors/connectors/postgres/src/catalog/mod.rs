@@ -3,6 +3,7 @@
 //! The queries have no CTE, `unnest` or aggregate of arrays, and select newer catalogue columns only where they exist,
 //! because Greenplum derives from old releases.
 
+mod behaviour;
 mod constraints;
 mod indexes;
 mod large_objects;
@@ -11,6 +12,7 @@ mod relations;
 mod tables;
 mod types;
 
+pub(crate) use behaviour::{Behaviour, behaviours};
 pub(crate) use constraints::{Constraint, constraints};
 pub(crate) use indexes::Index;
 pub(crate) use large_objects::{OidContents, oid_columns};

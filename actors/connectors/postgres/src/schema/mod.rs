@@ -92,6 +92,8 @@ impl ForeignSource for PostgresDatabase {
             options,
         };
         let types = ColumnTypes::of(&selected);
+        let all: Vec<u32> = relations.values().map(|relation| relation.oid).collect();
+        let behaviours = catalog::behaviours(&session, &all).await?;
         let mut objects = Vec::new();
         for schema in names.iter().map(|name| &name.database).collect::<BTreeSet<_>>() {
             let name = oms_sql::quote_identifier(schema);
@@ -115,6 +117,13 @@ impl ForeignSource for PostgresDatabase {
                     Vec::new(),
                 ),
             };
+            let mut notes = notes::ConversionNotes(notes);
+            for behaviour in behaviours
+                .iter()
+                .filter(|b| relation.is_some_and(|r| r.oid == b.relation))
+            {
+                notes.lost_behaviour(behaviour);
+            }
             objects.push((
                 object(
                     if *is_view {
@@ -125,14 +134,27 @@ impl ForeignSource for PostgresDatabase {
                     name,
                     definition,
                 ),
-                notes,
+                notes.0,
             ));
         }
         Ok(objects)
     }
 
+    fn logs_ddl(&self) -> bool {
+        false
+    }
+
     async fn databases(&self) -> Result<Vec<String>, Failure> {
         crate::slot::user_schemas(&self.session().await?).await
+    }
+
+    async fn views(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+        let objects = catalog::objects(&self.session().await?, &[database.to_owned()]).await?;
+        let objects = objects.into_values().flatten();
+        Ok(objects
+            .filter(|o| o.object_type == ObjectType::View)
+            .map(|o| o.name)
+            .collect())
     }
 
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {

@@ -2,6 +2,8 @@
 
 use oms_schema::ConversionNote;
 
+use crate::catalog::Behaviour;
+
 #[derive(Default)]
 pub(super) struct ConversionNotes(pub(super) Vec<ConversionNote>);
 
@@ -29,6 +31,31 @@ impl ConversionNotes {
     /// It is left out.
     pub(super) fn lost(&mut self, object: &str, what: &str, from: &str) {
         self.add(object, what, (from, ""), true);
+    }
+
+    /// The destination has nothing like it.
+    pub(super) fn lost_behaviour(&mut self, behaviour: &Behaviour) {
+        let (name, from) = (oms_sql::quote_identifier(&behaviour.name), &behaviour.definition);
+        match behaviour.kind.as_str() {
+            "row-security" => self.lost("table", "row-level security; every account finds all rows", from),
+            "policy" => self.lost(
+                &format!("policy {name}"),
+                "row-level policy; nothing enforces it",
+                from,
+            ),
+            "nulls" => self.weakened(
+                &format!("key {name}"),
+                "unique index with NULLS NOT DISTINCT",
+                from,
+                "rows with NULL may repeat",
+            ),
+            "view-security" => self.weakened("view", "whose rights it reads with", from, "DEFINER"),
+            _ => self.lost(
+                &format!("rule {name}"),
+                "rule; statements are not rewritten",
+                from,
+            ),
+        }
     }
 
     /// A comment within the destination's limits: so many characters, none beyond U+FFFF.

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use oms_connector::{ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName};
 use oms_mysql_control::MysqlFamilyDestination;
-use oms_plan::{SwitchoverScope, items};
-use oms_proto::v1::SwitchoverItem;
+use oms_plan::{SwitchoverScope, items, kept};
+use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 
 use super::{nothing_to_activate, report, sequences::sequences, source_databases, untranslated};
 use crate::{catalog, connection::Side, database::PostgresDatabase};
@@ -116,6 +116,39 @@ impl ServerObjects for FromPostgresObjects {
     }
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
+        Ok(nothing_to_activate())
+    }
+
+    async fn keep(&self) -> Result<KeptObjects, Failure> {
+        let (wanted, mut left) = self.inventory().await?;
+        for item in left.iter_mut().filter(|item| item.name.starts_with("sequence/")) {
+            item.what
+                .push_str(", or after those that the source has given since it was last read");
+        }
+        Ok(KeptObjects {
+            counters: wanted
+                .iter()
+                .map(|(table, next)| kept::counter(table, "", *next))
+                .collect(),
+            items: left,
+            ..Default::default()
+        })
+    }
+
+    async fn create_kept(&self, objects: &KeptObjects) -> Result<ObjectsReport, Failure> {
+        let (least, mut left) = (kept::least_numbers(&self.scope, objects), Vec::new());
+        let raised = self
+            .destination
+            .raise_counters(&self.scope, least, &mut left)
+            .await?;
+        Ok(ObjectsReport {
+            summary: format!("AUTO_INCREMENT counters that were raised: {raised}"),
+            items: left,
+            accounts: Vec::new(),
+        })
+    }
+
+    async fn activate_kept(&self) -> Result<ObjectsReport, Failure> {
         Ok(nothing_to_activate())
     }
 }

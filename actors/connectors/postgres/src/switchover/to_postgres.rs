@@ -1,13 +1,13 @@
 //! A switchover from the MySQL family to PostgreSQL.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use async_trait::async_trait;
 use oms_connector::{DataSource, ObjectsReport, ServerObjects};
 use oms_core::{Failure, TableName};
 use oms_mysql_control::MysqlFamilyDestination;
-use oms_plan::{SwitchoverScope, items};
-use oms_proto::v1::SwitchoverItem;
+use oms_plan::{SwitchoverScope, items, kept};
+use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 
 use super::{
     nothing_to_activate, report,
@@ -38,20 +38,26 @@ impl ToPostgresObjects {
         Ok(untranslated(&self.scope, routines))
     }
 
-    /// Advances the sequences of the project's tables past the source's counters and past all rows, and says how many.
-    async fn advance_sequences(&self, left: &mut Vec<SwitchoverItem>) -> Result<usize, Failure> {
-        let sources: BTreeMap<TableName, TableName> = self
-            .scope
-            .all_tables()
+    /// The source's counters with their columns, by the destination's tables.
+    async fn counters(&self) -> Result<BTreeMap<TableName, (String, u128)>, Failure> {
+        let tables = self.scope.all_tables();
+        let sources: Vec<TableName> = tables.iter().map(|(from, _)| from.clone()).collect();
+        let mut found = self.family.counters(Side::Source, &sources).await?;
+        let renamed = tables
             .into_iter()
-            .map(|(from, to)| (to, from))
-            .collect();
-        let counters = self
-            .family
-            .counters(Side::Source, &Vec::from_iter(sources.values().cloned()))
-            .await?;
+            .filter_map(|(from, to)| Some((to, found.remove(&from)?)));
+        Ok(renamed.collect())
+    }
+
+    /// Advances the sequences of the project's tables past these counters and past all rows, and says how many.
+    async fn advance_sequences(
+        &self,
+        counters: &BTreeMap<TableName, (String, u128)>,
+        left: &mut Vec<SwitchoverItem>,
+    ) -> Result<usize, Failure> {
+        let tables: BTreeSet<TableName> = self.scope.all_tables().into_iter().map(|(_, to)| to).collect();
         let session = writing_session(&self.destination).await?;
-        let schemas: Vec<String> = sources.keys().map(|table| table.database.clone()).collect();
+        let schemas: Vec<String> = tables.iter().map(|table| table.database.clone()).collect();
         let mut advanced = 0;
         for sequence in sequences(&session, &schemas).await? {
             let what = "advance it past the numbers that were given at the source".to_owned();
@@ -66,9 +72,9 @@ impl ToPostgresObjects {
             }
             let mut given = vec!["NULL".to_owned()];
             for (table, column) in &sequence.columns {
-                let Some(source) = sources.get(table) else {
+                if !tables.contains(table) {
                     continue;
-                };
+                }
                 given.push(format!(
                     "(SELECT max({})::numeric FROM {})",
                     sql::identifier(column),
@@ -76,7 +82,7 @@ impl ToPostgresObjects {
                 ));
                 given.extend(
                     counters
-                        .get(source)
+                        .get(table)
                         .filter(|(name, _)| name == column)
                         .map(|(_, next)| format!("{next} - 1")),
                 );
@@ -132,11 +138,39 @@ impl ServerObjects for ToPostgresObjects {
 
     async fn create(&self) -> Result<ObjectsReport, Failure> {
         let mut left = self.routines().await?;
-        let advanced = self.advance_sequences(&mut left).await?;
+        let advanced = self.advance_sequences(&self.counters().await?, &mut left).await?;
         report(&format!("sequences that were advanced: {advanced}"), left)
     }
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
+        Ok(nothing_to_activate())
+    }
+
+    async fn keep(&self) -> Result<KeptObjects, Failure> {
+        let (left, counters) = (self.routines().await?, self.counters().await?);
+        Ok(KeptObjects {
+            counters: counters
+                .iter()
+                .map(|(table, (column, next))| kept::counter(table, column, *next))
+                .collect(),
+            items: left,
+            ..Default::default()
+        })
+    }
+
+    async fn create_kept(&self, objects: &KeptObjects) -> Result<ObjectsReport, Failure> {
+        let mut left = Vec::new();
+        let advanced = self
+            .advance_sequences(&kept::counters(objects), &mut left)
+            .await?;
+        Ok(ObjectsReport {
+            summary: format!("sequences that were advanced: {advanced}"),
+            items: left,
+            accounts: Vec::new(),
+        })
+    }
+
+    async fn activate_kept(&self) -> Result<ObjectsReport, Failure> {
         Ok(nothing_to_activate())
     }
 }

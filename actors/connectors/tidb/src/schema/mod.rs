@@ -69,6 +69,16 @@ impl ForeignSource for TidbSchemaSource {
         oms_mysql_control::user_databases(&mut Catalog::new(&mut conn, Flavor::TiDb, Side::Source)).await
     }
 
+    async fn views(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+        let mut conn = open(&self.0).await?;
+        let mut catalog = Catalog::new(&mut conn, Flavor::TiDb, Side::Source);
+        let objects = catalog.objects(database).await?.into_iter();
+        Ok(objects
+            .filter(|o| o.object_type == ObjectType::View)
+            .map(|o| o.name)
+            .collect())
+    }
+
     async fn tables(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
         let mut conn = open(&self.0).await?;
         let mut catalog = Catalog::new(&mut conn, Flavor::TiDb, Side::Source);

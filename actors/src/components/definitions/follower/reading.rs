@@ -96,7 +96,8 @@ impl EarlyDdl {
                     true => SchemaEffect::Definition,
                     false => SchemaEffect::Removal,
                 },
-                may_rename: !objects.is_disjoint(&self.renamed),
+                // Many statements are one change here. One that renames another table does not get past a filter.
+                may_rename: !are_views && self.renamed.iter().any(|name| states.is_filtered(name)),
                 objects,
                 are_views,
                 position: None,

@@ -26,6 +26,7 @@ export function Grants(): ReactNode {
           account: value("account"),
           databases: items(value("databases")),
           replicatesDdl: value("ddl") !== "",
+          switchesOver: value("switchover") !== "",
         })
       }
       result={({ statements }) => (
@@ -42,6 +43,7 @@ export function Grants(): ReactNode {
       <Field name="account" label={t("Account")} defaultValue="oms" isRequired />
       <Field name="databases" label={t("Databases")} hint={t("Separated by commas.")} isRequired />
       <Check name="ddl" label={t("DDL is replicated")} />
+      <Check name="switchover" label={t("The project switches over and back")} />
     </Action>
   );
 }

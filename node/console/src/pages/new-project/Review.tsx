@@ -13,6 +13,7 @@ import { Action } from "../../ui/Action";
 import { Code } from "../../ui/Code";
 import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
+import { Assessment } from "../project/Assessment";
 import { ConversionTotals } from "../project/Conversions";
 import { PrecheckTable } from "../project/Prechecks";
 import { forgetDraft, type Draft } from "./draft";
@@ -72,6 +73,7 @@ export function Review({ spec, edit }: Draft): ReactNode {
       <Card title={t("Preview")} actions={<ConversionTotals summary={preview.data?.at(-1)?.summary} />}>
         <Loaded from={preview}>{(items) => <Preview items={items} />}</Loaded>
       </Card>
+      {!spec.kafka && !spec.rocketmq && <Assessment key={yaml} spec={spec} />}
       <Card title={t("The project as YAML")}>
         <Code text={yaml} />
       </Card>

@@ -7,6 +7,7 @@ import { t } from "../../text/translate";
 import { Empty, Page, Tabs } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
+import { Assessment } from "./Assessment";
 import { Ddl } from "./Ddl";
 import { Failure } from "./Failure";
 import { LifeCycle } from "./LifeCycle";
@@ -28,6 +29,7 @@ function views(project: Project, snapshot: ProjectSnapshot): [string, string, Re
     ["", t("Summary"), <Summary project={project} snapshot={snapshot} />],
     ["tables", t("Tables"), <Tables project={project} />],
     ["precheck", t("Precheck"), <Prechecks project={project} />],
+    ["assessment", t("Assessment"), writesRows && <Assessment project={project.id} />],
     ["objects", t("Objects"), has(StepKind.STRUCT_TRANSFER) && writesRows && <Objects project={project} />],
     ["ddl", "DDL", has(StepKind.INCR_TRANSFER) && <Ddl project={project} />],
     ["verification", t("Verification"), has(StepKind.FULL_VERIFIER) && <Verification project={project} />],

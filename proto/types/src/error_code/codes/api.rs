@@ -52,4 +52,7 @@ area! {
     ADDITION_FAILED = "OMS-API-0017", StopAndAsk, "the addition of objects has failed",
         "The added tables are not replicated yet. The message has the cause.",
         "Remove the cause and run `omsnode project objects retry PROJECT`; after `OMS-IMPORT-0001` that accepts the rows at the destination. Or give the addition up with `omsnode project objects abort PROJECT`.";
+    NOT_ASSESSABLE = "OMS-API-0018", StopAndAsk, "this cannot be assessed",
+        "The destination, the state of the project or a server does not allow the check.",
+        "Do what the message says, or leave out --replay and --log.";
 }

@@ -4,4 +4,16 @@ area! {
     FAILED = "OMS-PRECHECK-0001", StopAndAsk, "a precheck failed",
         "One or more items did not pass.",
         "Fix what the items name, then resume; items marked skippable can be skipped by name.";
+    BLOCKERS = "OMS-PRECHECK-0002", StopAndAsk, "the assessment has found blockers",
+        "The migration would stop, or the application would get errors at the destination.",
+        "Fix the blockers at the top of the report, then assess again.";
+    VALUES_UNFIT = "OMS-PRECHECK-0003", StopAndAsk, "values will not fit",
+        "The source has rows that the destination's columns or unique keys would refuse.",
+        "Correct the rows at the source, leave them or the column out, or give the destination's column another type or collation. --show-literals names the first row.";
+    STATEMENT_REFUSED = "OMS-PRECHECK-0004", StopAndAsk, "the destination refuses statements of the application",
+        "The source takes them, and the destination lacks their syntax, a function or an object.",
+        "Rewrite them in the application before the switchover. Those that only a person or a tool has run may be ignored.";
+    RESULT_DIFFERS = "OMS-PRECHECK-0005", StopAndAsk, "a query has another result at the destination",
+        "The rows differ, or the servers compare, sort or compute differently.",
+        "Verify the project. If both sides are equal, look at the collations and functions that the query uses.";
 }

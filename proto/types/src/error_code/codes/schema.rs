@@ -8,7 +8,7 @@ area! {
         "The destination has no type that holds the values of the source's type exactly.",
         "Exclude the table, or create it by hand with a suitable type and skip the object.";
     ENGINE_NOT_SUPPORTED = "OMS-SCHEMA-0003", StopAndAsk, "a storage engine is not supported",
-        "The engine is not InnoDB, MyISAM, Aria or MEMORY, or the table needs transactions: for reverse replication, or as a destination table without a key.",
+        "The engine is not InnoDB, MyISAM, Aria or MEMORY, or the table needs transactions: for bidirectional replication, or as a destination table without a key.",
         "Convert the table to InnoDB or exclude it.";
     STATEMENT_NOT_UNDERSTOOD = "OMS-SCHEMA-0004", StopAndAsk, "a table definition is not understood",
         "The source's definition holds a construct that the converter does not know.",
@@ -31,4 +31,7 @@ area! {
     DEFINITION_UNKNOWN = "OMS-SCHEMA-0010", StopAndAsk, "the definition under which rows were logged is not known",
         "The schema history lacks the table at this position, because the history began later or a statement could not be parsed, and DDL has changed the table since. None of these rows was applied.",
         "Alter the destination's table to match the source's (with the step `schema`, you can drop it instead), then `omsnode project recopy PROJECT --table DB.TABLE` (from TiDB: `--all`). To a queue: `omsnode project restart-capture PROJECT --resend`. If that is refused, `omsnode project restart-capture PROJECT` skips the unapplied changes of all tables, and `omsnode project objects remove PROJECT --table DB.TABLE` gives up this table.";
+    DEFERRED_OBJECT_REFUSED = "OMS-SCHEMA-0011", StopAndAsk, "the destination refuses a deferred check or index",
+        "It would be created only after the rows are copied. On a scratch table the destination refused it, usually for a function or a parser that it lacks.",
+        "Change or drop it at the source. Or add DB_REHEARSAL to `precheck.skip`: the project then stops at the object, and `omsnode project object` edits or skips it.";
 }

@@ -10,9 +10,11 @@ area! {
          stop of writes skips the precheck by name; nothing is lost by that, because the drain waits for everything.";
     SOURCE_WRITTEN = "OMS-SWITCH-0002", StopAndAsk, "the source was written after its writes had been stopped",
         "The source's log holds changes of the project's tables after the stop position: somebody still writes there. The \
-         message names tables and positions. These changes arrive, too, unless forward replication has already stopped.",
+         message names tables and positions. These changes arrive, too, unless forward replication has already stopped. After the \
+         switchover, `project wait` of the reverse project reports such writes, and that project goes on.",
         "Find and stop the writer (jobs, events, consoles), then confirm again: `omsnode project switchover confirm PROJECT \
-         writes-stopped`, or `retry` where the source is set read-only.";
+         writes-stopped`, or `retry` where the source is set read-only. After the switchover, make the change at the new database if you \
+         need it, undo it at the old one, and run `omsnode project switchover clear PROJECT`.";
     DIFFERENT = "OMS-SWITCH-0003", StopAndAsk, "both sides differ",
         "The verification before or after the stop of writes found differences, or could not compare all tables.",
         "Look at them (`omsnode project diff`), correct the destination, and `omsnode project switchover retry`; or cancel the \
@@ -46,4 +48,21 @@ area! {
     TRIGGER_NOT_REPLACEABLE = "OMS-SWITCH-0010", StopAndAsk, "the source's triggers could not be created again",
         "Reverse replication needs them replaced by ones that ignore replicated rows, and the source would refuse to create those. Nothing was dropped.",
         "Do what the message says, then `omsnode project switchover retry PROJECT`. If you skip the sub-step, the switchover leaves the triggers to you, with their statements.";
+    ITEMS_OPEN = "OMS-SWITCH-0011", StopAndAsk, "the switchover has items to decide before writes stop",
+        "The destination would behave differently from the source, or lacks something that omsnode cannot create. Writes have not been stopped.",
+        "`omsnode project switchover show PROJECT` lists the items. Do or accept each and name it in `switchover accept PROJECT ITEM`; or remove \
+         its cause and `retry`. `defer` leaves an item until writes have stopped.";
+    SCRATCH_LEFT = "OMS-SWITCH-0012", StopAndAsk, "a scratch object could not be removed",
+        "Stored programs and accounts are tried at the destination under the name `_omsnode_probe`. It refused to drop such an object again.",
+        "Run the statement in the message at the destination, give omsnode's account the privilege for it, and `omsnode project switchover retry PROJECT`.";
+    OPEN_TRANSACTIONS = "OMS-SWITCH-0013", StopAndAsk, "writing transactions are still open at the source",
+        "They were open when writes were declared stopped, and did not end within 30 seconds. What they commit after forward replication \
+         has ended never arrives. The message names their sessions.",
+        "Let them commit or end their sessions, then `omsnode project switchover confirm PROJECT writes-stopped`, or `retry` where the source \
+         is set read-only. If they change no table of the project, skip `writes-stopped` by name, which here omits only the wait.";
+    CHANGE_LOG_MISSING = "OMS-SWITCH-0014", StopAndAsk, "the captured changes are not available",
+        "An emergency cut-over applies the change log that the Store has on its node. That node is down, or has no log that continues what \
+         the destination has.",
+        "Start that node and repeat `omsnode project switchover emergency PROJECT`. To give these changes up, run `omsnode project switchover \
+         skip PROJECT drained --reason WHY`.";
 }

@@ -20,7 +20,7 @@ use oms_schema::{
     ConvertOptions, DatabaseDefinition, DestinationTraits, SchemaTracker, TableDefinition, TrackerRules,
 };
 
-use crate::traits::{destination_traits, dialect, source_traits};
+use crate::traits::{destination_traits, dialect, family_traits, source_traits};
 
 /// Reads the schemas of a project's source and destination.
 pub(crate) struct DdlSchemaReader {
@@ -207,7 +207,7 @@ impl DdlPorts for DdlSchemaReader {
     async fn destination(&self) -> Result<DestinationTraits, Failure> {
         if self.destination.is_none() {
             let (mut conn, info) = self.at_source().await?;
-            return destination_traits(&mut conn, &info).await;
+            return family_traits(&mut conn, &info).await;
         }
         let mut conn = self.at_destination().await?;
         let info = ServerInfo::probe(&mut conn, Side::Destination).await?;

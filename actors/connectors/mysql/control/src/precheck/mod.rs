@@ -3,10 +3,10 @@
 mod generated_columns;
 mod reference_systems;
 
-use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, TableName, are_connected};
+use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, are_connected};
 use oms_mysql::precheck::run;
 
-use crate::{database::MysqlFamilyDatabase, loop_test};
+use crate::database::MysqlFamilyDatabase;
 
 /// As [`oms_connector::Route::precheck`].
 pub(crate) async fn items(
@@ -26,15 +26,15 @@ pub(crate) async fn items(
         items.extend(Box::pin(generated_columns::item(to, plan, reverse)).await);
     }
     if reverse {
-        let tables: Vec<TableName> = plan.tables.iter().map(|(_, name)| name.clone()).collect();
-        items.extend(
-            Box::pin(loop_test::engines(
-                destination,
-                PrecheckSide::Destination,
-                &tables,
-            ))
-            .await,
-        );
+        // The switchover names such tables in an item, and the loop test refuses them while both directions run.
+        for item in &mut items {
+            if item.key == "DB_ENGINE"
+                && item.side == PrecheckSide::Destination
+                && item.status == PrecheckStatus::Failed
+            {
+                (item.status, item.code) = (PrecheckStatus::Warning, None);
+            }
+        }
     }
     items
 }

@@ -11,7 +11,7 @@ use super::{RoutineTarget, parts::names_charset, tokens::is_at};
 /// Words after which a name is that of a table.
 const BEFORE_TABLES: [&str; 6] = ["FROM", "JOIN", "INTO", "UPDATE", "TABLE", "TRUNCATE"];
 /// Beginnings of the names of character sets that a destination may lack. A word after CHARSET may be something else.
-const CHARSETS: [&str; 21] = [
+pub(super) const CHARSETS: [&str; 21] = [
     "utf", "ucs2", "latin", "ascii", "gb", "big5", "cp", "euc", "sjis", "ujis", "koi8", "greek", "hebrew",
     "tis620", "mac", "armscii8", "dec8", "geostd8", "hp8", "keybcs2", "swe7",
 ];

@@ -4,6 +4,8 @@
 //! the rest.
 
 mod body;
+pub(crate) mod cascades;
+pub(crate) mod constructs;
 mod parts;
 #[cfg(test)]
 mod tests;
@@ -19,7 +21,7 @@ use oms_mysql::{
     precheck::account_name,
 };
 use oms_schema::NameMapping;
-use oms_sql::quote_identifier;
+use oms_sql::{Dialect, leading_tokens, quote_identifier};
 use parts::RoutineParts;
 
 /// The destination's names, character sets and collations, for which routines are rendered.
@@ -32,6 +34,8 @@ pub(crate) struct RoutineTarget {
     collations: BTreeSet<String>,
     /// MySQL 8 has removed the mode NO_AUTO_CREATE_USER, which means nothing for a routine that creates no accounts.
     lacks_auto_create_user: bool,
+    /// It fires triggers for rows that foreign keys change, and does not know the time zone `SYSTEM`.
+    pub(crate) is_oceanbase: bool,
     /// Columns that are renamed or left out, with their tables at the source.
     pub(crate) changed_columns: Vec<(TableName, String)>,
     /// Tables of the source that the destination does not have. An empty table name stands for a whole database.
@@ -53,6 +57,7 @@ impl RoutineTarget {
             collations,
             lacks_auto_create_user: destination.flavor == Flavor::Mysql
                 && !destination.version.starts_with("5."),
+            is_oceanbase: destination.flavor == Flavor::OceanBase,
             changed_columns: Vec::new(),
             absent: Vec::new(),
         }
@@ -105,8 +110,12 @@ pub(crate) struct RenderedRoutine {
     pub(crate) notes: Vec<String>,
     /// Of a trigger: creates [`PROBE_TRIGGER`], which has the same body and never runs it.
     pub(crate) probe: Option<String>,
+    /// Creates it under the name [`SCRATCH`]; a trigger on the table of that name.
+    pub(crate) rehearsal: String,
+    /// Of a trigger: its table at the destination.
+    pub(crate) table: String,
     /// The statement from its kind on.
-    rest: String,
+    pub(crate) rest: String,
 }
 
 impl RenderedRoutine {
@@ -119,8 +128,37 @@ impl RenderedRoutine {
     }
 }
 
+/// A statement of a session in this database of the source, with the destination's names.
+///
+/// # Errors
+/// Where a name changes and it cannot be told what is meant by it.
+pub(crate) fn rename_in(
+    statement: &str,
+    database: &str,
+    dialect: Dialect,
+    target: &RoutineTarget,
+) -> Result<String, String> {
+    let program = ProgramDefinition {
+        database: database.to_owned(),
+        statement: statement.to_owned(),
+        ..ProgramDefinition::default()
+    };
+    let (tokens, there) = (leading_tokens(statement, dialect), target.database(database));
+    let (Some(first), Some(last)) = (tokens.first(), tokens.last()) else {
+        return Ok(statement.to_owned());
+    };
+    let renamed = RoutineRewriter::new(&program, target, &there).text(&tokens)?;
+    // Versioned comments may open before the first token and close after the last.
+    let before = statement.get(..first.start).unwrap_or_default();
+    let after = statement.get(last.end()..).unwrap_or_default();
+    Ok(format!("{before}{renamed}{after}"))
+}
+
 /// The name of the trigger that tests whether a server accepts another.
 pub(crate) const PROBE_TRIGGER: &str = "omsnode_probe";
+
+/// The name of scratch objects at the destination.
+pub(crate) const SCRATCH: &str = "_omsnode_probe";
 
 /// A setting's value, which has no backslashes, in quotes.
 fn literal(text: &str) -> String {
@@ -136,14 +174,17 @@ pub(crate) fn render(program: &ProgramDefinition, target: &RoutineTarget) -> Res
     let database = target.database_of(program);
     let mut rewriter = RoutineRewriter::new(program, target, &database);
     let mut rest = format!("{} {}", parts.keywords, quote_identifier(&program.name));
-    let mut probe = None;
+    let named = rest.len();
+    let scratch = quote_identifier(SCRATCH);
+    let (mut probe, mut on_scratch, mut table) = (None, None, String::new());
     match program.kind.as_str() {
         "trigger" => {
-            let table = target.table(&program.database, &program.table);
-            let table = table.map_or_else(|| program.table.clone(), |t| t.table);
+            let moved = target.table(&program.database, &program.table);
+            table = moved.map_or_else(|| program.table.clone(), |t| t.table);
             let header = format!("{} ON {} FOR EACH ROW", parts.timing(), quote_identifier(&table));
             let body = rewriter.text(parts.body())?;
             rest.push_str(&format!(" {header} {body}"));
+            on_scratch = Some(format!(" {} ON {scratch} FOR EACH ROW {body}", parts.timing()));
             let body = body.trim_end_matches(|c: char| c == ';' || c.is_whitespace());
             probe = Some(format!(
                 "CREATE TRIGGER {PROBE_TRIGGER} {header} IF 1 = 0 THEN {body}; END IF"
@@ -171,13 +212,19 @@ pub(crate) fn render(program: &ProgramDefinition, target: &RoutineTarget) -> Res
         format!("SET SESSION sql_mode = {}", literal(&modes.join(","))),
         format!("SET SESSION collation_connection = {}", literal(&collation)),
     ];
-    if !program.time_zone.is_empty() {
+    if target.is_oceanbase && program.time_zone == "SYSTEM" {
+        session.push("SET SESSION time_zone = DEFAULT".to_owned());
+    } else if !program.time_zone.is_empty() {
         session.push(format!("SET SESSION time_zone = {}", literal(&program.time_zone)));
     }
+    let definition = on_scratch.as_deref().or(rest.get(named..)).unwrap_or_default();
+    let rehearsal = format!("CREATE {} {scratch}{definition}", parts.keywords);
     Ok(RenderedRoutine {
         session,
         notes: rewriter.into_notes(),
         probe,
+        rehearsal,
+        table,
         rest,
     })
 }

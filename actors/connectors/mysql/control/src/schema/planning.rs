@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Failure, ObjectKind, ObjectName, TableName, TableSchema};
+use oms_core::{Failure, ObjectKind, ObjectName, PrecheckItem, TableName, TableSchema};
 use oms_mysql::{
     catalog::Catalog,
     connection::{Endpoint, ServerInfo, Side, connect, failure},
@@ -17,11 +17,12 @@ use super::{
     sequences,
 };
 use crate::{
+    rehearsal::rehearse,
     routines::RoutineTarget,
-    traits::{destination_traits, source_traits},
+    traits::{Refusals, destination_traits_with, source_traits},
 };
 
-/// Plans the objects of a spec. Reads both sides, changes neither.
+/// Plans the objects of a spec. Reads both sides, and changes no object of the user.
 pub(crate) struct SchemaPlanning {
     pub(crate) source: Endpoint,
     pub(crate) destination: Endpoint,
@@ -32,12 +33,28 @@ pub(crate) struct SchemaPlanning {
 impl SchemaPlanning {
     /// Reads both sides and plans. Also gives the tables that the destination has.
     pub(crate) async fn plan(&self) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+        Box::pin(self.plan_with(Refusals::Applied)).await
+    }
+
+    /// As [`oms_connector::Route::rehearse_schema`].
+    pub(crate) async fn rehearse(
+        &self,
+    ) -> Result<(MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>), Failure> {
+        let (mut plan, mut existing) = Box::pin(self.plan_with(Refusals::Ignored)).await?;
+        let outcome = rehearse(&self.destination, &self.spec.name, &plan).await;
+        if outcome.outdates_plan {
+            (plan, existing) = self.plan().await?;
+        }
+        Ok((plan, existing, outcome.item))
+    }
+
+    async fn plan_with(&self, refusals: Refusals) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
         let mut source = connect(&self.source, Side::Source).await?;
         let mut destination = connect(&self.destination, Side::Destination).await?;
         let info = ServerInfo::probe(&mut source, Side::Source).await?;
         let to_info = ServerInfo::probe(&mut destination, Side::Destination).await?;
         let from = source_traits(&mut source, &info).await?;
-        let to = destination_traits(&mut destination, &to_info).await?;
+        let to = destination_traits_with(&mut destination, &to_info, refusals).await?;
         let mut options = convert_options(&self.spec, &self.selection);
         options.renames.lower_case = to.lower_case_names;
 
@@ -90,7 +107,9 @@ impl SchemaPlanning {
             let grants = Grants::of(&mut destination).await;
             let collations = ServerInfo::collations(&mut destination, Side::Destination).await?;
             let routines = FunctionPlanner {
-                grants: grants.map_err(|e| failure(e, Side::Destination))?,
+                grants: grants
+                    .map_err(|e| failure(e, Side::Destination))?
+                    .with_implicit(&to_info),
                 source: &mut Catalog::new(&mut source, info.flavor, Side::Source),
                 destination: &mut Catalog::new(&mut destination, to_info.flavor, Side::Destination),
                 target: RoutineTarget::new(&options.renames, &info, &to_info, collations),

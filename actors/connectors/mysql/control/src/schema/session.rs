@@ -49,12 +49,13 @@ impl SchemaSession for MysqlSchemaSession {
 ///
 /// Some settings do not exist on every version, and some may not be changed by every account. Going on without them is
 /// right where the server then refuses an object that it could not have created as wanted; it is wrong where the server
-/// would silently create something else, and that is only the key it may add to tables without one.
+/// would silently create something else, and that is only the key it may add to tables without one: the conversion
+/// prevents implicit defaults of TIMESTAMP columns.
 async fn set(conn: &mut Conn, statement: &str) -> Result<(), Failure> {
     match conn.query_drop(statement).await {
         Ok(()) => Ok(()),
-        // Unknown here.
-        Err(Error::Server(e)) if e.code == 1193 => Ok(()),
+        // Unknown or read-only here.
+        Err(Error::Server(e)) if matches!(e.code, 1193 | 1238) => Ok(()),
         Err(Error::Server(e)) if e.code == 1227 => {
             const ADDED_KEY: &str = "sql_generate_invisible_primary_key";
             let asked = format!("SELECT @@SESSION.{ADDED_KEY}");

@@ -20,9 +20,8 @@ use oms_proto::{
 };
 use oms_schema::{OnlineTable, TableDefinition};
 
-use crate::{MysqlFamilyDestination, schema::SchemaPlanning, server::ServerSession};
-pub(crate) use source::CheckedSource;
-use source::OpenSource;
+use crate::server::ServerSession;
+pub(crate) use source::{CheckedSource, OpenSource};
 
 /// The schema check of one project.
 pub(crate) struct ProjectSchemaCheck {
@@ -126,22 +125,10 @@ impl ProjectSchemaCheck {
         destination: &mut ServerSession,
         found: &mut SchemaFindings,
     ) -> Result<(), Failure> {
-        let (plan, present) = match &self.source {
-            CheckedSource::Family(source) => {
-                let planning = SchemaPlanning {
-                    source: source.clone(),
-                    destination: self.destination.clone(),
-                    spec: self.spec.clone(),
-                    selection: self.selection.clone(),
-                };
-                planning.plan().await?
-            }
-            CheckedSource::Foreign(source) => {
-                MysqlFamilyDestination(self.destination.clone())
-                    .plan(&**source, &self.spec, &self.selection)
-                    .await?
-            }
-        };
+        let (plan, present) = self
+            .source
+            .plan(&self.destination, &self.spec, &self.selection)
+            .await?;
         // Not needed: a converted definition names its collations.
         let collation = |charset: &str| format!("{charset}_general_ci");
         // A table that is missing is reported when its rows are to be compared.

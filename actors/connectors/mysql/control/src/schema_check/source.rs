@@ -2,11 +2,16 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, ObjectType, TableName};
 use oms_mysql::connection::{Endpoint, Side};
+use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
+use oms_schema::{MigrationPlan, SourceTraits};
 
 use super::tables_of;
-use crate::{ForeignSource, server::ServerSession};
+use crate::{
+    ForeignSource, MysqlFamilyDestination, family_destination::translated_traits, schema::SchemaPlanning,
+    server::ServerSession, traits::source_traits,
+};
 
 /// Where the source's definitions come from.
 pub(crate) enum CheckedSource {
@@ -15,13 +20,37 @@ pub(crate) enum CheckedSource {
 }
 
 /// A [`CheckedSource`] during one comparison.
-pub(super) enum OpenSource<'a> {
+pub(crate) enum OpenSource<'a> {
     Family(Box<ServerSession>),
     Foreign(&'a dyn ForeignSource),
 }
 
 impl CheckedSource {
-    pub(super) async fn open(&self) -> Result<OpenSource<'_>, Failure> {
+    /// Converts the present definitions. Also gives the tables that the destination has.
+    pub(crate) async fn plan(
+        &self,
+        destination: &Endpoint,
+        spec: &ProjectSpec,
+        selection: &[SelectedObject],
+    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+        match self {
+            Self::Family(source) => {
+                let planning = SchemaPlanning {
+                    source: source.clone(),
+                    destination: destination.clone(),
+                    spec: spec.clone(),
+                    selection: selection.to_vec(),
+                };
+                Box::pin(planning.plan()).await
+            }
+            Self::Foreign(source) => {
+                let destination = MysqlFamilyDestination(destination.clone());
+                Box::pin(destination.plan(&**source, spec, selection)).await
+            }
+        }
+    }
+
+    pub(crate) async fn open(&self) -> Result<OpenSource<'_>, Failure> {
         Ok(match self {
             Self::Family(endpoint) => {
                 OpenSource::Family(Box::new(ServerSession::open(endpoint, Side::Source).await?))
@@ -33,24 +62,48 @@ impl CheckedSource {
 
 impl OpenSource<'_> {
     /// A name as the source compares it.
-    pub(super) fn folded(&self, name: &TableName) -> TableName {
+    pub(crate) fn folded(&self, name: &TableName) -> TableName {
         match self {
             Self::Family(server) => server.folded(name),
             Self::Foreign(_) => name.clone(),
         }
     }
 
-    pub(super) async fn databases(&mut self) -> Result<Vec<String>, Failure> {
+    pub(crate) async fn databases(&mut self) -> Result<Vec<String>, Failure> {
         match self {
             Self::Family(server) => crate::user_databases(&mut server.catalog()).await,
             Self::Foreign(source) => source.databases().await,
         }
     }
 
-    pub(super) async fn tables(&mut self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+    pub(crate) async fn tables(&mut self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
         match self {
             Self::Family(server) => tables_of(server, database).await,
             Self::Foreign(source) => source.tables(database).await,
+        }
+    }
+
+    pub(crate) async fn views(&mut self, database: &str) -> Result<BTreeSet<TableName>, Failure> {
+        match self {
+            Self::Family(server) => {
+                let database = server.folded(&TableName::new(database, "")).database;
+                let objects = server.catalog().objects(&database).await?.into_iter();
+                Ok(objects
+                    .filter(|o| o.object_type == ObjectType::View)
+                    .map(|o| o.name)
+                    .collect())
+            }
+            Self::Foreign(source) => source.views(database).await,
+        }
+    }
+
+    pub(crate) async fn traits(&mut self) -> Result<SourceTraits, Failure> {
+        match self {
+            Self::Family(server) => {
+                let ServerSession { conn, info, .. } = &mut **server;
+                source_traits(conn, info).await
+            }
+            Self::Foreign(source) => Ok(translated_traits(*source)),
         }
     }
 }

@@ -1,21 +1,26 @@
-//! Migrates the accounts that have privileges on the migrated objects. Password hashes go from one server to the other
-//! and nowhere else.
+//! Lists the accounts and roles that have privileges on the migrated objects, with the statements that grant the same at the
+//! destination. Read-only.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, META_DATABASE, TableName};
 use oms_mysql::{
     connection::Flavor,
     precheck::{GrantLine, GrantScope, account_name},
 };
-use oms_plan::items;
-use oms_proto::v1::{SwitchoverAccount, SwitchoverItem};
+use oms_proto::v1::SwitchoverAccount;
 use oms_schema::NameMapping;
-use oms_sql::quote_identifier;
+use oms_sql::{Token, TokenKind, quote_identifier};
 
-use super::{SwitchoverServers, inventory};
-use crate::server::ServerSession;
+use super::{
+    SwitchoverServers,
+    account_login::{Login, Password, tokens},
+    inventory,
+};
+use crate::server::{ServerSession, StatementResult};
 
+/// `ER_PARSE_ERROR` and `ER_SYNTAX_ERROR`.
+pub(super) const SYNTAX_ERRORS: [u16; 2] = [1064, 1149];
 /// Of the privileges on everything, those that can be granted on a database.
 const ON_DATABASES: [&str; 19] = [
     "ALL PRIVILEGES",
@@ -51,27 +56,38 @@ const BUILT_IN: [&str; 9] = [
     "",
 ];
 
-struct Account {
-    /// `user@host`.
+/// An account or a role.
+pub(super) struct Account {
+    /// `user@host` at the source. A role of MariaDB has no host.
     plain: String,
-    grants: Vec<String>,
-    /// It is a role of MariaDB, or has its privileges by a role.
-    has_roles: bool,
+    /// The same at the destination.
+    pub(super) plain_there: String,
+    /// As statements name it at the destination.
+    pub(super) name: String,
+    pub(super) is_role: bool,
+    /// Or why it cannot be read.
+    pub(super) login: Result<Login, String>,
+    /// The statements that give it its privileges, roles and default roles.
+    pub(super) grants: Vec<String>,
+    /// Its privileges that the destination does not know.
+    pub(super) lacking: BTreeSet<String>,
+    /// All that it has privileges on at the source.
+    pub(super) scopes: Vec<GrantScope>,
 }
 
 impl Account {
-    fn item(&self) -> String {
+    pub(super) fn item(&self) -> String {
         format!("account/{}", self.plain)
     }
 }
 
 /// The accounts, or why they cannot be listed.
-pub(super) struct AccountList(Result<Vec<Account>, String>);
+pub(super) struct AccountList(pub(super) Result<Vec<Account>, String>);
 
 impl AccountList {
     pub(super) fn shown(&self) -> Vec<SwitchoverAccount> {
         let shown = |a: &Account| SwitchoverAccount {
-            name: account_name(&a.plain),
+            name: a.name.clone(),
             grants: a.grants.clone(),
         };
         self.0.iter().flatten().map(shown).collect()
@@ -89,7 +105,7 @@ impl AccountList {
 pub(super) async fn list(
     ends: &SwitchoverServers,
     source: &mut ServerSession,
-    destination: &ServerSession,
+    destination: &mut ServerSession,
 ) -> Result<AccountList, Failure> {
     let renames = inventory::renames(ends, destination);
     let own = source
@@ -106,51 +122,251 @@ pub(super) async fn list(
         Ok(names) => names,
         Err(refusal) => return Ok(hidden(refusal)),
     };
-    let mut all = Vec::new();
+    let mut all = Grantees::new();
     for (user, host) in names {
         let plain = format!("{user}@{host}");
         if BUILT_IN.contains(&user.as_str()) || plain == own {
             continue;
         }
-        let is_role = host.is_empty();
-        let name = if is_role {
-            quote_identifier(&user)
-        } else {
-            account_name(&plain)
-        };
-        let lines = match source.rows(&format!("SHOW GRANTS FOR {name}")).await? {
+        let lines = match source
+            .rows(&format!("SHOW GRANTS FOR {}", sql_name(&plain)))
+            .await?
+        {
             Ok(rows) => rows.concat(),
             Err(refusal) => return Ok(hidden(refusal)),
         };
-        let account = Account {
-            grants: grants(&lines, &renames, &name, destination.info.flavor),
-            has_roles: is_role,
-            plain,
-        };
-        all.push((account, lines));
+        all.insert(plain, lines);
     }
-    // Who holds a role that has such privileges has them, too.
-    let holders = all.iter().filter(|(a, _)| !a.grants.is_empty());
-    let roles: Vec<String> = holders
-        .filter_map(|(a, _)| Some(quote_identifier(a.plain.rsplit_once('@')?.0)))
+    let flavor = destination.info.flavor;
+    let has_roles = flavor != Flavor::Mysql || !destination.info.version.starts_with("5.");
+    let moving = privileged(&all, &renames, flavor);
+    let granted: BTreeSet<String> = all
+        .values()
+        .flat_map(|lines| roles(lines))
+        .map(|(role, _)| role)
         .collect();
-    let mut listed = Vec::new();
-    for (mut account, lines) in all {
-        let grants_role = |line: &String| {
-            let granted = line
-                .strip_prefix("GRANT `")
-                .and_then(|_| line.rsplit_once(" TO "));
-            granted.is_some_and(|(list, _)| roles.iter().any(|role| list.contains(role)))
+    let mut defaults = BTreeSet::new();
+    if !granted.is_disjoint(&moving) {
+        defaults = match default_roles(source, &all).await? {
+            Ok(defaults) => defaults,
+            Err(refusal) => return Ok(hidden(refusal)),
         };
-        for line in lines.into_iter().filter(grants_role) {
-            account.has_roles = true;
-            account.grants.push(line);
-        }
-        if !account.grants.is_empty() {
-            listed.push(account);
+    }
+    let mut listed: Vec<Account> = Vec::new();
+    for plain in moving {
+        let login = match plain.ends_with('@') {
+            true => Ok(Login::default()),
+            false => Login::read(source, &plain).await?,
+        };
+        // MySQL's roles are locked accounts without a password.
+        let is_role = plain.ends_with('@')
+            || login.as_ref().is_ok_and(|login| {
+                let has_none = matches!(login.password, Password::Empty | Password::Unset);
+                login.locked && has_none && (login.expired || granted.contains(&plain))
+            });
+        let plain_there = match plain.rsplit_once('@') {
+            Some((user, _)) if is_role && flavor == Flavor::MariaDb => format!("{user}@"),
+            Some((user, "")) => format!("{user}@%"),
+            _ => plain.clone(),
+        };
+        if has_roles || !is_role {
+            listed.push(Account {
+                name: sql_name(&plain_there),
+                scopes: scopes(lines_of(&all, &plain)),
+                plain,
+                plain_there,
+                is_role,
+                login,
+                grants: Vec::new(),
+                lacking: BTreeSet::new(),
+            });
         }
     }
+    add_grants(&mut listed, &all, &defaults, &renames, flavor);
+    drop_unknown_privileges(&mut listed, destination).await?;
     Ok(AccountList(Ok(listed)))
+}
+
+/// The lines of SHOW GRANTS by `user@host`.
+type Grantees = BTreeMap<String, Vec<String>>;
+/// Accounts with a role that is active when they log in.
+type DefaultRoles = BTreeSet<(String, String)>;
+
+fn lines_of<'a>(all: &'a Grantees, plain: &str) -> &'a [String] {
+    all.get(plain).map(Vec::as_slice).unwrap_or_default()
+}
+
+fn sql_name(plain: &str) -> String {
+    plain
+        .strip_suffix('@')
+        .map_or_else(|| account_name(plain), quote_identifier)
+}
+
+/// What these lines grant privileges on.
+pub(super) fn scopes(lines: &[String]) -> Vec<GrantScope> {
+    let parsed = lines.iter().filter_map(|line| GrantLine::parse(line));
+    parsed
+        .filter(|l| !l.revoked && l.privileges != "USAGE")
+        .map(|l| l.scope)
+        .collect()
+}
+
+/// The roles that a line names between this beginning and TO or FOR, as `user@host`.
+fn named_roles(line: &str, beginning: &str) -> Vec<String> {
+    let rest = line
+        .strip_prefix(beginning)
+        .filter(|rest| rest.starts_with(['`', '\'']));
+    let all = rest.and_then(tokens).unwrap_or_default();
+    let end = all
+        .iter()
+        .position(|t| t.is("TO") || t.is("FOR"))
+        .unwrap_or_default();
+    let part = |token: Option<&Token<'_>>| match token.map(|t| &t.kind) {
+        Some(TokenKind::Identifier(name) | TokenKind::String(name)) => name.clone(),
+        _ => String::new(),
+    };
+    let names = all.get(..end).unwrap_or_default().split(|t| t.is(","));
+    names
+        .filter(|name| !name.is_empty())
+        .map(|name| format!("{}@{}", part(name.first()), part(name.get(2))))
+        .collect()
+}
+
+/// The roles that these lines grant, each with whether it may be passed on.
+pub(super) fn roles(lines: &[String]) -> Vec<(String, bool)> {
+    let mut all = Vec::new();
+    for line in lines {
+        let is_admin = line.ends_with(" WITH ADMIN OPTION");
+        all.extend(
+            named_roles(line, "GRANT ")
+                .into_iter()
+                .map(|role| (role, is_admin)),
+        );
+    }
+    all
+}
+
+/// The lines of an account and of all roles that it holds, also through others.
+fn inherited(all: &Grantees, plain: &str) -> Vec<String> {
+    let (mut seen, mut open, mut lines) = (BTreeSet::new(), vec![plain.to_owned()], Vec::new());
+    while let Some(next) = open.pop() {
+        let own = lines_of(all, &next);
+        if seen.insert(next) {
+            open.extend(roles(own).into_iter().map(|(role, _)| role));
+            lines.extend_from_slice(own);
+        }
+    }
+    lines
+}
+
+/// Those that have privileges on what moves, also through roles.
+fn privileged(all: &Grantees, renames: &NameMapping, flavor: Flavor) -> BTreeSet<String> {
+    let has_any = |plain: &&String| !grants(&inherited(all, plain), renames, "", flavor).is_empty();
+    all.keys().filter(has_any).cloned().collect()
+}
+
+async fn default_roles(source: &mut ServerSession, all: &Grantees) -> StatementResult<DefaultRoles> {
+    let mut defaults = DefaultRoles::new();
+    let activates_all = source.value("SELECT @@activate_all_roles_on_login", 0).await?;
+    let activates_all = matches!(activates_all.as_deref(), Ok("1" | "ON"));
+    for (plain, lines) in all {
+        let mut active: Vec<String> = lines
+            .iter()
+            .flat_map(|line| named_roles(line, "SET DEFAULT ROLE "))
+            .collect();
+        if activates_all {
+            active.extend(roles(lines).into_iter().map(|(role, _)| role));
+        }
+        defaults.extend(active.into_iter().map(|role| (plain.clone(), role)));
+    }
+    if source.is_mariadb() {
+        return Ok(Ok(defaults));
+    }
+    let rows = source.rows("SELECT * FROM mysql.default_roles").await?;
+    Ok(rows.map(|rows| {
+        for row in rows {
+            if let [host, user, role_host, role] = row.as_slice() {
+                defaults.insert((format!("{user}@{host}"), format!("{role}@{role_host}")));
+            }
+        }
+        defaults
+    }))
+}
+
+/// Fills in [`Account::grants`]. An account gets the privileges themselves of a role that the destination cannot have or activate.
+fn add_grants(
+    listed: &mut [Account],
+    all: &Grantees,
+    defaults: &DefaultRoles,
+    renames: &NameMapping,
+    flavor: Flavor,
+) {
+    let moved_roles = listed.iter().filter(|a| a.is_role);
+    let names: BTreeMap<String, String> = moved_roles.map(|a| (a.plain.clone(), a.name.clone())).collect();
+    for account in listed {
+        let (own, name) = (lines_of(all, &account.plain), &account.name);
+        let mut statements = grants(own, renames, name, flavor);
+        let mut active: Vec<&str> = Vec::new();
+        for (role, is_admin) in roles(own) {
+            let is_default = defaults.contains(&(account.plain.clone(), role.clone()));
+            // MariaDB activates one role at a time.
+            let is_spare = is_default && flavor == Flavor::MariaDb && !active.is_empty();
+            match names.get(&role) {
+                Some(role) if !is_spare => {
+                    let option = if is_admin { " WITH ADMIN OPTION" } else { "" };
+                    statements.push(format!("GRANT {role} TO {name}{option}"));
+                    active.extend(is_default.then_some(role.as_str()));
+                }
+                _ => statements.extend(grants(&inherited(all, &role), renames, name, flavor)),
+            }
+        }
+        if !active.is_empty() {
+            let to = if flavor == Flavor::MariaDb { "FOR" } else { "TO" };
+            statements.push(format!("SET DEFAULT ROLE {} {to} {name}", active.join(", ")));
+        }
+        account.grants = statements;
+    }
+}
+
+/// Takes the privileges out of the statements that the destination's grammar lacks. What they allow does not exist there either.
+async fn drop_unknown_privileges(
+    listed: &mut [Account],
+    destination: &mut ServerSession,
+) -> Result<(), Failure> {
+    let mut known: BTreeMap<String, bool> = BTreeMap::new();
+    for account in listed {
+        for statement in std::mem::take(&mut account.grants) {
+            let Some(line) = GrantLine::parse(&statement) else {
+                account.grants.push(statement);
+                continue;
+            };
+            let privileges: Vec<String> = line.privileges.split(", ").map(str::to_owned).collect();
+            let mut kept: Vec<String> = Vec::new();
+            for privilege in privileges {
+                // The others are parts of a list of columns.
+                let is_name = privilege.bytes().all(|b| b.is_ascii_uppercase() || b == b' ');
+                if is_name && !known.contains_key(&privilege) {
+                    let grant = format!("GRANT {privilege} ON {META_DATABASE}.* TO omsnode_probe");
+                    let error = destination.prepare_error(&grant).await?;
+                    known.insert(
+                        privilege.clone(),
+                        !error.is_some_and(|code| SYNTAX_ERRORS.contains(&code)),
+                    );
+                }
+                if known.get(&privilege) == Some(&false) {
+                    account.lacking.insert(privilege);
+                } else {
+                    kept.push(privilege);
+                }
+            }
+            if !kept.is_empty() {
+                account
+                    .grants
+                    .push(statement.replacen(&line.privileges, &kept.join(", "), 1));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The statements that grant at the destination what these lines grant on the objects that move, and no more.
@@ -205,132 +421,6 @@ fn grants(lines: &[String], renames: &NameMapping, account: &str, flavor: Flavor
     statements
 }
 
-/// The statement that creates an account at another kind of server; `None` unless its password is one that all kinds take.
-fn portable(created: &str, account: &str, flavor: Flavor) -> Option<String> {
-    let is_hash = |t: &&str| {
-        t.len() == 41
-            && t.strip_prefix('*')
-                .is_some_and(|h| h.bytes().all(|b| b.is_ascii_hexdigit()))
-    };
-    let hash = created.split('\'').find(is_hash)?.to_uppercase();
-    let mut statement = match flavor {
-        Flavor::Mysql => format!("CREATE USER {account} IDENTIFIED WITH mysql_native_password AS '{hash}'"),
-        _ => format!("CREATE USER {account} IDENTIFIED BY PASSWORD '{hash}'"),
-    };
-    // What restricts the account goes with it, or the account does not go.
-    let created = created.to_uppercase();
-    if ["SUBJECT '", "ISSUER '", "CIPHER '"]
-        .iter()
-        .any(|c| created.contains(c))
-    {
-        return None;
-    }
-    for clause in [" REQUIRE SSL", " REQUIRE X509", " ACCOUNT LOCK"] {
-        if created.contains(clause) {
-            statement.push_str(clause);
-        }
-    }
-    Some(statement)
-}
-
-/// The result of creating each account, by the name of its switchover item.
-pub(super) type AccountCreationResults = BTreeMap<String, Result<(), String>>;
-
-/// Creates the accounts, without privileges. One that the destination has keeps its password.
-pub(super) async fn create(
-    ends: &SwitchoverServers,
-    listed: &AccountList,
-    source: &mut ServerSession,
-    destination: &mut ServerSession,
-) -> Result<AccountCreationResults, Failure> {
-    // Hashes of MySQL 8 are bytes. Other servers do not know the setting.
-    source
-        .execute("SET SESSION print_identified_with_as_hex = ON")
-        .await?
-        .ok();
-    let there = destination.accounts().await?.unwrap_or_default();
-    let mut created = AccountCreationResults::new();
-    for account in listed.0.iter().flatten() {
-        if items::is_done_by_user(ends.items(), &account.item()) {
-            continue;
-        }
-        let exists = there
-            .iter()
-            .any(|(user, host)| format!("{user}@{host}") == account.plain);
-        let outcome = match (account.has_roles, exists) {
-            (true, _) => Err("roles are not moved".to_owned()),
-            (false, true) => Ok(()),
-            (false, false) => create_user(&account_name(&account.plain), source, destination).await?,
-        };
-        created.insert(account.item(), outcome);
-    }
-    Ok(created)
-}
-
-/// Grants the accounts their privileges, once the routines that these may name are there.
-pub(super) async fn grant(
-    listed: &AccountList,
-    mut created: AccountCreationResults,
-    destination: &mut ServerSession,
-) -> Result<Vec<SwitchoverItem>, Failure> {
-    let mut all = Vec::new();
-    if let Err(why) = &listed.0 {
-        let what = "create the accounts of applications at the destination".to_owned();
-        all.push(items::left("accounts".to_owned(), what, &[], why.clone()));
-    }
-    for account in listed.0.iter().flatten() {
-        let outcome = match created.remove(&account.item()) {
-            None => continue,
-            Some(Ok(())) => destination
-                .execute_all(&account.grants)
-                .await?
-                .map_err(|r| r.to_string()),
-            Some(refused) => refused,
-        };
-        all.push(match outcome {
-            Ok(()) => items::done(
-                account.item(),
-                "the destination has it, with its privileges".to_owned(),
-            ),
-            Err(error) => {
-                let what = "create the account at the destination, and grant its privileges".to_owned();
-                items::left(account.item(), what, &account.grants, error)
-            }
-        });
-    }
-    Ok(all)
-}
-
-async fn create_user(
-    account: &str,
-    source: &mut ServerSession,
-    destination: &mut ServerSession,
-) -> Result<Result<(), String>, Failure> {
-    let created = match source.value(&format!("SHOW CREATE USER {account}"), 0).await? {
-        Ok(created) => created,
-        Err(refusal) => return Ok(Err(refusal.to_string())),
-    };
-    let flavor = destination.info.flavor;
-    let same_kind = source.info.flavor == flavor;
-    let Some(statement) = (if same_kind {
-        Some(created)
-    } else {
-        portable(&created, account, flavor)
-    }) else {
-        return Ok(Err(format!(
-            "{} does not take its way of logging in",
-            flavor.name()
-        )));
-    };
-    // The server's message may quote the hash.
-    let words =
-        |code| format!("the destination refuses CREATE USER with the source's password hash: error {code}");
-    Ok(destination
-        .execute(&statement)
-        .await?
-        .map_err(|refusal| words(refusal.code)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -365,17 +455,50 @@ mod tests {
     }
 
     #[test]
-    fn an_account_goes_to_another_kind_of_server_with_its_restrictions_or_not_at_all() {
-        let native = format!(
-            "CREATE USER x IDENTIFIED WITH 'mysql_native_password' AS '{HASH}' REQUIRE SSL ACCOUNT LOCK"
+    fn roles_move_as_far_as_the_destination_activates_them() {
+        let renames = NameMapping {
+            databases: [("d".to_owned(), "d".to_owned())].into(),
+            ..NameMapping::default()
+        };
+        let all: Grantees = [
+            ("app@%", "GRANT `other`@`%`,`r`@`%`,`w`@`%` TO `app`@`%`"),
+            ("other@%", "GRANT SELECT ON `other`.* TO `other`@`%`"),
+            ("r@%", "GRANT SELECT ON `d`.* TO `r`@`%`"),
+            ("w@%", "GRANT INSERT ON `d`.* TO `w`@`%`"),
+        ]
+        .map(|(plain, line)| (plain.to_owned(), vec![line.to_owned()]))
+        .into();
+        let moving = privileged(&all, &renames, Flavor::MariaDb);
+        assert_eq!(Vec::from_iter(&moving), ["app@%", "r@%", "w@%"]);
+        let defaults: DefaultRoles = ["r@%", "w@%"]
+            .map(|role| ("app@%".to_owned(), role.to_owned()))
+            .into();
+        let of_app = |flavor| {
+            let account = |plain: &String| Account {
+                plain: plain.clone(),
+                plain_there: plain.clone(),
+                name: plain.replace("@%", ""),
+                is_role: plain != "app@%",
+                login: Ok(Login::default()),
+                grants: Vec::new(),
+                lacking: BTreeSet::new(),
+                scopes: Vec::new(),
+            };
+            let mut listed: Vec<Account> = moving.iter().map(account).collect();
+            add_grants(&mut listed, &all, &defaults, &renames, flavor);
+            listed.remove(0).grants
+        };
+        assert_eq!(
+            of_app(Flavor::OceanBase),
+            ["GRANT r TO app", "GRANT w TO app", "SET DEFAULT ROLE r, w TO app"]
         );
         assert_eq!(
-            portable(&native, "x", Flavor::MariaDb),
-            Some(format!(
-                "CREATE USER x IDENTIFIED BY PASSWORD '{HASH}' REQUIRE SSL ACCOUNT LOCK"
-            ))
+            of_app(Flavor::MariaDb),
+            [
+                "GRANT r TO app",
+                "GRANT INSERT ON `d`.* TO app",
+                "SET DEFAULT ROLE r FOR app"
+            ]
         );
-        let other = "CREATE USER x IDENTIFIED WITH 'caching_sha2_password' AS 0x2441";
-        assert_eq!(portable(other, "x", Flavor::OceanBase), None);
     }
 }

@@ -28,13 +28,13 @@ fn running_events(ends: &SwitchoverServers) -> Vec<&SavedProgram> {
     events.filter(|p| p.enabled && !p.database.is_empty()).collect()
 }
 
-fn alter_event(database: &str, name: &str, enabled: bool) -> String {
+pub(super) fn alter_event(database: &str, name: &str, enabled: bool) -> String {
     let status = if enabled { "ENABLE" } else { "DISABLE" };
     format!("EVENT {} {status}", TableName::new(database, name))
 }
 
 /// Enables or disables an event, unless it is so already.
-async fn set_event(
+pub(super) async fn set_event(
     server: &mut ServerSession,
     database: &str,
     name: &str,
@@ -131,13 +131,8 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
             }
         }
     }
-    if enabled > 0 && runs_events(&mut source).await? && !runs_events(&mut destination).await? {
-        left.push(items::left(
-            "event-scheduler".to_owned(),
-            "turn the event scheduler on at the destination, also in its configuration".to_owned(),
-            &["SET GLOBAL event_scheduler = ON".to_owned()],
-            "the source runs events, and the destination does not".to_owned(),
-        ));
+    if enabled > 0 {
+        left.extend(scheduler_item(&mut source, &mut destination).await?);
     }
     let said = format!(
         "at the source {guarded} triggers ignore rows that come back and {dropped} were dropped; at the destination {enabled} events \
@@ -150,7 +145,23 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
     })
 }
 
-async fn runs_events(server: &mut ServerSession) -> Result<bool, Failure> {
+/// The item for the user if only the source runs events.
+pub(super) async fn scheduler_item(
+    source: &mut ServerSession,
+    destination: &mut ServerSession,
+) -> Result<Option<SwitchoverItem>, Failure> {
+    let is_off = runs_events(source).await? && !runs_events(destination).await?;
+    Ok(is_off.then(|| {
+        items::left(
+            "event-scheduler".to_owned(),
+            "turn the event scheduler on at the destination, also in its configuration".to_owned(),
+            &["SET GLOBAL event_scheduler = ON".to_owned()],
+            "the source runs events, and the destination does not".to_owned(),
+        )
+    }))
+}
+
+pub(super) async fn runs_events(server: &mut ServerSession) -> Result<bool, Failure> {
     let value = server.value("SELECT @@GLOBAL.event_scheduler", 0).await?;
     Ok(matches!(value.as_deref(), Ok("ON" | "1")))
 }

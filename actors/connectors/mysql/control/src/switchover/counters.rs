@@ -239,6 +239,35 @@ pub(super) async fn advance_sequences(
     Ok(())
 }
 
+/// Items for the sequences of the project's databases, for a cut-over after which their last numbers are not known.
+pub(super) async fn sequence_items(
+    ends: &SwitchoverServers,
+    source: &mut ServerSession,
+    destination: &ServerSession,
+) -> Result<Vec<SwitchoverItem>, Failure> {
+    let mut all = Vec::new();
+    if source.info.flavor != Flavor::MariaDb {
+        return Ok(all);
+    }
+    let renames = inventory::renames(ends, destination);
+    for database in renames.databases.keys() {
+        for object in source.catalog().objects(database).await? {
+            if !matches!(&object.object_type, ObjectType::Other(kind) if kind == "SEQUENCE") {
+                continue;
+            }
+            let to = renames.table(&object.name);
+            let statements = sequence(source, &object.name, &to, destination.info.flavor).await?;
+            all.push(items::left(
+                format!("sequence/{database}.{}", object.name.table),
+                format!("create the sequence {to} at the destination, and advance it past the numbers that its rows use"),
+                &statements.unwrap_or_default(),
+                "the source may have given more numbers since it was last read".to_owned(),
+            ));
+        }
+    }
+    Ok(all)
+}
+
 /// Where the sequence is there already, SETVAL alone is enough, and the account need not be allowed to create it.
 async fn advance(destination: &mut ServerSession, statements: &[String]) -> StatementResult<()> {
     if let [_, set] = statements

@@ -1,25 +1,57 @@
-//! Prepares the destination for applications once replication to it has stopped: counters, accounts and routines.
+//! Prepares the destination for applications: counters, accounts and routines.
 //!
 //! The source is only read. Every step is idempotent: objects that already exist are recognized.
 
 use std::collections::BTreeSet;
 
 use oms_connector::ObjectsReport;
-use oms_core::Failure;
-use oms_mysql::connection::Side;
-use oms_plan::items;
+use oms_core::{Failure, TableName};
+use oms_mysql::{
+    catalog::{ProgramDefinition, TRIGGER_GUARD},
+    connection::Side,
+};
+use oms_plan::{items, server_id};
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
-    SwitchoverServers, accounts, counters,
+    SwitchoverServers,
+    account_creation::AccountMover,
+    accounts::{self, AccountList},
+    behaviour, counters,
     inventory::{self, PlannedRoutine},
     listing,
+    scratch::{self, Rehearsed, Scratch},
     triggers::{drop_trigger, probe},
 };
 use crate::{
-    routines::{RenderedRoutine, is_same, timing},
+    routines::{RenderedRoutine, constructs::Construct, is_same, timing},
     server::ServerSession,
 };
+
+/// How far objects are moved.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// All are only tried on scratch objects.
+    Rehearsal,
+    /// Changes are still applied: accounts and routines are created, triggers and events are tried.
+    Early,
+    /// Replication has ended: all are created, or brought up to date.
+    Final,
+}
+
+impl Stage {
+    /// The item of an object that needs nothing of the user. Before the end it stays open, so that the user can take it over.
+    pub(super) fn item(self, name: String, what: String) -> SwitchoverItem {
+        match self {
+            Self::Final => items::done(name, what),
+            Self::Rehearsal | Self::Early => SwitchoverItem {
+                name,
+                what: format!("{what}; omsnode sees to it, unless you complete this item before"),
+                ..Default::default()
+            },
+        }
+    }
+}
 
 pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
@@ -27,33 +59,8 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     let mut items = Vec::new();
     let raised = counters::raise(ends, &mut source, &mut items).await?;
     counters::advance_sequences(ends, &mut source, &mut destination, &mut items).await?;
-    // Before routines, whose definers they may be.
-    let listed = accounts::list(ends, &mut source, &destination).await?;
-    let created = match ends.switchover().is_some_and(|s| s.move_accounts) {
-        true => Some(accounts::create(ends, &listed, &mut source, &mut destination).await?),
-        false => None,
-    };
-    let programs = inventory::programs(ends, &mut source, &mut destination).await?;
-    drop_guarded(ends, &programs, &mut destination).await?;
-    let accounts = destination.accounts().await?.unwrap_or_default();
-    let mut creator = Creator {
-        session: ServerSession::open(&ends.destination, Side::Destination).await?,
-        destination,
-        accounts: accounts
-            .into_iter()
-            .map(|(user, host)| format!("{user}@{host}"))
-            .collect(),
-        incomplete: BTreeSet::new(),
-    };
-    for planned in &programs {
-        items.push(match items::is_done_by_user(ends.items(), &planned.name) {
-            true => planned.left(String::new()),
-            false => creator.create(planned).await?,
-        });
-    }
-    if let Some(created) = created {
-        items.extend(accounts::grant(&listed, created, &mut creator.destination).await?);
-    }
+    let (moved, listed) = Box::pin(move_objects(ends, Stage::Final, &mut source, &mut destination)).await?;
+    items.extend(moved);
     items.extend(listing::hidden_item(ends).await?);
     settle_former(ends, &mut items);
     let is_left = |i: &&SwitchoverItem| !i.automatic && !items::is_done_by_user(ends.items(), &i.name);
@@ -67,6 +74,69 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
         accounts: listed.shown(),
         summary: said,
     })
+}
+
+/// Moves stored programs, and accounts if that is wanted. All stages take the same decisions, so that the first predicts the last.
+pub(super) async fn move_objects(
+    ends: &SwitchoverServers,
+    stage: Stage,
+    source: &mut ServerSession,
+    destination: &mut ServerSession,
+) -> Result<(Vec<SwitchoverItem>, AccountList), Failure> {
+    let mut scratch = Scratch::new(&ends.destination);
+    let listed = Box::pin(accounts::list(ends, source, destination)).await?;
+    let moves_accounts = ends.switchover().is_some_and(|s| s.move_accounts);
+    let mut mover = AccountMover::new(ends, stage, &listed, source.info.flavor);
+    // Before routines, whose definers they may be.
+    if moves_accounts {
+        Box::pin(mover.create(destination, &mut scratch)).await?;
+    }
+    let programs = Box::pin(inventory::programs(ends, source, destination)).await?;
+    let mut items = Box::pin(create_programs(ends, stage, &programs, destination, scratch)).await?;
+    if moves_accounts {
+        items.extend(Box::pin(mover.grant(destination)).await?);
+    }
+    for item in &mut items {
+        if !ends.creates_early {
+            item.creation_mark.clear();
+        } else if item.creation_mark.is_empty() {
+            item.creation_mark = ends.creation_mark(&item.name).to_owned();
+        }
+    }
+    Ok((items, listed))
+}
+
+/// Creates or rehearses these programs, and gives their items. It does not use the source.
+pub(super) async fn create_programs(
+    ends: &SwitchoverServers,
+    stage: Stage,
+    programs: &[PlannedRoutine],
+    destination: &mut ServerSession,
+    scratch: Scratch,
+) -> Result<Vec<SwitchoverItem>, Failure> {
+    if stage == Stage::Final {
+        drop_guarded(ends, programs, destination).await?;
+    }
+    let accounts = destination.accounts().await?.unwrap_or_default();
+    let mut creator = Creator {
+        ends,
+        stage,
+        session: ServerSession::open(&ends.destination, Side::Destination).await?,
+        destination,
+        scratch,
+        accounts: accounts
+            .into_iter()
+            .map(|(user, host)| format!("{user}@{host}"))
+            .collect(),
+        incomplete: BTreeSet::new(),
+        missing: BTreeSet::new(),
+    };
+    let mut items: Vec<SwitchoverItem> = Vec::new();
+    for planned in programs {
+        items.push(Box::pin(creator.create(planned, programs)).await?);
+    }
+    creator.scratch.close().await?;
+    Ok(items)
 }
 
 /// When switching back: drops the guarded triggers that the earlier switchover has left at what is now the destination.
@@ -128,6 +198,13 @@ fn settle_former(ends: &SwitchoverServers, items: &mut Vec<SwitchoverItem>) {
     {
         let kind = former.name.split('/').next().unwrap_or_default();
         items.push(match kind {
+            listing::FALLBACK => former.clone(),
+            "function" | "procedure" if !former.creation_mark.is_empty() => SwitchoverItem {
+                what: format!("drop the {kind} at the destination, unless applications need it there"),
+                error: "it was created before writes stopped, and the source does not show it any more"
+                    .to_owned(),
+                ..former.clone()
+            },
             // Whether it was dropped for good or only for the reverse project, the user knows.
             "trigger" | "event" | "function" | "procedure" => SwitchoverItem {
                 what: format!("create the {kind} at the destination, if applications need it there"),
@@ -145,85 +222,187 @@ fn settle_former(ends: &SwitchoverServers, items: &mut Vec<SwitchoverItem>) {
     }
 }
 
-struct Creator {
+/// What has become of a program, and its creation mark; or why it is left to the user.
+type Outcome = Result<(String, String), String>;
+
+/// A routine's creation mark has a checksum of what omsnode sent, and this one of what the destination then showed.
+fn shown_checksum(there: Option<&ProgramDefinition>) -> String {
+    format!("{:x}", there.map_or(0, |there| server_id(&there.statement)))
+}
+
+struct Creator<'a> {
+    ends: &'a SwitchoverServers,
+    stage: Stage,
     /// For reading.
-    destination: ServerSession,
+    destination: &'a mut ServerSession,
     /// Gets the settings of each routine.
     session: ServerSession,
+    scratch: Scratch,
     /// Those of the destination, as `user@host`.
     accounts: BTreeSet<String>,
     /// Database, table and timing of triggers that are left to the user.
     incomplete: BTreeSet<(String, String, String)>,
+    /// Functions and procedures that the destination neither has nor gets.
+    missing: BTreeSet<Construct>,
 }
 
-impl Creator {
-    async fn create(&mut self, planned: &PlannedRoutine) -> Result<SwitchoverItem, Failure> {
-        let program = &planned.program;
-        let group = (program.kind == "trigger").then(|| {
+impl Creator<'_> {
+    /// `programs` are all of them, and routines come first.
+    async fn create(
+        &mut self,
+        planned: &PlannedRoutine,
+        programs: &[PlannedRoutine],
+    ) -> Result<SwitchoverItem, Failure> {
+        let (program, callee) = (&planned.program, planned.as_callee());
+        let is_users = items::is_done_by_user(self.ends.items(), &planned.name);
+        let group = (program.kind == "trigger" && !is_users).then(|| {
             (
                 planned.database.clone(),
                 program.table.to_lowercase(),
                 timing(program),
             )
         });
-        let outcome = match &planned.rendered {
-            Err(why) => Err(why.clone()),
-            Ok(_) if group.as_ref().is_some_and(|g| self.incomplete.contains(g)) => Err(
+        // A routine works as soon as its callee is there. A trigger would fail the applications' writes until then.
+        let lacking = match callee {
+            Some(_) => None,
+            None => behaviour::missing_callee(program, programs, &self.missing),
+        };
+        let outcome = match (&planned.rendered, lacking) {
+            _ if is_users => Err(String::new()),
+            (Err(why), _) => Err(why.clone()),
+            (Ok(_), _) if group.as_ref().is_some_and(|g| self.incomplete.contains(g)) => Err(
                 "it fires after a trigger that is left to the user, and is to be created after that one"
                     .to_owned(),
             ),
-            Ok(rendered) => self.execute(planned, rendered).await?,
+            (Ok(_), Some(lacking)) => Err(format!("it calls {lacking}, which the destination does not have")),
+            (Ok(rendered), None) => self.execute(planned, rendered).await?,
         };
-        Ok(match outcome {
-            Ok(what) => SwitchoverItem {
+        match outcome {
+            Ok((what, creation_mark)) => Ok(SwitchoverItem {
                 program: planned.saved.clone(),
-                ..items::done(planned.name.clone(), what)
-            },
+                creation_mark,
+                ..self.stage.item(planned.name.clone(), what)
+            }),
             Err(error) => {
                 self.incomplete.extend(group);
-                planned.left(error)
+                if callee.is_some() && self.existing(planned).await?.is_none() {
+                    self.missing.extend(callee);
+                }
+                Ok(planned.left(error))
             }
-        })
+        }
     }
 
-    /// What was done, or why not.
+    /// The destination's program of the same name, if it shows one.
+    async fn existing(&mut self, planned: &PlannedRoutine) -> Result<Option<ProgramDefinition>, Failure> {
+        let ProgramDefinition { kind, name, .. } = &planned.program;
+        let mut catalog = self.destination.catalog();
+        match catalog.create_program(&planned.database, kind, name).await {
+            Ok(there) => Ok(Some(there)),
+            Err(failure) if failure.is_transient() => Err(failure),
+            Err(_) => Ok(None),
+        }
+    }
+
     async fn execute(
         &mut self,
         planned: &PlannedRoutine,
         rendered: &RenderedRoutine,
-    ) -> Result<Result<String, String>, Failure> {
-        let program = &planned.program;
+    ) -> Result<Outcome, Failure> {
+        let (program, ends) = (&planned.program, self.ends);
+        let is_routine = planned.as_callee().is_some();
         // With a definer that does not exist it would be created, and fail when it runs.
         let definer = self
             .accounts
             .contains(&program.definer)
             .then_some(program.definer.as_str());
-        let refusal = match self.session.create(rendered, definer).await? {
-            Ok(has_definer) => {
-                let mut what = vec!["created at the destination".to_owned()];
-                what.extend(rendered.notes.iter().cloned());
-                if !has_definer {
-                    what.push(format!(
-                        "its definer is omsnode's account instead of {}",
-                        program.definer
-                    ));
-                }
-                return Ok(Ok(what.join("; ")));
-            }
-            Err(refusal) => refusal,
+        let sent = format!(
+            "{:x}",
+            server_id(&format!(
+                "{} {}",
+                rendered.session.join(" "),
+                rendered.statement(definer)
+            ))
+        );
+        let mark = |there: Option<&ProgramDefinition>| match is_routine {
+            true => format!("{sent}-{}", shown_checksum(there)),
+            false => String::new(),
         };
-        // Also an account that may not create it may find it there.
-        let mut catalog = self.destination.catalog();
-        match catalog
-            .create_program(&planned.database, &program.kind, &program.name)
-            .await
+        let created = |has_definer: bool| {
+            let mut what = vec!["created at the destination".to_owned()];
+            what.extend(rendered.notes.iter().cloned());
+            if !has_definer {
+                what.push(format!(
+                    "its definer is omsnode's account instead of {}",
+                    program.definer
+                ));
+            }
+            what.join("; ")
+        };
+        let there = self.existing(planned).await?;
+        let known = ends.creation_mark(&planned.name);
+        // Nobody has changed it since omsnode created it.
+        let is_own = known
+            .split_once('-')
+            .is_some_and(|(_, shown)| shown == shown_checksum(there.as_ref()));
+        if is_own && known == mark(there.as_ref()) {
+            let has_definer = there
+                .as_ref()
+                .is_none_or(|there| there.definer == program.definer);
+            return Ok(Ok((created(has_definer), known.to_owned())));
+        }
+        if !is_own
+            && there
+                .as_ref()
+                .is_some_and(|there| is_same(program, rendered, there))
         {
-            Ok(there) if is_same(program, rendered, &there) => Ok(Ok("the destination has it".to_owned())),
-            Ok(_) => Ok(Err(format!(
+            return Ok(Ok(("the destination has it".to_owned(), mark(there.as_ref()))));
+        }
+        if self.stage == Stage::Rehearsal || (self.stage == Stage::Early && !is_routine) {
+            if !is_own && there.is_some_and(|there| !there.statement.contains(TRIGGER_GUARD)) {
+                return Ok(Err("the destination has another one of this name".to_owned()));
+            }
+            let words = match self.scratch.rehearse(planned, rendered).await? {
+                Rehearsed::Accepted => "the destination accepts it".to_owned(),
+                Rehearsed::NotChecked(refusal) => format!("not checked at the destination ({refusal})"),
+                Rehearsed::Refused(why) => return self.refused(planned, why).await,
+            };
+            return Ok(Ok((
+                [vec![words], rendered.notes.clone()].concat().join("; "),
+                String::new(),
+            )));
+        }
+        if self.stage == Stage::Early {
+            self.scratch.clear(&scratch::removal(planned)).await?.ok();
+        }
+        if is_own {
+            let name = TableName::new(&planned.database, &program.name);
+            let statement = format!("DROP {} IF EXISTS {name}", program.kind.to_uppercase());
+            if let Err(refusal) = self.destination.execute(&statement).await? {
+                return Ok(Err(format!(
+                    "it has changed at the source, and the destination's could not be dropped: {refusal}"
+                )));
+            }
+        }
+        match self.session.create(rendered, definer).await? {
+            Ok(has_definer) if is_routine => {
+                let now = self.existing(planned).await?;
+                Ok(Ok((created(has_definer), mark(now.as_ref()))))
+            }
+            Ok(has_definer) => Ok(Ok((created(has_definer), String::new()))),
+            Err(refusal) if there.is_some() && !is_own => Ok(Err(format!(
                 "the destination has another one of this name ({refusal})"
             ))),
-            Err(failure) if failure.is_transient() => Err(failure),
-            Err(_) => Ok(Err(refusal.to_string())),
+            Err(refusal) => self.refused(planned, refusal.to_string()).await,
         }
+    }
+
+    /// A server without events refuses them as a syntax error.
+    async fn refused(&mut self, planned: &PlannedRoutine, why: String) -> Result<Outcome, Failure> {
+        let scheduler = "SELECT @@GLOBAL.event_scheduler";
+        if planned.program.kind == "event" && self.destination.execute(scheduler).await?.is_err() {
+            return Ok(Err("the destination has no events".to_owned()));
+        }
+        Ok(Err(why))
     }
 }

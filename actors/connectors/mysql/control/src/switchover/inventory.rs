@@ -11,9 +11,11 @@ use oms_proto::{
 };
 use oms_schema::NameMapping;
 
-use super::SwitchoverServers;
+use super::{SwitchoverServers, behaviour};
 use crate::{
-    routines::{RenderedRoutine, RoutineTarget, absent_name, is_same, render},
+    routines::{
+        RenderedRoutine, RoutineTarget, SCRATCH, absent_name, constructs::Construct, is_same, render,
+    },
     server::ServerSession,
 };
 
@@ -32,6 +34,16 @@ pub(super) struct PlannedRoutine {
 }
 
 impl PlannedRoutine {
+    /// Of a function or procedure: how other programs call it.
+    pub(super) fn as_callee(&self) -> Option<Construct> {
+        let name = self.program.name.to_lowercase();
+        match self.program.kind.as_str() {
+            "function" => Some(Construct::Function(name)),
+            "procedure" => Some(Construct::Procedure(name)),
+            _ => None,
+        }
+    }
+
     /// Its item, as one that is left to the user.
     pub(super) fn left(&self, error: String) -> SwitchoverItem {
         let (kind, name) = (&self.program.kind, &self.program.name);
@@ -130,11 +142,21 @@ pub(super) async fn programs(
             named.any(|t| target.table(database, &t.table.table).is_some())
         };
         for listed in source.catalog().programs(database).await? {
-            if listed.kind != "trigger" || moves(&listed.name) {
+            if listed.name != SCRATCH && (listed.kind != "trigger" || moves(&listed.name)) {
                 all.push(read(ends, source, &target, database, listed).await?);
             }
         }
     }
+    behaviour::refuse_constructs(&mut all, source, destination).await?;
+    arranged(ends, destination, all).await
+}
+
+/// The source's routines with those that a switch back restores, in the order in which they are created.
+pub(super) async fn arranged(
+    ends: &SwitchoverServers,
+    destination: &mut ServerSession,
+    mut all: Vec<PlannedRoutine>,
+) -> Result<Vec<PlannedRoutine>, Failure> {
     restore(ends, &RoutineTarget::unchanged(destination).await?, &mut all);
     // Routines before what calls them, and triggers in the order in which they fire.
     let rank = |kind: &str| {
@@ -189,7 +211,7 @@ async fn read(
         None if merged => {
             Err("its table is merged with others, for whose rows it would fire, too".to_owned())
         }
-        None => render(&program, target),
+        None => Box::pin(behaviour::render_alike(ends, source, target, &program)).await?,
     };
     let database = target.database_of(&program);
     let saved = runs_by_itself.then(|| {

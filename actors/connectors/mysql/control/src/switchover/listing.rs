@@ -4,55 +4,100 @@
 use std::collections::BTreeSet;
 
 use oms_connector::{ObjectsPreview, ObjectsReport};
-use oms_core::{Failure, TableName, codes, listed};
+use oms_core::{Failure, StorageEngineClass, TableName, TableSchema, codes, listed};
 use oms_mysql::{
-    connection::Side,
+    connection::{Flavor, Side},
     precheck::{HiddenPrograms, PROGRAMS_KEY},
 };
 use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
-    SwitchoverServers, accounts,
-    inventory::{self, PlannedRoutine},
-    triggers,
+    SwitchoverServers, activation,
+    creation::{Stage, move_objects},
+    inventory, triggers,
 };
 use crate::server::ServerSession;
 
-/// Lists routines and accounts, so that the user can take any of them over before writes are stopped.
-pub(super) async fn list(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
+/// The kind of the items about tables that reverse replication cannot keep exact.
+pub(super) const FALLBACK: &str = "fallback";
+
+/// Lists stored programs and accounts with what will become of them, so that nothing is found out after writes have stopped.
+pub(super) async fn list(ends: &SwitchoverServers, stage: Stage) -> Result<ObjectsReport, Failure> {
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
-    let programs = inventory::programs(ends, &mut source, &mut destination).await?;
-    let accounts = accounts::list(ends, &mut source, &destination).await?;
-    let item = |planned: &PlannedRoutine| match &planned.rendered {
-        Ok(_) => SwitchoverItem {
-            name: planned.name.clone(),
-            what: "omsnode creates it at the destination, unless you complete this item before".to_owned(),
-            program: planned.saved.clone(),
-            ..Default::default()
-        },
-        Err(why) => planned.left(why.clone()),
+    let (mut all, accounts) = Box::pin(move_objects(ends, stage, &mut source, &mut destination)).await?;
+    let will_run = |i: &SwitchoverItem| {
+        let is_enabled = i.program.as_ref().is_some_and(|p| p.kind == "event" && p.enabled);
+        is_enabled && i.error.is_empty() && i.statement.is_empty()
     };
-    let said = format!(
-        "{} triggers, routines and events are to move, {} of them by hand; {}",
-        programs.len(),
-        programs.iter().filter(|p| p.rendered.is_err()).count(),
-        accounts.words()
-    );
+    if all.iter().any(will_run) {
+        all.extend(activation::scheduler_item(&mut source, &mut destination).await?);
+    }
+    all.extend(Box::pin(fallback_items(ends, &mut source)).await?);
+    let left: Vec<String> = all
+        .iter()
+        .filter(|i| !i.error.is_empty())
+        .map(|i| i.name.clone())
+        .collect();
+    let left = match left.is_empty() {
+        true => "none left to you".to_owned(),
+        false => format!("left to you: {}", listed(&left)),
+    };
     Ok(ObjectsReport {
-        items: items::bounded(programs.iter().map(item).collect())?,
+        summary: format!("{}; {} items, {left}", accounts.words(), all.len()),
+        items: items::bounded(all)?,
         accounts: accounts.shown(),
-        summary: said,
     })
 }
 
+/// The source's tables with neither transactions nor a key: a change that is written twice is not recognized there.
+async fn fallback_items(
+    ends: &SwitchoverServers,
+    source: &mut ServerSession,
+) -> Result<Vec<SwitchoverItem>, Failure> {
+    if !ends.has_reverse() || !matches!(source.info.flavor, Flavor::Mysql | Flavor::MariaDb) {
+        return Ok(Vec::new());
+    }
+    let tables = source.catalog().find_tables(&ends.tables()).await?;
+    let inexact = tables.into_iter().flatten().filter(|t| {
+        StorageEngineClass::of(&t.engine) == StorageEngineClass::TableLocks && t.row_key().is_none()
+    });
+    let item = |table: TableSchema| {
+        items::left(
+            format!("{FALLBACK}/{}.{}", table.name.database, table.name.table),
+            "accept that `omsnode project verify` and `repair` of the reverse project may be needed for this table, or cancel and \
+             convert it to InnoDB at the source"
+                .to_owned(),
+            &[],
+            format!(
+                "it is {} without a key: if reverse replication is interrupted, its last changes may be applied twice",
+                table.engine
+            ),
+        )
+    };
+    Ok(inexact.map(item).collect())
+}
+
+/// How a preview finds out whether the source would create triggers.
+#[derive(Clone, Copy)]
+pub(super) enum SourceTest {
+    /// By a CREATE TRIGGER that always fails.
+    Statement,
+    /// By reading the account's grants.
+    Grants,
+}
+
 /// Predicts the changes to the source's triggers and events, and whether both ends would create triggers.
-pub(super) async fn preview(ends: &SwitchoverServers, reverse: bool) -> Result<ObjectsPreview, Failure> {
+pub(super) async fn preview(
+    ends: &SwitchoverServers,
+    reverse: bool,
+    test: SourceTest,
+) -> Result<ObjectsPreview, Failure> {
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let (mut source_changes, mut replaced, mut created) = (Vec::new(), Vec::new(), Vec::new());
-    for planned in inventory::programs(ends, &mut source, &mut destination).await? {
+    for planned in Box::pin(inventory::programs(ends, &mut source, &mut destination)).await? {
         if planned.program.kind == "trigger" && planned.rendered.is_ok() {
             created.push(TableName::new(&planned.database, &planned.program.name));
         }
@@ -74,9 +119,17 @@ pub(super) async fn preview(ends: &SwitchoverServers, reverse: bool) -> Result<O
             replaced.push(name);
         }
     }
+    let source_refusal = match test {
+        SourceTest::Statement => trigger_refusal(&mut source, "source", &replaced).await?,
+        SourceTest::Grants => (!replaced.is_empty() && triggers::may_need_trust(&mut source).await?).then(|| {
+            "the source writes a binary log, and may not let this account, which lacks SUPER, create its triggers again. Run \
+             there before a switchover: SET GLOBAL log_bin_trust_function_creators = ON;"
+                .to_owned()
+        }),
+    };
     Ok(ObjectsPreview {
         source_changes,
-        source_refusal: trigger_refusal(&mut source, "source", &replaced).await?,
+        source_refusal,
         destination_refusal: trigger_refusal(&mut destination, "destination", &created).await?,
     })
 }

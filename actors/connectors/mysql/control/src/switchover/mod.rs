@@ -1,12 +1,17 @@
 //! Switchover of server objects: accounts, counters, stored routines, triggers and events.
 
+mod account_creation;
+mod account_login;
 mod accounts;
 mod activation;
+mod behaviour;
 pub(crate) mod counters;
 mod creation;
 mod inventory;
+mod kept;
 mod listing;
 mod saved;
+mod scratch;
 mod triggers;
 
 use std::ops::Deref;
@@ -16,7 +21,7 @@ use oms_connector::{ObjectsPreview, ObjectsReport, ServerObjects};
 use oms_core::Failure;
 use oms_mysql::connection::Endpoint;
 use oms_plan::SwitchoverScope;
-use oms_proto::v1::SwitchoverItem;
+use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
 
 /// The source and destination of a switchover, and its scope.
 pub(crate) struct SwitchoverServers {
@@ -40,11 +45,22 @@ impl ServerObjects for SwitchoverServers {
     }
 
     async fn preview(&self, reverse: bool) -> Result<ObjectsPreview, Failure> {
-        listing::preview(self, reverse).await
+        listing::preview(self, reverse, listing::SourceTest::Statement).await
+    }
+
+    async fn preview_read_only(&self) -> Result<ObjectsPreview, Failure> {
+        listing::preview(self, true, listing::SourceTest::Grants).await
     }
 
     async fn list(&self) -> Result<ObjectsReport, Failure> {
-        listing::list(self).await
+        listing::list(self, creation::Stage::Rehearsal).await
+    }
+
+    async fn prepare(&self) -> Result<ObjectsReport, Failure> {
+        match self.creates_early {
+            true => listing::list(self, creation::Stage::Early).await,
+            false => self.list().await,
+        }
     }
 
     async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {
@@ -65,5 +81,17 @@ impl ServerObjects for SwitchoverServers {
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
         activation::activate(self).await
+    }
+
+    async fn keep(&self) -> Result<KeptObjects, Failure> {
+        kept::read(self).await
+    }
+
+    async fn create_kept(&self, kept: &KeptObjects) -> Result<ObjectsReport, Failure> {
+        kept::create(self, kept).await
+    }
+
+    async fn activate_kept(&self) -> Result<ObjectsReport, Failure> {
+        kept::activate(self).await
     }
 }

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use oms_core::{Failure, TableName};
-use oms_mysql::connection::{Flavor, Side};
+use oms_mysql::{
+    connection::{Flavor, Side, failure},
+    precheck::Grants,
+};
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
 
@@ -33,12 +36,25 @@ pub(super) async fn drop_trigger(
     })
 }
 
+/// Whether the server lets only privileged accounts create triggers.
+async fn distrusts(server: &mut ServerSession) -> Result<bool, Failure> {
+    let query = "SELECT @@GLOBAL.log_bin AND NOT @@GLOBAL.log_bin_trust_function_creators";
+    Ok(server.info.flavor != Flavor::OceanBase
+        && server.value(query, 0).await?.is_ok_and(|value| value == "1"))
+}
+
+/// As [`needs_trust`], by queries alone. Some releases exempt other privileges than SUPER as well.
+pub(super) async fn may_need_trust(server: &mut ServerSession) -> Result<bool, Failure> {
+    if !distrusts(server).await? {
+        return Ok(false);
+    }
+    let grants = Grants::of(&mut server.conn).await;
+    Ok(!grants.map_err(|e| failure(e, server.side))?.has_global("SUPER"))
+}
+
 /// Whether the server's binary log keeps this account from creating triggers. Changes nothing and locks no table.
 pub(super) async fn needs_trust(server: &mut ServerSession, database: &str) -> Result<bool, Failure> {
-    let distrusts = "SELECT @@GLOBAL.log_bin AND NOT @@GLOBAL.log_bin_trust_function_creators";
-    if server.info.flavor == Flavor::OceanBase
-        || !server.value(distrusts, 0).await?.is_ok_and(|value| value == "1")
-    {
+    if !distrusts(server).await? {
         return Ok(false);
     }
     // The privileges that exempt an account differ between releases. All check them before they look for the table.

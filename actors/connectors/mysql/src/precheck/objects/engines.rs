@@ -46,7 +46,7 @@ pub(super) fn destination(tables: &[TableSchema], ledger: &mut PrecheckCollector
             KEY,
             PrecheckSide::Destination,
             format!(
-                "after an interruption, tables without transactions may stop the project at a duplicate or missing row: {}",
+                "changes of tables without transactions overwrite what is there, and may be lost if the server crashes: {}",
                 named(&keyed)
             ),
             ACTION,
@@ -127,7 +127,7 @@ pub(super) async fn source(
             KEY,
             SIDE,
             format!("tables without transactions: {}", named(&keyed)),
-            "Their writers wait while a chunk is read. Reverse replication to them is not possible: convert them to \
+            "Their writers wait while a chunk is read. Bidirectional replication of them is not possible: convert them to \
              InnoDB at the source if it is wanted.",
         );
     }

@@ -6,6 +6,7 @@ import {
   SwitchStepState,
   type Project,
   type Switchover,
+  type SwitchoverItem,
 } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../../api/clients";
@@ -46,12 +47,21 @@ export function Checklist({
     switchover.state === SwitchoverState.CANCELLING
       ? project.steps.find((step) => step.kind === StepKind.TRANSFER_APP_SWITCH)?.error
       : undefined;
+  const asked = switchover.awaitsItems ? undefined : SwitchStepKind.WRITES_STOPPED;
   const name = project.spec?.name;
   const waitsForItems =
     isUnderWay &&
-    switchover.steps.some((step) => step.kind === SwitchStepKind.OBJECTS && step.state === SwitchStepState.NEEDS_USER);
+    (switchover.awaitsItems ||
+      switchover.steps.some(
+        (step) => step.kind === SwitchStepKind.OBJECTS && step.state === SwitchStepState.NEEDS_USER,
+      ));
+  // The other open items are omsnode's to do.
+  const holdsStop = (item: SwitchoverItem): boolean =>
+    switchover.awaitsItems && !item.deferred && Boolean(item.error || item.statement);
   const completeAll = async (): Promise<void> => {
-    for (const item of switchover.items.filter((item) => !item.completedAtMs))
+    for (const item of switchover.items.filter(
+      (item) => !item.completedAtMs && (!switchover.awaitsItems || holdsStop(item)),
+    ))
       await decide(SwitchoverDecision.COMPLETE, { item: item.name });
   };
   return (
@@ -61,7 +71,21 @@ export function Checklist({
           {t("The switchover is done. Point the applications at the destination.")}
         </p>
       )}
+      {isUnderWay && switchover.awaitsItems && (
+        <p className="notice warn" role="status">
+          {t("Do not stop writes yet. First do, accept or defer each open item.")}
+        </p>
+      )}
       {undoError && <ErrorBox problem={undoError} />}
+      {switchover.captured && switchover.state === SwitchoverState.DONE && (
+        <p className="notice warn">
+          {t(
+            "Commits of the source after {0} ({1}) are lost.",
+            switchover.captured.description,
+            time(switchover.captured.sourceTimeMs),
+          )}
+        </p>
+      )}
       <Figures
         figures={[
           [t("State"), <Status of={SwitchoverState} value={switchover.state} />],
@@ -98,7 +122,10 @@ export function Checklist({
               ({ kind: step, state }) =>
                 isUnderWay && (
                   <>
-                    {state === SwitchStepState.NEEDS_USER && step === SwitchStepKind.WRITES_STOPPED && (
+                    {state === SwitchStepState.NEEDS_USER && switchover.awaitsItems && (
+                      <Action label={t("Retry")} run={() => decide(SwitchoverDecision.RETRY)} />
+                    )}
+                    {state === SwitchStepState.NEEDS_USER && step === asked && (
                       <Action
                         primary
                         label={switchover.setReadOnly ? t("Set the source read-only") : t("Writes have stopped")}
@@ -137,7 +164,7 @@ export function Checklist({
       </Card>
       {switchover.items.length > 0 && (
         <Card
-          title={t("Triggers, routines, events and accounts")}
+          title={t("Items besides rows")}
           actions={waitsForItems && <Action label={t("I have done all of these")} confirm={name} run={completeAll} />}
         >
           <Table
@@ -164,12 +191,20 @@ export function Checklist({
                     <Badge tone="good">{t("Done")}</Badge>
                   ) : (
                     isUnderWay && (
-                      <Action
-                        label={t("I have done this")}
-                        run={() => decide(SwitchoverDecision.COMPLETE, { item: item.name })}
-                      >
-                        <p>{item.what}</p>
-                      </Action>
+                      <>
+                        <Action
+                          label={item.schemaDifference ? t("Accept the difference") : t("I have done this")}
+                          run={() => decide(SwitchoverDecision.COMPLETE, { item: item.name })}
+                        >
+                          <p>{item.what}</p>
+                        </Action>
+                        {holdsStop(item) && (
+                          <Action
+                            label={t("Do it after writes stop")}
+                            run={() => decide(SwitchoverDecision.DEFER, { item: item.name })}
+                          />
+                        )}
+                      </>
                     )
                   ),
                 "tools",

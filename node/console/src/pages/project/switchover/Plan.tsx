@@ -68,7 +68,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
         onChange={() => setMoveAccounts(!moveAccounts)}
       />
       <Loaded from={plan}>
-        {({ missing, estimates, writeStopMs, deferredObjects, switchover, changeVerification, sourceChanges }) => (
+        {({ missing, estimates, writeStopMs, deferredObjects, switchover, changeVerification, ...changes }) => (
           <>
             {missing.map((line) => (
               <p key={line} className="notice warn lines">
@@ -93,12 +93,15 @@ export function Plan({ project }: { project: Project }): ReactNode {
             />
             <Untracked known={changeVerification} />
             <ul>
-              {sourceChanges.map((change) => (
+              {changes.destinationChanges.map((change) => (
+                <li key={change}>{t("At the destination: {0}", change)}</li>
+              ))}
+              {changes.sourceChanges.map((change) => (
                 <li key={change}>{t("At the source: {0}", change)}</li>
               ))}
               {switchover?.items.map((item) => (
                 <li key={item.name}>
-                  <code>{item.name}</code> {item.what}
+                  <code>{item.name}</code> {item.error || item.what}
                 </li>
               ))}
             </ul>

@@ -4,6 +4,8 @@ import { useMay } from "../../../api/identity";
 import { t } from "../../../text/translate";
 import { Empty } from "../../../ui/Layout";
 import { Checklist } from "./Checklist";
+import { Emergency } from "./Emergency";
+import { OldDatabase } from "./OldDatabase";
 import { Plan } from "./Plan";
 
 export function SwitchoverView({ project, nowMs }: { project: Project; nowMs: bigint }): ReactNode {
@@ -13,7 +15,9 @@ export function SwitchoverView({ project, nowMs }: { project: Project; nowMs: bi
     <>
       {(!last || last.state === SwitchoverState.CANCELED) &&
         (mayWrite ? <Plan project={project} /> : <Empty>{t("No switchover is under way.")}</Empty>)}
+      {last?.sourceWatch && <OldDatabase project={project} watch={last.sourceWatch} />}
       {last && <Checklist project={project} switchover={last} nowMs={nowMs} />}
+      {mayWrite && last?.state !== SwitchoverState.DONE && <Emergency project={project} />}
     </>
   );
 }

@@ -1,0 +1,33 @@
+//! Checks of how an application will fare at the destination.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use oms_core::Failure;
+use oms_plan::Findings;
+use oms_proto::v1::ApplicationStatement;
+use oms_schema::NameMapping;
+
+/// The input of [`ApplicationCheck::statements`].
+#[derive(Clone, Debug)]
+pub struct Workload<'a> {
+    /// Empty: the source is asked for those that it has recorded.
+    pub statements: &'a [ApplicationStatement],
+    /// The selected tables and views, with their names at the destination.
+    pub names: &'a NameMapping,
+    /// For each phase. What is not reached by then is reported as not checked.
+    pub budget: Duration,
+    /// Reads are replayed, and a change of the source takes so long to reach the destination.
+    pub replay_lag: Option<Duration>,
+    /// Findings may hold literals.
+    pub with_literals: bool,
+}
+
+/// Checks an application of the source against the destination. Changes neither. Findings that were added before an error stay
+/// valid.
+#[async_trait]
+pub trait ApplicationCheck: Send + Sync {
+    /// Has the destination prepare each statement, and replays those that provably only read if that is wanted. Never executes
+    /// any other.
+    async fn statements(&self, workload: &Workload<'_>, findings: &mut Findings) -> Result<(), Failure>;
+}

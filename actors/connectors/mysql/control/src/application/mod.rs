@@ -1,0 +1,64 @@
+//! Checks an application's statements against the destination. `node/docs/design/assessment.md` has the argument.
+
+mod digest;
+mod prepare;
+mod proven_read;
+mod recorded;
+mod replay;
+mod session;
+mod statement;
+
+use async_trait::async_trait;
+use oms_connector::{ApplicationCheck, Workload};
+use oms_core::Failure;
+use oms_mysql::connection::Side;
+use oms_plan::Findings;
+use oms_proto::v1::FindingSeverity;
+
+use self::{prepare::Preparation, session::ApplicationSession};
+use crate::route::MysqlFamilyRoute;
+
+/// The key of findings about preparing statements.
+const STATEMENTS: &str = "STATEMENTS";
+/// The title of statements that were not reached.
+const OUT_OF_TIME: &str = "statements that were not reached within the time budget";
+const MORE_TIME: &str = "Assess again with a larger --budget.";
+
+#[async_trait]
+impl ApplicationCheck for MysqlFamilyRoute {
+    async fn statements(&self, workload: &Workload<'_>, findings: &mut Findings) -> Result<(), Failure> {
+        let mut source = Box::pin(ApplicationSession::open(&self.source.endpoint, Side::Source)).await?;
+        let recorded;
+        let mut given = workload.statements;
+        if given.is_empty() {
+            recorded = recorded::read(&mut source.server, workload.names, findings).await?;
+            given = &recorded;
+        }
+        let statements = statement::select(given, workload, source.dialect, findings);
+        if statements.is_empty() {
+            return Ok(());
+        }
+        let opening = ApplicationSession::open(&self.destination.endpoint, Side::Destination);
+        let mut destination = Box::pin(opening).await?;
+        let mut preparation = Box::pin(Preparation::new(&mut source, &mut destination, workload)).await?;
+        let accepted = Box::pin(preparation.run(&statements, findings)).await?;
+        let routines = preparation.into_routines();
+        let title = format!(
+            "the destination prepares {} of the application's {} distinct statements",
+            accepted.len(),
+            statements.len()
+        );
+        findings.entry(FindingSeverity::Note, STATEMENTS, &title);
+        if let Some(lag) = workload.replay_lag {
+            let mut replay = replay::Replay {
+                source,
+                destination,
+                routines,
+                budget: workload.budget,
+                with_literals: workload.with_literals,
+            };
+            Box::pin(replay.run(&accepted, lag, findings)).await?;
+        }
+        Ok(())
+    }
+}

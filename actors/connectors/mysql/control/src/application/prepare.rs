@@ -1,0 +1,326 @@
+//! Has the destination prepare statements, and tells a refusal from what cannot be known yet.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_connector::Workload;
+use oms_core::{Failure, codes};
+use oms_mysql::connection::ServerInfo;
+use oms_plan::Findings;
+use oms_proto::v1::FindingSeverity;
+use oms_schema::NameMapping;
+use oms_sql::{Dialect, Token, TokenKind, leading_tokens};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    MORE_TIME, OUT_OF_TIME, STATEMENTS,
+    session::ApplicationSession,
+    statement::{Statement, names},
+};
+use crate::{
+    routines::{RoutineTarget, rename_in},
+    server::StatementRefusal,
+};
+
+const SYNTAX: [u16; 2] = [1064, 1149];
+/// A privilege is missing. Servers say so after they have parsed the statement.
+pub(super) const DENIED: [u16; 5] = [1044, 1142, 1143, 1227, 1370];
+const NO_TABLE: [u16; 5] = [1046, 1049, 1051, 1109, 1146];
+const NO_ROUTINE: [u16; 3] = [1305, 1370, 1630];
+/// A character set, variable, feature or collation is missing, whatever the tables are.
+const NO_FEATURE: [u16; 4] = [1115, 1193, 1235, 1273];
+/// Further errors whose messages quote only names.
+const OF_NAMES: [u16; 6] = [1052, 1054, 1055, 1093, 1176, 1582];
+/// The statement may work without being prepared.
+const NOT_PREPARABLE: [u16; 3] = [1295, 1390, 1461];
+
+/// A statement that the destination prepares.
+pub(super) struct Accepted<'s> {
+    pub(super) statement: &'s Statement,
+    /// Default database and text at the destination.
+    pub(super) database: String,
+    pub(super) text: String,
+}
+
+/// The result for a statement that the destination does not prepare, with the title of its finding.
+enum Verdict {
+    Refused(String),
+    Unknown(&'static str, &'static str),
+}
+
+/// Prepares an application's statements.
+pub(super) struct Preparation<'a> {
+    source: &'a mut ApplicationSession,
+    destination: &'a mut ApplicationSession,
+    workload: &'a Workload<'a>,
+    target: RoutineTarget,
+    /// The source's stored routines, and the selected tables and views that the destination lacks; in lower case.
+    routines: BTreeSet<String>,
+    absent: BTreeSet<String>,
+    /// For each name that was called: whether only the source has it built in.
+    functions: BTreeMap<String, bool>,
+}
+
+impl<'a> Preparation<'a> {
+    pub(super) async fn new(
+        source: &'a mut ApplicationSession,
+        destination: &'a mut ApplicationSession,
+        workload: &'a Workload<'a>,
+    ) -> Result<Self, Failure> {
+        let renames = NameMapping {
+            lower_case: destination.server.info.lower_case_table_names == 1,
+            ..workload.names.clone()
+        };
+        let (mut routines, mut existing) = (BTreeSet::new(), BTreeSet::new());
+        for database in renames.databases.keys() {
+            for program in source.server.catalog().programs(database).await? {
+                routines.insert(program.name.to_lowercase());
+            }
+        }
+        let tables = renames.tables.iter();
+        let databases: BTreeSet<String> = tables.map(|(from, _)| renames.table(from).database).collect();
+        for database in &databases {
+            for object in destination.server.catalog().objects(database).await? {
+                existing.insert(object.name.to_string().to_lowercase());
+            }
+        }
+        let tables = renames.tables.iter();
+        let absent = tables
+            .filter(|(_, to)| !existing.contains(&to.to_string().to_lowercase()))
+            .map(|(from, _)| from.table.to_lowercase())
+            .collect();
+        // Nobody converts the character sets and collations that an application names.
+        let collations = source.server.collations().await?;
+        let unconverted = ServerInfo {
+            charsets: source.server.info.charsets.clone(),
+            ..destination.server.info.clone()
+        };
+        Ok(Self {
+            target: RoutineTarget::new(&renames, &source.server.info, &unconverted, collations),
+            source,
+            destination,
+            workload,
+            routines,
+            absent,
+            functions: BTreeMap::new(),
+        })
+    }
+
+    /// The names of the source's stored routines, in lower case.
+    pub(super) fn into_routines(self) -> BTreeSet<String> {
+        self.routines
+    }
+
+    /// Reports the statements that the destination does not prepare, and returns the others.
+    pub(super) async fn run<'s>(
+        &mut self,
+        statements: &'s [Statement],
+        findings: &mut Findings,
+    ) -> Result<Vec<Accepted<'s>>, Failure> {
+        let deadline = Instant::now() + self.workload.budget;
+        let renames = self.workload.names.tables.iter().any(|(from, to)| from != to);
+        let mut accepted = Vec::new();
+        for statement in statements {
+            if Instant::now() >= deadline {
+                let finding = findings.entry(FindingSeverity::NotChecked, STATEMENTS, OUT_OF_TIME);
+                statement.report(finding.action(MORE_TIME), "");
+                continue;
+            }
+            let renamed = match renames {
+                true => rename_in(
+                    &statement.text,
+                    &statement.database,
+                    self.source.dialect,
+                    &self.target,
+                ),
+                false => Ok(statement.text.clone()),
+            };
+            let text = match renamed {
+                Ok(text) => text,
+                Err(why) => {
+                    let title = "statements in which the project's new names cannot be put";
+                    statement.report(
+                        findings.entry(FindingSeverity::NotChecked, STATEMENTS, title),
+                        &why,
+                    );
+                    continue;
+                }
+            };
+            let database = self.target.database(&statement.database);
+            self.destination.enter(&database).await?;
+            let Err(refusal) = self.destination.prepare(&text).await? else {
+                accepted.push(Accepted {
+                    statement,
+                    database,
+                    text,
+                });
+                continue;
+            };
+            let began = Instant::now();
+            let error = describe(&refusal, &text, self.source.dialect, self.workload.with_literals);
+            match self.judge(statement, refusal.code, &error).await? {
+                Verdict::Refused(cause) => {
+                    let title = format!("statements that the destination refuses: {cause}");
+                    let finding = findings.entry(FindingSeverity::Blocker, STATEMENTS, &title);
+                    let code = codes::precheck::STATEMENT_REFUSED;
+                    statement.report(finding.code(code).action(code.action()), "");
+                }
+                Verdict::Unknown(title, action) => {
+                    let finding = findings.entry(FindingSeverity::NotChecked, STATEMENTS, title);
+                    statement.report(finding.action(action), &error);
+                }
+            }
+            sleep(began.elapsed()).await;
+        }
+        Ok(accepted)
+    }
+
+    /// A refusal counts only if the source does not refuse the same text for a like reason.
+    async fn judge(&mut self, statement: &Statement, code: u16, error: &str) -> Result<Verdict, Failure> {
+        self.source.enter(&statement.database).await?;
+        let at_source = self.source.prepare(&statement.text).await?.err();
+        if at_source
+            .as_ref()
+            .is_some_and(|refusal| !DENIED.contains(&refusal.code))
+        {
+            return Ok(Verdict::Unknown(
+                "statements that the source does not prepare either: they are cut off or wrong, or use temporary tables",
+                "A slow or general log has whole statements: give it with --log.",
+            ));
+        }
+        if SYNTAX.contains(&code) {
+            return Ok(Verdict::Refused(error.to_owned()));
+        }
+        let tokens = leading_tokens(&statement.text, self.source.dialect);
+        if let Some(function) = self.missing_function(&tokens).await? {
+            return Ok(Verdict::Refused(format!("it has no function {function}")));
+        }
+        let names = names(&tokens);
+        let is_hidden = NO_TABLE.contains(&code) || DENIED.contains(&code);
+        Ok(if is_hidden && !names.is_disjoint(&self.absent) {
+            Verdict::Unknown(
+                "statements on tables that the destination does not have yet, apart from their syntax and functions",
+                "Assess again after the schema migration.",
+            )
+        } else if NO_ROUTINE.contains(&code) && !names.is_disjoint(&self.routines) {
+            Verdict::Unknown(
+                "statements that call stored routines, which the destination gets at the switchover",
+                "",
+            )
+        } else if DENIED.contains(&code) || NOT_PREPARABLE.contains(&code) {
+            Verdict::Unknown(
+                "statements that the destination's account may not prepare, or that cannot be prepared",
+                "Assess with an account that has the application's privileges.",
+            )
+        } else if at_source.is_none() || NO_FEATURE.contains(&code) {
+            Verdict::Refused(error.to_owned())
+        } else {
+            Verdict::Unknown(
+                "statements that the destination refuses, and that the source's account may not prepare for comparison",
+                "Assess with an account that has the application's privileges.",
+            )
+        })
+    }
+
+    /// The first function of the statement that only the source has built in. Servers look for tables before functions.
+    async fn missing_function(&mut self, tokens: &[Token<'_>]) -> Result<Option<String>, Failure> {
+        let is_missing = |code: u16| [NO_ROUTINE.as_slice(), &[1044, 1046]].concat().contains(&code);
+        for (name, next) in tokens.iter().zip(tokens.iter().skip(1)) {
+            let function = name.text.to_lowercase();
+            if name.kind != TokenKind::Word
+                || name.is_literal()
+                || !next.is("(")
+                || self.routines.contains(&function)
+            {
+                continue;
+            }
+            if !self.functions.contains_key(&function) {
+                // A built-in function that takes other arguments is refused with another error.
+                let call = format!("SELECT {function}(NULL)");
+                let there = self.destination.prepare(&call).await?;
+                let mut is_lost = there.is_err_and(|refusal| is_missing(refusal.code));
+                if is_lost {
+                    let here = self.source.prepare(&call).await?;
+                    is_lost = !here.is_err_and(|r| is_missing(r.code) || SYNTAX.contains(&r.code));
+                }
+                self.functions.insert(function.clone(), is_lost);
+            }
+            if self.functions.get(&function) == Some(&true) {
+                return Ok(Some(function));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// A server's error about this text, for a report. Messages may quote literals and rows, so only known ones are shown.
+pub(super) fn describe(
+    refusal: &StatementRefusal,
+    text: &str,
+    dialect: Dialect,
+    with_literals: bool,
+) -> String {
+    if SYNTAX.contains(&refusal.code) {
+        let near = refusal.message.split_once("near '").map(|(_, near)| near);
+        let near = near
+            .and_then(|near| near.rsplit_once("' at line"))
+            .map(|(near, _)| near);
+        let offset = near
+            .filter(|near| !near.is_empty())
+            .and_then(|near| text.rfind(near));
+        let tokens = leading_tokens(text, dialect);
+        let Some(at) = offset.and_then(|offset| tokens.iter().position(|token| token.end() > offset)) else {
+            return "a syntax error".to_owned();
+        };
+        let around = tokens.iter().take(at + 1).skip(at.saturating_sub(1));
+        let words: Vec<&str> = around
+            .map(|t| if t.is_literal() { "?" } else { t.text })
+            .collect();
+        return format!("a syntax error near {}", words.join(" "));
+    }
+    let harmless: [&[u16]; 5] = [&DENIED, &NO_TABLE, &NO_ROUTINE, &NO_FEATURE, &OF_NAMES];
+    // With ANSI_QUOTES a server takes a string for a name. Messages cut long names off.
+    let is_quoted = |token: &Token<'_>| {
+        let value = match &token.kind {
+            TokenKind::String(value) => value.as_str(),
+            _ => token.text,
+        };
+        let start: String = value.chars().take(16).collect();
+        token.is_literal() && !start.is_empty() && refusal.message.contains(&format!("'{start}"))
+    };
+    let is_harmless =
+        harmless.concat().contains(&refusal.code) && !leading_tokens(text, dialect).iter().any(is_quoted);
+    match with_literals || is_harmless {
+        true => refusal.to_string(),
+        false => format!("error {}", refusal.code),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_described_without_literals() {
+        let text = "DELETE FROM t WHERE n = 'alice' RETURNING id";
+        for (code, message, expected) in [
+            (
+                1064,
+                "to use near 'id' at line 1",
+                "a syntax error near RETURNING id",
+            ),
+            (
+                1064,
+                "to use near 'lice' RETURNING id' at line 1",
+                "a syntax error near = ?",
+            ),
+            (1064, "alice", "a syntax error"),
+            (1292, "Incorrect value: 'alice'", "error 1292"),
+            (1054, "Unknown column 'alice'", "error 1054"),
+            (1054, "Unknown column 'n'", "error 1054: Unknown column 'n'"),
+        ] {
+            let message = message.to_owned();
+            let refusal = StatementRefusal { code, message };
+            assert_eq!(describe(&refusal, text, Dialect::CLIENT, false), expected);
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Selects the statements that concern a project, one for each fingerprint.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use oms_connector::Workload;
+use oms_plan::{FindingEntry, Findings};
+use oms_proto::v1::{ApplicationStatement, FindingSeverity};
+use oms_sql::{Dialect, Token, fingerprint, leading_tokens};
+
+use super::STATEMENTS;
+
+/// The first tokens of the statements that are prepared.
+const VERBS: [&str; 8] = [
+    "SELECT", "WITH", "(", "INSERT", "REPLACE", "UPDATE", "DELETE", "CALL",
+];
+
+/// What omsnode's own sessions read, which have no default database.
+const CATALOGS: [&str; 3] = [
+    "information_schema",
+    "performance_schema",
+    oms_core::META_DATABASE,
+];
+
+/// A statement that stands for all of its fingerprint.
+#[derive(Debug)]
+pub(super) struct Statement {
+    /// The default database at the source.
+    pub(super) database: String,
+    /// With literals: not for a report.
+    pub(super) text: String,
+    /// Its text in a report.
+    shown: String,
+    executions: u64,
+}
+
+impl Statement {
+    /// Adds it to a finding.
+    pub(super) fn report(&self, finding: FindingEntry<'_>, detail: &str) {
+        finding.statement(&self.shown, detail, self.executions);
+    }
+}
+
+/// The names in a statement, in lower case.
+pub(super) fn names(tokens: &[Token<'_>]) -> BTreeSet<String> {
+    let names = tokens.iter().filter_map(Token::name);
+    names.map(|name| name.to_lowercase()).collect()
+}
+
+/// The queries and DML statements that run in a selected database or name a selected table, the most frequent first.
+pub(super) fn select(
+    given: &[ApplicationStatement],
+    workload: &Workload<'_>,
+    dialect: Dialect,
+    findings: &mut Findings,
+) -> Vec<Statement> {
+    let mut databases_of: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (table, _) in &workload.names.tables {
+        let databases = databases_of.entry(table.table.to_lowercase()).or_default();
+        databases.push(&table.database);
+    }
+    let (mut groups, mut others) = (BTreeMap::<(String, String), Statement>::new(), 0u64);
+    for statement in given {
+        let tokens = leading_tokens(&statement.text, dialect);
+        let names = names(&tokens);
+        let mut named = names.iter().filter_map(|name| databases_of.get(name)).flatten();
+        let mut selected = workload.names.databases.keys();
+        let database = if statement.database.is_empty() {
+            // A log does not tell the database of a session that began before it.
+            let is_ours = !CATALOGS.iter().any(|catalog| names.contains(*catalog));
+            named
+                .next()
+                .filter(|_| is_ours)
+                .map(|database| (*database).to_owned())
+        } else {
+            let is_ours = selected.any(|database| database.eq_ignore_ascii_case(&statement.database))
+                || named.any(|database| names.contains(&database.to_lowercase()));
+            is_ours.then(|| statement.database.clone())
+        };
+        let has_verb = tokens
+            .first()
+            .is_some_and(|t| VERBS.iter().any(|verb| t.is(verb)));
+        let Some(database) = database.filter(|_| has_verb) else {
+            others = others.saturating_add(statement.executions);
+            continue;
+        };
+        let text = statement.text.trim().trim_end_matches(';');
+        let masked = fingerprint(text, dialect);
+        let group = groups.entry((database.clone(), masked.clone()));
+        let group = group.or_insert_with(|| Statement {
+            database,
+            text: text.to_owned(),
+            shown: if workload.with_literals {
+                text.to_owned()
+            } else {
+                masked
+            },
+            executions: 0,
+        });
+        group.executions = group.executions.saturating_add(statement.executions);
+    }
+    if others > 0 {
+        let title = format!(
+            "executions that are no query, DML or CALL, or concern other databases, and are left out: {others}"
+        );
+        let severity = match groups.is_empty() {
+            true => FindingSeverity::NotChecked,
+            false => FindingSeverity::Note,
+        };
+        findings.entry(severity, STATEMENTS, &title);
+    }
+    let mut statements: Vec<Statement> = groups.into_values().collect();
+    statements.sort_by_key(|statement| Reverse(statement.executions));
+    statements
+}

@@ -1,0 +1,111 @@
+//! The results of a rehearsal, as a precheck item.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, TableName, codes, listed};
+use oms_schema::Construct;
+
+const KEY: &str = "DB_REHEARSAL";
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The names of what the destination has accepted.
+    pub(super) accepted: Vec<String>,
+    /// The constructs that it lacks, with its answer and the tables that use them.
+    pub(super) lacking: BTreeMap<Construct, (String, BTreeSet<TableName>)>,
+    /// The deferred parts that it refuses, each with its answer.
+    pub(super) refused: Vec<String>,
+    /// What was not tried, and why.
+    pub(super) unchecked: Vec<String>,
+    /// The statement that gives the account the right to rehearse, if it lacks that.
+    pub(super) grant: Option<String>,
+}
+
+impl Findings {
+    /// `None` if there was nothing to try.
+    pub(super) fn item(&self) -> Option<PrecheckItem> {
+        let status = if !self.refused.is_empty() {
+            PrecheckStatus::Failed
+        } else if !self.lacking.is_empty() {
+            PrecheckStatus::Warning
+        } else if !self.unchecked.is_empty() {
+            PrecheckStatus::NotChecked
+        } else if self.accepted.is_empty() {
+            return None;
+        } else {
+            let message = format!("the destination accepts: {}", listed(&self.accepted));
+            return Some(PrecheckItem::passed(KEY, PrecheckSide::Destination, message));
+        };
+        let code = (status == PrecheckStatus::Failed).then_some(codes::schema::DEFERRED_OBJECT_REFUSED);
+        let mut message = Vec::new();
+        let mut action: Vec<String> = code.iter().map(|code| code.action().to_owned()).collect();
+        if !self.refused.is_empty() {
+            message.push(format!(
+                "would fail after the rows are copied: {}",
+                listed(&self.refused)
+            ));
+        }
+        for (construct, (answer, tables)) in &self.lacking {
+            let tables: Vec<String> = tables.iter().map(ToString::to_string).collect();
+            message.push(format!(
+                "{} is not supported ({answer}) and is {}: {}",
+                construct.name(),
+                construct.conversion(),
+                listed(&tables)
+            ));
+        }
+        if !self.lacking.is_empty() {
+            action.push(
+                "See each change with `omsnode project preview --changes`. To keep these constructs, use a newer release."
+                    .to_owned(),
+            );
+        }
+        if !self.unchecked.is_empty() {
+            let prefix = match status {
+                PrecheckStatus::NotChecked => "",
+                _ => "not checked: ",
+            };
+            message.push(format!("{prefix}{}", listed(&self.unchecked)));
+            action.push(
+                "What was not tried is assumed to work; otherwise the project stops at it, possibly after the rows are copied."
+                    .to_owned(),
+            );
+        }
+        action.extend(
+            self.grant
+                .iter()
+                .map(|grant| format!("Run at the destination:\n{grant}")),
+        );
+        Some(PrecheckItem {
+            key: KEY,
+            side: PrecheckSide::Destination,
+            status,
+            skippable: true,
+            code,
+            message: message.join(". "),
+            action: action.join(" "),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_complete_rehearsal_passes() {
+        let status = |findings: &Findings| findings.item().map(|item| item.status);
+        let mut findings = Findings::default();
+        assert_eq!(status(&findings), None);
+        findings.accepted.push("spatial index".to_owned());
+        assert_eq!(status(&findings), Some(PrecheckStatus::Passed));
+        findings.unchecked.push("partitioning".to_owned());
+        assert_eq!(status(&findings), Some(PrecheckStatus::NotChecked));
+        findings.lacking.insert(Construct::Check, Default::default());
+        assert_eq!(status(&findings), Some(PrecheckStatus::Warning));
+        findings.refused.push("key `k`".to_owned());
+        let item = findings.item().unwrap();
+        assert_eq!(item.status, PrecheckStatus::Failed);
+        assert!(item.message.contains("not checked: partitioning"), "{item:?}");
+    }
+}

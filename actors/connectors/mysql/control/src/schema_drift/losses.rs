@@ -1,0 +1,100 @@
+//! Tells the conversion notes that change what an application's statements do from those about types, collations and storage.
+
+use oms_schema::{ConversionNote, TableDefinition};
+
+/// A behaviour of the source that a converted table or view lacks.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Loss {
+    /// Its kind in the name of its item.
+    pub(super) kind: &'static str,
+    /// The column, key or other part; empty for the table or view.
+    pub(super) part: String,
+}
+
+impl Loss {
+    pub(super) fn of(note: &ConversionNote) -> Option<Self> {
+        let (subject, quoted) = note.object.split_once(" `").unwrap_or((note.object.as_str(), ""));
+        let (what, is_left_out) = (note.what.as_str(), note.to.is_empty());
+        let is_chosen = what.starts_with("left out");
+        let kind = match subject {
+            _ if !note.lossy || is_chosen => return None,
+            "column" if is_left_out && what.starts_with("default") => "default",
+            "column" if is_left_out && what.starts_with("generated column") => "generated",
+            "column" if what.starts_with("collation; values are compared") => "case-insensitive",
+            "key" if what.starts_with("unique") || (is_left_out && note.from.starts_with("UNIQUE")) => {
+                "unique"
+            }
+            "check" | "constraint" if is_left_out => "check",
+            "foreign key" if is_left_out && what.starts_with("foreign key") => "foreign-key",
+            "table" if what.starts_with("row-level security") => "row-security",
+            "table" if note.from.starts_with("TTL=") => "expiry",
+            "policy" => "policy",
+            "rule" => "rule",
+            "view" if is_left_out => "view",
+            "view" => "view-security",
+            _ => return None,
+        };
+        let part = quoted.strip_suffix('`').unwrap_or(quoted).replace("``", "`");
+        Some(Self { kind, part })
+    }
+
+    /// Whether the destination's table has such a part nevertheless, from the user or because it was the source once.
+    pub(super) fn is_made_up_for(&self, table: &TableDefinition) -> bool {
+        let is_named = |name: &str| name.eq_ignore_ascii_case(&self.part);
+        let column = table.column(&self.part);
+        match self.kind {
+            "default" => column.is_some_and(|c| {
+                c.auto_increment
+                    || c.default
+                        .as_ref()
+                        .is_some_and(|d| *d != oms_schema::DefaultValue::Null)
+            }),
+            "generated" => column.is_some(),
+            "case-insensitive" => {
+                column.is_some_and(|c| c.collation.as_ref().is_some_and(|c| c.ends_with("_ci")))
+            }
+            "check" => table
+                .checks
+                .iter()
+                .any(|c| c.name.as_deref().is_some_and(is_named)),
+            "foreign-key" => table.foreign_keys.iter().any(|key| is_named(&key.name)),
+            "unique" => table.indexes.iter().any(|i| i.is_unique() && is_named(&i.name)),
+            _ => false,
+        }
+    }
+}
+
+/// A note as an item's error.
+pub(super) fn words(note: &ConversionNote) -> String {
+    format!("{}: {} ({})", note.object, note.what, note.from)
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_schema::{ConvertOptions, DestinationTraits, Flavor, SourceTraits, convert_table};
+
+    use super::*;
+
+    #[test]
+    fn a_lost_default_is_a_loss_and_a_collation_is_not() {
+        let table = "CREATE TABLE `t` (`id` int NOT NULL, `no``te` text NOT NULL DEFAULT (_utf8mb4'x'), PRIMARY KEY (`id`)) \
+                     DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_0900_ai_ci";
+        let source = SourceTraits {
+            flavor: Flavor::MySql,
+            default_collations: Default::default(),
+            logged_generated: Vec::new(),
+        };
+        let collation = "utf8mb4_general_ci".to_owned();
+        let defaults = [("utf8mb4".to_owned(), collation.clone())].into();
+        let destination = DestinationTraits::new(Flavor::OceanBase, defaults, [collation].into());
+        let table = TableDefinition::parse(table).unwrap();
+        let notes = convert_table(&table, "d", &source, &destination, &ConvertOptions::default()).notes;
+        let losses: Vec<Loss> = notes.iter().filter_map(Loss::of).collect();
+        let wanted = Loss {
+            kind: "default",
+            part: "no`te".to_owned(),
+        };
+        assert!(wanted.is_made_up_for(&table));
+        assert_eq!(losses, [wanted], "{notes:?}");
+    }
+}

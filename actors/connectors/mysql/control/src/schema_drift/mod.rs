@@ -1,0 +1,172 @@
+//! Brings the destination's views, keys, checks and defaults up to the source's at a switchover, and lists what stays different.
+//! The argument is in `node/docs/design/switchover.md`.
+
+mod findings;
+mod losses;
+mod tables;
+mod view_statement;
+mod views;
+
+use std::collections::BTreeMap;
+
+use oms_connector::{DriftAction, DriftReport};
+use oms_core::{Failure, ObjectKind, TableName};
+use oms_mysql::connection::{Endpoint, Side};
+use oms_plan::{SwitchoverScope, spec_of, steps_include};
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{self, ProjectSpec, SchemaBaseline, SchemaObject, StepKind},
+};
+use oms_schema::DestinationTraits;
+
+use crate::{
+    schema_check::{CheckedSource, OpenSource},
+    server::{ServerSession, StatementResult},
+    traits::destination_traits,
+};
+use findings::Findings;
+
+/// One comparison.
+struct Comparison<'a> {
+    scope: &'a SwitchoverScope,
+    spec: ProjectSpec,
+    action: DriftAction,
+    destination: ServerSession,
+    traits: DestinationTraits,
+    /// Whether omsnode made the schema of one end. Otherwise the destination's is the user's, and is not changed.
+    owns_schema: bool,
+    /// Whether the project executes the DDL of the source's log.
+    replays_ddl: bool,
+    /// The tables and views as schema migration recorded them, by their names at the source.
+    recorded: BTreeMap<TableName, &'a SchemaObject>,
+    baselines: BTreeMap<TableName, SchemaBaseline>,
+    found: &'a mut Findings,
+}
+
+impl Comparison<'_> {
+    /// Gives the session the settings that converted definitions expect, as far as the server has them.
+    async fn set_session(&mut self) -> Result<(), Failure> {
+        for statement in self.traits.session_statements() {
+            self.destination.execute(statement).await?.ok();
+        }
+        Ok(())
+    }
+
+    /// Executes a statement, unless differences are only listed.
+    async fn execute(&mut self, statement: &str) -> StatementResult<()> {
+        match self.action {
+            DriftAction::List => Ok(Ok(())),
+            _ => self.destination.execute(statement).await,
+        }
+    }
+}
+
+/// What the source printed for a recorded object, without the comment that a translated one begins with.
+fn recorded_definition(object: &SchemaObject) -> Option<&str> {
+    let text = object.source_definition.as_str();
+    let uncommented = text.strip_prefix("-- ").and_then(|rest| rest.split_once('\n'));
+    Some(uncommented.map_or(text, |(_, rest)| rest)).filter(|text| !text.is_empty())
+}
+
+/// The latest baseline of each view and table, by its name at the source. That of the other direction is turned round.
+fn baselines(scope: &SwitchoverScope) -> BTreeMap<TableName, SchemaBaseline> {
+    let earlier = scope.earlier.iter().filter_map(|item| item.baseline.clone());
+    let turned = earlier
+        .filter(|b| b.table_definition.is_empty())
+        .map(|b| SchemaBaseline {
+            database: b.destination_database,
+            name: b.destination_name,
+            destination_database: b.database,
+            destination_name: b.name,
+            source_checksum: b.destination_checksum,
+            destination_checksum: b.source_checksum,
+            table_definition: String::new(),
+        });
+    let switchovers = scope.record.public.iter().flat_map(|p| &p.switchovers);
+    let own = switchovers
+        .flat_map(|s| &s.items)
+        .filter_map(|item| item.baseline.clone());
+    turned
+        .chain(own)
+        .map(|b| (TableName::new(&b.database, &b.name), b))
+        .collect()
+}
+
+/// See [`oms_connector::Route::schema_drift`].
+pub(crate) async fn compare(
+    source: &CheckedSource,
+    destination: &Endpoint,
+    scope: &SwitchoverScope,
+    action: DriftAction,
+) -> Result<DriftReport, Failure> {
+    let mut found = Findings::new(scope);
+    let ended = Box::pin(compare_into(&mut found, (source, destination), scope, action)).await;
+    found.report(ended)
+}
+
+async fn compare_into(
+    found: &mut Findings,
+    (source, endpoint): (&CheckedSource, &Endpoint),
+    scope: &SwitchoverScope,
+    action: DriftAction,
+) -> Result<(), Failure> {
+    let mut open: OpenSource<'_> = source.open().await?;
+    let mut destination = ServerSession::open(endpoint, Side::Destination).await?;
+    let traits = destination_traits(&mut destination.conn, &destination.info).await?;
+    let record = &scope.record;
+    let recorded: BTreeMap<TableName, &SchemaObject> = record
+        .objects
+        .iter()
+        .filter(|o| matches!(o.kind(), v1::ObjectKind::Table | v1::ObjectKind::View))
+        .map(|o| (TableName::new(&o.database, &o.table), o))
+        .collect();
+    let mut comparison = Comparison {
+        scope,
+        spec: spec_of(record),
+        action,
+        destination,
+        traits,
+        owns_schema: steps_include(record, StepKind::StructTransfer)
+            || record.public.as_ref().is_some_and(|p| !p.reverse_of.is_empty()),
+        replays_ddl: spec_of(record).replicates_ddl()
+            && match source {
+                CheckedSource::Family(_) => true,
+                CheckedSource::Foreign(source) => source.logs_ddl(),
+            },
+        recorded,
+        baselines: baselines(scope),
+        found,
+    };
+    comparison.set_session().await?;
+    let views = comparison.selected_views(&mut open).await?;
+    let mut selection: Vec<SelectedObject> = record
+        .selection
+        .iter()
+        .filter(|o| !o.view && !o.gone)
+        .cloned()
+        .collect();
+    selection.extend(views.present.iter().cloned());
+    let (plan, _) = source.plan(endpoint, &comparison.spec, &selection).await?;
+    let of_source = open.traits().await?;
+    Box::pin(comparison.tables(&plan, &of_source, &selection)).await?;
+    for (from, to) in &views.dropped {
+        comparison.dropped_view(from, to).await?;
+    }
+    // The plan has them in the order of their dependencies.
+    for view in &plan.objects {
+        if view.record.source.kind == ObjectKind::View {
+            Box::pin(comparison.view(&view.record)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// See [`crate::MysqlFamilyDestination::changed_views`].
+pub(crate) async fn changed_views(
+    source: &Endpoint,
+    scope: &SwitchoverScope,
+) -> Result<DriftReport, Failure> {
+    let mut found = Findings::new(scope);
+    let ended = Box::pin(views::list_changed(&mut found, source, scope)).await;
+    found.report(ended)
+}

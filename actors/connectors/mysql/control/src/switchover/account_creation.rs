@@ -1,0 +1,621 @@
+//! Creates accounts and roles at the destination, and keeps them in line with the source. Password hashes go from one server to the
+//! other and nowhere else.
+//!
+//! An account gets no privilege before it has its lock, its expiry and its TLS requirements.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use oms_core::Failure;
+use oms_mysql::{
+    connection::Flavor,
+    precheck::{GrantLine, GrantScope, account_name},
+};
+use oms_plan::items;
+use oms_proto::v1::SwitchoverItem;
+
+use super::{
+    SwitchoverServers,
+    account_login::{Login, Password},
+    accounts::{self, Account, AccountList, SYNTAX_ERRORS},
+    creation::Stage,
+    scratch::Scratch,
+};
+use crate::server::ServerSession;
+
+/// Creation marks: omsnode has created the account and set the source's password, has only created it, or has found it there.
+const WITH_PASSWORD: &str = "password";
+const CREATED: &str = "account";
+const FOUND: &str = "privileges";
+
+/// No client has this host.
+const SCRATCH_ACCOUNT: &str = "_omsnode_probe@omsnode.invalid";
+/// What servers say when the privilege, role, object or account of a REVOKE is not there.
+const NOTHING_TO_REVOKE: [u16; 11] = [1133, 1141, 1146, 1147, 1305, 1403, 1962, 3523, 3530, 5133, 5362];
+
+/// Something that is left to the user.
+struct Problem {
+    reason: String,
+    /// What resolves it at the destination; none if it can only be accepted.
+    statements: Vec<String>,
+}
+
+/// What has become of one account.
+#[derive(Default)]
+struct Progress {
+    /// Empty: the destination does not have it.
+    mark: &'static str,
+    /// The destination did not have it when this attempt began.
+    is_new: bool,
+    /// Privileges would give it more access than it has at the source.
+    is_withheld: bool,
+    problems: Vec<Problem>,
+}
+
+impl Progress {
+    fn problem(&mut self, reason: String, statements: Vec<String>) {
+        self.problems.push(Problem { reason, statements });
+    }
+
+    fn withhold(&mut self, reason: String, statements: Vec<String>) {
+        self.is_withheld = true;
+        self.problem(reason, statements);
+    }
+
+    fn lacks_password(&mut self, name: &str, login: &Login) {
+        let reason = match login.expired {
+            true => "its password has expired",
+            false => "the destination cannot take its password hash or authentication plugin",
+        };
+        self.problem(
+            format!("{reason}, so nobody can log in until you set a password"),
+            vec![format!("ALTER USER {name} IDENTIFIED BY '<password>'")],
+        );
+    }
+}
+
+/// The clauses of ALTER USER without which an account would have more access than at the source.
+fn restrictions(wanted: &Login, there: &Login, has_its_password: bool) -> Vec<String> {
+    let mut clauses: Vec<String> =
+        Vec::from_iter(wanted.require.clone().filter(|_| wanted.require != there.require));
+    if wanted.expired && !there.expired && has_its_password {
+        clauses.push("PASSWORD EXPIRE".to_owned());
+    }
+    if wanted.locked && !there.locked {
+        clauses.push("ACCOUNT LOCK".to_owned());
+    }
+    clauses
+}
+
+/// The statements that undo one of [`Account::grants`].
+fn revocations(statement: &str, name: &str) -> Vec<String> {
+    if statement.starts_with("SET DEFAULT ROLE ") {
+        let to = if statement.ends_with(&format!(" FOR {name}")) {
+            "FOR"
+        } else {
+            "TO"
+        };
+        return vec![format!("SET DEFAULT ROLE NONE {to} {name}")];
+    }
+    let granted = statement
+        .strip_prefix("GRANT ")
+        .and_then(|rest| rest.rsplit_once(&format!(" TO {name}")));
+    let Some((granted, _)) = granted else {
+        return Vec::new();
+    };
+    let mut all = vec![format!("REVOKE {granted} FROM {name}")];
+    if let Some(line) = GrantLine::parse(statement).filter(|line| line.grantable)
+        && let Some(on) = granted.strip_prefix(line.privileges.as_str())
+    {
+        all.push(format!("REVOKE GRANT OPTION{on} FROM {name}"));
+    }
+    all
+}
+
+fn is_on_routine(statement: &str) -> bool {
+    GrantLine::parse(statement).is_some_and(|line| matches!(line.scope, GrantScope::Routine(..)))
+}
+
+/// Executes each statement; one that is refused is left to the user.
+async fn grant_all(
+    destination: &mut ServerSession,
+    statements: &[String],
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    for statement in statements {
+        if let Err(refusal) = destination.execute(statement).await? {
+            progress.problem(refusal.to_string(), vec![statement.clone()]);
+        }
+    }
+    Ok(())
+}
+
+/// Revokes what was granted `earlier` and is not wanted `now`.
+async fn revoke(
+    destination: &mut ServerSession,
+    name: &str,
+    earlier: &[String],
+    now: &[String],
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let stale = earlier.iter().filter(|statement| !now.contains(statement));
+    let statements: Vec<String> = stale.flat_map(|statement| revocations(statement, name)).collect();
+    for statement in statements {
+        if let Err(refusal) = destination.execute(&statement).await?
+            && !NOTHING_TO_REVOKE.contains(&refusal.code)
+        {
+            progress.problem(
+                format!("a privilege was revoked at the source: {refusal}"),
+                vec![statement],
+            );
+        }
+    }
+    Ok(())
+}
+
+fn left(name: String, problems: &[Problem]) -> SwitchoverItem {
+    let statements: Vec<String> = problems.iter().flat_map(|p| p.statements.clone()).collect();
+    let reasons: BTreeSet<&str> = problems.iter().map(|p| p.reason.as_str()).collect();
+    let what = match statements.is_empty() {
+        true => "accept that the account is less restricted at the destination",
+        false => "complete the account at the destination",
+    };
+    items::left(
+        name,
+        what.to_owned(),
+        &statements,
+        Vec::from_iter(reasons).join("; "),
+    )
+}
+
+/// Moves accounts in two steps, between which the routines are created that they define and have privileges on.
+pub(super) struct AccountMover<'a> {
+    ends: &'a SwitchoverServers,
+    stage: Stage,
+    listed: &'a AccountList,
+    source: Flavor,
+    /// By the name of the item.
+    progress: BTreeMap<String, Progress>,
+    /// Roles that the destination has with further privileges, which their members would gain.
+    wider_roles: Vec<&'a str>,
+}
+
+impl<'a> AccountMover<'a> {
+    pub(super) fn new(
+        ends: &'a SwitchoverServers,
+        stage: Stage,
+        listed: &'a AccountList,
+        source: Flavor,
+    ) -> Self {
+        Self {
+            ends,
+            stage,
+            listed,
+            source,
+            progress: BTreeMap::new(),
+            wider_roles: Vec::new(),
+        }
+    }
+
+    fn accounts(&self) -> &'a [Account] {
+        self.listed.0.as_deref().unwrap_or_default()
+    }
+
+    /// Creates the accounts and roles, without privileges. One that the destination had keeps its password.
+    pub(super) async fn create(
+        &mut self,
+        destination: &mut ServerSession,
+        scratch: &mut Scratch,
+    ) -> Result<(), Failure> {
+        let ends = self.ends;
+        let there = destination.accounts().await?.unwrap_or_default();
+        let there: BTreeSet<String> = there
+            .into_iter()
+            .map(|(user, host)| format!("{user}@{host}"))
+            .collect();
+        let removal = format!("DROP USER IF EXISTS {}", account_name(SCRATCH_ACCOUNT));
+        if self.stage != Stage::Rehearsal && there.contains(SCRATCH_ACCOUNT) {
+            scratch.clear(&removal).await?.ok();
+        }
+        // After a switchover, the roles of both ends are the same ones.
+        let is_reverse = ends
+            .record
+            .public
+            .as_ref()
+            .is_some_and(|p| !p.reverse_of.is_empty());
+        for account in self.accounts() {
+            let known = ends.creation_mark(&account.item());
+            if known.is_empty() && items::is_done_by_user(ends.items(), &account.item()) {
+                continue;
+            }
+            let mark = match known {
+                _ if !there.contains(&account.plain_there) => "",
+                WITH_PASSWORD => WITH_PASSWORD,
+                CREATED => CREATED,
+                _ => FOUND,
+            };
+            if account.is_role && mark == FOUND && !is_reverse && is_wider(account, destination).await? {
+                self.wider_roles.push(&account.name);
+            }
+            let mut progress = Progress {
+                mark,
+                is_new: mark.is_empty(),
+                ..Progress::default()
+            };
+            match &account.login {
+                Err(why) => progress.withhold(
+                    format!("the source does not show how it logs in: {why}"),
+                    Vec::new(),
+                ),
+                Ok(login) if self.stage == Stage::Rehearsal => {
+                    scratch.clear(&removal).await?.ok();
+                    scratch.begin(&removal);
+                    let exists = Box::pin(self.rehearse(destination, account, login, &mut progress)).await?;
+                    scratch.end(exists).await?;
+                }
+                Ok(_) if account.is_role && mark.is_empty() => {
+                    let create = format!("CREATE ROLE {}", account.name);
+                    match destination.execute(&create).await? {
+                        Ok(()) => progress.mark = CREATED,
+                        Err(refusal) => progress.withhold(refusal.to_string(), vec![create]),
+                    }
+                }
+                Ok(_) if account.is_role => {}
+                Ok(login) => {
+                    self.admit(destination, &account.plain_there, login, &mut progress)
+                        .await?
+                }
+            }
+            self.progress.insert(account.item(), progress);
+        }
+        Ok(())
+    }
+
+    /// Tries on the scratch account what would be done to this one. Whether the scratch account was created.
+    async fn rehearse(
+        &self,
+        destination: &mut ServerSession,
+        account: &Account,
+        login: &Login,
+        progress: &mut Progress,
+    ) -> Result<bool, Failure> {
+        let (exists, scratch) = (!progress.mark.is_empty(), account_name(SCRATCH_ACCOUNT));
+        let mut tried = Progress::default();
+        if exists || account.is_role {
+            self.create_user(destination, &scratch, &Login::default(), &mut tried)
+                .await?;
+        } else {
+            self.admit(destination, SCRATCH_ACCOUNT, login, &mut tried)
+                .await?;
+        }
+        let is_created = !tried.mark.is_empty();
+        if is_created && !tried.is_withheld {
+            // Routines and roles are not there yet.
+            let on_tables = account
+                .grants
+                .iter()
+                .filter(|s| GrantLine::parse(s).is_some() && !is_on_routine(s));
+            let (from, to) = (format!(" TO {}", account.name), format!(" TO {scratch}"));
+            let statements: Vec<String> = on_tables.map(|s| s.replace(&from, &to)).collect();
+            grant_all(destination, &statements, &mut tried).await?;
+        }
+        if is_created || !exists {
+            progress.is_withheld = tried.is_withheld;
+            for Problem { reason, statements } in tried.problems {
+                let statements = statements
+                    .iter()
+                    .map(|s| s.replace(&scratch, &account.name))
+                    .collect();
+                progress.problem(reason, statements);
+            }
+        }
+        if exists && !account.is_role {
+            let there = Login::read(destination, &account.plain_there).await?;
+            if there.is_ok_and(|there| there.password == Password::Unset && !login.locked) {
+                progress.lacks_password(&account.name, login);
+            }
+        }
+        Ok(is_created)
+    }
+
+    /// The clauses that give an account the source's password, and then those that let nobody in, each with its creation mark.
+    fn passwords(&self, login: &Login, to: Flavor) -> Vec<(String, &'static str)> {
+        // OceanBase would go on accepting an expired password.
+        let moves = login.password != Password::Unset && !(login.expired && to == Flavor::OceanBase);
+        let own = login
+            .password
+            .clauses(self.source, to)
+            .into_iter()
+            .filter(|_| moves);
+        let unset = Password::Unset.clauses(to, to).into_iter();
+        own.map(|clause| (clause, WITH_PASSWORD))
+            .chain(unset.map(|clause| (clause, CREATED)))
+            .collect()
+    }
+
+    async fn create_user(
+        &self,
+        destination: &mut ServerSession,
+        name: &str,
+        login: &Login,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let mut code = 0;
+        for (clause, mark) in self.passwords(login, destination.info.flavor) {
+            match destination
+                .execute(&format!("CREATE USER {name} {clause}"))
+                .await?
+            {
+                Ok(()) => {
+                    progress.mark = mark;
+                    return Ok(());
+                }
+                // The server's message may quote the hash.
+                Err(refusal) => code = refusal.code,
+            }
+        }
+        let mut statements = vec![format!("CREATE USER {name} IDENTIFIED BY '<password>'")];
+        let clauses = restrictions(login, &Login::default(), false);
+        statements.extend(clauses.iter().map(|clause| format!("ALTER USER {name} {clause}")));
+        progress.withhold(
+            format!("the destination refuses CREATE USER with error {code}"),
+            statements,
+        );
+        Ok(())
+    }
+
+    /// Replaces the password of an account that omsnode has created; by none if the source's cannot move any more.
+    async fn set_password(
+        &self,
+        destination: &mut ServerSession,
+        name: &str,
+        login: &Login,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let flavor = destination.info.flavor;
+        for (clause, mark) in self.passwords(login, flavor) {
+            let statement = match flavor {
+                // Its ALTER USER takes no hash.
+                Flavor::OceanBase => format!("GRANT USAGE ON *.* TO {name} {clause}"),
+                _ => format!("ALTER USER {name} {clause}"),
+            };
+            if destination.execute(&statement).await?.is_ok() {
+                progress.mark = mark;
+                return Ok(());
+            }
+        }
+        progress.problem(
+            "its password has changed at the source, and the destination refuses the change".to_owned(),
+            vec![format!("ALTER USER {name} IDENTIFIED BY '<password>'")],
+        );
+        Ok(())
+    }
+
+    /// Creates the account `user@host` unless `progress` has a mark, and restricts it as at the source.
+    async fn admit(
+        &self,
+        destination: &mut ServerSession,
+        plain: &str,
+        wanted: &Login,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let name = account_name(plain);
+        let is_new = progress.mark.is_empty();
+        if is_new {
+            self.create_user(destination, &name, wanted, progress).await?;
+            if progress.is_withheld {
+                return Ok(());
+            }
+        }
+        let mut there = Login::read(destination, plain).await?;
+        let can_move = self
+            .passwords(wanted, destination.info.flavor)
+            .iter()
+            .any(|(_, mark)| *mark == WITH_PASSWORD);
+        let is_outdated = there.as_ref().is_ok_and(|there| match progress.mark {
+            WITH_PASSWORD => there.password != wanted.password || !can_move,
+            CREATED => there.password == Password::Unset && can_move,
+            _ => false,
+        });
+        if is_outdated && !is_new {
+            self.set_password(destination, &name, wanted, progress).await?;
+            there = Login::read(destination, plain).await?;
+        }
+        let there = match there {
+            Ok(there) => there,
+            Err(why) => {
+                progress.withhold(
+                    format!("the destination does not show how it logs in: {why}"),
+                    Vec::new(),
+                );
+                return Ok(());
+            }
+        };
+        let is_own = progress.mark != FOUND;
+        let alter = |clause: &str| format!("ALTER USER {name} {clause}");
+        let has_its_password = progress.mark == WITH_PASSWORD || there.password == wanted.password;
+        let mut clauses = restrictions(wanted, &there, has_its_password);
+        // An interrupted attempt has left no mark, and is recognized by the password.
+        if !is_own && !has_its_password && there.password != Password::Unset {
+            if wanted.locked && !there.locked {
+                let reason = "it is locked at the source, and the destination has one of this name with another password";
+                progress.withhold(reason.to_owned(), vec![alter("ACCOUNT LOCK")]);
+            }
+            return Ok(());
+        }
+        if is_own && there.require.is_some() && wanted.require.is_none() {
+            clauses.push("REQUIRE NONE".to_owned());
+        }
+        if is_own && there.locked && !wanted.locked {
+            clauses.push("ACCOUNT UNLOCK".to_owned());
+        }
+        let essential = clauses.len();
+        clauses.extend(
+            wanted
+                .limits
+                .iter()
+                .filter(|limit| !there.limits.contains(limit))
+                .cloned(),
+        );
+        for (at, clause) in clauses.iter().enumerate() {
+            let Err(refusal) = destination.execute(&alter(clause)).await? else {
+                continue;
+            };
+            progress.is_withheld |= at < essential;
+            match SYNTAX_ERRORS.contains(&refusal.code) {
+                true => progress.problem(format!("the destination has no `{clause}`"), Vec::new()),
+                false => progress.problem(refusal.to_string(), vec![alter(clause)]),
+            }
+        }
+        // Nobody can log in to a locked account at the source either.
+        if there.password == Password::Unset && !wanted.locked {
+            progress.lacks_password(&name, wanted);
+        }
+        Ok(())
+    }
+
+    /// Grants and revokes, and returns the items.
+    pub(super) async fn grant(
+        mut self,
+        destination: &mut ServerSession,
+    ) -> Result<Vec<SwitchoverItem>, Failure> {
+        let (ends, accounts) = (self.ends, self.accounts());
+        if let Err(why) = &self.listed.0 {
+            let what = "create the accounts of applications at the destination".to_owned();
+            return Ok(vec![items::left("accounts".to_owned(), what, &[], why.clone())]);
+        }
+        let mut all = Vec::new();
+        for account in accounts {
+            if let Some(mut progress) = self.progress.remove(&account.item()) {
+                self.grant_to(destination, account, &mut progress).await?;
+                all.extend(self.item(account, progress));
+            }
+        }
+        for former in ends.moved_accounts() {
+            if self.stage == Stage::Rehearsal || accounts.iter().any(|a| a.name == former.name) {
+                continue;
+            }
+            let mut progress = Progress::default();
+            revoke(destination, &former.name, &former.grants, &[], &mut progress).await?;
+            if !progress.problems.is_empty() {
+                let plain = former.name.replace(['\'', '`'], "");
+                all.push(left(format!("changed-account/{plain}"), &progress.problems));
+            }
+        }
+        Ok(all)
+    }
+
+    async fn grant_to(
+        &self,
+        destination: &mut ServerSession,
+        account: &Account,
+        progress: &mut Progress,
+    ) -> Result<(), Failure> {
+        let moved = self.ends.moved_accounts().iter().find(|a| a.name == account.name);
+        let earlier = moved.map(|a| a.grants.as_slice()).unwrap_or_default();
+        if self.stage != Stage::Rehearsal {
+            revoke(destination, &account.name, earlier, &account.grants, progress).await?;
+        }
+        if progress.is_withheld {
+            progress.problem("it was given no privileges".to_owned(), account.grants.clone());
+            return Ok(());
+        }
+        let (wider, mut statements): (Vec<String>, Vec<String>) =
+            account.grants.iter().cloned().partition(|statement| {
+                let (granted, _) = statement.rsplit_once(account.name.as_str()).unwrap_or_default();
+                GrantLine::parse(statement).is_none()
+                    && self.wider_roles.iter().any(|role| granted.contains(role))
+            });
+        if !wider.is_empty() {
+            let reason = "the destination has one of its roles with more privileges than the source";
+            progress.problem(reason.to_owned(), wider);
+        }
+        if self.stage == Stage::Rehearsal {
+            return Ok(());
+        }
+        let item = account.item();
+        let known = self.ends.items().iter().find(|i| i.name == item);
+        let is_granted = known.is_some_and(|i| !i.creation_mark.is_empty() && i.error.is_empty());
+        if is_granted && !progress.is_new && earlier == account.grants.as_slice() {
+            // A routine that was replaced has lost its grants.
+            statements.retain(|statement| is_on_routine(statement));
+        }
+        grant_all(destination, &statements, progress).await
+    }
+
+    fn item(&self, account: &Account, mut progress: Progress) -> Option<SwitchoverItem> {
+        let name = account.item();
+        if items::is_done_by_user(self.ends.items(), &name) {
+            // The user has answered for what the item said, and for no more.
+            let said = self.ends.items().iter().find(|i| i.name == name)?;
+            progress
+                .problems
+                .retain(|problem| !said.error.contains(&problem.reason));
+            return (!progress.problems.is_empty())
+                .then(|| left(format!("changed-{name}"), &progress.problems));
+        }
+        let mut what = match self.stage {
+            Stage::Rehearsal => "the destination accepts it".to_owned(),
+            Stage::Early | Stage::Final => "the destination has it, with its privileges".to_owned(),
+        };
+        if !account.lacking.is_empty() {
+            let lacking = Vec::from_iter(account.lacking.iter().cloned());
+            what.push_str(&format!(
+                ", but for {}, which it does not know",
+                lacking.join(", ")
+            ));
+        }
+        let item = match progress.problems.is_empty() {
+            true => self.stage.item(name, what),
+            false => left(name, &progress.problems),
+        };
+        let mark = if self.stage == Stage::Rehearsal {
+            ""
+        } else {
+            progress.mark
+        };
+        Some(SwitchoverItem {
+            creation_mark: mark.to_owned(),
+            ..item
+        })
+    }
+}
+
+/// Whether the destination's role of this name has privileges on something, or roles, where the source's has none.
+async fn is_wider(role: &Account, destination: &mut ServerSession) -> Result<bool, Failure> {
+    let Ok(rows) = destination
+        .rows(&format!("SHOW GRANTS FOR {}", role.name))
+        .await?
+    else {
+        return Ok(true);
+    };
+    let (lines, wanted) = (rows.concat(), accounts::scopes(&role.grants));
+    let is_foreign = |scope: &GrantScope| !wanted.contains(scope) && !role.scopes.contains(scope);
+    Ok(accounts::scopes(&lines).iter().any(is_foreign)
+        || accounts::roles(&lines).len() > accounts::roles(&role.grants).len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::revocations;
+
+    #[test]
+    fn every_grant_can_be_undone() {
+        let name = "'a'@'%'";
+        for (granted, revoked) in [
+            (
+                "GRANT UPDATE (`m`, `n`) ON `d`.`t` TO 'a'@'%' WITH GRANT OPTION",
+                "REVOKE UPDATE (`m`, `n`) ON `d`.`t` FROM 'a'@'%'; REVOKE GRANT OPTION ON `d`.`t` FROM 'a'@'%'",
+            ),
+            (
+                "GRANT `r` TO 'a'@'%' WITH ADMIN OPTION",
+                "REVOKE `r` FROM 'a'@'%'",
+            ),
+            (
+                "SET DEFAULT ROLE `r` FOR 'a'@'%'",
+                "SET DEFAULT ROLE NONE FOR 'a'@'%'",
+            ),
+        ] {
+            assert_eq!(revocations(granted, name).join("; "), revoked);
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The privileges that only newer releases of OceanBase have.
+//!
+//! The release decides, because no query tells: `SHOW PRIVILEGES` omits them even where they exist.
+
+/// Each privilege with the first release that has it in the 4.2 series and in the 4.3 series, oldest first.
+pub const NEWER_OCEANBASE_PRIVILEGES: [(&str, [&str; 2]); 6] = [
+    ("EXECUTE", ["4.2.2", "4.3.1"]),
+    ("CREATE ROUTINE", ["4.2.2", "4.3.1"]),
+    ("ALTER ROUTINE", ["4.2.2", "4.3.1"]),
+    ("TRIGGER", ["4.2.4", "4.3.3"]),
+    ("REFERENCES", ["4.2.4", "4.3.3"]),
+    ("EVENT", ["4.2.5.2", "4.3.5.2"]),
+];
+
+/// Those that a server lacks, given its `VERSION()` and `@@version_comment`. None if they name no release of OceanBase.
+pub(super) fn lacking(version: &str) -> Vec<&'static str> {
+    let Some(release) = release(&version.to_ascii_lowercase()) else {
+        return Vec::new();
+    };
+    let series = usize::from(release >= numbers("4.3"));
+    let lacked = NEWER_OCEANBASE_PRIVILEGES
+        .into_iter()
+        .filter(|(_, since)| since.get(series).is_some_and(|since| release < numbers(since)));
+    lacked.map(|(privilege, _)| privilege).collect()
+}
+
+fn release(version: &str) -> Option<Vec<u32>> {
+    // seekdb counts its releases from 1.0 again.
+    if version.contains("seekdb") {
+        return None;
+    }
+    let (_, rest) = version.split_once("oceanbase")?;
+    rest.split(|c: char| !c.is_ascii_digit() && c != '.')
+        .map(numbers)
+        .find(|found| found.len() >= 3)
+}
+
+fn numbers(release: &str) -> Vec<u32> {
+    release.split('.').map_while(|n| n.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::lacking;
+
+    #[test]
+    fn each_series_has_its_own_first_releases() {
+        for (version, count) in [
+            (
+                "5.7.25 OceanBase 3.1.4 (r10000092022071511-b4bfa011) (Built Jul 15 2022)",
+                6,
+            ),
+            ("5.7.25-OceanBase_CE-v4.2.1.8 OceanBase_CE 4.2.1.8", 6),
+            ("5.7.25-OceanBase-v4.2.2.0", 3),
+            ("5.7.25-OceanBase-v4.2.5.1", 1),
+            ("5.7.25-OceanBase-v4.2.5.2", 0),
+            ("5.7.25-OceanBase-v4.3.0.1", 6),
+            ("5.7.25-OceanBase-v4.3.2.0", 3),
+            ("5.7.25-OceanBase-v4.3.5.0", 1),
+            ("5.7.25-OceanBase-v4.4.0.0", 0),
+            ("5.7.25-OceanBase seekdb-v1.2.0.0", 0),
+            ("5.7.25-OceanBase", 0),
+            ("8.0.33 MySQL Community Server", 0),
+        ] {
+            assert_eq!(lacking(version).len(), count, "{version}");
+        }
+        assert_eq!(lacking("5.7.25-OceanBase-v4.2.4.0"), ["EVENT"]);
+    }
+}

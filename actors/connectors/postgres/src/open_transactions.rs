@@ -1,0 +1,38 @@
+//! Lists the open transactions that have written given tables.
+
+use oms_connector::OpenTransaction;
+use oms_core::{Failure, TableName};
+
+use crate::connection::Session;
+
+/// Every account sees all locks. It sees the address and the age of other accounts' sessions only with `pg_read_all_stats`.
+const QUERY: &str = "WITH RECURSIVE moved (oid) AS ( \
+      SELECT c.oid FROM unnest($1::text[], $2::text[]) AS t (schema, name) JOIN pg_namespace n ON n.nspname::text = t.schema \
+      JOIN pg_class c ON c.relnamespace = n.oid AND c.relname::text = t.name \
+      UNION SELECT i.inhrelid FROM pg_inherits i JOIN moved m ON m.oid = i.inhparent) \
+    SELECT DISTINCT l.virtualtransaction, l.pid::text, coalesce(a.usename::text, ''), coalesce(host(a.client_addr), ''), \
+      extract(epoch FROM now() - a.xact_start)::int8 \
+    FROM pg_locks l JOIN pg_stat_activity a ON a.pid = l.pid \
+    WHERE l.locktype = 'relation' AND l.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
+      AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()) \
+      AND l.relation IN (SELECT oid FROM moved) AND a.usename IS NOT NULL";
+
+/// The transactions that hold or await a writer's lock on the tables or their partitions.
+pub(crate) async fn list(session: &Session, tables: &[TableName]) -> Result<Vec<OpenTransaction>, Failure> {
+    let schemas: Vec<&str> = tables.iter().map(|table| table.database.as_str()).collect();
+    let names: Vec<&str> = tables.iter().map(|table| table.table.as_str()).collect();
+    let mut all = Vec::new();
+    for row in &session.rows(QUERY, &[&schemas, &names]).await? {
+        all.push(OpenTransaction {
+            id: session.get(row, 0)?,
+            session: session.get(row, 1)?,
+            user: session.get(row, 2)?,
+            host: session.get(row, 3)?,
+            age_seconds: session
+                .get::<Option<i64>>(row, 4)?
+                .map(|age| age.max(0).unsigned_abs()),
+            other_database: None,
+        });
+    }
+    Ok(all)
+}

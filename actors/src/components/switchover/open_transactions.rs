@@ -1,0 +1,166 @@
+//! Waits for the transactions that are open at the source when writes are declared stopped.
+
+use std::time::Duration;
+
+use oms_connector::{OpenTransaction, OpenTransactions};
+use oms_core::{Failure, codes};
+use oms_meta::{SwitchoverOrder, switchover_order};
+use oms_proto::{Feature, meta::report_switchover::Outcome as ReportOutcome};
+use tokio::time::Instant;
+
+use super::{Switchover, SwitchoverDatabases};
+use crate::Context;
+
+/// After this the sub-step fails.
+const LIMIT: Duration = Duration::from_secs(30);
+/// After this, transactions that seem to work in another database are not waited for.
+const LIMIT_OF_OTHERS: Duration = Duration::from_secs(5);
+/// InnoDB refreshes its list only when nobody has read it for 100 ms.
+const POLL: Duration = Duration::from_millis(200);
+/// Transactions that are named.
+const NAMED: usize = 10;
+
+impl Switchover {
+    /// The open writing transactions. `None` if the account cannot see them, which the switchover's log then says.
+    pub(super) async fn open_transactions(
+        &self,
+        context: &Context,
+        ends: &SwitchoverDatabases,
+        order: &SwitchoverOrder,
+    ) -> Result<Option<Vec<OpenTransaction>>, Failure> {
+        let tables: Vec<_> = ends
+            .scope
+            .all_tables()
+            .into_iter()
+            .map(|(from, _)| from)
+            .collect();
+        match ends.source.as_source()?.open_transactions(&tables).await? {
+            OpenTransactions::Listed(open) => Ok(Some(open)),
+            OpenTransactions::Hidden(why) => self.note(context, order, why).await.map(|()| None),
+        }
+    }
+
+    /// Returns when the transactions that are open now have ended. Those that begin later are writers that were not stopped, which the
+    /// check of the log finds. False: the switchover has moved on meanwhile.
+    ///
+    /// # Errors
+    /// `OMS-SWITCH-0013` if they do not end.
+    pub(super) async fn await_transactions(
+        &self,
+        context: &Context,
+        ends: &SwitchoverDatabases,
+        order: &SwitchoverOrder,
+    ) -> Result<bool, Failure> {
+        let steps = ends.scope.switchover().map_or(&[][..], |s| s.steps.as_slice());
+        if steps
+            .iter()
+            .any(|step| step.kind() == order.step && step.unchecked)
+        {
+            return Ok(true);
+        }
+        let mut open = self
+            .open_transactions(context, ends, order)
+            .await?
+            .unwrap_or_default();
+        let (began, mut is_named) = (Instant::now(), false);
+        while !open.is_empty() {
+            tokio::time::sleep(POLL).await;
+            let state = self.metadata.state()?;
+            if state
+                .project(context.id.project().as_str())
+                .and_then(switchover_order)
+                .as_ref()
+                != Some(order)
+            {
+                return Ok(false);
+            }
+            let mut now = self
+                .open_transactions(context, ends, order)
+                .await?
+                .unwrap_or_default();
+            now.retain(|t| {
+                open.iter()
+                    .any(|first| first.id == t.id && first.session == t.session)
+            });
+            open = now;
+            if open.is_empty() {
+                break;
+            }
+            if began.elapsed() >= LIMIT_OF_OTHERS && open.iter().all(|t| t.other_database.is_some()) {
+                let words = "not waiting for transactions that seem to work in other databases; the server does not show their tables";
+                self.note(context, order, format!("{words}: {}", named(&open)))
+                    .await?;
+                break;
+            }
+            if began.elapsed() >= LIMIT {
+                return Err(Failure::new(codes::switchover::OPEN_TRANSACTIONS, named(&open)));
+            }
+            if !std::mem::replace(&mut is_named, true) {
+                self.note(
+                    context,
+                    order,
+                    format!("waiting for open transactions: {}", named(&open)),
+                )
+                .await?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Adds a line to the component's log, and to the switchover's where the cluster's level allows.
+    async fn note(&self, context: &Context, order: &SwitchoverOrder, words: String) -> Result<(), Failure> {
+        context.log.warn(words.clone());
+        if self.metadata.state()?.supports(Feature::LateWrites) {
+            self.report(context, order, ReportOutcome::Note(words).into())
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+fn named(open: &[OpenTransaction]) -> String {
+    let describe = |t: &OpenTransaction| {
+        let mut words = format!("session {}", t.session);
+        for (label, text) in [("of", &t.user), ("from", &t.host)] {
+            if !text.is_empty() {
+                words.push_str(&format!(" {label} {text}"));
+            }
+        }
+        words.extend(
+            t.other_database
+                .iter()
+                .map(|database| format!(" in database {database}")),
+        );
+        words.extend(t.age_seconds.map(|age| format!(", open for {age} s")));
+        words
+    };
+    let mut all: Vec<String> = open.iter().take(NAMED).map(describe).collect();
+    if open.len() > NAMED {
+        all.push(format!("and {} more", open.len() - NAMED));
+    }
+    all.join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn transactions_are_named_by_what_the_server_shows() {
+        let hidden = OpenTransaction {
+            session: "7".into(),
+            ..Default::default()
+        };
+        let shown = OpenTransaction {
+            user: "app".into(),
+            host: "10.0.0.1:4".into(),
+            age_seconds: Some(3),
+            ..hidden.clone()
+        };
+        assert_eq!(
+            named(&[shown, hidden.clone()]),
+            "session 7 of app from 10.0.0.1:4, open for 3 s; session 7"
+        );
+        assert!(named(&vec![hidden; 12]).ends_with("session 7; and 2 more"));
+    }
+}

@@ -1,0 +1,305 @@
+//! Watches the old database for writes of others, while the reverse project of a switchover runs.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use oms_connector::{DataSource, SourceOptions};
+use oms_core::{
+    Backoff, CapturedTables, Failure, LoopFilter, LoopPrevention, Position, Source, TableName, codes,
+};
+use oms_meta::{MetaCommand, MetaState, running_watch};
+use oms_plan::{all_mappings, position, server_id};
+use oms_proto::{
+    meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
+    v1::{ErrorInfo, SourceWatch, WrittenTable},
+};
+use tokio::time::{Instant, sleep};
+
+use super::quiet::{LoggedWrite, WriteScan};
+use crate::{Context, Metadata, components::table_sync::present_tables};
+
+/// Between two reports of the position, and between two of written tables.
+const REPORT_POSITION: Duration = Duration::from_secs(5);
+const REPORT_WRITES: Duration = Duration::from_secs(1);
+/// The pause between two polls of a source without a log is so many times as long as a poll, within these limits.
+const POLL_FACTOR: u32 = 9;
+const POLL_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
+/// Pauses after failures, and the length of a run after which they are short again.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+const RAN_WELL: Duration = Duration::from_secs(60);
+/// A watch that fails while its slot keeps more WAL than this ends, so that the slot is dropped.
+const MOST_RETAINED: u64 = 1 << 30;
+
+/// The work of the switchover's component once the switchover is done. Its position and its findings are recorded together, so the
+/// next owner misses nothing and repeats nothing.
+pub(super) struct SourceWatcher<'a> {
+    pub(super) metadata: &'a Metadata,
+    pub(super) context: &'a Context,
+}
+
+fn written(table: String, position: &Position) -> WrittenTable {
+    WrittenTable {
+        table,
+        position: position.to_string(),
+        found_at_ms: 0,
+    }
+}
+
+fn ended(why: impl Into<String>) -> SourceWatch {
+    SourceWatch {
+        ended: why.into(),
+        ..Default::default()
+    }
+}
+
+impl SourceWatcher<'_> {
+    fn record<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
+        state.project(self.context.id.project().as_str())
+    }
+
+    fn watch<'s>(&self, state: &'s MetaState) -> Option<&'s SourceWatch> {
+        running_watch(self.record(state)?.public.as_ref()?)
+    }
+
+    fn reverse<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
+        state.way_back(self.record(state)?.public.as_ref()?)
+    }
+
+    /// Whether the project has a watch that has not ended.
+    pub(super) fn is_due(&self) -> Result<bool, Failure> {
+        Ok(self.watch(&*self.metadata.state()?).is_some())
+    }
+
+    /// Watches until the reverse project has ended, or the watch cannot go on, and reports that.
+    ///
+    /// # Errors
+    /// Only those of the metadata. Those of the source are reported, and tried again.
+    pub(super) async fn run(&self) -> Result<(), Failure> {
+        let last = tokio::select! {
+            biased;
+            last = self.until_reverse_ends() => last?,
+            last = Box::pin(self.until_given_up()) => last?,
+        };
+        self.report(last).await
+    }
+
+    async fn until_reverse_ends(&self) -> Result<SourceWatch, Failure> {
+        loop {
+            let changed = self.metadata.next_change();
+            if self.reverse(&*self.metadata.state()?).is_none() {
+                return Ok(ended("the reverse project has ended"));
+            }
+            if !changed.await {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    async fn until_given_up(&self) -> Result<SourceWatch, Failure> {
+        let mut failures = 0u32;
+        loop {
+            let began = Instant::now();
+            let failure = match Box::pin(self.read()).await {
+                Err(failure) if !failure.is_fenced() => failure,
+                last => return last,
+            };
+            self.context
+                .log
+                .warn(format!("watching the old database: {failure}"));
+            let found = Box::pin(self.after(&failure)).await.ok().flatten();
+            let found = found.unwrap_or_else(|| SourceWatch {
+                failure: Some(self.error(&failure, "")),
+                ..Default::default()
+            });
+            if !found.ended.is_empty() {
+                return Ok(found);
+            }
+            self.report(found).await?;
+            failures = if began.elapsed() >= RAN_WELL {
+                0
+            } else {
+                failures.saturating_add(1)
+            };
+            sleep(BACKOFF.pause(failures)).await;
+        }
+    }
+
+    /// Decides what a failure means: the end of the watch, or a gap in it. `None`: it may pass, and nothing is missed.
+    async fn after(&self, failure: &Failure) -> Result<Option<SourceWatch>, Failure> {
+        let database = self.database()?;
+        if database.capabilities().needs_slot {
+            let is_lost = failure.code() == codes::src::LOG_PURGED;
+            if is_lost
+                || self
+                    .log(&database)?
+                    .retained_bytes()
+                    .await?
+                    .is_some_and(|bytes| bytes > MOST_RETAINED)
+            {
+                return Ok(Some(SourceWatch {
+                    gap: Some(self.error(failure, "; the watch has ended")),
+                    ..ended("its replication slot cannot be read")
+                }));
+            }
+        }
+        if failure.is_transient() || failure.code() == codes::src::PRIVILEGE_MISSING {
+            return Ok(None);
+        }
+        let end = database.reader()?.current_position().await?;
+        Ok(Some(SourceWatch {
+            position: end.encode(),
+            gap: Some(self.error(failure, &format!("; the watch goes on at {end}"))),
+            ..Default::default()
+        }))
+    }
+
+    fn error(&self, failure: &Failure, consequence: &str) -> ErrorInfo {
+        ErrorInfo {
+            code: failure.code().as_str().to_owned(),
+            message: format!("{}{consequence}", failure.text()),
+            failed_at_ms: self.metadata.now_ms(),
+        }
+    }
+
+    fn database(&self) -> Result<DataSource, Failure> {
+        let state = self.metadata.state()?;
+        let id = self.record(&state).map_or("", |record| record.source_id.as_str());
+        self.metadata.data_source(&state, id)
+    }
+
+    /// The tables that the reverse project writes now; its DDL adds and removes some.
+    fn tables(&self) -> Result<Vec<TableName>, Failure> {
+        let state = self.metadata.state()?;
+        let tables = self.reverse(&state).map(all_mappings).unwrap_or_default();
+        Ok(tables.into_iter().map(|table| table.destination).collect())
+    }
+
+    /// The old database's log without the writes of the reverse project.
+    fn log(&self, database: &DataSource) -> Result<Arc<dyn Source>, Failure> {
+        let id = &self.context.id;
+        database.as_source()?.source(SourceOptions {
+            reader_id: server_id(&id.to_string()),
+            project: Some(id.project().clone()),
+            takes_slot: true,
+            tables: CapturedTables::these(self.tables()?),
+            partial_rows: true,
+            loop_filter: Some(LoopFilter::of(id.project())),
+            ..SourceOptions::default()
+        })
+    }
+
+    /// Reads from the recorded position on. It returns only if there is nothing to watch.
+    async fn read(&self) -> Result<SourceWatch, Failure> {
+        let state = self.metadata.latest().await?;
+        let Some(from) = position(self.watch(&state).map(|watch| watch.position.as_str()))? else {
+            return Ok(ended("it has no position"));
+        };
+        drop(state);
+        let database = self.database()?;
+        match database.capabilities().loop_prevention == LoopPrevention::LogMarker {
+            true => self.stream(&database, from).await,
+            false => self.poll(&database, from).await,
+        }
+    }
+
+    async fn stream(&self, database: &DataSource, from: Position) -> Result<SourceWatch, Failure> {
+        let (source, mut names) = (self.log(database)?, self.tables()?);
+        source.check_continuity(&from).await?;
+        source.check_position(&from).await?;
+        let mut scan = WriteScan::new(&*source, present_tables(&*source, &names).await?, &from)?;
+        let mut capture = source.open_capture(&from).await?;
+        let (mut found, mut is_redefined) = (BTreeMap::new(), false);
+        let (mut position_due, mut writes_due) = (Instant::now(), Instant::now());
+        let mut reported: Option<Position> = None;
+        loop {
+            let record = capture.next().await?;
+            for write in scan.take(&record)? {
+                match write {
+                    LoggedWrite::Rows { table, position } => {
+                        found.entry(table).or_insert(position);
+                    }
+                    // DDL has no marker, so the reverse project's cannot be told from that of others.
+                    LoggedWrite::Ddl { .. } => is_redefined = true,
+                }
+            }
+            let Some(at) = record.position else { continue };
+            let now = Instant::now();
+            if now >= position_due || (!found.is_empty() && now >= writes_due) {
+                position_due = now + REPORT_POSITION;
+                if !found.is_empty() {
+                    writes_due = now + REPORT_WRITES;
+                }
+                if reported.as_ref() != Some(&at) {
+                    let tables = std::mem::take(&mut found).into_iter();
+                    let tables = tables
+                        .map(|(table, position)| written(table, &position))
+                        .collect();
+                    self.report_writes(tables, &at).await?;
+                    reported = Some(at.clone());
+                }
+                // Only now may the slot pass what was read.
+                if database.capabilities().needs_slot {
+                    capture.acknowledge(&at).await?;
+                    capture.confirm(&at);
+                }
+                let listed = self.tables()?;
+                is_redefined |= listed != names;
+                names = listed;
+            }
+            if std::mem::take(&mut is_redefined) {
+                scan = WriteScan::new(&*source, present_tables(&*source, &names).await?, &at)?;
+            }
+        }
+    }
+
+    async fn poll(&self, database: &DataSource, mut from: Position) -> Result<SourceWatch, Failure> {
+        loop {
+            let (began, tables) = (Instant::now(), self.tables()?);
+            let asking = database
+                .as_source()?
+                .written_by_others(self.context.id.project(), &tables, &from);
+            let Some((tables, until)) = asking.await? else {
+                let product = database.capabilities().product;
+                return Ok(ended(format!("{product} does not show who has written a row")));
+            };
+            let tables = tables
+                .iter()
+                .map(|table| written(table.to_string(), &until))
+                .collect();
+            self.report_writes(tables, &until).await?;
+            from = until;
+            sleep(
+                began
+                    .elapsed()
+                    .saturating_mul(POLL_FACTOR)
+                    .clamp(POLL_PAUSE.0, POLL_PAUSE.1),
+            )
+            .await;
+        }
+    }
+
+    async fn report_writes(&self, written: Vec<WrittenTable>, until: &Position) -> Result<(), Failure> {
+        self.context
+            .progress
+            .update(|p| p.detail = format!("the old database is watched up to {until}"));
+        let found = SourceWatch {
+            position: until.encode(),
+            written,
+            ..Default::default()
+        };
+        self.report(found).await
+    }
+
+    async fn report(&self, found: SourceWatch) -> Result<(), Failure> {
+        let report = ReportSwitchover {
+            project: self.context.id.project().to_string(),
+            epoch: self.context.epoch.0,
+            outcome: Some(ReportOutcome::Watched(found)),
+            ..Default::default()
+        };
+        match self.metadata.propose(MetaCommand::ReportSwitchover(report)).await {
+            // The watch has ended, and the component is about to be stopped.
+            Err(failure) if failure.code() == codes::api::CONFLICT => Ok(()),
+            proposed => proposed,
+        }
+    }
+}

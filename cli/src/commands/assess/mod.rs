@@ -1,0 +1,165 @@
+//! `omsnode assess`.
+
+mod query_log;
+mod report;
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::Args;
+use oms_proto::v1::{AssessProjectRequest, DatabaseSelection, ErrorInfo, ProjectSpec, Steps};
+use oms_types::codes;
+
+use self::query_log::LoggedStatements;
+use super::project::read_spec;
+use crate::{client::Context, error::CliError, exit::Exit, output::amount, watch::duration};
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Example: omsnode assess mysql://oms@10.0.0.5/shop oceanbase://oms@tenant@10.0.0.9 --html report.html\n\nWith URLs no daemon is needed, and passwords are taken as by `migrate`. Exits with 1 if there are blockers."
+)]
+pub(crate) struct AssessArgs {
+    /// KIND://USER@HOST:PORT/DATABASE of the database that is read, or the name of a data source
+    #[arg(required_unless_present_any = ["project", "file"], requires = "destination")]
+    source: Option<String>,
+    /// The same of the database that would be written
+    destination: Option<String>,
+    /// A database that moves, beside that of the source's URL; of postgres a schema; may be repeated
+    #[arg(long, conflicts_with_all = ["project", "file"])]
+    database: Vec<String>,
+    /// Assess a copy without incremental synchronization and switchover
+    #[arg(long, conflicts_with_all = ["project", "file"])]
+    no_incremental: bool,
+    /// Assess this project of the daemon, with its names and filters
+    #[arg(long, conflicts_with_all = ["source", "file"])]
+    project: Option<String>,
+    /// Assess the project of this spec file
+    #[arg(short, long, value_name = "FILE", conflicts_with = "source")]
+    file: Option<PathBuf>,
+    /// Take the application's statements from a slow or general log, not from performance_schema; may be repeated
+    #[arg(long, value_name = "FILE")]
+    log: Vec<PathBuf>,
+    /// Once the rows have moved: run the application's queries at both ends, and compare results and times
+    #[arg(long)]
+    replay: bool,
+    /// Let the report hold the literals of statements, and the keys of rows that do not fit
+    #[arg(long)]
+    show_literals: bool,
+    /// Time for each part: the scan of values, preparing statements, the replay, confirming its differences
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
+    budget: Duration,
+    /// Also write the report as a page that needs nothing else
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+}
+
+impl AssessArgs {
+    /// Whether an end is a URL, so that the command brings its own node.
+    pub(crate) fn has_urls(&self) -> bool {
+        self.source
+            .iter()
+            .chain(&self.destination)
+            .any(|end| end.contains("://"))
+    }
+
+    /// The request without what is assessed.
+    fn request(&self) -> Result<AssessProjectRequest, CliError> {
+        let mut logged = LoggedStatements::default();
+        for file in &self.log {
+            logged.read_file(file)?;
+        }
+        let (statements, omitted_executions) = logged.finish();
+        Ok(AssessProjectRequest {
+            statements,
+            omitted_executions,
+            replay: self.replay,
+            with_literals: self.show_literals,
+            budget_seconds: u32::try_from(self.budget.as_secs().max(1)).unwrap_or(u32::MAX),
+            with_html: self.html.is_some(),
+            ..AssessProjectRequest::default()
+        })
+    }
+
+    /// The spec of a file, or that between two data sources; `None` for a project.
+    fn spec(&self) -> Result<Option<ProjectSpec>, CliError> {
+        let (Some(source), Some(destination)) = (&self.source, &self.destination) else {
+            return self.file.as_deref().map(read_spec).transpose();
+        };
+        if self.has_urls() {
+            let words = "this build has no node for URLs: name data sources of a daemon";
+            return Err(CliError::Usage(words.to_owned()));
+        }
+        if self.database.is_empty() {
+            return Err(CliError::Usage("name what moves with --database".to_owned()));
+        }
+        let databases = self.database.iter().map(|name| DatabaseSelection {
+            name: name.clone(),
+            ..DatabaseSelection::default()
+        });
+        Ok(Some(ProjectSpec {
+            name: "assessment".to_owned(),
+            source: source.clone(),
+            destination: destination.clone(),
+            steps: Some(Steps {
+                schema: true,
+                full: true,
+                incremental: !self.no_incremental,
+                verification: true,
+            }),
+            databases: databases.collect(),
+            ..ProjectSpec::default()
+        }))
+    }
+}
+
+/// Assesses at the daemon.
+pub(crate) async fn run(arguments: AssessArgs, context: &Context) -> Result<Exit, CliError> {
+    let request = AssessProjectRequest {
+        spec: arguments.spec()?,
+        project: arguments.project.clone().unwrap_or_default(),
+        ..arguments.request()?
+    };
+    Box::pin(ask(context, request, &arguments)).await
+}
+
+/// Assesses two URLs on a node of its own.
+#[cfg(feature = "daemon")]
+pub(crate) fn run_alone(arguments: &AssessArgs, context: &Context) -> Result<Exit, CliError> {
+    let request = arguments.request()?;
+    let urls = [&arguments.source, &arguments.destination].map(|url| url.as_deref().unwrap_or_default());
+    let work = async move |node: &Context, spec: ProjectSpec| {
+        let request = AssessProjectRequest {
+            spec: Some(spec),
+            ..request
+        };
+        Box::pin(ask(node, request, arguments)).await
+    };
+    let (databases, incremental) = (&arguments.database, !arguments.no_incremental);
+    let assessing = super::migrate::with_temporary_node(urls, databases, incremental, context, work);
+    super::start::on_runtime(Box::pin(assessing))
+}
+
+async fn ask(
+    context: &Context,
+    request: AssessProjectRequest,
+    arguments: &AssessArgs,
+) -> Result<Exit, CliError> {
+    let answer = context.projects().await?.assess_project(request).await;
+    let mut assessment = answer.map_err(context.failed())?.into_inner();
+    let page = assessment.html.take().unwrap_or_default();
+    let written = arguments.html.as_ref().map_or(Ok(()), |file| {
+        std::fs::write(file, page).map_err(CliError::io(file.display().to_string()))
+    });
+    context.out.done(&assessment, &report::text(&assessment))?;
+    written?;
+    if assessment.blockers == 0 {
+        return Ok(Exit::Ok);
+    }
+    Err(CliError::Api(ErrorInfo {
+        code: codes::precheck::BLOCKERS.as_str().to_owned(),
+        message: format!(
+            "the assessment has found {}",
+            amount(assessment.blockers, "blocker")
+        ),
+        failed_at_ms: 0,
+    }))
+}

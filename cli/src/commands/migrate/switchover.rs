@@ -1,0 +1,174 @@
+//! `omsnode migrate --switch-over`: takes the verified migration through its switchover.
+
+use clap::Args;
+use oms_proto::v1::{
+    DecideSwitchoverRequest, Project, StartSwitchoverRequest, SwitchStepKind, SwitchStepState, Switchover,
+    SwitchoverDecision, SwitchoverState,
+};
+
+use super::{plan::PROJECT, project::current};
+use crate::{
+    client::Context,
+    commands::project::{SwitchoverGoal, follow_switchover, present_step, print_switchover_plan},
+    confirm::confirm,
+    error::CliError,
+    exit::Exit,
+};
+
+#[derive(Args, Debug)]
+pub(super) struct SwitchoverArgs {
+    /// After the verdict "equal", switch over. It asks whether writes have stopped; --yes says that they have
+    #[arg(long, conflicts_with_all = ["no_incremental", "release"])]
+    pub(super) switch_over: bool,
+    /// Set the source read-only instead of asking
+    #[arg(long, requires = "switch_over")]
+    set_read_only: bool,
+    /// Create the applications' accounts at the destination
+    #[arg(long, requires = "switch_over")]
+    move_accounts: bool,
+    /// Replicate nothing back to the source afterwards. The reason is recorded
+    #[arg(long, requires = "switch_over", value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    no_reverse: Option<String>,
+    /// An item of the switchover that you have done, or whose difference you accept; may be repeated
+    #[arg(long, requires = "switch_over", value_name = "ITEM")]
+    accept: Vec<String>,
+}
+
+/// The project's switchover, unless it was cancelled.
+pub(super) fn switchover_of(project: &Project) -> Option<&Switchover> {
+    project
+        .switchovers
+        .last()
+        .filter(|s| s.state() != SwitchoverState::Canceled)
+}
+
+async fn decide(context: &Context, decision: SwitchoverDecision, item: &str) -> Result<(), CliError> {
+    let step = match decision {
+        SwitchoverDecision::Confirm => SwitchStepKind::WritesStopped,
+        _ => SwitchStepKind::Unspecified,
+    };
+    let request = DecideSwitchoverRequest {
+        project: PROJECT.to_owned(),
+        decision: decision as i32,
+        step: step as i32,
+        item: item.to_owned(),
+        ..DecideSwitchoverRequest::default()
+    };
+    let decided = context.projects().await?.decide_switchover(request).await;
+    decided.map(drop).map_err(context.failed())
+}
+
+/// Begins the switchover if its dry run finds nothing missing, and says whether it has.
+async fn begin(context: &Context, arguments: &SwitchoverArgs) -> Result<bool, CliError> {
+    let request = |dry_run: bool| StartSwitchoverRequest {
+        project: PROJECT.to_owned(),
+        set_read_only: arguments.set_read_only,
+        without_way_back: arguments.no_reverse.clone().unwrap_or_default(),
+        move_accounts: arguments.move_accounts,
+        dry_run,
+        ..StartSwitchoverRequest::default()
+    };
+    let mut client = context.projects().await?;
+    let plan = client.start_switchover(request(true)).await;
+    let plan = plan.map_err(context.failed())?.into_inner();
+    match context.out.is_json() {
+        true => context.out.json_line(&plan)?,
+        false => print_switchover_plan(context, &plan)?,
+    }
+    if plan.missing.is_empty() {
+        client
+            .start_switchover(request(false))
+            .await
+            .map_err(context.failed())?;
+    }
+    Ok(plan.missing.is_empty())
+}
+
+/// Completes the items that the arguments accept, and says whether there were any. Otherwise names the open ones.
+async fn accept_items(
+    context: &Context,
+    accepted: &[String],
+    switchover: &Switchover,
+) -> Result<bool, CliError> {
+    let open = switchover.items.iter().filter(|item| item.needs_user());
+    let (accepted, open): (Vec<_>, Vec<_>) = open.partition(|item| accepted.contains(&item.name));
+    for item in &accepted {
+        decide(context, SwitchoverDecision::Complete, &item.name).await?;
+    }
+    if !accepted.is_empty() {
+        return Ok(true);
+    }
+    for item in open {
+        let text = format!("{}: {}\n{}", item.name, item.error, item.statement);
+        context.out.warning(text.trim_end())?;
+    }
+    let writes = if switchover.awaits_items {
+        "writes may go on"
+    } else {
+        "writes must stay stopped"
+    };
+    context.out.warning(&format!(
+        "{writes}; do or accept each item, and repeat the command with --accept ITEM"
+    ))?;
+    Ok(false)
+}
+
+/// Refuses an option that the switchover under way began without. With `--set-read-only --yes`, nobody would stop the writers.
+fn refuse_new_options(arguments: &SwitchoverArgs, switchover: &Switchover) -> Result<(), CliError> {
+    let mut steps = switchover.steps.iter();
+    let has_reverse =
+        steps.any(|s| s.kind() == SwitchStepKind::WayBack && s.state() != SwitchStepState::Skipped);
+    let option = if arguments.set_read_only && !switchover.set_read_only {
+        "--set-read-only"
+    } else if arguments.move_accounts && !switchover.move_accounts {
+        "--move-accounts"
+    } else if arguments.no_reverse.is_some() && has_reverse {
+        "--no-reverse"
+    } else {
+        return Ok(());
+    };
+    Err(CliError::Usage(format!(
+        "the switchover under way began without {option}; leave that out. To cancel it, run `omsnode start` in the data \
+         directory, and `omsnode project switchover cancel migration`"
+    )))
+}
+
+/// Begins or resumes the switchover. `Exit::Ok` only when it is done.
+pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -> Result<Exit, CliError> {
+    let project = current(context, PROJECT).await?;
+    if let Some(switchover) = switchover_of(&project) {
+        refuse_new_options(arguments, switchover)?;
+    }
+    match switchover_of(&project).map(present_step) {
+        None if !begin(context, arguments).await? => return Ok(Exit::Failure),
+        // Its cause may have been removed.
+        Some(Some(step)) if step.state() == SwitchStepState::Failed => {
+            decide(context, SwitchoverDecision::Retry, "").await?;
+        }
+        _ => {}
+    }
+    let mut has_confirmed = false;
+    loop {
+        let exit = follow_switchover(context, PROJECT.to_owned(), Some(SwitchoverGoal::Done)).await?;
+        let project = current(context, PROJECT).await?;
+        let Some(switchover) = switchover_of(&project).filter(|_| exit == Exit::NeedsUser) else {
+            return Ok(exit);
+        };
+        let Some(step) = present_step(switchover).filter(|step| step.state() == SwitchStepState::NeedsUser)
+        else {
+            continue;
+        };
+        if step.kind() != SwitchStepKind::WritesStopped || switchover.awaits_items {
+            if !accept_items(context, &arguments.accept, switchover).await? {
+                return Ok(exit);
+            }
+        } else if std::mem::replace(&mut has_confirmed, true) {
+            // The source was written again. Confirming until it is quiet for a moment would leave that writer behind.
+            return Ok(exit);
+        } else {
+            let words = "Stop everything that writes to the source; later writes there are not replicated";
+            confirm(context, words, PROJECT).await?;
+            decide(context, SwitchoverDecision::Confirm, "").await?;
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Watches a switchover until it has ended or waits for the user.
+
+use oms_proto::v1::{Project, ProjectRequest, ProjectState, SwitchStepState, Switchover, SwitchoverState};
+use tokio_stream::StreamExt as _;
+
+use super::view::{note_failures, note_open_items, present, step_error, words};
+use crate::{
+    client::Context, commands::project::lifecycle::name_of, error::CliError, exit::Exit, output::timestamp,
+};
+
+/// The state in which alone a watch succeeds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum SwitchoverGoal {
+    /// The applications may use the destination
+    Done,
+}
+
+/// Follows until it has ended, failed or waits for the user.
+pub(crate) async fn follow(
+    context: &Context,
+    name: String,
+    goal: Option<SwitchoverGoal>,
+) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    let request = ProjectRequest { project: name };
+    let mut stream = client
+        .watch_project(request)
+        .await
+        .map_err(context.failed())?
+        .into_inner();
+    let mut logged = 0i64;
+    let mut at_that = 0usize;
+    while let Some(snapshot) = stream.next().await {
+        let Some(project) = snapshot.map_err(context.failed())?.project else {
+            continue;
+        };
+        let Some(switchover) = project.switchovers.last() else {
+            return Err(CliError::Usage(format!(
+                "project {} has no switchover",
+                name_of(&project)
+            )));
+        };
+        // Lines of one moment come in order, and the oldest may be forgotten.
+        let new = switchover.log.iter().filter(|l| l.at_ms > logged);
+        let same = switchover.log.iter().filter(|l| l.at_ms == logged).skip(at_that);
+        for line in same.chain(new) {
+            if context.out.is_json() {
+                context.out.json_line(line)?;
+            } else {
+                context
+                    .out
+                    .line(&format!("{} {}", timestamp(line.at_ms), line.text))?;
+            }
+        }
+        logged = switchover.log.iter().map(|l| l.at_ms).max().unwrap_or(logged);
+        at_that = switchover.log.iter().filter(|l| l.at_ms == logged).count();
+        if let Some(exit) = ended(&project, switchover, goal) {
+            context
+                .out
+                .done(switchover, &words(name_of(&project), switchover))?;
+            note_failures(context, &project)?;
+            note_open_items(context, switchover)?;
+            return Ok(exit);
+        }
+    }
+    Err(CliError::Usage("the project is gone".to_owned()))
+}
+
+/// How following ends, if it does now.
+fn ended(project: &Project, switchover: &Switchover, goal: Option<SwitchoverGoal>) -> Option<Exit> {
+    if project.state() == ProjectState::Failed && switchover.state() != SwitchoverState::Cancelling {
+        return Some(Exit::Failure);
+    }
+    match switchover.state() {
+        SwitchoverState::Canceled if goal.is_some() => Some(Exit::Failure),
+        SwitchoverState::Done | SwitchoverState::Canceled => Some(Exit::Ok),
+        SwitchoverState::Cancelling => step_error(project).map(|_| Exit::Failure),
+        SwitchoverState::Running | SwitchoverState::Unspecified => match present(switchover)?.state() {
+            SwitchStepState::Failed => Some(Exit::Failure),
+            SwitchStepState::NeedsUser => Some(goal.map_or(Exit::Ok, |_| Exit::NeedsUser)),
+            _ => None,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::v1::SwitchStep;
+
+    use super::*;
+
+    #[test]
+    fn only_a_switchover_that_is_done_reaches_the_goal() {
+        use {SwitchStepState as Step, SwitchoverState as S};
+        for (state, step, watched, until_done) in [
+            (S::Done, Step::Done, Some(Exit::Ok), Some(Exit::Ok)),
+            (S::Canceled, Step::NeedsUser, Some(Exit::Ok), Some(Exit::Failure)),
+            (S::Running, Step::NeedsUser, Some(Exit::Ok), Some(Exit::NeedsUser)),
+            (S::Running, Step::Failed, Some(Exit::Failure), Some(Exit::Failure)),
+            (S::Running, Step::Running, None, None),
+        ] {
+            let switchover = Switchover {
+                state: state as i32,
+                steps: vec![SwitchStep {
+                    state: step as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            };
+            let exit = |goal| ended(&Project::default(), &switchover, goal);
+            assert_eq!(
+                (exit(None), exit(Some(SwitchoverGoal::Done))),
+                (watched, until_done),
+                "{state:?} {step:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,228 @@
+//! `omsnode assess` finds what would stop a migration or its application, and changes nothing at the source.
+
+use std::process::Command;
+
+use oms_proto::v1::{
+    AssessProjectRequest, Assessment, Finding,
+    FindingSeverity::{self, Blocker, NotChecked, Note, Warning},
+    StepKind, StepState,
+};
+use oms_testbed::{OmsNode, Scenario, Server, ServerKind, ServerOptions, data_source_kind};
+
+/// Runs the command with JSON output, and gives its exit code and report.
+fn assess(node: &OmsNode, arguments: &[&str]) -> (Option<i32>, Assessment) {
+    let mut command = Command::new(OmsNode::binary().unwrap());
+    command
+        .env("OMSNODE_SERVER", node.advertised())
+        .args(["--output", "json", "assess"])
+        .args(arguments);
+    let output = tokio::task::block_in_place(|| command.output()).unwrap();
+    let report = serde_json::from_slice(&output.stdout);
+    let report =
+        report.unwrap_or_else(|error| panic!("{error}: {}", String::from_utf8_lossy(&output.stderr)));
+    (output.status.code(), report)
+}
+
+/// The finding of this severity and key that has a subject with this text in its name.
+fn about<'r>(
+    report: &'r Assessment,
+    severity: FindingSeverity,
+    key: &str,
+    name: &str,
+) -> Option<&'r Finding> {
+    let mut findings = report.findings.iter();
+    findings.find(|f| {
+        f.severity() == severity && f.key == key && f.subjects.iter().any(|s| s.name.contains(name))
+    })
+}
+
+#[track_caller]
+pub(crate) fn expect<'r>(
+    report: &'r Assessment,
+    severity: FindingSeverity,
+    key: &str,
+    name: &str,
+) -> &'r Finding {
+    about(report, severity, key, name).unwrap_or_else(|| panic!("no {severity:?} {key} {name}: {report:#?}"))
+}
+
+fn url(server: &Server, database: &str) -> String {
+    let kind = data_source_kind(server.kind()).name();
+    let (user, password, port) = (server.oms_user(), server.password(), server.port());
+    format!("{kind}://{user}:{password}@127.0.0.1:{port}{database}")
+}
+
+async fn start(source: ServerKind, destination: ServerKind) -> Scenario {
+    let options = ServerOptions::source().set("performance_schema", "ON");
+    let starting = Scenario::start_with(source, options, destination, ServerOptions::destination());
+    Box::pin(starting).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn urls_are_assessed_before_anything_exists() {
+    let scenario = start(ServerKind::Mysql80, ServerKind::SeekDb).await;
+    let mut sql = scenario.source.client().await.unwrap();
+    sql.run_all(&[
+        "SET NAMES utf8mb4",
+        "SET GLOBAL binlog_expire_logs_seconds = 1",
+        "CREATE DATABASE shop",
+        "USE shop",
+        "CREATE TABLE tags (id INT PRIMARY KEY, tag VARCHAR(9), UNIQUE KEY by_tag (tag))",
+        "INSERT INTO tags VALUES (1, '😀'), (2, '😁'), (3, 'a'), (4, NULL), (5, NULL)",
+        "CREATE TABLE `<b>` (id INT PRIMARY KEY, a TEXT DEFAULT ('x'), b TEXT DEFAULT ('y'))",
+        "CREATE TABLE items (id INT PRIMARY KEY, tag INT, FOREIGN KEY (tag) REFERENCES tags (id) ON DELETE CASCADE)",
+        "CREATE TRIGGER counted AFTER DELETE ON items FOR EACH ROW SET @gone = OLD.id",
+        "SELECT id FROM tags WHERE tag = 'hunter2'",
+        "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter2'",
+        "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter3'",
+    ])
+    .await
+    .unwrap();
+    let logged = sql.query_one("SELECT @@global.gtid_executed").await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let page = folder.path().join("report.html");
+    let (from, to) = (url(&scenario.source, "/shop"), url(&scenario.destination, ""));
+    let (exit, report) = assess(&scenario.node, &[&from, &to, "--html", page.to_str().unwrap()]);
+
+    assert_eq!((exit, report.tables), (Some(1), 3), "{report:#?}");
+    assert!(report.findings.is_sorted_by_key(|f| f.severity), "{report:#?}");
+    let first = &report.findings[0];
+    assert_eq!(
+        (first.code.as_str(), first.executions),
+        ("OMS-PRECHECK-0004", 2),
+        "{report:#?}"
+    );
+    expect(&report, Blocker, "STATEMENTS", "ps_current_thread_id");
+    expect(
+        &report,
+        NotChecked,
+        "STATEMENTS",
+        "SELECT id FROM tags WHERE tag = ?",
+    );
+    let collision = expect(&report, Blocker, "VALUES", "key `by_tag`");
+    assert_eq!(collision.subjects[0].detail, "rows: 1", "{report:#?}");
+    expect(&report, Warning, "OBJECTS", "`<b>`");
+    expect(&report, Warning, "SOURCE_CHANGES", "`counted`");
+    expect(&report, NotChecked, "SWITCHOVER", "trigger/shop.counted");
+    let moved = expect(&report, Note, "SWITCHOVER", "trigger/shop.counted");
+    assert!(moved.subjects[0].detail.contains("`items_ibfk_1`"), "{report:#?}");
+    for key in ["VERSION", "LOG_RETENTION"] {
+        let mut findings = report.findings.iter();
+        assert!(
+            findings.any(|f| f.key == key && f.severity() == Warning),
+            "{key}: {report:#?}"
+        );
+    }
+    for grants in [&report.source_grants, &report.destination_grants] {
+        assert!(
+            grants.iter().any(|grant| grant.contains("`shop`.*")),
+            "{grants:?}"
+        );
+    }
+    let page = std::fs::read_to_string(page).unwrap();
+    assert!(page.contains("&lt;b&gt;") && !page.contains("<b>"), "{page}");
+    assert!(!format!("{report:?}{page}").contains("hunter"), "{report:#?}");
+
+    let sent = "SELECT COUNT(*) FROM performance_schema.events_statements_summary_by_digest \
+                WHERE digest_text LIKE 'CREATE TRIGGER%omsnode%'";
+    assert_eq!(sql.query_count(sent).await.unwrap(), 0);
+
+    let (_, shown) = assess(
+        &scenario.node,
+        &["src", "dst", "--database", "shop", "--show-literals"],
+    );
+    expect(&shown, NotChecked, "STATEMENTS", "hunter2");
+    let collision = expect(&shown, Blocker, "VALUES", "key `by_tag`");
+    assert!(collision.subjects[0].detail.contains("`id` = "), "{shown:#?}");
+    assert_eq!(
+        sql.query_one("SELECT @@global.gtid_executed").await.unwrap(),
+        logged
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_project_replays_only_reads_under_its_new_names() {
+    let scenario = start(ServerKind::MariaDb, ServerKind::Mysql80).await;
+    let (node, project) = (&scenario.node, &scenario.project);
+    let mut sql = scenario.source.client().await.unwrap();
+    sql.run_all(&[
+        "CREATE DATABASE shop",
+        "USE shop",
+        "CREATE TABLE t (id INT PRIMARY KEY, n VARCHAR(9), c INT)",
+        "INSERT INTO t VALUES (1, 'a', 1), (2, 'b', 1), (3, 'c', 1)",
+    ])
+    .await
+    .unwrap();
+    let mut spec = scenario.spec(&["shop"]);
+    spec.databases[0].rename_to = "store".to_owned();
+    scenario.launch(spec).await.unwrap();
+    let verified = project.wait_step(node, StepKind::FullVerifier, &[StepState::Finished]);
+    verified.await.unwrap();
+    let (exit, report) = assess(node, &["--project", "test"]);
+    assert_eq!((exit, report.blockers), (Some(0), 0), "{report:#?}");
+
+    let folder = tempfile::tempdir().unwrap();
+    let (general, slow) = (folder.path().join("general.log"), folder.path().join("slow.log"));
+    let (general, slow) = (general.to_str().unwrap(), slow.to_str().unwrap());
+    let logging = format!(
+        "SET GLOBAL general_log_file = '{general}', GLOBAL slow_query_log_file = '{slow}', GLOBAL general_log = 1, \
+         GLOBAL slow_query_log = 1"
+    );
+    sql.run_all(&[
+        logging.as_str(),
+        "SET SESSION long_query_time = 0, slow_query_log = 1",
+        "USE shop",
+        "SELECT n FROM shop.t WHERE id = 1",
+        "SELECT id, n FROM t ORDER BY c LIMIT 2",
+        "SELECT SUM(id) FROM t",
+        "SELECT RAND(), id FROM t",
+        "SELECT c FROM t FOR UPDATE",
+        "UPDATE t SET c = c + 1 WHERE id = 3",
+        "DELETE FROM t WHERE id = 98 RETURNING id",
+        "DELETE FROM t WHERE id = 99 RETURNING id",
+        "SET GLOBAL general_log = 0, GLOBAL slow_query_log = 0",
+    ])
+    .await
+    .unwrap();
+    project.wait_caught_up(node).await.unwrap();
+    let mut there = scenario.destination.client().await.unwrap();
+    there
+        .query_drop("INSERT INTO store.t VALUES (9, 'z', 9)")
+        .await
+        .unwrap();
+
+    for log in [general, slow] {
+        let (exit, report) = assess(node, &["--project", "test", "--log", log, "--replay"]);
+        assert_eq!((exit, report.blockers), (Some(1), 1), "{report:#?}");
+        assert_eq!(
+            expect(&report, Blocker, "STATEMENTS", "RETURNING").executions,
+            2,
+            "{report:#?}"
+        );
+        let differing = expect(&report, Warning, "REPLAY", "SUM(id)");
+        assert_eq!(
+            (differing.code.as_str(), differing.count),
+            ("OMS-PRECHECK-0005", 1),
+            "{report:#?}"
+        );
+        for unchecked in ["RAND()", "FOR UPDATE", "UPDATE t"] {
+            expect(&report, NotChecked, "REPLAY", unchecked);
+        }
+        for (key, fine) in [
+            ("STATEMENTS", "shop.t"),
+            ("REPLAY", "shop.t"),
+            ("REPLAY", "LIMIT"),
+        ] {
+            assert!(about(&report, NotChecked, key, fine).is_none(), "{report:#?}");
+        }
+    }
+    assert_eq!(sql.query_count("SELECT SUM(c) FROM shop.t").await.unwrap(), 4);
+    assert_eq!(there.query_count("SELECT SUM(c) FROM store.t").await.unwrap(), 13);
+
+    // MariaDB's digests have no literals.
+    let (_, report) = assess(node, &["--project", "test"]);
+    expect(&report, Blocker, "STATEMENTS", "RETURNING");
+    let mut client = node.projects().await.unwrap();
+    let refused = client.assess_project(AssessProjectRequest::default()).await;
+    assert_eq!(oms_proto::error_of(&refused.unwrap_err()).code, "OMS-API-0001");
+}

@@ -1,0 +1,94 @@
+//! PostgreSQL logs no DDL, so only the switchover sees that keys, checks and defaults have changed.
+
+use oms_proto::v1::SwitchoverState;
+
+use super::{Bed, reverse::omsnode};
+
+const SCHEMA: &str = "
+    CREATE TABLE customer (id int PRIMARY KEY, code int, rank int DEFAULT 1 CONSTRAINT ranked CHECK (rank > 0));
+    CREATE TABLE invoice (id int PRIMARY KEY, customer int REFERENCES customer ON DELETE CASCADE);
+    CREATE UNIQUE INDEX one_open ON invoice (customer) WHERE id > 100;
+    CREATE TABLE doc (id int PRIMARY KEY, tenant text);
+    CREATE VIEW newest AS SELECT id FROM customer ORDER BY id DESC LIMIT 1;
+    INSERT INTO customer VALUES (1, 1);
+    INSERT INTO invoice VALUES (1, 1);";
+
+const CHANGES: &str = "
+    ALTER TABLE invoice DROP CONSTRAINT invoice_customer_fkey, ADD FOREIGN KEY (customer) REFERENCES customer ON DELETE SET NULL;
+    ALTER TABLE customer ALTER rank SET DEFAULT 5, DROP CONSTRAINT ranked, ADD UNIQUE (code);
+    CREATE POLICY own ON doc USING (true);
+    ALTER TABLE doc ENABLE ROW LEVEL SECURITY;";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_constraints_are_applied_and_losses_are_named() {
+    let bed = Box::pin(Bed::usual(SCHEMA)).await;
+    let all = format!(
+        "GRANT ALL PRIVILEGES ON *.* TO '{}'@'%'",
+        bed.destination.oms_user()
+    );
+    bed.at_destination(&all).await;
+    bed.migrate("incremental: {ddl: columns}").await;
+    bed.run(CHANGES).await;
+    bed.at_destination("ALTER TABLE shop.invoice ADD CONSTRAINT mine CHECK (id < 1000)")
+        .await;
+
+    omsnode(
+        &bed.node,
+        0,
+        "project switchover start test --no-reverse test --max-lag 60 --watch --timeout 3m",
+    );
+    let held = bed
+        .project
+        .get(&bed.node)
+        .await
+        .unwrap()
+        .switchovers
+        .pop()
+        .unwrap();
+    let mut open: Vec<&str> = held
+        .items
+        .iter()
+        .filter(|i| i.needs_user())
+        .map(|i| i.name.as_str())
+        .collect();
+    open.sort_unstable();
+    let lost = [
+        "policy/public.doc.own",
+        "row-security/public.doc",
+        "unique/public.invoice.one_open",
+        "view/public.newest",
+    ];
+    assert!(held.awaits_items && open == lost, "{held:#?}");
+
+    // A script that knows nothing of these items confirms, and is not held up afterwards.
+    bed.run("ALTER TABLE customer ADD CONSTRAINT late CHECK (code < 50)")
+        .await;
+    omsnode(&bed.node, 0, "project switchover confirm test writes-stopped");
+    omsnode(&bed.node, 0, "project switchover show test --watch --timeout 3m");
+    let done = bed
+        .project
+        .get(&bed.node)
+        .await
+        .unwrap()
+        .switchovers
+        .pop()
+        .unwrap();
+    assert_eq!(done.state(), SwitchoverState::Done, "{done:#?}");
+
+    let mut there = bed.destination.client().await.unwrap();
+    let accepted = [
+        "INSERT INTO shop.customer (id, code) VALUES (2, 2)",
+        "INSERT INTO shop.customer VALUES (3, 3, -1)",
+        "DELETE FROM shop.customer WHERE id = 1",
+    ];
+    there.run_all(&accepted).await.unwrap();
+    let found = "SELECT c.rank, i.customer IS NULL FROM shop.customer c, shop.invoice i WHERE c.id = 2";
+    assert_eq!(bed.at_destination(found).await, [["5", "1"]]);
+    for refused in [
+        "INSERT INTO shop.customer (id, code) VALUES (4, 2)",
+        "INSERT INTO shop.customer (id, code) VALUES (4, 50)",
+        "INSERT INTO shop.invoice VALUES (1000, NULL)",
+    ] {
+        assert!(there.query_drop(refused).await.is_err(), "{refused}: {done:#?}");
+    }
+}

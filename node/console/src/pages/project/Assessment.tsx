@@ -1,0 +1,136 @@
+import { FindingSeverity, type Assessment as Report, type Finding } from "@api/assessment_pb";
+import type { ProjectSpec } from "@api/spec_pb";
+import { useMutation } from "@tanstack/react-query";
+import { useState, type ReactNode } from "react";
+import { Button } from "react-aria-components";
+import { projects } from "../../api/clients";
+import { problemOf } from "../../api/errors";
+import { useMay } from "../../api/identity";
+import { count } from "../../text/format";
+import { t } from "../../text/translate";
+import { Code } from "../../ui/Code";
+import { ErrorBox } from "../../ui/ErrorBox";
+import { Check } from "../../ui/Fields";
+import { Card, Empty } from "../../ui/Layout";
+import { Status } from "../../ui/Status";
+import { Table } from "../../ui/Table";
+
+function download(html: string): void {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(new Blob([html], { type: "text/html" }));
+  link.download = "assessment.html";
+  link.click();
+  URL.revokeObjectURL(link.href);
+}
+
+function FindingDetails({ finding }: { finding: Finding }): ReactNode {
+  return (
+    <>
+      <span className="lines">{finding.title}</span>
+      {finding.action && <small className="lines">{finding.action}</small>}
+      {finding.subjects.length > 0 && (
+        <details open={finding.subjects.length <= 5}>
+          <summary>{t("Affected: {0}", count(finding.count))}</summary>
+          <ul>
+            {finding.subjects.map((subject, at) => (
+              <li key={at}>
+                {subject.executions > 0n && `${count(subject.executions)} × `}
+                <code className="lines">{subject.name}</code> {subject.detail}
+              </li>
+            ))}
+          </ul>
+        </details>
+      )}
+    </>
+  );
+}
+
+function ReportView({ report }: { report: Report }): ReactNode {
+  const grants: [string, string[]][] = [
+    [t("Grants at the source"), report.sourceGrants],
+    [t("Grants at the destination"), report.destinationGrants],
+  ];
+  return (
+    <>
+      <p className={report.blockers > 0n ? "notice bad" : "notice good"}>
+        {t("Blockers: {0}", count(report.blockers))}
+      </p>
+      <p className="muted">
+        {report.source} → {report.destination}
+      </p>
+      <Table
+        rows={report.findings}
+        id={(finding, at) => `${finding.key} ${finding.title} ${at}`}
+        empty={t("Nothing matches.")}
+        searchable
+        columns={[
+          [t("Result"), (finding) => <Status of={FindingSeverity} value={finding.severity} />],
+          [
+            t("Item"),
+            (finding) => (
+              <>
+                <code>{finding.key}</code>
+                <small>{finding.code}</small>
+              </>
+            ),
+            "nowrap",
+          ],
+          [t("Message"), (finding) => <FindingDetails finding={finding} />],
+        ]}
+      />
+      {grants
+        .filter(([, statements]) => statements.length > 0)
+        .map(([title, statements]) => (
+          <details key={title}>
+            <summary>{title}</summary>
+            <Code text={statements.join("\n")} />
+          </details>
+        ))}
+    </>
+  );
+}
+
+/** Assesses a spec, or a project by its id. It puts load on the source, so it waits for the button. */
+export function Assessment({ spec, project }: { spec?: ProjectSpec; project?: string }): ReactNode {
+  const [replay, setReplay] = useState(false);
+  const [withLiterals, setWithLiterals] = useState(false);
+  const may = useMay("write");
+  const call = useMutation({
+    mutationFn: () => projects.assessProject({ spec, project, replay, withLiterals, withHtml: true }),
+    gcTime: 0,
+  });
+  const html = call.data?.html;
+  const start = (): void => {
+    if (!call.isPending) call.mutate();
+  };
+  return (
+    <Card
+      title={t("Assessment")}
+      actions={
+        may && (
+          <>
+            {project && (
+              <Check label={t("Replay queries")} checked={replay} onChange={(e) => setReplay(e.target.checked)} />
+            )}
+            <Check
+              label={t("Show literals")}
+              checked={withLiterals}
+              onChange={(e) => setWithLiterals(e.target.checked)}
+            />
+            {html && <Button onPress={() => download(html)}>{t("Download the report")}</Button>}
+            <Button data-busy={call.isPending} onPress={start}>
+              {t("Assess")}
+            </Button>
+          </>
+        )
+      }
+    >
+      {call.error && <ErrorBox problem={problemOf(call.error)} />}
+      {call.data ? (
+        <ReportView report={call.data} />
+      ) : (
+        <Empty>{t("Finds what will stop the migration or the application. It may take some minutes.")}</Empty>
+      )}
+    </Card>
+  );
+}

@@ -1,0 +1,229 @@
+//! The emergency cut-over: a switchover that applies what was captured and does not use the source.
+
+use oms_proto::{
+    meta::{Desired, KeepObjects, ProjectRecord},
+    v1::{
+        CapturedEnd, ComponentState, Project, ProjectState, StepKind, StepState, SwitchStepKind,
+        SwitchStepState, Switchover, SwitchoverState,
+    },
+};
+use oms_types::{ComponentKind, codes};
+
+use super::{end_workers, expiry::reopen, is_over, note, present, switched_over, under_way, under_way_mut};
+use crate::{
+    capabilities_of,
+    changes::{is_under_way, restart, restart_component},
+    node::is_removed,
+    project::{bump, resume},
+    state::{CommandResult, MetaState, refuse},
+    steps::is_passed,
+    stops::forget_blocker,
+};
+
+/// The emergency cut-over that is under way.
+pub fn emergency_switchover(record: &ProjectRecord) -> Option<&Switchover> {
+    under_way(record.public.as_ref()?).filter(|s| s.emergency && s.state() == SwitchoverState::Running)
+}
+
+/// Why a project cannot be cut over; empty: it can.
+pub(super) fn missing(state: &MetaState, record: &ProjectRecord, project: &Project) -> Vec<String> {
+    use {ProjectState as P, StepKind as K};
+    let mut missing = Vec::new();
+    if switched_over(project).is_some() {
+        missing.push("the project has switched over".to_owned());
+    } else if !project.parent.is_empty() || project.changes.last().is_some_and(is_under_way) {
+        missing.push("objects are being added; end that first (`omsnode project objects abort`)".to_owned());
+    } else if !matches!(project.state(), P::Running | P::Suspend | P::Failed) {
+        missing.push(format!("the project is {}", project.state().name()));
+    }
+    if project.steps.iter().all(|s| s.kind() != K::IncrTransfer) {
+        missing
+            .push("the project has no incremental synchronization: it has no step INCR_TRANSFER".to_owned());
+    }
+    let mut components = record.components.iter();
+    let store = components.find(|c| c.kind == ComponentKind::Store.as_str());
+    let has_captured = store
+        .and_then(|c| c.facts.as_ref())
+        .is_some_and(|f| !f.store_start.is_empty());
+    let open = project.steps.iter().find(|s| match s.kind() {
+        K::TransferPrecheck | K::StructTransfer | K::FullTransfer | K::IndexTransfer => !is_passed(s.state()),
+        K::TransferIncrLogPull => !has_captured,
+        _ => false,
+    });
+    if let Some(step) = open {
+        let (kind, at) = (step.kind().name(), step.state().name());
+        missing.push(format!("the step {kind} is {at}, and needs the source"));
+    }
+    let destination = state.data_source(&record.destination_id).map(capabilities_of);
+    if let Some(queue) = destination.filter(|d| d.messages) {
+        missing.push(format!(
+            "the destination is {}, which applications cannot be switched to",
+            queue.product
+        ));
+    }
+    missing
+}
+
+impl MetaState {
+    /// Makes the switchover that is under way an emergency cut-over, or begins the open sub-steps of one again.
+    pub(super) fn cut_over(&mut self, now: i64, id: &str) -> CommandResult {
+        let components = self.projects.get(id).into_iter().flat_map(|r| &r.components);
+        // A Store that cannot reach its source is moved to other nodes, which lack what it has captured.
+        let log_node = components
+            .filter(|c| c.kind == ComponentKind::Store.as_str())
+            .find_map(|c| Some(c.facts.as_ref()?.captured_on))
+            .filter(|node| self.node(*node).is_some_and(|n| !is_removed(n)));
+        let Some(record) = self.project_mut(id) else {
+            return refuse(codes::api::INTERNAL, "the project is gone");
+        };
+        let Some(switchover) = under_way_mut(record) else {
+            return refuse(codes::api::INTERNAL, "no switchover is under way");
+        };
+        let drains = !switchover.forward_stopped;
+        leave_source(switchover, now);
+        go_on(record, now);
+        end_workers(record);
+        // It may be waiting for the source.
+        restart_components(record, ComponentKind::Switchover, now);
+        if drains {
+            serve_log(record, log_node, now);
+        }
+        bump(record, now)
+    }
+
+    /// Users see nothing of it, so the project keeps its version.
+    pub(crate) fn keep_objects(&mut self, c: &KeepObjects) -> CommandResult {
+        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        record.kept_objects.clone_from(&c.objects);
+        Ok(0)
+    }
+}
+
+/// Leaves out the sub-steps that need the source, and begins the others again.
+fn leave_source(switchover: &mut Switchover, now: i64) {
+    use SwitchStepKind as K;
+    switchover.set_state(SwitchoverState::Running);
+    (switchover.emergency, switchover.moves_programs) = (true, true);
+    // Their passwords are at the source.
+    switchover.move_accounts &= switchover.programs_created;
+    (switchover.watches_source, switchover.compares_schemas) = (false, false);
+    super::open_items::lift(switchover);
+    switchover.confirmed_at_ms = 0;
+    switchover.change_verification = None;
+    if switchover.writes_stopped_at_ms == 0 {
+        switchover.writes_stopped_at_ms = now;
+    }
+    let has_ended = switchover.forward_stopped;
+    if !has_ended {
+        switchover.captured = None;
+    }
+    for step in &mut switchover.steps {
+        match step.kind() {
+            K::Drained | K::ForwardStopped if !has_ended => reopen(step),
+            _ if is_over(step) => {}
+            K::Drained | K::ForwardStopped => {}
+            K::Objects => reopen(step),
+            _ => {
+                step.set_state(SwitchStepState::Skipped);
+                step.finished_at_ms = now;
+                step.error = None;
+                "left out: it needs the source".clone_into(&mut step.summary);
+            }
+        }
+    }
+    note(
+        switchover,
+        now,
+        "emergency cut-over: the source is not used any more",
+    );
+}
+
+/// Resumes a paused or failed project, without the steps that would wait for the source.
+pub(super) fn go_on(record: &mut ProjectRecord, now: i64) {
+    let state = record.public.as_ref().map(Project::state);
+    if matches!(state, Some(ProjectState::Suspend | ProjectState::Failed)) {
+        forget_blocker(record);
+        resume(record);
+    }
+    end_steps(record, now);
+}
+
+/// Has a component built again, for what the record now says.
+pub(super) fn restart_components(record: &mut ProjectRecord, kind: ComponentKind, now: i64) {
+    for component in record.components.iter_mut().filter(|c| c.kind == kind.as_str()) {
+        restart_component(component, now);
+    }
+}
+
+fn end_steps(record: &mut ProjectRecord, now: i64) {
+    let steps = record.public.iter_mut().flat_map(|p| &mut p.steps);
+    for step in steps.filter(|s| !is_passed(s.state())) {
+        match step.kind() {
+            StepKind::TransferIncrLogPull => step.set_state(StepState::Finished),
+            StepKind::FullVerifier => {
+                step.set_state(StepState::Skipped);
+                "skipped in the emergency cut-over".clone_into(&mut step.summary);
+            }
+            _ => continue,
+        }
+        step.finished_at_ms = now;
+    }
+    for component in &mut record.components {
+        if component.kind == ComponentKind::FullVerification.as_str() {
+            component.set_desired(Desired::Stop);
+        }
+    }
+}
+
+/// Starts the Store again, on the node that has its log.
+fn serve_log(record: &mut ProjectRecord, log_node: Option<u64>, now: i64) {
+    let stores = record.components.iter_mut();
+    for store in stores.filter(|c| c.kind == ComponentKind::Store.as_str()) {
+        store.node = log_node.unwrap_or(store.node);
+        store.set_state(ComponentState::Assigned);
+        store.set_desired(Desired::Run);
+        store.error = None;
+        store.avoid.clear();
+        restart_component(store, now);
+    }
+}
+
+/// Orders incremental synchronization to settle at the end of the change log.
+pub(super) fn report_captured(record: &mut ProjectRecord, now: i64, end: &CapturedEnd) -> CommandResult {
+    let drains = emergency_switchover(record)
+        .and_then(present)
+        .is_some_and(|step| step.kind() == SwitchStepKind::Drained);
+    let Some(switchover) = under_way_mut(record).filter(|_| drains) else {
+        return refuse(
+            codes::api::CONFLICT,
+            "no emergency cut-over applies the change log",
+        );
+    };
+    if switchover.captured.as_ref() != Some(end) {
+        switchover.captured = Some(end.clone());
+        note(
+            switchover,
+            now,
+            format!("the change log ends at {}", end.description),
+        );
+        restart(record, now, true, &end.position);
+    }
+    bump(record, now)
+}
+
+/// What the destination has in the end, in one line.
+pub(super) fn outcome(switchover: &Switchover) -> String {
+    let is_drained = switchover
+        .steps
+        .iter()
+        .any(|s| s.kind() == SwitchStepKind::Drained && s.state() == SwitchStepState::Done);
+    let applied = match &switchover.captured {
+        _ if !is_drained => "the captured changes were not all applied".to_owned(),
+        Some(end) => format!("changes up to {} are applied", end.description),
+        None => "changes up to the stop of writes are applied".to_owned(),
+    };
+    let left = switchover.items.iter().filter(|i| i.completed_at_ms == 0).count();
+    format!(
+        "emergency cut-over: {applied}; later commits of the source are lost; items left to the user: {left}"
+    )
+}

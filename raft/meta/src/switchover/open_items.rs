@@ -1,0 +1,152 @@
+//! Holds up the write stop while items need the user.
+
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{SwitchStepKind as K, SwitchStepState as S, Switchover, SwitchoverItem, SwitchoverState},
+};
+use oms_types::codes;
+
+use super::{
+    advance::begin, end_workers, expiry::reopen, note, prepared::verifies_changes, present, present_mut,
+    under_way_mut, withdraw_confirmation,
+};
+use crate::state::{CommandResult, refuse};
+
+/// Items that a line of the log names.
+const NAMED: usize = 10;
+
+fn named<'i>(items: impl Iterator<Item = &'i SwitchoverItem>) -> String {
+    let names: Vec<&str> = items.map(|i| i.name.as_str()).collect();
+    let first: Vec<&str> = names.iter().take(NAMED).copied().collect();
+    match names.len().saturating_sub(NAMED) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+fn holds(item: &SwitchoverItem) -> bool {
+    item.needs_user() && !item.deferred
+}
+
+fn must_wait(switchover: &Switchover) -> bool {
+    // To wait with writes stopped would only make the stop longer.
+    let are_stopped =
+        switchover.source_writes.is_some() || (switchover.confirmed_at_ms != 0 && !switchover.set_read_only);
+    switchover.compares_schemas && !are_stopped && switchover.items.iter().any(holds)
+}
+
+/// Lets `writes-stopped` wait instead of beginning, if items need the user. Whether it does.
+pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
+    if present(switchover).is_none_or(|s| s.kind() != K::WritesStopped) || !must_wait(switchover) {
+        return false;
+    }
+    switchover.awaits_items = true;
+    if switchover.set_read_only {
+        // Scripts complete every open item at `needs_user`, and omsnode would then not create these.
+        let (planned, others): (Vec<_>, Vec<_>) = std::mem::take(&mut switchover.items)
+            .into_iter()
+            .partition(|i| i.completed_at_ms == 0 && !i.needs_user());
+        switchover.items = others;
+        switchover.planned_items.extend(planned);
+    }
+    let code = codes::switchover::ITEMS_OPEN.as_str();
+    let names = named(switchover.items.iter().filter(|i| holds(i)));
+    note(
+        switchover,
+        now,
+        format!("{code} open before the write stop: {names}"),
+    );
+    if let Some(step) = present_mut(switchover) {
+        step.set_state(S::NeedsUser);
+        step.error = None;
+        step.summary = format!("{code} items are open; do not stop writes yet");
+    }
+    true
+}
+
+/// Undoes [`hold`], except for the sub-step's state.
+pub(super) fn lift(switchover: &mut Switchover) {
+    if std::mem::take(&mut switchover.awaits_items) {
+        switchover.items.append(&mut switchover.planned_items);
+        for step in switchover
+            .steps
+            .iter_mut()
+            .filter(|s| s.kind() == K::WritesStopped)
+        {
+            step.summary.clear();
+        }
+    }
+}
+
+/// Begins `writes-stopped` once nothing holds it up. Part of the user's decision, so that whoever watches next is not asked again.
+pub(super) fn release(record: &mut ProjectRecord, now: i64) {
+    let is_clear =
+        |s: &&mut Switchover| s.awaits_items && s.state() == SwitchoverState::Running && !must_wait(s);
+    if let Some(switchover) = under_way_mut(record).filter(is_clear) {
+        lift(switchover);
+        begin(record, now);
+    }
+}
+
+/// A confirmation while items are awaited. With `set_read_only` it takes effect when they are decided.
+pub(super) fn confirm(switchover: &mut Switchover, now: i64) {
+    switchover.confirmed_at_ms = now.max(1);
+    let words = match switchover.set_read_only {
+        true => "the user confirmed writes-stopped, which follows when no item is open",
+        false => "the user confirmed that writes at the source have stopped, although items are open",
+    };
+    note(switchover, now, words);
+}
+
+pub(super) fn defer(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult {
+    let Some(item) = switchover
+        .items
+        .iter_mut()
+        .find(|i| i.name == name && i.needs_user())
+    else {
+        return refuse(
+            codes::api::NOT_FOUND,
+            format!("{name:?} is not an item that waits for the user"),
+        );
+    };
+    if !std::mem::replace(&mut item.deferred, true) {
+        note(
+            switchover,
+            now,
+            format!("{name} was deferred until writes have stopped"),
+        );
+    }
+    Ok(0)
+}
+
+/// Repeats the last sub-step that reported items, whose causes the user may have removed.
+pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
+    let Some(switchover) = under_way_mut(record) else {
+        return;
+    };
+    lift(switchover);
+    withdraw_confirmation(switchover, now);
+    let repeated = match verifies_changes(switchover) {
+        true => K::Prepared,
+        false => K::Precheck,
+    };
+    for step in &mut switchover.steps {
+        if step.kind() == repeated || step.kind() == K::WritesStopped {
+            reopen(step);
+        }
+    }
+    note(switchover, now, "the open items are tried again");
+    end_workers(record);
+}
+
+/// Whoever has stopped the writes despite open differences goes on with them: they must not make the stop longer.
+pub(super) fn accept_differences(switchover: &mut Switchover, now: i64) {
+    let is_open = |i: &SwitchoverItem| i.schema_difference && holds(i);
+    let names = named(switchover.items.iter().filter(|i| is_open(i)));
+    for item in switchover.items.iter_mut().filter(|i| is_open(i)) {
+        item.completed_at_ms = now.max(1);
+    }
+    if !names.is_empty() {
+        note(switchover, now, format!("accepted by stopping writes: {names}"));
+    }
+}

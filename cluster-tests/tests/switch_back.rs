@@ -2,11 +2,15 @@
 //! whatever dies on the way.
 #![allow(clippy::print_stdout, reason = "tests")]
 
+use std::time::{Duration, Instant};
+
 use oms_proto::v1::{
     Project, ProjectState, StepKind, StepState, SwitchStepKind as K, SwitchStepState as S, Switchover,
     SwitchoverState,
 };
 use oms_testbed::{Bank, BankOptions, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
+
+use crate::stop_advice::sql;
 
 /// One for each time that applications write: transfers are numbered from 1 in each.
 const BANKS: [&str; 3] = ["first", "second", "third"];
@@ -171,10 +175,43 @@ async fn is_read_only(server: &Server) -> bool {
     client.query_count("SELECT @@global.read_only").await.unwrap() == 1
 }
 
+/// Kills the node once the reverse project has begun to write a backlog to a table that cannot roll it back.
+async fn kill_while_myisam_is_written(scenario: &mut Scenario, back: &ProjectClient) {
+    let mut changes = vec!["BEGIN".to_owned()];
+    for id in 1..=1_000 {
+        changes.push(format!("INSERT INTO first.words VALUES ({id}, {id})"));
+        changes.push(format!("UPDATE first.words SET n = n + 1 WHERE id = {}", id / 2));
+        changes.push(format!("DELETE FROM first.words WHERE id = {}", id / 3));
+    }
+    changes.push("COMMIT".to_owned());
+    let mut old = scenario.source.client().await.unwrap();
+    let mut new = scenario.destination.client().await.unwrap();
+    new.run_all(&changes).await.unwrap();
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while old
+        .query_count("SELECT COUNT(*) FROM first.words WHERE id > 0")
+        .await
+        .unwrap()
+        == 0
+    {
+        assert!(Instant::now() < deadline, "nothing arrives");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    scenario.node.kill().unwrap();
+    scenario.node.restart().await.unwrap();
+    back.wait_caught_up(&scenario.node).await.unwrap();
+    scenario.assert_equal("first", &["words"]).await.unwrap();
+}
+
 /// The old source stays read-only for all but the way back, and is opened again when it takes over.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_was_set_read_only_is_written_by_the_way_back_alone() {
     let mut scenario = two_ends(ServerKind::Mysql97).await;
+    let words = [
+        "CREATE TABLE first.words (id INT PRIMARY KEY, n INT) ENGINE=MyISAM",
+        "INSERT INTO first.words VALUES (0, 0)",
+    ];
+    sql(&scenario.source, &words).await;
     scenario.launch(scenario.spec(&BANKS)).await.unwrap();
     let forward = scenario.project.clone();
     forward
@@ -187,10 +224,21 @@ async fn a_source_that_was_set_read_only_is_written_by_the_way_back_alone() {
     let writer = write_at(&scenario.source, BANKS[0]).await;
     switch(&mut scenario, &forward, writer, true).await;
     assert!(is_read_only(&scenario.source).await);
+    kill_while_myisam_is_written(&mut scenario, &back).await;
     let writer = write_at(&scenario.destination, BANKS[1]).await;
     let second = switch(&mut scenario, &back, writer, true).await;
     let mut here = scenario.source.client().await.unwrap();
     Bank::judge(&mut here, BANKS[1], Some(second)).await.unwrap();
     assert!(!is_read_only(&scenario.source).await);
     assert!(is_read_only(&scenario.destination).await);
+
+    let switched = forward.get(&scenario.node).await.unwrap();
+    let watch = last(&switched).unwrap().source_watch.as_ref().unwrap();
+    assert!(watch.written.is_empty() && watch.gap.is_none(), "{watch:#?}");
+    sql(&scenario.source, &["UPDATE first.words SET n = -n"]).await;
+    let again = ProjectClient {
+        name: "test (forward)".to_owned(),
+    };
+    again.wait_caught_up(&scenario.node).await.unwrap();
+    scenario.assert_equal("first", &["words"]).await.unwrap();
 }

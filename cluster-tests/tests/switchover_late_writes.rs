@@ -141,6 +141,12 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence() {
     })
     .await;
 
+    // DDL of others raises the alert, and does not fail `project wait`.
+    sql(&s.source, &["ALTER TABLE d.u COMMENT 'changed'"]).await;
+    assert_eq!(written(&s, "p", 1).await, ["`d`.`u`"]);
+    project(BACK).wait_caught_up(&s.node).await.unwrap();
+    switch(&s, "clear", BACK, &[]);
+
     // Switching back ends that watch, and begins one of OceanBase, which has no log.
     switch(&s, "start", BACK, &["--watch"]);
     let job = s.destination.client().await.unwrap();
@@ -158,6 +164,8 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence() {
     for late in [
         "UPDATE d.t SET v = 9 WHERE id = 1",
         "DELETE FROM d.t WHERE id = 2",
+        "TRUNCATE TABLE d.t",
+        "DROP TABLE d.t",
     ] {
         sql(&s.destination, &[late]).await;
         assert_eq!(written(&s, BACK, 1).await, ["`d`.`t`"], "{late}");

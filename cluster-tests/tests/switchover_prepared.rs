@@ -12,7 +12,7 @@ use crate::{
     switchover::{
         confirmation, decide, decision, last, present, read_only, start, wait, wait_at, wait_state,
     },
-    wording::{ALL_ROWS_OF, BINLOG_FORMAT_IS, CHANGED_ROW},
+    wording::{ALL_ROWS_OF, BINLOG_FORMAT_IS, CHANGED_ROW, CHECKED_BEFORE_STOP},
 };
 
 /// Tables of the same shape, each for one thing that can happen to it.
@@ -62,6 +62,14 @@ async fn migrated(destination: ServerKind, options: ServerOptions) -> Ends {
         "CREATE TABLE children (id INT PRIMARY KEY, parent INT, FOREIGN KEY (parent) REFERENCES parents (id) ON DELETE CASCADE)",
         "INSERT INTO parents VALUES (1, 0), (2, 0)",
         "INSERT INTO children VALUES (1, 1), (2, 2)",
+        "CREATE TABLE orders (id INT PRIMARY KEY)",
+        "CREATE TABLE items (id INT PRIMARY KEY, orders INT NOT NULL, FOREIGN KEY (orders) REFERENCES orders (id) ON DELETE CASCADE)",
+        "CREATE TABLE parts (id INT PRIMARY KEY, item INT NOT NULL, FOREIGN KEY (item) REFERENCES items (id) ON DELETE CASCADE)",
+        "CREATE TABLE remarks (id INT PRIMARY KEY, orders INT, FOREIGN KEY (orders) REFERENCES orders (id) ON DELETE SET NULL)",
+        "INSERT INTO orders SELECT seq FROM seq_1_to_5",
+        "INSERT INTO items SELECT seq, seq FROM seq_1_to_5",
+        "INSERT INTO parts SELECT seq, seq FROM seq_1_to_5",
+        "INSERT INTO remarks VALUES (1, 1), (5, 5)",
     ];
     source.run_all(&others).await.unwrap();
     Bank::prepare(&scenario.source, &bank()).await.unwrap();
@@ -105,9 +113,7 @@ fn one_way() -> StartSwitchoverRequest {
 
 fn untracked(known: Option<&ChangeVerification>) -> BTreeSet<String> {
     let tables = known.iter().flat_map(|known| &known.untracked);
-    let named = tables.map(|t| t.table.replace('`', ""));
-    // The bank has a table without a key, too.
-    named.filter(|name| name != "bank.entries").collect()
+    tables.map(|t| t.table.replace('`', "")).collect()
 }
 
 fn known(project: &Project) -> Option<&ChangeVerification> {
@@ -171,10 +177,7 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
     )
     .await
     .unwrap();
-    assert_eq!(
-        untracked(plan.change_verification.as_ref()),
-        names(["bare", "children"])
-    );
+    assert_eq!(untracked(plan.change_verification.as_ref()), names([]));
     there
         .query_drop("CREATE TRIGGER loses BEFORE UPDATE ON lost FOR EACH ROW SET NEW.v = OLD.v")
         .await
@@ -254,8 +257,10 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
     decide(&scenario.node, decision(D::Retry)).await.unwrap();
     let project = wait_state(&scenario, SwitchoverState::Done).await;
     let verified = summary(&project, K::Verified);
+    // After DDL, and after the action of a foreign key at the destination.
+    assert_eq!(untracked(known(&project)), names(["emptied", "children"]));
     assert!(
-        verified.ends_with(&format!("{ALL_ROWS_OF} 4 tables")),
+        verified.ends_with(&format!("{ALL_ROWS_OF} 2 tables")),
         "{verified}"
     );
     assert!(project.verification.unwrap().rows > 500, "{verified}");
@@ -278,20 +283,109 @@ async fn writes_of_others_at_oceanbase_are_found() {
     start(&scenario.node, one_way()).await.unwrap();
     wait_at(&scenario, K::WritesStopped, S::NeedsUser).await;
     source
-        .query_drop("DELETE FROM parents WHERE id = 2")
+        .run_all(&[
+            "DELETE FROM parents WHERE id = 2",
+            "DELETE FROM orders WHERE id = 1",
+        ])
         .await
         .unwrap();
     load.stop().await.unwrap();
+    // The applier finds no item then, and leaves its part.
+    there
+        .run_all(&["SET foreign_key_checks = 0", "DELETE FROM items WHERE id = 2"])
+        .await
+        .unwrap();
+    source
+        .query_drop("DELETE FROM orders WHERE id = 2")
+        .await
+        .unwrap();
     there.run_all(&WRITES_OF_OTHERS).await.unwrap();
     decide(&scenario.node, confirmation()).await.unwrap();
     assert_eq!(
         differing(&scenario, K::Verified).await,
-        names(["updated", "deleted", "inserted", "named", "bare"])
+        names(["updated", "deleted", "inserted", "named", "bare", "parts"])
     );
     there.run_all(&TAKEN_BACK).await.unwrap();
+    there.query_drop("DELETE FROM parts WHERE id = 2").await.unwrap();
     decide(&scenario.node, decision(D::Retry)).await.unwrap();
     let project = wait_state(&scenario, SwitchoverState::Done).await;
-    assert_eq!(untracked(known(&project)), names(["bare", "children"]));
+    assert_no_table_was_read(&project);
+}
+
+fn assert_no_table_was_read(project: &Project) {
+    let verified = summary(project, K::Verified);
+    assert!(
+        verified.ends_with(&format!("{ALL_ROWS_OF} 0 tables")),
+        "{verified}: {:?}",
+        known(project)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cascades_and_tables_without_a_key_are_verified_without_reading_them() {
+    let Ends {
+        scenario,
+        mut source,
+        mut there,
+    } = migrated(ServerKind::MariaDb, ServerOptions::source().gtid(true)).await;
+    let loses = "CREATE TRIGGER loses BEFORE UPDATE ON remarks FOR EACH ROW SET NEW.orders = OLD.orders";
+    there
+        .run_all(&["SET foreign_key_checks = 0", loses])
+        .await
+        .unwrap();
+    let load = Bank::start(&scenario.source, &bank()).await.unwrap();
+    let request = StartSwitchoverRequest {
+        max_lag_seconds: 120,
+        ..Default::default()
+    };
+    start(&scenario.node, request).await.unwrap();
+    wait_at(&scenario, K::WritesStopped, S::NeedsUser).await;
+
+    // Neither log names remark 1, which keeps its order, nor part 2, whose item the applier does not find.
+    there.query_drop("DELETE FROM items WHERE id = 2").await.unwrap();
+    let at_source = [
+        "DELETE FROM orders WHERE id <= 4",
+        "INSERT INTO bare VALUES (3, 3), (3, 3), (4, NULL)",
+        "UPDATE bare SET b = 5 WHERE a = 2",
+        "DELETE FROM bare WHERE a = 3 LIMIT 1",
+    ];
+    source.run_all(&at_source).await.unwrap();
+    load.stop().await.unwrap();
+    scenario.project.wait_caught_up(&scenario.node).await.unwrap();
+    // The number of rows in `bare` stays right.
+    let damage = [
+        "INSERT INTO items VALUES (3, 3)",
+        "INSERT INTO bare VALUES (9, 9)",
+        "DELETE FROM bare WHERE a = 1 LIMIT 1",
+    ];
+    there.run_all(&damage).await.unwrap();
+    let project = wait(&scenario, "three surviving rows", |p| {
+        known(p).is_some_and(|k| k.differing_rows == 3)
+    })
+    .await;
+    assert_eq!(untracked(known(&project)), names([]));
+
+    decide(&scenario.node, confirmation()).await.unwrap();
+    assert_eq!(
+        differing(&scenario, K::Verified).await,
+        names(["items", "parts", "remarks", "bare"])
+    );
+    let corrections = [
+        "DROP TRIGGER loses",
+        "UPDATE remarks SET orders = NULL WHERE id = 1",
+        "DELETE FROM parts WHERE id = 2",
+        "DELETE FROM items WHERE id = 3",
+        "UPDATE bare SET a = 1, b = 1 WHERE a = 9",
+    ];
+    there.run_all(&corrections).await.unwrap();
+    decide(&scenario.node, decision(D::Retry)).await.unwrap();
+    assert_no_table_was_read(&wait_state(&scenario, SwitchoverState::Done).await);
+    scenario
+        .assert_equal("shop", &["orders", "items", "parts", "remarks", "bare"])
+        .await
+        .unwrap();
+    let log = scenario.node.log();
+    assert!(log.contains(CHECKED_BEFORE_STOP), "{log}");
 }
 
 /// The limit of reading logs, which also shows that unchanged rows are not read in the write stop.

@@ -1,8 +1,8 @@
 //! What a switchover leaves to the user is known before writes stop, and all else behaves at the destination as at the source.
 
 use oms_proto::v1::{
-    StartSwitchoverRequest, StepKind, StepState, SwitchStepKind, SwitchStepState, Switchover, SwitchoverItem,
-    SwitchoverState,
+    Project, StartSwitchoverRequest, StepKind, StepState, SwitchStepKind, SwitchStepState, Switchover,
+    SwitchoverItem, SwitchoverState,
 };
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 
@@ -199,8 +199,13 @@ async fn oceanbase_gets_what_it_can_hold_and_the_rest_is_named_before_writes_sto
     assert!(may(&scenario, "app", "other", "INSERT INTO d.p VALUES (3)").await);
     assert!(!may(&scenario, "app", "other", "DELETE FROM d.p WHERE id = 3").await);
 
-    // The row that is already there stands for a change that an interrupted worker has written.
-    old.query_drop("INSERT INTO words VALUES (3, 3)").await.unwrap();
+    // The row that is already there stands for a change that an interrupted worker has written. The watch must not see it.
+    let planted = [
+        "SET sql_log_bin = 0",
+        "INSERT INTO words VALUES (3, 3)",
+        "SET sql_log_bin = 1",
+    ];
+    old.run_all(&planted).await.unwrap();
     let writes = [
         "DELETE FROM p WHERE id = 1",
         "BEGIN",
@@ -221,6 +226,17 @@ async fn oceanbase_gets_what_it_can_hold_and_the_rest_is_named_before_writes_sto
         assert_eq!(answer(client, "SELECT * FROM words ORDER BY id").await, "1,5;3,3");
         assert_eq!(answer(client, "SELECT * FROM hits").await, "7;7");
     }
+
+    // Writes to MyISAM tables have no marker, and the watch still tells those of others from the reverse project's.
+    old.query_drop("INSERT INTO hits VALUES (8)").await.unwrap();
+    let written = |p: &Project| {
+        let watch = p.switchovers.last().and_then(|s| s.source_watch.clone());
+        Vec::from_iter(watch.unwrap().written.into_iter().map(|w| w.table))
+    };
+    let found = scenario
+        .project
+        .wait(&scenario.node, "the write", |p| !written(p).is_empty());
+    assert_eq!(written(&found.await.unwrap()), ["`d`.`hits`"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -264,6 +280,9 @@ async fn what_a_cancelled_switchover_created_at_mariadb_is_brought_up_to_date_by
         "DROP PROCEDURE packs",
         "ALTER USER barred ACCOUNT UNLOCK",
         "REVOKE reader FROM app",
+        "CREATE USER narrowed IDENTIFIED WITH mysql_native_password BY 'secret'",
+        "GRANT SELECT, DELETE ON `d%`.* TO narrowed",
+        "GRANT SELECT ON d.* TO narrowed",
     ];
     old.run_all(&changes).await.unwrap();
     let own = [
@@ -283,4 +302,6 @@ async fn what_a_cancelled_switchover_created_at_mariadb_is_brought_up_to_date_by
     ] {
         assert_eq!(may(&scenario, user, password, READ).await, reads, "{user}");
     }
+    assert!(may(&scenario, "narrowed", "secret", READ).await);
+    assert!(!may(&scenario, "narrowed", "secret", "DELETE FROM d.p").await);
 }

@@ -162,6 +162,17 @@ async fn a_view_gets_its_definer_only_if_it_works_with_it() {
         .project
         .wait_step(&scenario.node, StepKind::FullVerifier, &[StepState::Finished]);
     verified.await.unwrap();
+    let later = [
+        "CREATE VIEW d.later AS SELECT id FROM d.t",
+        "CREATE TRIGGER d.counted BEFORE INSERT ON d.t FOR EACH ROW SET @n = (SELECT COUNT(*) FROM d.later)",
+        "CREATE EVENT d.tidy ON SCHEDULE EVERY 1 DAY STARTS '2035-01-01' DO DO 1",
+        "SET GLOBAL event_scheduler = ON",
+        "CREATE PROCEDURE d.obsolete() SELECT 1",
+    ];
+    old.run_all(&later).await.unwrap();
+    new.query_drop("CREATE PROCEDURE d.obsolete() SELECT 2")
+        .await
+        .unwrap();
     switch(
         &scenario,
         &[
@@ -175,10 +186,21 @@ async fn a_view_gets_its_definer_only_if_it_works_with_it() {
             "3m",
         ],
     );
+    // The trigger's view has been created, and a retry closes the items whose causes are gone.
+    let held = last(&scenario, "test").await;
+    let open = held.items.iter().filter(|i| i.needs_user());
+    let mut open: Vec<&str> = open.map(|i| i.name.as_str()).collect();
+    open.sort_unstable();
+    assert_eq!(open, ["event-scheduler", "procedure/d.obsolete"], "{held:#?}");
+    old.query_drop("DROP PROCEDURE d.obsolete").await.unwrap();
+    new.query_drop("SET GLOBAL event_scheduler = ON").await.unwrap();
+    switch(&scenario, &["retry", "test"]);
+    switch(&scenario, &["show", "test", "--watch", "--timeout", "3m"]);
     let switchover = last(&scenario, "test").await;
     assert_eq!(switchover.state(), SwitchoverState::Done, "{switchover:#?}");
-    let definers =
-        "SELECT definer FROM information_schema.views WHERE table_schema = 'd' ORDER BY table_name";
+    new.query_drop("INSERT INTO d.t VALUES (1)").await.unwrap();
+    assert_eq!(answer(&mut new, "SELECT @n").await, "0");
+    let definers = "SELECT definer FROM information_schema.views WHERE table_schema = 'd' AND table_name <> 'later' ORDER BY table_name";
     assert_eq!(answer(&mut new, definers).await, "app@%;oms@%", "{switchover:#?}");
     let mut items = switchover.items.iter();
     assert!(

@@ -192,6 +192,7 @@ phrases! {
     }
     "actors/src/components/switchover/reverse.rs" {
         THE_SOURCE = "the source",
+        CHECKED_BEFORE_STOP = "was checked before writes stopped",
     }
     "actors/src/components/switchover/verification.rs" {
         ALL_ROWS_OF = "all rows of",

@@ -90,6 +90,8 @@ pub enum Feature {
     SwitchoverPreparation,
     /// A switchover creates accounts and stored routines before writes stop.
     EarlyObjects,
+    /// A switchover's checkpoint holds the parents of cascaded rows, and the running sums of tables without a key.
+    IndirectTracking,
     /// The schema history is stored under `ddl: stop`.
     SchemaHistory,
     /// Projects track markers and topic offsets, and record their end at the destination.
@@ -166,6 +168,7 @@ impl Feature {
             | Self::SwitchoverPreparation => 7,
             Self::SchemaHistory
             | Self::EarlyObjects
+            | Self::IndirectTracking
             | Self::DestinationTracking
             | Self::CaptureRestart
             | Self::VerificationExpiry

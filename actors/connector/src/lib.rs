@@ -41,7 +41,7 @@ pub use schema_change::{SchemaChange, SchemaEffect};
 pub use schema_check::{SchemaCheck, SchemaFindings};
 pub use schema_drift::{DriftAction, DriftReport};
 pub use source::{
-    Catalog, OpenTransaction, OpenTransactions, PreparedTransactions, Routine, SelectionChange,
-    SourceDatabase, SourceOptions,
+    Catalog, ForeignWrites, OpenTransaction, OpenTransactions, PreparedTransactions, Routine,
+    SelectionChange, SourceDatabase, SourceOptions,
 };
 pub use table_rebuild::{KeptForeignKey, RebuiltTable, TableRebuilder};

@@ -9,6 +9,8 @@ pub enum DriftAction {
     List,
     /// What is safe while changes are still applied there.
     BeforeWriteStop,
+    /// Of that, only what concerns tables: replication has settled, and the last verification would report it.
+    BeforeVerification,
     /// All that is left, when nothing is applied any more.
     AfterWriteStop,
 }

@@ -135,8 +135,13 @@ pub trait SourceDatabase: Send + Sync {
     /// may leave out [prepared ones](SourceDatabase::prepared_transactions).
     async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure>;
 
-    /// For a source whose log does not mark omsnode's writes: returns those of the tables that anyone outside the project's topology has
-    /// written since a position, and the position up to which it has looked. `None` if the source cannot tell. Read-only.
+    /// Lists the open transactions that [`Source::start_position`] would wait for.
+    async fn awaited_transactions(&self) -> Result<Vec<OpenTransaction>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// For a source whose log does not mark omsnode's writes: returns what anyone outside the project's topology has done to the
+    /// tables since a position. `None` if the source cannot tell. Read-only.
     ///
     /// # Errors
     /// `OMS-SRC-0008` if the source no longer knows that position.
@@ -145,7 +150,7 @@ pub trait SourceDatabase: Send + Sync {
         _project: &ProjectId,
         _tables: &[TableName],
         _since: &Position,
-    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+    ) -> Result<Option<ForeignWrites>, Failure> {
         Ok(None)
     }
 
@@ -187,6 +192,17 @@ pub enum PreparedTransactions {
     Some(String),
     /// The account cannot see them; why, and what to grant.
     Hidden(String),
+}
+
+/// The result of [`SourceDatabase::written_by_others`].
+#[derive(Debug)]
+pub struct ForeignWrites {
+    /// The tables whose rows were changed.
+    pub written: Vec<TableName>,
+    /// Those that DDL has changed or emptied, or why the account cannot see that. Dropped and renamed ones may be left out.
+    pub redefined: Result<Vec<TableName>, Failure>,
+    /// The position up to which it has looked.
+    pub until: Position,
 }
 
 /// The open writing transactions of a source.

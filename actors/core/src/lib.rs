@@ -68,7 +68,7 @@ pub use digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};
 pub use engine::StorageEngineClass;
 pub use error::Failure;
 pub use gtid::{Gtid, GtidParseError, MariaDbGtidPosition, MysqlGtidSet};
-pub use loop_filter::LoopFilter;
+pub use loop_filter::{DDL_MARKER, LoopFilter};
 pub use mapping::TableNameMapping;
 pub use members::{enum_label, set_labels};
 pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan};

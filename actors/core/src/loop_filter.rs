@@ -7,11 +7,16 @@ use std::sync::{
 
 use crate::ProjectId;
 
+/// Begins a comment in the DDL that omsnode executes beside running replication. Servers log it, except with statements that they
+/// print themselves, such as that which drops a table.
+pub const DDL_MARKER: &str = "omsnode_ddl_";
+
 /// Tells a source to skip the transactions that a project or its reverse projects wrote, and counts them. Clones share
 /// the count.
 #[derive(Clone, Debug)]
 pub struct LoopFilter {
     project: ProjectId,
+    guesses: bool,
     left_out: Arc<AtomicU64>,
     markers: Arc<AtomicU64>,
 }
@@ -21,9 +26,25 @@ impl LoopFilter {
     pub fn of(project: &ProjectId) -> Self {
         Self {
             project: project.clone(),
+            guesses: false,
             left_out: Arc::default(),
             markers: Arc::default(),
         }
+    }
+
+    /// The same, which also skips writes that cannot carry a marker if their session had a sink's settings. An application may have
+    /// these too, so this is not for a reader that replicates.
+    #[must_use]
+    pub fn guessing(self) -> Self {
+        Self {
+            guesses: true,
+            ..self
+        }
+    }
+
+    /// Whether it is [`LoopFilter::guessing`].
+    pub fn guesses(&self) -> bool {
+        self.guesses
     }
 
     /// One of these projects.

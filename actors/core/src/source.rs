@@ -372,7 +372,8 @@ pub trait SnapshotReader: Send {
         Ok(None)
     }
 
-    /// Starts reading the rows with these keys (rows of the key's columns), in any order.
+    /// Starts reading the rows with these keys (rows of the key's columns), in any order. The caller may name any columns as the key
+    /// of `table`: if they are not unique, every row that matches is returned.
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure>;
 
     /// Sets a memory budget for large rows, one permit per KiB, that bounds the large rows in flight across all readers

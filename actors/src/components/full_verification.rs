@@ -14,7 +14,7 @@ use oms_verify::{
     Verifier, VerifyOptions, VerifyOutcome, VerifyPlan, VerifyProgress, VerifyResults,
 };
 
-use super::{ShardColumnWatch, pairs::load_pairs_each, plural::counted};
+use super::{LateSchemaChanges, ShardColumnWatch, pairs::load_pairs_each, plural::counted};
 use crate::{Behavior, Context, Live, ProgressCell, ReportedFact, RunCompletion};
 
 /// How often progress is published.
@@ -56,6 +56,7 @@ pub struct FullVerification {
     sink: Arc<dyn Sink>,
     settings: FullVerificationSettings,
     shards: Option<ShardColumnWatch>,
+    late_changes: Option<Box<LateSchemaChanges>>,
 }
 
 /// The result of a verification run that has completed and been reported.
@@ -73,6 +74,7 @@ impl FullVerification {
             sink,
             settings,
             shards: None,
+            late_changes: None,
         }
     }
 
@@ -80,6 +82,13 @@ impl FullVerification {
     #[must_use]
     pub(crate) fn watching(self, shards: Option<ShardColumnWatch>) -> Self {
         Self { shards, ..self }
+    }
+
+    /// The same, which has these applied if definitions differ.
+    #[must_use]
+    pub(crate) fn applying(self, late_changes: Option<LateSchemaChanges>) -> Self {
+        let late_changes = late_changes.map(Box::new);
+        Self { late_changes, ..self }
     }
 
     /// Tables that the run before this one found equal; none where it is not kept, or nothing is applied between the two.
@@ -122,7 +131,13 @@ impl FullVerification {
 
     /// How tables and definitions differ. Like a row, a definition that differs is read again after the barrier.
     pub(super) async fn compare_schemas(&self, context: &Context) -> Result<SchemaFindings, Failure> {
-        let first = self.settings.schema.compare().await?;
+        let mut first = self.settings.schema.compare().await?;
+        if let Some(late_changes) = &self.late_changes
+            && !first.differing.is_empty()
+            && Box::pin(late_changes.apply(context)).await?
+        {
+            first = self.settings.schema.compare().await?;
+        }
         let Some(barrier) = self.barrier(context).filter(|_| first.differ()) else {
             return Ok(first);
         };

@@ -62,7 +62,7 @@ pub(crate) use shard_columns::ShardColumnWatch;
 pub use shared_store::SharedStore;
 pub use store::{LogReaders, Store, StoreSettings};
 pub(crate) use switchover::{
-    CapturedLog, ContinuousVerification, ObjectKeeper, Switchover, VerificationFactory,
+    CapturedLog, ContinuousVerification, LateSchemaChanges, ObjectKeeper, Switchover, VerificationFactory,
 };
 pub use switchover::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 pub use table_sync::SkippedChange;

@@ -89,9 +89,14 @@ impl ProjectDestination {
     /// # Errors
     /// Also a transient one until a restored destination is replayed, and those of [`Self::refuse_ended`].
     pub(crate) async fn check_switchover(&self, record: &ProjectRecord) -> Result<(), Failure> {
-        self.refuse_ended(record).await?;
-        self.check_evidence(record).await?;
-        match self.rewind(record, None, self.checkpoint().await?.as_ref())? {
+        // At once, because writes may be stopped. Their errors keep this order.
+        let (ended, evidence, found) = tokio::join!(
+            self.refuse_ended(record),
+            self.check_evidence(record),
+            self.checkpoint()
+        );
+        ended.and(evidence)?;
+        match self.rewind(record, None, found?.as_ref())? {
             Some(rewind) if direction_ended(record) => Err(lost(format!(
                 "{rewind}, and the project applies nothing any more; restore a later state and retry"
             ))),

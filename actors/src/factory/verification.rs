@@ -5,7 +5,9 @@ use std::sync::Arc;
 use oms_connector::{DataSource, SourceOptions};
 use oms_core::Failure;
 use oms_meta::{MetaState, verification_order, verifies_failed};
-use oms_plan::{mappings, merged, options::verify, server_charsets, spec_of, steps_include, transformed};
+use oms_plan::{
+    SwitchoverScope, mappings, merged, options::verify, server_charsets, spec_of, steps_include, transformed,
+};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{StepKind, TableStatus, VerifyScope},
@@ -15,7 +17,7 @@ use oms_verify::RunScope;
 use super::Assignment;
 use crate::{
     Behavior, FullVerification, FullVerificationSettings, Live,
-    components::{ContinuousVerification, ShardColumnWatch, VerificationFactory},
+    components::{ContinuousVerification, LateSchemaChanges, ShardColumnWatch, VerificationFactory},
 };
 
 /// What of a verification stays the same while its component runs.
@@ -106,6 +108,16 @@ impl Sides {
         let follows = spec_of(project).replicates_ddl();
         let shards = follows.then(|| ShardColumnWatch::new(server.clone(), merged(project)));
         let (source, _) = transformed(server, project);
-        Ok(FullVerification::new(source, self.destination.sink()?, settings).watching(shards))
+        let late_changes = match at_rest {
+            true => LateSchemaChanges::of(
+                &self.source,
+                &self.destination,
+                SwitchoverScope::of(state, project),
+            ),
+            false => None,
+        };
+        Ok(FullVerification::new(source, self.destination.sink()?, settings)
+            .watching(shards)
+            .applying(late_changes))
     }
 }

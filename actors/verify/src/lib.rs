@@ -40,5 +40,8 @@ pub use results::{
     TableVerdict, VerifyResults,
 };
 pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
-pub use track::{ChangeLogs, ChangeTracker, TrackedTableTraits, UntrackedReason, untracked_beforehand};
+pub use track::{
+    Baseline, BaselineTask, ChangeLogs, ChangeTracker, IndirectTracking, SourceAsOf, TrackedTableTraits,
+    UntrackedReason, untracked_beforehand,
+};
 pub use verifier::{RemainingRows, Verifier, VerifyOutcome, VerifyPlan};

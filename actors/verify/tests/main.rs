@@ -5,3 +5,4 @@ mod digests;
 mod engine;
 mod planted;
 mod servers;
+mod tracking;

@@ -17,6 +17,7 @@ mod meter;
 mod options;
 mod report;
 mod result;
+mod store_load;
 mod tool;
 
 // One line per bench; the other one is in `list.rs`.

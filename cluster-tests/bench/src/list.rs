@@ -53,7 +53,7 @@ const BENCHES: &[Bench] = list! {
     bench latency "latency", "mariadb", 10000, 5, "Time from commit at the source to visible at the destination, at 1,000 transactions a second";
     bench full_import "full-import", "mariadb seekdb mydumper", 5000000, 5, "Move eight tables into an empty server, beside mydumper and dump, and beside ready texts";
     bench verify "verify", "mariadb seekdb percona", 5000000, 5, "Compare all rows of two databases, beside pt-table-checksum and a plain scan of both";
-    bench switchover "switchover", "mariadb seekdb sysbench", 3000000, 3, "How long writes are stopped, beside a database of a tenth of the size";
+    bench switchover "switchover", "mariadb seekdb", 3000000, 3, "How long writes are stopped, beside a database of a tenth of the size";
     bench keyless "keyless", "mariadb seekdb", 20000, 5, "Apply one UPDATE of all rows of a table without a key, beside a table of a tenth of the size";
     bench oceanbase_source "oceanbase-source", "seekdb seekdb12", 1000000, 5, "Find the changed rows of an OceanBase table in one round, beside reading the table";
     bench postgres "postgres", "mariadb postgres kafka debeziumpg", 2000000, 5, "From PostgreSQL: full import beside COPY into LOAD DATA, a backlog to Kafka beside Debezium, memory of a large transaction";

@@ -1,24 +1,32 @@
 //! How long a switchover stops writes.
 
+use std::time::Instant;
+
 use anyhow::{Context, bail, ensure};
+use oms_core::{CapturedTables, Source, TableName};
+use oms_oceanbase::OceanBaseSource;
 use oms_proto::v1::{
     DecideSwitchoverRequest, Project, ProjectRequest, ProjectSpec, StartSwitchoverRequest, StepKind,
     StepState, Steps, SwitchStepKind, SwitchStepState, Switchover, SwitchoverDecision, SwitchoverState,
 };
-use oms_testbed::{OmsNode, ProjectClient, Role, Server, ServerKind, Sysbench, SysbenchLoad};
+use oms_testbed::{OmsNode, ProjectClient, Role, Server, ServerKind};
 
-use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures};
+use super::{
+    BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures,
+    store_load::{self, StoreLoad, TABLES},
+};
 
-const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
 const LARGE: &str = "large";
 const SMALL: &str = "a tenth of the rows";
 /// Transactions a second, until writes stop.
 const RATE: u32 = 200;
-const MOST_MS: f64 = 2_000.0;
+const MOST_MS: f64 = 1_000.0;
+const MOST_MS_TO_OCEANBASE: f64 = 2_000.0;
 const MOST_GROWTH: f64 = 1.5;
 
-/// sysbench's tables are moved from MariaDB, and switched over with reverse replication while `oltp_write_only` runs. The load ends
-/// when the switchover asks for it. Measured is the write stop as the switchover tells it. Every turn ends with a comparison of all rows.
+/// A store's tables are moved from MariaDB, and switched over with reverse replication under its load, which ends when the switchover
+/// asks for it. Measured is the write stop as the switchover tells it, and at OceanBase afterwards one polling cycle by itself. Every turn
+/// ends with a comparison of all rows.
 pub async fn switchover(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
@@ -30,13 +38,12 @@ pub async fn switchover(
     ];
     let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
     allow_all(&source).await?;
-    let table_rows = u32::try_from(options.rows / TABLES.len() as u64)?;
     let sizes = [
-        (LARGE, "large", table_rows),
-        (SMALL, "small", (table_rows / 10).max(1)),
+        (LARGE, "large", options.rows),
+        (SMALL, "small", options.rows / 10),
     ];
     for (_, database, rows) in sizes {
-        Sysbench::prepare(&source, database, TABLES.len().try_into()?, rows).await?;
+        store_load::prepare(&source, database, rows).await?;
     }
     let mut results = Vec::new();
     for (name, kind, at_rest) in cases.into_iter().filter(|(name, ..)| options.wants(name)) {
@@ -56,14 +63,15 @@ pub async fn switchover(
             source: &source,
             destination,
             at_rest,
+            is_polled: kind == ServerKind::SeekDb,
         };
-        let mut figures = Figures::new();
+        let (mut figures, mut cycles) = (Figures::new(), Figures::new());
         for turn in Contest::new(&[LARGE, SMALL], options.rounds).turns() {
-            let (_, database, rows) = sizes
+            let (_, database, _) = sizes
                 .iter()
                 .find(|(name, ..)| *name == turn.name)
                 .context("no such size")?;
-            let done = Box::pin(case.turn(database, *rows)).await?;
+            let (done, cycle_ms) = Box::pin(case.turn(database)).await?;
             let took = done
                 .steps
                 .iter()
@@ -74,6 +82,9 @@ pub async fn switchover(
                 turn.round, turn.name, done.write_stop_ms
             ));
             figures.record(turn, done.write_stop_ms as f64);
+            if let Some(ms) = cycle_ms {
+                cycles.record(turn, ms);
+            }
         }
         let ours = figures.spread(LARGE).context("no rounds")?;
         let result = BenchResult::new("switchover", name, "ms", Better::Lower, ours, options.rounds);
@@ -81,8 +92,17 @@ pub async fn switchover(
             true => result.against(&figures, LARGE, SMALL, None),
             false => result
                 .against(&figures, LARGE, SMALL, Some(MOST_GROWTH))
-                .bounded(MOST_MS),
+                .bounded(if case.is_polled {
+                    MOST_MS_TO_OCEANBASE
+                } else {
+                    MOST_MS
+                }),
         });
+        if let Some(cycle) = cycles.spread(LARGE) {
+            let name = format!("{name}: one polling cycle");
+            let result = BenchResult::new("switchover", &name, "ms", Better::Lower, cycle, options.rounds);
+            results.push(result.against(&cycles, LARGE, SMALL, None));
+        }
     }
     Ok(results)
 }
@@ -104,10 +124,12 @@ struct Case<'a> {
     source: &'a Server,
     destination: Server,
     at_rest: bool,
+    is_polled: bool,
 }
 
 impl Case<'_> {
-    async fn turn(&self, database: &str, rows: u32) -> anyhow::Result<Switchover> {
+    /// The switchover, and the milliseconds of a polling cycle.
+    async fn turn(&self, database: &str) -> anyhow::Result<(Switchover, Option<f64>)> {
         let project = ProjectClient {
             name: database.to_owned(),
         };
@@ -126,14 +148,7 @@ impl Case<'_> {
         project
             .wait_step(&self.node, StepKind::IncrTransfer, &[StepState::Monitoring])
             .await?;
-        let load = Sysbench::run(
-            self.source,
-            SysbenchLoad::WriteOnly,
-            database,
-            (TABLES.len().try_into()?, rows),
-            2,
-            RATE,
-        )?;
+        let load = StoreLoad::start(self.source, database, RATE).await?;
         let mut projects = self.node.projects().await?;
         let request = StartSwitchoverRequest {
             project: project.name.clone(),
@@ -155,6 +170,9 @@ impl Case<'_> {
             done.state() == SwitchoverState::Done,
             "the switchover waits: {done:#?}"
         );
+        let whole = done.change_verification.iter().flat_map(|known| &known.untracked);
+        let whole: Vec<_> = whole.map(|t| format!("{}: {}", t.table, t.reason)).collect();
+        ensure!(self.at_rest || whole.is_empty(), "compared completely: {whole:?}");
         Content::of(self.source, database, &TABLES)
             .await?
             .ensure_at(&self.destination)
@@ -169,10 +187,28 @@ impl Case<'_> {
             project.wait_released(&self.node).await?;
             projects.delete_project(ProjectRequest { project: name }).await?;
         }
+        let cycle_ms = match self.is_polled {
+            true => Some(self.polling_cycle(database).await?),
+            false => None,
+        };
         let mut client = self.destination.client().await?;
         client.query_drop(&format!("DROP DATABASE {database}")).await?;
         client.close().await?;
-        Ok(done)
+        Ok((done, cycle_ms))
+    }
+
+    /// One cycle over the destination's tables, in which nothing has changed.
+    async fn polling_cycle(&self, database: &str) -> anyhow::Result<f64> {
+        let tables = CapturedTables::these(TABLES.map(|table| TableName::new(database, table)));
+        let source = OceanBaseSource::new(BenchServer::endpoint(&self.destination), tables);
+        let (from, began) = (source.current_position().await?, Instant::now());
+        let mut capture = source.open_capture(&from).await?;
+        loop {
+            if capture.next().await?.position.is_some_and(|at| at > from) {
+                break;
+            }
+        }
+        Ok(began.elapsed().as_secs_f64() * 1e3)
     }
 
     /// Until the switchover is done or asks for something.

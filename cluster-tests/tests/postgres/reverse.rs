@@ -310,10 +310,13 @@ async fn release_18() {
 async fn open_transactions_delay_the_switchover_and_do_not_fail_it() {
     let bed = bed(16, ServerKind::MariaDb).await;
     bed.migrate("").await;
-    let (job, admin) = (
+    let (job, elsewhere) = (
         bed.source.client().await.unwrap(),
-        bed.source.superuser().await.unwrap(),
+        bed.source.superuser_elsewhere().await.unwrap(),
     );
+    // This one never ends.
+    elsewhere.execute("BEGIN; SELECT txid_current()").await.unwrap();
+    let session = job.query_one("SELECT pg_backend_pid()").await.unwrap();
     let switchover = async || bed.project.get(&bed.node).await.unwrap().switchovers.remove(0);
     let begin = "BEGIN; INSERT INTO uses SELECT max(id) + 1 FROM uses";
     job.execute(begin).await.unwrap();
@@ -322,9 +325,13 @@ async fn open_transactions_delay_the_switchover_and_do_not_fail_it() {
         0,
         "project switchover start test --no-reverse none --max-lag 60",
     );
-    let waits =
-        "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'SELECT 1 WHERE txid_snapshot_xmin%'";
-    super::until(&admin, waits).await;
+    let is_named = async || {
+        let steps = switchover().await.steps;
+        steps
+            .iter()
+            .any(|step| step.summary.split(' ').any(|word| word == session))
+    };
+    crate::table_states::until("the session's name in prepared", async || is_named().await).await;
     // For longer than the slot takes to follow what is applied.
     bed.sql
         .execute("INSERT INTO transfers VALUES (1, 'meanwhile')")
@@ -340,15 +347,8 @@ async fn open_transactions_delay_the_switchover_and_do_not_fail_it() {
     );
 
     job.execute(begin).await.unwrap();
-    let session = job.query_one("SELECT pg_backend_pid()").await.unwrap();
     omsnode(&bed.node, 0, "project switchover confirm test writes-stopped");
-    crate::table_states::until("the session's name", async || {
-        let steps = switchover().await.steps;
-        steps
-            .iter()
-            .any(|step| step.summary.split(' ').any(|word| word == session))
-    })
-    .await;
+    crate::table_states::until("the session's name", is_named).await;
     job.execute("COMMIT").await.unwrap();
     finish(&bed.node, "test");
     assert_eq!(

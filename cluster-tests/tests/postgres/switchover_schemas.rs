@@ -60,8 +60,14 @@ async fn changed_constraints_are_applied_and_losses_are_named() {
     ];
     assert!(held.awaits_items && open == lost, "{held:#?}");
 
+    assert_eq!(
+        bed.at_destination("SELECT DEFAULT(c.rank) FROM shop.customer c")
+            .await,
+        [["5"]]
+    );
+
     // A script that knows nothing of these items confirms, and is not held up afterwards.
-    bed.run("ALTER TABLE customer ADD CONSTRAINT late CHECK (code < 50)")
+    bed.run("ALTER TABLE customer ADD CONSTRAINT late CHECK (code < 50), ALTER rank SET DEFAULT 6, ADD UNIQUE (rank)")
         .await;
     omsnode(&bed.node, 0, "project switchover confirm test writes-stopped");
     omsnode(&bed.node, 0, "project switchover show test --watch --timeout 3m");
@@ -83,10 +89,11 @@ async fn changed_constraints_are_applied_and_losses_are_named() {
     ];
     there.run_all(&accepted).await.unwrap();
     let found = "SELECT c.rank, i.customer IS NULL FROM shop.customer c, shop.invoice i WHERE c.id = 2";
-    assert_eq!(bed.at_destination(found).await, [["5", "1"]]);
+    assert_eq!(bed.at_destination(found).await, [["6", "1"]]);
     for refused in [
-        "INSERT INTO shop.customer (id, code) VALUES (4, 2)",
-        "INSERT INTO shop.customer (id, code) VALUES (4, 50)",
+        "INSERT INTO shop.customer VALUES (4, 2, 4)",
+        "INSERT INTO shop.customer VALUES (4, 50, 4)",
+        "INSERT INTO shop.customer VALUES (4, 4, 6)",
         "INSERT INTO shop.invoice VALUES (1000, NULL)",
     ] {
         assert!(there.query_drop(refused).await.is_err(), "{refused}: {done:#?}");

@@ -58,7 +58,7 @@ pub use state::{MetaState, StateError};
 pub use steps::{component_of, has_step, steps_of};
 pub use switchover::{
     DEFAULT_MAX_LAG_SECONDS, MAX_PROGRAM_ITEMS, SwitchoverOrder, SwitchoverWork, VerificationOrder,
-    VerificationWork, emergency_switchover, keeps_slot, planned_switchover, prepares_constraints,
+    VerificationWork, emergency_switchover, keeps_slot, opens_logs, planned_switchover, prepares_constraints,
     reads_from_stop, running_watch, switched_over, switchover_missing, switchover_order, verification_order,
 };
 pub use table_states::{LISTED_TABLE_STATES, not_streaming, takes_table_requests};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Connector, ConnectorDescriptor, Credentials, Database, GrantRequest, SinkSettings, SourceOptions,
+    Connector, ConnectorDescriptor, Credentials, Database, ForeignWrites, GrantRequest, SinkSettings,
+    SourceOptions,
 };
 use oms_core::{
     Capabilities, Failure, LoopPrevention, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source,
@@ -153,7 +154,7 @@ impl MysqlFamilyMember for Tenant {
         project: &ProjectId,
         tables: &[TableName],
         since: &Position,
-    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+    ) -> Result<Option<ForeignWrites>, Failure> {
         Box::pin(other_writers::written(endpoint, project, tables, since))
             .await
             .map(Some)

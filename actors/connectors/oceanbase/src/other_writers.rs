@@ -6,13 +6,14 @@
 use std::collections::HashMap;
 
 use mysql_async::{Conn, prelude::Queryable as _};
+use oms_connector::ForeignWrites;
 use oms_core::{ContinuityProof, Failure, Position, ProjectId, ScnPosition, TableName, codes};
 use oms_mysql::{
     connection::{Endpoint, Side, failure},
     sink::{FENCE_TABLE, META_DATABASE},
 };
 
-use crate::{scn, tenant};
+use crate::{scn, source::redefined_by_others, tenant};
 
 /// Rows of a table in which a delete is searched among omsnode's commits, which takes about 35 counts.
 const MOST_SEARCHED: u64 = 1_000_000;
@@ -23,7 +24,7 @@ pub(crate) async fn written(
     project: &ProjectId,
     tables: &[TableName],
     since: &Position,
-) -> Result<(Vec<TableName>, Position), Failure> {
+) -> Result<ForeignWrites, Failure> {
     let since = scn::of(since)?;
     let (mut conn, info) = tenant::open(endpoint).await?;
     scn::is_of(since, &info)?;
@@ -36,7 +37,7 @@ pub(crate) async fn written(
     // It fails if that SCN is too old, which a table would not tell from its having been renamed.
     search.has_own_commit(from.saturating_sub(1), from).await?;
     // DDL has dropped, renamed or rewritten the table, and with it the SCNs of its rows.
-    let redefined = [
+    let rewritten = [
         codes::src::REDEFINED,
         codes::src::LOG_PURGED,
         codes::src::TABLE_MISSING,
@@ -45,10 +46,15 @@ pub(crate) async fn written(
     for table in tables {
         match search.is_written(table, from, to).await {
             Ok(true) => written.push(table.clone()),
-            Err(failure) if !redefined.contains(&failure.code()) => return Err(failure),
+            Err(failure) if !rewritten.contains(&failure.code()) => return Err(failure),
             Ok(false) | Err(_) => {}
         }
     }
+    let lower_case = info.lower_case_table_names == 1;
+    let redefined = match redefined_by_others(&mut search.conn, (from, to), lower_case, tables).await {
+        Err(failure) if failure.is_transient() => return Err(failure),
+        found => found,
+    };
     tenant::close(search.conn).await;
     let end = ScnPosition {
         scn: to,
@@ -56,7 +62,11 @@ pub(crate) async fn written(
         proof: ContinuityProof::default(),
         ..since.clone()
     };
-    Ok((written, end.into()))
+    Ok(ForeignWrites {
+        written,
+        redefined,
+        until: end.into(),
+    })
 }
 
 struct WriterSearch {

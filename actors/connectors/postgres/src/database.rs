@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use async_trait::async_trait;
 use oms_codec::DbType;
 use oms_connector::{
-    Catalog, ColumnChanges, DataSource, Database, DestinationDatabase, LinkProbe, OpenTransactions,
-    PreparedTransactions, Route, Routine, SourceDatabase, SourceOptions, WriteFreeze,
+    Catalog, ColumnChanges, DataSource, Database, DestinationDatabase, LinkProbe, OpenTransaction,
+    OpenTransactions, PreparedTransactions, Route, Routine, SourceDatabase, SourceOptions, WriteFreeze,
 };
 use oms_core::{
     CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
@@ -147,6 +147,10 @@ impl SourceDatabase for PostgresDatabase {
     async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {
         let listed = open_transactions::list(&self.session().await?, tables).await?;
         Ok(OpenTransactions::Listed(listed))
+    }
+
+    async fn awaited_transactions(&self) -> Result<Vec<OpenTransaction>, Failure> {
+        open_transactions::of_database(&self.session().await?).await
     }
 
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {

@@ -1,7 +1,8 @@
-//! Lists the open transactions that have written given tables.
+//! Lists the open transactions that have written.
 
 use oms_connector::OpenTransaction;
 use oms_core::{Failure, TableName};
+use tokio_postgres::Row;
 
 use crate::connection::Session;
 
@@ -17,12 +18,27 @@ const QUERY: &str = "WITH RECURSIVE moved (oid) AS ( \
       AND l.database = (SELECT oid FROM pg_database WHERE datname = current_database()) \
       AND l.relation IN (SELECT oid FROM moved) AND a.usename IS NOT NULL";
 
+/// Has the columns of [`QUERY`].
+const WRITERS: &str = "SELECT backend_xid::text, pid::text, coalesce(usename::text, ''), coalesce(host(client_addr), ''), \
+      extract(epoch FROM now() - xact_start)::int8 FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND datname = current_database() \
+    UNION ALL SELECT transaction::text, '(prepared transaction ' || quote_literal(gid) || ')', coalesce(owner::text, ''), '', \
+      extract(epoch FROM now() - prepared)::int8 FROM pg_prepared_xacts WHERE database = current_database()";
+
 /// The transactions that hold or await a writer's lock on the tables or their partitions.
 pub(crate) async fn list(session: &Session, tables: &[TableName]) -> Result<Vec<OpenTransaction>, Failure> {
     let schemas: Vec<&str> = tables.iter().map(|table| table.database.as_str()).collect();
     let names: Vec<&str> = tables.iter().map(|table| table.table.as_str()).collect();
+    read(session, &session.rows(QUERY, &[&schemas, &names]).await?)
+}
+
+/// The transactions that have written anything in the session's database.
+pub(crate) async fn of_database(session: &Session) -> Result<Vec<OpenTransaction>, Failure> {
+    read(session, &session.rows(WRITERS, &[]).await?)
+}
+
+fn read(session: &Session, rows: &[Row]) -> Result<Vec<OpenTransaction>, Failure> {
     let mut all = Vec::new();
-    for row in &session.rows(QUERY, &[&schemas, &names]).await? {
+    for row in rows {
         all.push(OpenTransaction {
             id: session.get(row, 0)?,
             session: session.get(row, 1)?,

@@ -84,8 +84,13 @@ pub(crate) async fn reachable_end(session: &Session) -> Result<WalEnd, Failure> 
     Ok(end)
 }
 
-/// Waits until all transactions have ended that have written so far. One whose commit is in the log may not be visible yet,
-/// for example while it waits for a synchronous standby.
+/// The open transactions up to an id, without those of other databases. The views have ids without their epoch.
+const STILL_OPEN: &str = "SELECT 1 FROM txid_snapshot_xip(txid_current_snapshot()) AS x WHERE x <= $1 AND (x % 4294967296)::text NOT IN ( \
+    SELECT backend_xid::text FROM pg_stat_activity WHERE backend_xid IS NOT NULL AND datname <> current_database() \
+    UNION ALL SELECT transaction::text FROM pg_prepared_xacts WHERE database <> current_database()) LIMIT 1";
+
+/// Waits until all transactions of this database have ended that have written so far. One whose commit is in the log may not be
+/// visible yet, for example while it waits for a synchronous standby.
 pub(crate) async fn wait_for_open_transactions(session: &Session) -> Result<(), Failure> {
     let ours: i64 = match session.rows("SELECT txid_current()", &[]).await?.first() {
         Some(row) => session.get(row, 0)?,
@@ -96,14 +101,7 @@ pub(crate) async fn wait_for_open_transactions(session: &Session) -> Result<(), 
             ));
         }
     };
-    while session
-        .rows(
-            "SELECT 1 WHERE txid_snapshot_xmin(txid_current_snapshot()) > $1",
-            &[&ours],
-        )
-        .await?
-        .is_empty()
-    {
+    while !session.rows(STILL_OPEN, &[&ours]).await?.is_empty() {
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     }
     Ok(())

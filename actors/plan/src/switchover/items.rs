@@ -1,5 +1,7 @@
 //! The items of a switchover, as its component reports them.
 
+use std::collections::BTreeSet;
+
 use oms_core::{Failure, codes};
 use oms_meta::MAX_PROGRAM_ITEMS;
 use oms_proto::v1::SwitchoverItem;
@@ -7,6 +9,11 @@ use prost::Message as _;
 
 /// Bytes of all items. They are part of every answer about the project.
 const MAX_BYTES: usize = 2 << 20;
+
+/// The name of the item that stands for all accounts, where they cannot be listed or moved.
+pub const ACCOUNTS: &str = "accounts";
+/// The name of the item that says that the destination does not run events.
+pub const EVENT_SCHEDULER: &str = "event-scheduler";
 
 /// An item that omsnode has done.
 pub fn done(name: String, what: String) -> SwitchoverItem {
@@ -36,6 +43,27 @@ pub fn is_done_by_user(items: &[SwitchoverItem], name: &str) -> bool {
         .any(|i| i.name == name && i.completed_at_ms != 0 && !i.automatic)
 }
 
+/// Completes a new listing of the objects before the write stop: closes the `known` items that need the user and are not in it.
+pub fn close_unlisted(known: &[SwitchoverItem], listed: &mut Vec<SwitchoverItem>) {
+    let names: BTreeSet<String> = listed.iter().map(|i| i.name.clone()).collect();
+    for item in known.iter().filter(|i| i.needs_user() && !i.schema_difference) {
+        let is_account = ["account/", "changed-account/"]
+            .iter()
+            .any(|kind| item.name.starts_with(*kind));
+        if names.contains(&item.name) || (is_account && names.contains(ACCOUNTS)) {
+            continue;
+        }
+        let what = match item.creation_mark.is_empty() {
+            true => "nothing is left to do",
+            false => "it does not move any more; what omsnode has created of it stays at the destination",
+        };
+        listed.push(SwitchoverItem {
+            creation_mark: item.creation_mark.clone(),
+            ..done(item.name.clone(), what.to_owned())
+        });
+    }
+}
+
 /// Refuses what the metadata should not hold: nothing is left out in silence.
 pub fn bounded(items: Vec<SwitchoverItem>) -> Result<Vec<SwitchoverItem>, Failure> {
     let bytes: usize = items.iter().map(SwitchoverItem::encoded_len).sum();
@@ -49,4 +77,37 @@ pub fn bounded(items: Vec<SwitchoverItem>) -> Result<Vec<SwitchoverItem>, Failur
             items.len()
         ),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_item_is_closed_only_if_the_listing_would_have_shown_it() {
+        let open = |name: &str| left(name.to_owned(), String::new(), &[], "refused".to_owned());
+        let view = SwitchoverItem {
+            schema_difference: true,
+            ..open("view/d.v")
+        };
+        let known = [
+            open("account/a@%"),
+            open(EVENT_SCHEDULER),
+            open("function/d.f"),
+            view,
+        ];
+        for (reported, closed) in [
+            ("function/d.f", ["account/a@%", EVENT_SCHEDULER]),
+            (ACCOUNTS, [EVENT_SCHEDULER, "function/d.f"]),
+        ] {
+            let mut listed = vec![open(reported)];
+            close_unlisted(&known, &mut listed);
+            let done: Vec<&str> = listed
+                .iter()
+                .filter(|i| i.automatic)
+                .map(|i| i.name.as_str())
+                .collect();
+            assert_eq!(done, closed);
+        }
+    }
 }

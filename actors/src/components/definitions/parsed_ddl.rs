@@ -104,6 +104,11 @@ impl ParsedDdl {
         self.may_redefine(table) || self.statement.as_ref().is_some_and(names_it)
     }
 
+    /// Whether it drops tables.
+    pub(crate) fn drops_tables(&self) -> bool {
+        matches!(self.statement, Some(DdlStatement::DropTable { .. }))
+    }
+
     /// Whether a table or view that it names may no longer exist after it.
     pub(crate) fn may_remove(&self) -> bool {
         use DdlStatement as S;

@@ -364,8 +364,14 @@ impl IncrSync {
         caught_up: &mut bool,
     ) -> Result<(), Failure> {
         let (mut tick, mut published) = (tokio::time::interval(TICK), 0);
+        // A switchover waits for the first lag of its reverse project while writes are stopped.
+        let (mut first_lag, mut awaits_lag) = (progress.clone(), !*caught_up);
         loop {
-            tick.tick().await;
+            let lag_is_known = async { first_lag.wait_for(|p| p.source_time_us.is_some()).await.is_ok() };
+            tokio::select! {
+                _ = tick.tick() => {}
+                _ = lag_is_known, if awaits_lag => awaits_lag = false,
+            }
             self.publish_counts(context, &mut published);
             let now = progress.borrow().clone();
             let done = counters.read();

@@ -250,6 +250,8 @@ impl IncrSync {
             return Ok(Some(RunCompletion::Stopped));
         };
         let (mut definitions, mut start) = opened?;
+        // Writes may be stopped, and the first look is usually the last.
+        let mut settle_pause = Duration::ZERO;
         loop {
             if let Some(states) = &self.table_states {
                 Box::pin(states.take_requests()).await?;
@@ -383,7 +385,7 @@ impl IncrSync {
                 // The next claim tells whether this is where it settles.
                 Some(SyncEnd::Reached(watermark)) if settings.settle.is_some() => tokio::select! {
                     () = context.cancel.cancelled() => return Ok(Some(RunCompletion::Stopped)),
-                    () = tokio::time::sleep(SETTLE) => start.checkpoint = watermark,
+                    () = tokio::time::sleep(std::mem::replace(&mut settle_pause, SETTLE)) => start.checkpoint = watermark,
                 },
                 Some(SyncEnd::Reached(w) | SyncEnd::FeedEnded(w)) => {
                     return Ok(Some(RunCompletion::Done(format!("applied up to {}", w.position))));

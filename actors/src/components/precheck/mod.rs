@@ -64,6 +64,18 @@ fn follows_switchover(state: &MetaState, id: &str) -> bool {
 }
 
 impl Precheck {
+    /// The items with which a switchover has created its reverse project, if none failed. They stand for the first run only.
+    fn checked_by_switchover(&self, context: &Context) -> Result<Option<Vec<v1::PrecheckItem>>, Failure> {
+        if self.spec.reverse_of.is_empty() || context.epoch.0 > 1 {
+            return Ok(None);
+        }
+        let state = self.metadata.state()?;
+        let record = state.project(context.id.project().as_str());
+        let items = record.map(|r| r.precheck_items.clone()).unwrap_or_default();
+        let passed = !items.is_empty() && items.iter().all(|i| i.status() != v1::PrecheckStatus::Failed);
+        Ok(passed.then_some(items))
+    }
+
     /// Whether what either direction writes can be told at both ends.
     async fn loops(&self, context: &Context) -> Result<Vec<v1::PrecheckItem>, Failure> {
         let ends = [
@@ -107,14 +119,13 @@ impl Behavior for Precheck {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         context.progress.advance();
         let now_us = context.clock.now_ms().saturating_mul(1_000);
-        let mut items = precheck_items(
-            &self.spec,
-            &self.source,
-            &self.destination,
-            &self.selection,
-            now_us,
-        )
-        .await?;
+        let mut items = match self.checked_by_switchover(context)? {
+            Some(items) => items,
+            None => {
+                let (source, destination) = (&self.source, &self.destination);
+                precheck_items(&self.spec, source, destination, &self.selection, now_us).await?
+            }
+        };
         let level = self.metadata.state()?.feature_level();
         cascades::require_level(&mut items, level, &cascades::scope(&self.spec, &self.selection));
         if !self.spec.reverse_of.is_empty() {

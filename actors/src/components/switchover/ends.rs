@@ -12,7 +12,7 @@ use oms_plan::{
     SwitchoverScope, captured_tables, mappings, options::incremental::applies_partial_rows, server_id,
     spec_of, transformed,
 };
-use oms_proto::meta::ProjectRecord;
+use oms_proto::{Feature, meta::ProjectRecord};
 
 use crate::MetadataStore;
 
@@ -22,6 +22,8 @@ pub struct SwitchoverDatabases {
     pub(super) source: DataSource,
     pub(super) destination: DataSource,
     pub(super) scope: SwitchoverScope,
+    /// All nodes can read a checkpoint with parents and running sums.
+    pub(super) tracks_indirectly: bool,
 }
 
 impl SwitchoverDatabases {
@@ -40,6 +42,7 @@ impl SwitchoverDatabases {
             source: metadata.data_source(state, &record.source_id)?,
             destination: metadata.data_source(state, &record.destination_id)?,
             scope: SwitchoverScope::of(state, record),
+            tracks_indirectly: state.supports(Feature::IndirectTracking),
         })
     }
 

@@ -4,17 +4,19 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use oms_connector::SourceOptions;
 use oms_core::{
-    Failure, META_DATABASE, PrecheckPlan, PrecheckStatus, PrecheckSteps, TableName, TablePair, codes,
+    CapturedTables, Failure, META_DATABASE, Position, PrecheckPlan, PrecheckStatus, PrecheckSteps, Source,
+    TableName, TablePair, codes,
 };
 use oms_plan::{
-    captured_tables, mappings, merged, options::incremental::applies_partial_rows, server_charsets,
-    server_id, spec_of, transformed, transforms,
+    captured_tables, mappings, merged,
+    options::{incremental::applies_partial_rows, verify},
+    server_charsets, server_id, spec_of, transformed, transforms,
 };
 use oms_proto::{
     meta::ProjectRecord,
     v1::{ChangeVerification, UntrackedTable},
 };
-use oms_verify::{ChangeLogs, TrackedTableTraits, untracked_beforehand};
+use oms_verify::{ChangeLogs, IndirectTracking, Side, TrackedTableTraits, untracked_beforehand};
 
 use super::SwitchoverDatabases;
 use crate::load_pairs_each;
@@ -27,20 +29,47 @@ const OF_LOG: [&str; 2] = ["DB_INCR_LOG", "DB_ACCOUNT_INCR_READ_PRIVILEGE"];
 /// The logs of both ends. Unlike the project, their readers leave out nobody's writes.
 pub(super) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs, Failure> {
     let (record, reader) = (&ends.scope.record, ends.verification());
-    let source = ends.source.as_source()?.source(SourceOptions {
+    let of_source = SourceOptions {
         reader_id: server_id(&reader.to_string()),
         project: Some(reader.project().clone()),
         tables: captured_tables(record),
         partial_rows: applies_partial_rows(&spec_of(record)),
         ..SourceOptions::default()
-    })?;
-    let (destination, _, folds_names) = ends.destination_log(&reader).await?;
+    };
+    let source = ends.source.as_source()?.source(of_source.clone())?;
+    let (destination, tables, folds_names) = ends.destination_log(&reader).await?;
+    let of_destination = SourceOptions {
+        tables: CapturedTables::these(tables),
+        ..SourceOptions::default()
+    };
+    let (from, to, project) = (ends.source.clone(), ends.destination.clone(), record.clone());
+    let as_of = move |side: Side, position: &Position| -> Result<Arc<dyn Source>, Failure> {
+        let (end, mut options) = match side {
+            Side::Source => (&from, of_source.clone()),
+            Side::Destination => (&to, of_destination.clone()),
+        };
+        options.as_of = Some(position.clone());
+        let rows = end.as_source()?.source(options)?;
+        Ok(match side {
+            Side::Source => transformed(rows, &project).0,
+            Side::Destination => rows,
+        })
+    };
     Ok(ChangeLogs {
         source: transformed(source, record).0,
         destination,
         polled: [&ends.source, &ends.destination].map(|end| end.capabilities().net_changes),
+        as_of: Arc::new(as_of),
+        indirect: indirect(ends),
         folds_names,
         traits: traits(record),
+    })
+}
+
+fn indirect(ends: &SwitchoverDatabases) -> Option<IndirectTracking> {
+    ends.tracks_indirectly.then(|| IndirectTracking {
+        same_collations: ends.source.capabilities().product == ends.destination.capabilities().product,
+        sums_keyless: !verify::config(&spec_of(&ends.scope.record), true).ignore_destination_only,
     })
 }
 
@@ -149,6 +178,7 @@ pub async fn untracked_plan(
             &pairs,
             &traits,
             logs_cascades,
+            indirect(ends),
             &server_charsets(),
         )),
         rows,

@@ -11,7 +11,9 @@ mod open_transactions;
 mod precheck;
 mod quiet;
 mod reverse;
+mod reverse_check;
 mod schema;
+mod source_ddl;
 mod source_watch;
 mod verification;
 
@@ -34,6 +36,8 @@ pub(crate) use kept_objects::ObjectKeeper;
 pub use logs::untracked_plan;
 use reverse::ReverseStep;
 pub use reverse::missing as reverse_missing;
+use reverse_check::ReverseCheck;
+pub(crate) use schema::LateSchemaChanges;
 use source_watch::SourceWatcher;
 pub(crate) use verification::{ContinuousVerification, VerificationFactory};
 
@@ -47,6 +51,7 @@ pub(crate) struct Switchover {
     metadata: Metadata,
     /// The attempt in which the reverse project was last resumed.
     resumed: AtomicU32,
+    reverse_check: ReverseCheck,
 }
 
 /// What is to be reported.
@@ -86,6 +91,7 @@ impl Switchover {
         Self {
             metadata,
             resumed: AtomicU32::new(0),
+            reverse_check: ReverseCheck::default(),
         }
     }
 
@@ -208,6 +214,7 @@ impl Switchover {
                     ends,
                     attempt: order.attempt,
                     resumed: &self.resumed,
+                    check: &self.reverse_check,
                 };
                 return Box::pin(reverse.go_on()).await;
             }
@@ -223,9 +230,7 @@ impl Switchover {
         if !ends.scope.has_reverse() {
             return Ok(());
         }
-        let state = self.metadata.latest().await?;
-        let now_us = self.metadata.now_ms().saturating_mul(1_000);
-        let mut missing = reverse_missing(&state, ends, now_us).await;
+        let mut missing = self.check_reverse(ends).await?;
         if missing.is_empty() {
             missing.extend(reverse::loop_test(context, ends).await?);
         }
@@ -302,6 +307,8 @@ impl Switchover {
         };
         let Some(order) = switchover_order(&ends.scope.record) else {
             context.progress.update(|p| p.detail.clear());
+            Box::pin(self.name_awaited_transactions(context, &ends)).await?;
+            Box::pin(self.repeat_reverse_check(context, &ends)).await?;
             return Ok(Some(LOOK));
         };
         let undoes = matches!(order.work, SwitchoverWork::Undo { .. });

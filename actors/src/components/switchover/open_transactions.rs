@@ -1,11 +1,11 @@
-//! Waits for the transactions that are open at the source when writes are declared stopped.
+//! Waits for the transactions that are open at the source when writes are declared stopped, and names those that delay `prepared`.
 
 use std::time::Duration;
 
 use oms_connector::{OpenTransaction, OpenTransactions};
 use oms_core::{Failure, codes};
-use oms_meta::{SwitchoverOrder, switchover_order};
-use oms_proto::{Feature, meta::report_switchover::Outcome as ReportOutcome};
+use oms_meta::{SwitchoverOrder, SwitchoverWork, opens_logs, switchover_order, verification_order};
+use oms_proto::{Feature, meta::report_switchover::Outcome as ReportOutcome, v1::SwitchStepKind};
 use tokio::time::Instant;
 
 use super::{Switchover, SwitchoverDatabases};
@@ -17,6 +17,8 @@ const LIMIT: Duration = Duration::from_secs(30);
 const LIMIT_OF_OTHERS: Duration = Duration::from_secs(5);
 /// InnoDB refreshes its list only when nobody has read it for 100 ms.
 const POLL: Duration = Duration::from_millis(200);
+/// A transaction that delays `prepared` is named after this, and looked for again as often.
+const DELAY: Duration = Duration::from_secs(1);
 /// Transactions that are named.
 const NAMED: usize = 10;
 
@@ -78,10 +80,7 @@ impl Switchover {
                 .open_transactions(context, ends, order)
                 .await?
                 .unwrap_or_default();
-            now.retain(|t| {
-                open.iter()
-                    .any(|first| first.id == t.id && first.session == t.session)
-            });
+            now.retain(|t| is_among(t, &open));
             open = now;
             if open.is_empty() {
                 break;
@@ -107,6 +106,51 @@ impl Switchover {
         Ok(true)
     }
 
+    /// While the verification of `prepared` waits for transactions before it opens the source's log, names them.
+    pub(super) async fn name_awaited_transactions(
+        &self,
+        context: &Context,
+        ends: &SwitchoverDatabases,
+    ) -> Result<(), Failure> {
+        let record = &ends.scope.record;
+        let Some(preparing) = verification_order(record).filter(|_| opens_logs(record)) else {
+            return Ok(());
+        };
+        // A report names only the sub-step and its attempt.
+        let order = SwitchoverOrder {
+            number: preparing.number,
+            step: SwitchStepKind::Prepared,
+            attempt: preparing.attempt,
+            work: SwitchoverWork::ApplySchema,
+        };
+        let source = ends.source.as_source()?;
+        // The verification meets the same failures, and reports them.
+        let mut open = source.awaited_transactions().await.unwrap_or_default();
+        let mut named_last = 0;
+        while !open.is_empty() {
+            tokio::time::sleep(DELAY).await;
+            let state = self.metadata.state()?;
+            let record = state.project(context.id.project().as_str());
+            if !record.is_some_and(|r| opens_logs(r) && verification_order(r) == Some(preparing)) {
+                break;
+            }
+            let Ok(mut now) = source.awaited_transactions().await else {
+                continue;
+            };
+            now.retain(|t| is_among(t, &open));
+            open = now;
+            if !open.is_empty() && std::mem::replace(&mut named_last, open.len()) != open.len() {
+                let words = format!("waiting until these transactions have ended: {}", named(&open));
+                self.note(context, &order, words).await?;
+            }
+        }
+        if named_last > 0 {
+            let words = "not waiting for transactions any more".to_owned();
+            self.note(context, &order, words).await?;
+        }
+        Ok(())
+    }
+
     /// Adds a line to the component's log, and to the switchover's where the cluster's level allows.
     async fn note(&self, context: &Context, order: &SwitchoverOrder, words: String) -> Result<(), Failure> {
         context.log.warn(words.clone());
@@ -116,6 +160,10 @@ impl Switchover {
         }
         Ok(())
     }
+}
+
+fn is_among(one: &OpenTransaction, all: &[OpenTransaction]) -> bool {
+    all.iter().any(|t| t.id == one.id && t.session == one.session)
 }
 
 fn named(open: &[OpenTransaction]) -> String {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use oms_connector::ObjectsReport;
 use oms_core::{Failure, codes};
-use oms_plan::deferred;
+use oms_plan::{deferred, items};
 use oms_proto::meta::report_switchover::Outcome as ReportOutcome;
 use tokio::time::Instant;
 
@@ -60,7 +60,8 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<Report, Failure> 
         {
             return Err(Failure::new(codes::switchover::TRIGGER_NOT_REPLACEABLE, refusal));
         }
-        let listed = objects.prepare().await?;
+        let mut listed = objects.prepare().await?;
+        items::close_unlisted(ends.scope.items(), &mut listed.items);
         let summary = format!("{said}; {}", listed.summary);
         return Ok(Report::of(
             ReportOutcome::Done,

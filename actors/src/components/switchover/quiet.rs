@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{
-    CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Position, Source, TableMap, TableName,
-    TableSchema,
+    CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, LoggedDdl, Position, Source, TableMap,
+    TableName, TableSchema,
 };
 
 /// Writes that are named.
@@ -25,8 +25,8 @@ pub(super) enum SourceActivity {
 pub(super) enum LoggedWrite {
     /// Rows of a table, by its quoted name.
     Rows { table: String, position: Position },
-    /// A statement, with its default database.
-    Ddl { database: String, position: Position },
+    /// A statement.
+    Ddl(Box<LoggedDdl>),
 }
 
 /// Finds the changes of some tables in the records of a log.
@@ -81,10 +81,7 @@ impl WriteScan {
                     });
                 }
             }
-            LogEvent::Ddl(ddl) => writes.push(LoggedWrite::Ddl {
-                database: ddl.database,
-                position: ddl.position,
-            }),
+            LogEvent::Ddl(ddl) => writes.push(LoggedWrite::Ddl(ddl)),
             LogEvent::Heartbeat { .. } => {}
         }
     }
@@ -110,7 +107,7 @@ pub(super) async fn look(
         let record = capture.next().await?;
         named.extend(scan.take(&record)?.into_iter().map(|write| match write {
             LoggedWrite::Rows { table, position } => format!("{table} at {position}"),
-            LoggedWrite::Ddl { database, position } => format!("DDL in database `{database}` at {position}"),
+            LoggedWrite::Ddl(ddl) => format!("DDL in database `{}` at {}", ddl.database, ddl.position),
         }));
         let reached = record.position.is_some_and(|p| p >= end);
         if reached || named.len() >= NAMED {

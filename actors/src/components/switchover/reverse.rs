@@ -21,11 +21,11 @@ use oms_proto::{
     },
 };
 
-use super::{Report, SwitchoverDatabases};
+use super::{Report, SwitchoverDatabases, reverse_check::ReverseCheck};
 use crate::{Context, Metadata, precheck_items};
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
-const TRIGGERS: &str = "DB_TRIGGER";
+pub(super) const TRIGGERS: &str = "DB_TRIGGER";
 /// Said of a server that is read-only and does not log what it replicates. One that a switchover has set read-only is no replica.
 const REPLICA: &str = "looks like a replica";
 /// Characters by which the id of a reverse project differs from those of its family.
@@ -35,40 +35,58 @@ const NAME: usize = 100;
 
 /// What keeps a reverse project from being made or from running, as far as that can be seen while writes go on; empty: nothing.
 pub async fn missing(state: &MetaState, ends: &SwitchoverDatabases, now_us: i64) -> Vec<String> {
+    Box::pin(checked(state, ends, now_us))
+        .await
+        .err()
+        .unwrap_or_default()
+}
+
+/// The reverse project with the items of its precheck, or what [`missing`] tells. `None`: there is one already.
+pub(super) async fn checked(
+    state: &MetaState,
+    ends: &SwitchoverDatabases,
+    now_us: i64,
+) -> Result<Option<ProjectRecord>, Vec<String>> {
     let project = ends.scope.record.public.clone().unwrap_or_default();
     if state.way_back(&project).is_some() {
-        return Vec::new();
+        return Ok(None);
     }
     let from = match ends.destination_end().await {
         Ok(position) => ReverseStart::At(position),
-        Err(failure) => return vec![format!("the destination's log cannot be read: {failure}")],
+        Err(failure) => return Err(vec![format!("the destination's log cannot be read: {failure}")]),
     };
-    match Box::pin(made(state, ends, (0, from), now_us)).await {
-        Ok(record) => failed_checks(state, ends, &record, now_us).await,
-        Err(failure) => vec![failure.text()],
+    let record = Box::pin(made(state, ends, (0, from), None, now_us)).await;
+    let mut record = record.map_err(|failure| vec![failure.text()])?;
+    let failed = Box::pin(failed_checks(state, ends, &mut record, now_us)).await;
+    match failed.is_empty() {
+        true => Ok(Some(record)),
+        false => Err(failed),
     }
 }
 
-/// What fails the precheck of a reverse project, of that which the switchover does not remove itself.
+/// What fails the precheck of a reverse project, of that which the switchover does not remove itself. The record keeps the items, and
+/// is not checked again.
 async fn failed_checks(
     state: &MetaState,
     ends: &SwitchoverDatabases,
-    record: &ProjectRecord,
+    record: &mut ProjectRecord,
     now_us: i64,
 ) -> Vec<String> {
     let (project, spec) = (
         ends.scope.record.public.clone().unwrap_or_default(),
         spec_of(record),
     );
-    // What it reads is this project's destination.
-    let items = match precheck_items(&spec, &ends.destination, &ends.source, &record.selection, now_us).await
-    {
-        Ok(items) => items,
-        Err(failure) => return vec![failure.text()],
-    };
+    if record.precheck_items.is_empty() {
+        // What it reads is this project's destination.
+        match precheck_items(&spec, &ends.destination, &ends.source, &record.selection, now_us).await {
+            Ok(items) => record.precheck_items = items,
+            Err(failure) => return vec![failure.text()],
+        }
+    }
     let opened = writes_before(state, &project).is_some_and(|before| !before.read_only);
-    let failed = items
-        .into_iter()
+    let failed = record
+        .precheck_items
+        .iter()
         .filter(|i| i.status() == PrecheckStatus::Failed && i.key != TRIGGERS)
         .filter(|i| !(opened && i.side() == Side::Source && i.message.contains(REPLICA)));
     failed
@@ -110,11 +128,12 @@ pub(super) async fn loop_test(
 }
 
 /// The record of the reverse project of a project's switchover. It replicates DDL unless the project says `stop` or the databases
-/// do not allow it: a fallback without DDL is better than none.
+/// do not allow it: a fallback without DDL is better than none. If it is the project that was checked `earlier`, it gets those items.
 async fn made(
     state: &MetaState,
     ends: &SwitchoverDatabases,
     (number, start): (u32, ReverseStart),
+    earlier: Option<&ProjectRecord>,
     now_us: i64,
 ) -> Result<ProjectRecord, Failure> {
     let project = ends.scope.record.public.clone().unwrap_or_default();
@@ -182,8 +201,19 @@ async fn made(
         follows_ddl: true,
         ..wanted.clone()
     };
+    if let Some(earlier) = earlier {
+        for request in [&following, &wanted] {
+            if let Ok(mut record) = checked_record(ends, request.clone())
+                && (spec_of(&record), &record.selection) == (spec_of(earlier), &earlier.selection)
+            {
+                tracing::info!(project = %project.id, "the reverse project was checked before writes stopped");
+                record.precheck_items.clone_from(&earlier.precheck_items);
+                return Ok(record);
+            }
+        }
+    }
     if follows
-        && let Ok(record) = checked_record(ends, following)
+        && let Ok(mut record) = checked_record(ends, following)
         && check_ends(
             &spec_of(&record),
             (ends.destination.capabilities(), ends.source.capabilities()),
@@ -191,9 +221,9 @@ async fn made(
         .is_ok()
     {
         // What fails without DDL, too, is no reason against it: the switchover may have set the source read-only.
-        let failed = Box::pin(failed_checks(state, ends, &record, now_us)).await;
-        let without = checked_record(ends, wanted.clone())?;
-        if failed.is_empty() || failed == Box::pin(failed_checks(state, ends, &without, now_us)).await {
+        let failed = Box::pin(failed_checks(state, ends, &mut record, now_us)).await;
+        let mut without = checked_record(ends, wanted.clone())?;
+        if failed.is_empty() || failed == Box::pin(failed_checks(state, ends, &mut without, now_us)).await {
             return Ok(record);
         }
     }
@@ -240,6 +270,7 @@ pub(super) struct ReverseStep<'a> {
     pub(super) attempt: u32,
     /// The attempt in which it was last resumed after a failure. Forgotten by the next owner, who resumes it once more.
     pub(super) resumed: &'a AtomicU32,
+    pub(super) check: &'a ReverseCheck,
 }
 
 impl ReverseStep<'_> {
@@ -261,7 +292,8 @@ impl ReverseStep<'_> {
                 ReverseStart::after(&switchover)?,
                 self.metadata.now_ms().saturating_mul(1_000),
             );
-            let record = Some(Box::pin(made(&state, self.ends, (switchover.number, start), now_us)).await?);
+            let (at, earlier) = ((switchover.number, start), self.check.valid_for(&switchover));
+            let record = Some(Box::pin(made(&state, self.ends, at, earlier.as_ref(), now_us)).await?);
             let create = MetaCommand::CreateProject(CreateProject { record });
             self.metadata.propose(create).await?;
             return Ok(None);

@@ -1,15 +1,51 @@
 //! Compares the schemas of both ends for a switchover, and applies the source's changes.
 
-use oms_connector::{DriftAction, DriftReport};
+use oms_connector::{DataSource, DriftAction, DriftReport};
 use oms_core::Failure;
-use oms_plan::items;
+use oms_plan::{SwitchoverScope, items};
 use oms_proto::{
     meta::report_switchover::Outcome as ReportOutcome,
     v1::{SwitchStepKind, SwitchStepState, SwitchoverItem},
 };
 
 use super::{Report, SwitchoverDatabases};
-use crate::components::plural::counted;
+use crate::{Context, components::plural::counted};
+
+/// Applies the keys and defaults that have changed at the source since the comparison before the write stop.
+pub(crate) struct LateSchemaChanges {
+    source: DataSource,
+    destination: DataSource,
+    scope: SwitchoverScope,
+}
+
+impl LateSchemaChanges {
+    /// `None` if the switchover does not compare schemas.
+    pub(crate) fn of(source: &DataSource, destination: &DataSource, scope: SwitchoverScope) -> Option<Self> {
+        let compares = scope.switchover().is_some_and(|s| s.compares_schemas);
+        compares.then(|| Self {
+            source: source.clone(),
+            destination: destination.clone(),
+            scope,
+        })
+    }
+
+    /// Whether it has changed the destination. What it cannot apply is left to the verification.
+    pub(crate) async fn apply(&self, context: &Context) -> Result<bool, Failure> {
+        let route = self.source.route_to(&self.destination)?;
+        let drift = route
+            .schema_drift(&self.scope, DriftAction::BeforeVerification)
+            .await?;
+        for change in &drift.changes {
+            context.log.info(format!("applied at the destination: {change}"));
+        }
+        let is_open =
+            |i: &&SwitchoverItem| i.needs_user() && !items::is_done_by_user(self.scope.items(), &i.name);
+        for item in drift.items.iter().filter(is_open) {
+            context.log.warn(format!("{}: {}", item.name, item.error));
+        }
+        Ok(!drift.changes.is_empty())
+    }
+}
 
 impl SwitchoverDatabases {
     async fn schema_drift(&self, action: DriftAction) -> Result<DriftReport, Failure> {
@@ -55,10 +91,28 @@ pub(super) async fn add_to(
             counted(remaining, "difference")
         ));
     }
+    if action == DriftAction::BeforeWriteStop && !drift.changes.is_empty() {
+        Box::pin(rehearse_again(&mut report, ends)).await?;
+    }
     report.items.extend(drift.items);
     report.items = items::bounded(report.items)?;
     report.keys_changed = drift.keys_changed;
     Ok(report)
+}
+
+/// Tries the triggers and events again if one was refused: it may use a view that has just been created.
+async fn rehearse_again(report: &mut Report, ends: &SwitchoverDatabases) -> Result<(), Failure> {
+    let mut known = report.items.iter().chain(ends.scope.items());
+    if !known.any(|i| i.program.is_some() && i.needs_user()) {
+        return Ok(());
+    }
+    let mut tried = ends.server_objects()?.list().await?.items;
+    tried.retain(|i| i.program.is_some() || i.name == items::EVENT_SCHEDULER);
+    report
+        .items
+        .retain(|i| tried.iter().all(|again| again.name != i.name));
+    report.items.append(&mut tried);
+    Ok(())
 }
 
 /// The first work of `prepared`. A retry also repeats the precheck's work on accounts and routines.
@@ -68,10 +122,14 @@ pub(super) async fn apply(ends: &SwitchoverDatabases) -> Result<Report, Failure>
         switchover.moves_programs && steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.attempt > 1)
     });
     let report = match is_retried {
-        true => Report::of(
-            ReportOutcome::SchemaApplied,
-            ends.server_objects()?.prepare().await?,
-        ),
+        true => {
+            let objects = ends.server_objects()?;
+            let mut listed = objects.prepare().await?;
+            if objects.hidden().await?.is_empty() {
+                items::close_unlisted(ends.scope.items(), &mut listed.items);
+            }
+            Report::of(ReportOutcome::SchemaApplied, listed)
+        }
         false => ReportOutcome::SchemaApplied("the schemas were compared".to_owned()).into(),
     };
     add_to(report, ends, DriftAction::BeforeWriteStop).await

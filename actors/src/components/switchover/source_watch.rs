@@ -14,7 +14,10 @@ use oms_proto::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::quiet::{LoggedWrite, WriteScan};
+use super::{
+    quiet::{LoggedWrite, WriteScan},
+    source_ddl::changed_by_others,
+};
 use crate::{Context, Metadata, components::table_sync::present_tables};
 
 /// Between two reports of the position, and between two of written tables.
@@ -36,11 +39,12 @@ pub(super) struct SourceWatcher<'a> {
     pub(super) context: &'a Context,
 }
 
-fn written(table: String, position: &Position) -> WrittenTable {
+fn written(table: String, position: &Position, by_ddl: bool) -> WrittenTable {
     WrittenTable {
         table,
         position: position.to_string(),
         found_at_ms: 0,
+        by_ddl,
     }
 }
 
@@ -60,7 +64,7 @@ impl SourceWatcher<'_> {
         running_watch(self.record(state)?.public.as_ref()?)
     }
 
-    fn reverse<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
+    pub(super) fn reverse<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
         state.way_back(self.record(state)?.public.as_ref()?)
     }
 
@@ -78,6 +82,7 @@ impl SourceWatcher<'_> {
             biased;
             last = self.until_reverse_ends() => last?,
             last = Box::pin(self.until_given_up()) => last?,
+            failure = Box::pin(self.report_missing_tables()) => return Err(failure),
         };
         self.report(last).await
     }
@@ -160,7 +165,7 @@ impl SourceWatcher<'_> {
         }
     }
 
-    fn database(&self) -> Result<DataSource, Failure> {
+    pub(super) fn database(&self) -> Result<DataSource, Failure> {
         let state = self.metadata.state()?;
         let id = self.record(&state).map_or("", |record| record.source_id.as_str());
         self.metadata.data_source(&state, id)
@@ -182,7 +187,7 @@ impl SourceWatcher<'_> {
             takes_slot: true,
             tables: CapturedTables::these(self.tables()?),
             partial_rows: true,
-            loop_filter: Some(LoopFilter::of(id.project())),
+            loop_filter: Some(LoopFilter::of(id.project()).guessing()),
             ..SourceOptions::default()
         })
     }
@@ -215,10 +220,16 @@ impl SourceWatcher<'_> {
             for write in scan.take(&record)? {
                 match write {
                     LoggedWrite::Rows { table, position } => {
-                        found.entry(table).or_insert(position);
+                        found.entry((table, false)).or_insert(position);
                     }
-                    // DDL has no marker, so the reverse project's cannot be told from that of others.
-                    LoggedWrite::Ddl { .. } => is_redefined = true,
+                    LoggedWrite::Ddl(ddl) => {
+                        is_redefined = true;
+                        for table in Box::pin(changed_by_others(database, &source, &ddl, &names)).await? {
+                            found
+                                .entry((table.to_string(), true))
+                                .or_insert_with(|| ddl.position.clone());
+                        }
+                    }
                 }
             }
             let Some(at) = record.position else { continue };
@@ -231,7 +242,7 @@ impl SourceWatcher<'_> {
                 if reported.as_ref() != Some(&at) {
                     let tables = std::mem::take(&mut found).into_iter();
                     let tables = tables
-                        .map(|(table, position)| written(table, &position))
+                        .map(|((table, by_ddl), position)| written(table, &position, by_ddl))
                         .collect();
                     self.report_writes(tables, &at).await?;
                     reported = Some(at.clone());
@@ -252,18 +263,28 @@ impl SourceWatcher<'_> {
     }
 
     async fn poll(&self, database: &DataSource, mut from: Position) -> Result<SourceWatch, Failure> {
+        let mut has_warned = false;
         loop {
             let (began, tables) = (Instant::now(), self.tables()?);
             let asking = database
                 .as_source()?
                 .written_by_others(self.context.id.project(), &tables, &from);
-            let Some((tables, until)) = asking.await? else {
+            let Some(found) = asking.await? else {
                 let product = database.capabilities().product;
                 return Ok(ended(format!("{product} does not show who has written a row")));
             };
-            let tables = tables
-                .iter()
-                .map(|table| written(table.to_string(), &until))
+            if let Err(failure) = &found.redefined
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                self.context
+                    .log
+                    .warn(format!("DDL at the old database is not watched: {failure}"));
+            }
+            let until = found.until;
+            let by_rows = found.written.iter().map(|table| (table, false));
+            let tables: Vec<WrittenTable> = by_rows
+                .chain(found.redefined.iter().flatten().map(|table| (table, true)))
+                .map(|(table, by_ddl)| written(table.to_string(), &until, by_ddl))
                 .collect();
             self.report_writes(tables, &until).await?;
             from = until;
@@ -289,7 +310,7 @@ impl SourceWatcher<'_> {
         self.report(found).await
     }
 
-    async fn report(&self, found: SourceWatch) -> Result<(), Failure> {
+    pub(super) async fn report(&self, found: SourceWatch) -> Result<(), Failure> {
         let report = ReportSwitchover {
             project: self.context.id.project().to_string(),
             epoch: self.context.epoch.0,

@@ -57,10 +57,12 @@ struct Following<'a> {
 impl Following<'_> {
     /// One round and the pause after it. Cancel safe.
     async fn round(&mut self) -> Result<(), Failure> {
+        // First, so that a polling cycle shows every row that was applied before it is compared.
+        let applied = self.owner.sink.applied(&self.asked.ends.incr_sync()).await?;
         let began = Instant::now();
         self.tracker.read_logs().await?;
         let pause = (began.elapsed() * 2).clamp(PAUSE, LONGEST_PAUSE);
-        if let Some(applied) = self.owner.sink.applied(&self.asked.ends.incr_sync()).await? {
+        if let Some(applied) = applied {
             self.tracker.compare_applied(&applied.watermark.position).await?;
         }
         self.context.progress.advance();
@@ -126,6 +128,22 @@ impl Following<'_> {
         Ok(())
     }
 
+    /// Sums the tables without a key and looks for orphans below cascades, while the logs are read.
+    async fn scan_baselines(&mut self) -> Result<(), Failure> {
+        for task in self.tracker.baseline_tasks() {
+            self.context.progress.advance();
+            let scan = self.tracker.begin_baseline(task).await;
+            let baseline = tokio::select! {
+                baseline = scan => baseline,
+                Err(failure) = self.until_lost() => return Err(failure),
+            };
+            if let Some(warning) = self.tracker.finish_baseline(baseline)? {
+                self.context.log.warn(warning);
+            }
+        }
+        Ok(())
+    }
+
     /// Verifies all rows; after a failed attempt only what that left open. `Some`: it has ended so, and the sub-step is not done.
     async fn prepare(
         &mut self,
@@ -157,6 +175,7 @@ impl Following<'_> {
             let keys = unsettled.take(usize::MAX).await?.into_iter().map(|d| d.key);
             self.tracker.suspect(&table.source, keys.collect());
         }
+        Box::pin(self.scan_baselines()).await?;
         self.tracker.await_present();
         while !self.tracker.has_caught_up() {
             self.strict_round().await?;

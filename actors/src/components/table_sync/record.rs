@@ -333,7 +333,10 @@ pub(crate) async fn restart_table_copies(
     record.seen_views.clear();
     record.kept.clear();
     for table in record.tables.values_mut() {
-        (table.phase, table.requested_at, table.is_new) = (TablePhase::Waiting, None, false);
+        if !table.may_expose {
+            table.phase = TablePhase::Waiting;
+        }
+        (table.requested_at, table.is_new) = (None, false);
         (table.must_be_empty, table.next_copy) = (false, None);
     }
     record.save(writer).await

@@ -6,6 +6,8 @@
 
 use std::collections::HashMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::{ReadThrottle, ReaderPair, RecheckRounds, readers::RowStream};
 use crate::{
     Difference, DifferenceKey, DifferenceKind, Side, VerifyError,
@@ -22,22 +24,39 @@ const SUM_ROUNDS: u32 = 3;
 /// Rounds of counting candidates; each reads both tables completely.
 const COUNT_ROUNDS: u32 = 6;
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Sum {
+/// A row count and two sums of checksums. All wrap, so that rows can be taken out in any order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RowSum {
     rows: u64,
     first: u128,
     second: u128,
 }
 
-impl Sum {
-    fn add(&mut self, digest: &RowDigest) {
+impl RowSum {
+    pub(crate) fn add(&mut self, digest: &RowDigest) {
         let half = |at: usize| {
             let bytes = digest.get(at..at + 16).and_then(|b| b.try_into().ok());
             u128::from_le_bytes(bytes.unwrap_or_default())
         };
-        self.rows += 1;
+        self.rows = self.rows.wrapping_add(1);
         self.first = self.first.wrapping_add(half(0));
         self.second = self.second.wrapping_add(half(16));
+    }
+
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self {
+            rows: self.rows.wrapping_add(other.rows),
+            first: self.first.wrapping_add(other.first),
+            second: self.second.wrapping_add(other.second),
+        }
+    }
+
+    pub(crate) fn minus(self, other: Self) -> Self {
+        Self {
+            rows: self.rows.wrapping_sub(other.rows),
+            first: self.first.wrapping_sub(other.first),
+            second: self.second.wrapping_sub(other.second),
+        }
     }
 }
 
@@ -134,8 +153,13 @@ impl Compare<'_> {
         Ok(())
     }
 
-    async fn sums(&self, readers: &mut ReaderPair, side: Side, count: bool) -> Result<Vec<Sum>, VerifyError> {
-        let mut sums = vec![Sum::default(); BUCKETS];
+    async fn sums(
+        &self,
+        readers: &mut ReaderPair,
+        side: Side,
+        count: bool,
+    ) -> Result<Vec<RowSum>, VerifyError> {
+        let mut sums = vec![RowSum::default(); BUCKETS];
         let mut unseen = 0u64;
         self.each(readers, side, &mut |digest| {
             if let Some(sum) = sums.get_mut(bucket(&digest)) {

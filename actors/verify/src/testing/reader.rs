@@ -15,6 +15,8 @@ pub(super) struct MemoryReader {
     pub(super) world: MemoryDatabases,
     pub(super) side: Side,
     pub(super) rows: VecDeque<Row>,
+    /// Of a reader of tables that no longer change: the position at which they were copied.
+    pub(super) position: Option<Position>,
 }
 
 impl MemoryReader {
@@ -189,10 +191,8 @@ impl SnapshotReader for MemoryReader {
     }
 
     async fn begin_consistent(&mut self, _tables: &[TableName]) -> Result<Position, Failure> {
-        Err(Failure::new(
-            codes::import::SNAPSHOT_POSITION_UNKNOWN,
-            "memory has no log",
-        ))
+        let unknown = || Failure::new(codes::import::SNAPSHOT_POSITION_UNKNOWN, "memory has no log");
+        self.position.clone().ok_or_else(unknown)
     }
 
     async fn end_consistent(&mut self) -> Result<(), Failure> {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_core::{Failure, Row, SnapshotReader, TableName, codes};
+use oms_core::{Failure, Position, Row, SnapshotReader, TableName, codes};
 
 use super::{database::MemoryTable, reader::MemoryReader};
 use crate::{ReaderFactory, ReplicationBarrier, RoundPause, Side};
@@ -107,6 +107,23 @@ impl MemoryDatabases {
         }
     }
 
+    /// A reader of a side's tables as they are now, whose consistent snapshot has this position.
+    pub fn snapshot(&self, side: Side, position: Position) -> Box<dyn SnapshotReader> {
+        let inner = self.lock();
+        let world = Self::new(Vec::new());
+        {
+            let mut copy = world.lock();
+            copy.source.clone_from(&inner.source);
+            copy.destination.clone_from(&inner.destination);
+        }
+        Box::new(MemoryReader {
+            world,
+            side,
+            rows: VecDeque::new(),
+            position: Some(position),
+        })
+    }
+
     pub(super) fn tick(&self) -> Result<(), Failure> {
         let mut inner = self.lock();
         inner.accesses += 1;
@@ -178,6 +195,7 @@ impl ReaderFactory for MemoryDatabases {
             world: self.clone(),
             side,
             rows: VecDeque::new(),
+            position: None,
         }))
     }
 }

@@ -24,9 +24,24 @@ pub(super) struct ChangedKey {
     pub(super) round: u64,
     /// How often it has differed since.
     pub(super) misses: u32,
+    /// It is not compared again before the changes of this round are applied.
+    pub(super) retry_after: u64,
 }
 
+/// The number of a foreign key, and the values that a parent had for it.
+pub(super) type ParentKey = (usize, Row);
+
 impl ChangedKey {
+    pub(super) fn new(side: Side, key: Row, round: u64) -> Self {
+        Self {
+            side,
+            key,
+            round,
+            misses: 0,
+            retry_after: 0,
+        }
+    }
+
     pub(super) fn differs(&self) -> bool {
         self.misses >= PROVING
     }
@@ -43,6 +58,10 @@ impl ChangedKey {
 #[derive(Debug, Default)]
 pub(super) struct TableKeys {
     pub(super) keys: HashMap<Vec<u8>, ChangedKey>,
+    /// Parents whose children in this table may have changed unlogged, with the last round in which each was noted.
+    pub(super) parents: HashMap<ParentKey, u64>,
+    /// An action may have deleted rows since tracking began.
+    pub(super) has_unlogged_deletes: bool,
     pub(super) untracked: Option<UntrackedReason>,
     bytes: usize,
 }
@@ -92,6 +111,50 @@ impl ChangedKeys {
             of.bytes += weight;
             self.bytes += weight;
         }
+        self.make_room();
+    }
+
+    /// Notes a parent whose children in the table are to be compared.
+    pub(super) fn note_parent(&mut self, table: usize, parent: ParentKey, round: u64) {
+        let Some(of) = self.tables.get_mut(table).filter(|t| t.untracked.is_none()) else {
+            return;
+        };
+        let weight = weight(parent.1.as_bytes());
+        let round = of.parents.get(&parent).map_or(round, |noted| round.max(*noted));
+        if of.parents.insert(parent, round).is_none() {
+            of.bytes += weight;
+            self.bytes += weight;
+        }
+        self.make_room();
+    }
+
+    pub(super) fn forget_parent(&mut self, table: usize, parent: &ParentKey) {
+        if let Some(of) = self.tables.get_mut(table)
+            && of.parents.remove(parent).is_some()
+        {
+            of.bytes -= weight(parent.1.as_bytes());
+            self.bytes -= weight(parent.1.as_bytes());
+        }
+    }
+
+    pub(super) fn note_unlogged_deletes(&mut self, table: usize) {
+        if let Some(of) = self.tables.get_mut(table) {
+            of.has_unlogged_deletes = true;
+        }
+    }
+
+    pub(super) fn has_unlogged_deletes(&self, table: usize) -> bool {
+        self.tables.get(table).is_some_and(|t| t.has_unlogged_deletes)
+    }
+
+    /// A table without a key has got a running sum, which covers its earlier changes.
+    pub(super) fn track_by_sum(&mut self, table: usize) {
+        if let Some(of) = self.tables.get_mut(table) {
+            of.untracked.take_if(|why| *why == UntrackedReason::NoKey);
+        }
+    }
+
+    fn make_room(&mut self) {
         if self.bytes > self.most_bytes
             && let Some((fullest, _)) = self.iter().max_by_key(|(_, t)| t.bytes)
         {
@@ -100,13 +163,14 @@ impl ChangedKeys {
     }
 
     /// Notes how a comparison of the key came out.
-    pub(super) fn compared(&mut self, table: usize, identity: &[u8], equal: bool) {
+    pub(super) fn compared(&mut self, table: usize, identity: &[u8], equal: bool, retry_after: u64) {
         let Some(of) = self.tables.get_mut(table) else {
             return;
         };
         if !equal {
             if let Some(changed) = of.keys.get_mut(identity) {
                 changed.misses = changed.misses.saturating_add(1);
+                changed.retry_after = retry_after;
             }
         } else if of.keys.remove(identity).is_some() {
             of.bytes -= weight(identity);
@@ -114,12 +178,17 @@ impl ChangedKeys {
         }
     }
 
-    /// Gives a table up. DDL is the reason that counts most: it explains a verification that fails.
+    /// Gives a table up. DDL is the reason that counts most: it explains a verification that fails. The lack of a key counts
+    /// least: a running sum makes up for it.
     pub(super) fn untrack(&mut self, table: usize, why: &UntrackedReason) {
         let Some(of) = self.tables.get_mut(table) else {
             return;
         };
-        if of.untracked.is_none() || *why == UntrackedReason::Ddl {
+        let is_replaced = of
+            .untracked
+            .as_ref()
+            .is_none_or(|known| *known == UntrackedReason::NoKey);
+        if is_replaced || *why == UntrackedReason::Ddl {
             self.bytes -= of.bytes;
             *of = TableKeys {
                 untracked: Some(why.clone()),
@@ -136,13 +205,8 @@ mod tests {
     use super::*;
 
     fn note(keys: &mut ChangedKeys, table: usize, id: u8) {
-        let changed = ChangedKey {
-            side: Side::Source,
-            key: RowBuilder::build([Value::Int(id.into())].into_iter()).unwrap(),
-            round: 1,
-            misses: 0,
-        };
-        keys.note(table, vec![id], changed);
+        let key = RowBuilder::build([Value::Int(id.into())].into_iter()).unwrap();
+        keys.note(table, vec![id], ChangedKey::new(Side::Source, key, 1));
     }
 
     #[test]
@@ -165,12 +229,12 @@ mod tests {
         let mut keys = ChangedKeys::new(1);
         note(&mut keys, 0, 1);
         for _ in 0..PROVING {
-            keys.compared(0, &[1], false);
+            keys.compared(0, &[1], false, 0);
         }
         assert!(keys.tables[0].keys[&vec![1]].differs());
         note(&mut keys, 0, 1);
         assert!(!keys.tables[0].keys[&vec![1]].differs());
-        keys.compared(0, &[1], true);
+        keys.compared(0, &[1], true, 0);
         assert_eq!((keys.tables[0].keys.len(), keys.bytes), (0, 0));
     }
 }

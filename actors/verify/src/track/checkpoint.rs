@@ -9,6 +9,7 @@ use super::UntrackedReason;
 use crate::{
     DifferenceKey, VerifyError,
     results::packing::{all, encode, one, pack},
+    scan::RowSum,
 };
 
 const GROUP: &str = "tracking";
@@ -33,12 +34,18 @@ pub(super) struct Checkpoint {
     pub(super) entries: Vec<CheckpointEntry>,
 }
 
-/// An untracked table or an unverified key in a checkpoint, with its table index.
+/// What a checkpoint holds of a table, with its index.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum CheckpointEntry {
     Untracked(usize, UntrackedReason),
     Key(usize, DifferenceKey),
+    /// The name of one of its foreign keys, and the values of a parent whose children are still to be compared.
+    Parent(usize, String, DifferenceKey),
+    /// An action may have deleted rows of it.
+    UnloggedDeletes(usize),
+    /// The sum of its rows at the source's position, less that at the destination's.
+    Sum(usize, RowSum),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -8,11 +8,12 @@ use oms_core::{
 };
 
 use super::{
-    TrackedTableTraits, UntrackedReason,
+    SourceAsOf, TrackedTableTraits, UntrackedReason,
+    cascades::ForeignKeyCascades,
     changed_keys::{ChangedKey, ChangedKeys},
-    table::ForeignKeyCascades,
+    sums::RunningSums,
 };
-use crate::{Side, compare::TableRule};
+use crate::{Side, VerifyError, compare::TableRule, scan::RowSum};
 
 /// Bytes of a record's rows that are decoded together.
 const PART: usize = 1 << 20;
@@ -42,6 +43,8 @@ pub(super) struct LogReader {
     pub(super) cascades: ForeignKeyCascades,
     /// The keys of all transactions up to here are noted.
     pub(super) position: Position,
+    /// What the transaction under way has done to tables without a key, by place.
+    uncommitted: BTreeMap<usize, RowSum>,
     open: Option<Open>,
 }
 
@@ -76,6 +79,7 @@ impl LogReader {
             tables: tables.into_iter().map(decoded).collect(),
             cascades,
             position,
+            uncommitted: BTreeMap::new(),
             open: None,
         })
     }
@@ -97,6 +101,22 @@ impl LogReader {
             .filter(differs)
             .map(|table| table.place)
             .collect()
+    }
+
+    /// Where a table's snapshot comes from, its name there, and the position that the log is read to. A polling cycle cannot be
+    /// divided, so that snapshot is as of this position.
+    pub(super) fn snapshot_source(
+        &self,
+        place: usize,
+        as_of: &SourceAsOf,
+    ) -> Result<(Arc<dyn Source>, TableName, Position), VerifyError> {
+        let table = self.tables.iter().find(|table| table.place == place);
+        let table = table.ok_or(VerifyError::Internal("the table is not decoded any more"))?;
+        let source = match self.polled {
+            true => as_of(self.side, &self.position)?,
+            false => self.log.clone(),
+        };
+        Ok((source, table.schema.name.clone(), self.position.clone()))
     }
 
     /// Connects, where that does not read anything yet.
@@ -121,6 +141,7 @@ impl LogReader {
         &mut self,
         rules: &[Option<TableRule>],
         keys: &mut ChangedKeys,
+        sums: &mut RunningSums,
         round: u64,
     ) -> Result<(), Failure> {
         let end = self.log.current_position().await?;
@@ -155,16 +176,33 @@ impl LogReader {
                                     format!("a change of table number {}", change.table),
                                 )
                             })?;
-                            note_cascades(&self.cascades, table.place, &change, keys);
-                            let rule = rules.get(table.place).and_then(Option::as_ref);
-                            note_keys(self.side, table, rule, &change, keys, round);
+                            let place = table.place;
+                            self.cascades.note_actions(place, &change, keys, round);
+                            match rules.get(place).and_then(Option::as_ref) {
+                                Some(rule) if rule.key.is_none() => {
+                                    let sum = self.uncommitted.entry(place).or_default();
+                                    if !add_change(sum, self.side, rule, &change) {
+                                        keys.untrack(place, &UntrackedReason::KeyNotLogged);
+                                    } else if !sums.is_complete(place) {
+                                        keys.untrack(place, &UntrackedReason::NoKey);
+                                    }
+                                }
+                                rule => {
+                                    note_keys(self.side, table, rule, &self.cascades, &change, keys, round);
+                                }
+                            }
                         }
                         LogEvent::Ddl(statement) => ddl = ddl.or(Some(statement)),
+                        LogEvent::Commit { position, .. } => {
+                            for (place, change) in std::mem::take(&mut self.uncommitted) {
+                                if !sums.commit(place, self.side, &position, change) {
+                                    keys.untrack(place, &UntrackedReason::NoKey);
+                                }
+                            }
+                        }
                         // The keys of a transaction that is aborted are compared, too, which does no harm.
-                        LogEvent::Begin { .. }
-                        | LogEvent::Commit { .. }
-                        | LogEvent::Abort
-                        | LogEvent::Heartbeat { .. } => {}
+                        LogEvent::Begin { .. } | LogEvent::Abort => self.uncommitted.clear(),
+                        LogEvent::Heartbeat { .. } => {}
                     }
                 }
                 if ddl.is_some() || progress == DecodeProgress::Done {
@@ -216,26 +254,31 @@ fn may_name(text: &str, name: &str) -> bool {
     name.contains(['`', '"']) || text.match_indices(&name).any(|(at, _)| stands_alone(at))
 }
 
-fn note_cascades(cascades: &ForeignKeyCascades, parent: usize, change: &RowChange, keys: &mut ChangedKeys) {
-    let Some(before) = change.before.as_ref().filter(|_| change.cascades) else {
-        return;
-    };
-    for child in cascades.children(parent) {
-        let acts = change.after.as_ref().map_or(child.on_delete, |after| {
-            let changed =
-                |c: &usize| !matches!(after.get(*c), Value::Absent) && before.cell(*c) != after.cell(*c);
-            child.on_update_of.iter().any(changed)
-        });
-        if acts {
-            keys.untrack(child.table, &UntrackedReason::Cascade);
+/// Takes the row before out of a sum, and adds the row after. False: an image lacks a column.
+fn add_change(sum: &mut RowSum, side: Side, rule: &TableRule, change: &RowChange) -> bool {
+    let sum_of = |image: &Option<Row>| {
+        let mut sum = RowSum::default();
+        if let Some(row) = image {
+            let is_absent = |index: usize| matches!(row.get(index), Value::Absent);
+            if rule.columns.iter().any(|c| is_absent(c.index(side))) {
+                return None;
+            }
+            sum.add(&rule.digest(side, row, &mut Vec::new()));
         }
-    }
+        Some(sum)
+    };
+    let (Some(before), Some(after)) = (sum_of(&change.before), sum_of(&change.after)) else {
+        return false;
+    };
+    *sum = sum.minus(before).plus(after);
+    true
 }
 
 fn note_keys(
     side: Side,
     table: &Decoded,
     rule: Option<&TableRule>,
+    cascades: &ForeignKeyCascades,
     change: &RowChange,
     keys: &mut ChangedKeys,
     round: u64,
@@ -263,22 +306,21 @@ fn note_keys(
         }
         key.finish().ok()
     };
+    // A new row hides that an action has deleted an earlier one with its key.
+    if side == Side::Source
+        && keys.has_unlogged_deletes(table.place)
+        && let Some(key) = change.after.as_ref().and_then(key_of)
+        && change.before.as_ref().and_then(key_of).as_ref() != Some(&key)
+    {
+        cascades.note_deleted(table.place, &key, keys, round);
+    }
     for row in [&change.before, &change.after].into_iter().flatten() {
         let key = key_of(row).filter(|key| !key.iter().any(|value| value.is_null()));
         let Some(key) = key else {
             return keys.untrack(table.place, &UntrackedReason::KeyNotLogged);
         };
         let identity = key_rule.identity(side, &key, rule.charsets.as_ref());
-        keys.note(
-            table.place,
-            identity,
-            ChangedKey {
-                side,
-                key,
-                round,
-                misses: 0,
-            },
-        );
+        keys.note(table.place, identity, ChangedKey::new(side, key, round));
     }
 }
 

@@ -1,21 +1,18 @@
-//! Decides which tables the change tracker can track, including the effect of foreign key cascades. No I/O.
+//! Decides which tables the change tracker can track. No I/O.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    fmt,
-    sync::Arc,
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use oms_core::{TableName, TableSchema};
+use oms_core::{StorageEngineClass, TableName};
 use serde::{Deserialize, Serialize};
 
+use super::cascades::ForeignKeyCascades;
 use crate::{VerifyPlan, compare::TableRule};
 
 /// Why the changes of a table are not tracked, so that all of it has to be compared again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum UntrackedReason {
-    /// It was changed, and no key finds its rows.
+    /// It was changed, no key finds its rows, and it has no running sum.
     NoKey,
     /// DDL may have changed it.
     Ddl,
@@ -25,7 +22,7 @@ pub enum UntrackedReason {
     TooManyChanges,
     /// More rows differ than are kept.
     TooManyDifferences,
-    /// A log holds a change of it without the key.
+    /// A log holds a change of it without the key; if it has none, without all columns.
     KeyNotLogged,
     /// The project leaves out some kinds of its changes.
     ChangesLeftOut,
@@ -43,7 +40,7 @@ impl fmt::Display for UntrackedReason {
             Self::Cascade => "the action of a foreign key may have changed it, which is not logged",
             Self::TooManyChanges => "too many of its rows were changed at once",
             Self::TooManyDifferences => "too many of its rows differ",
-            Self::KeyNotLogged => "a log holds a change of it without its key",
+            Self::KeyNotLogged => "a log holds a change of it without the columns that identify the row",
             Self::ChangesLeftOut => "the project leaves out some kinds of its changes",
             Self::Log(why) | Self::NotCompared(why) => why,
         })
@@ -62,70 +59,18 @@ pub struct TrackedTableTraits {
 }
 
 impl TrackedTableTraits {
-    fn is_plain(&self) -> bool {
+    pub(super) fn is_plain(&self) -> bool {
         self.members.is_empty() && !self.filtered && !self.leaves_out_changes
     }
 }
 
-/// The foreign keys with referential actions among one side's tables, where its log omits the cascaded changes.
-#[derive(Debug, Default)]
-pub(super) struct ForeignKeyCascades {
-    /// By the place of the parent.
-    children: HashMap<usize, Vec<CascadeChild>>,
-    /// Tables with a parent whose changes are not all seen.
-    pub(super) unseen: Vec<usize>,
-}
-
-#[derive(Debug)]
-pub(super) struct CascadeChild {
-    pub(super) table: usize,
-    pub(super) on_delete: bool,
-    /// The parent's columns whose change acts on it.
-    pub(super) on_update_of: Vec<usize>,
-}
-
-impl ForeignKeyCascades {
-    /// Among tables with their places.
-    pub(super) fn of(
-        tables: &[(usize, Arc<TableSchema>)],
-        traits: &BTreeMap<TableName, TrackedTableTraits>,
-    ) -> Self {
-        let is_plain = |name: &TableName| traits.get(name).is_none_or(TrackedTableTraits::is_plain);
-        let by_name: HashMap<_, _> = tables.iter().map(|(place, t)| (&t.name, (*place, t))).collect();
-        let mut all = Self::default();
-        for (table, child) in tables {
-            for key in &child.cascades {
-                let seen =
-                    is_plain(&key.parent) && traits.get(&child.name).is_none_or(|t| t.members.is_empty());
-                let parent = by_name.get(&key.parent).filter(|_| seen);
-                let referenced = parent.and_then(|(place, parent)| {
-                    let columns = match key.parent_columns.is_empty() {
-                        true => parent.row_key_columns(),
-                        false => key
-                            .parent_columns
-                            .iter()
-                            .map(|c| parent.column_index(c))
-                            .collect(),
-                    };
-                    Some((*place, columns?))
-                });
-                let Some((parent, columns)) = referenced else {
-                    all.unseen.push(*table);
-                    continue;
-                };
-                all.children.entry(parent).or_default().push(CascadeChild {
-                    table: *table,
-                    on_delete: key.on_delete.is_some(),
-                    on_update_of: key.on_update.map(|_| columns).unwrap_or_default(),
-                });
-            }
-        }
-        all
-    }
-
-    pub(super) fn children(&self, parent: usize) -> &[CascadeChild] {
-        self.children.get(&parent).map_or(&[], Vec::as_slice)
-    }
+/// How changes are tracked whose keys no log names: children by their parents' keys, and tables without a key by running sums.
+#[derive(Clone, Copy, Debug)]
+pub struct IndirectTracking {
+    /// Collations of the same name equate the same strings at both sides.
+    pub same_collations: bool,
+    /// The destination may not have rows of its own, so that sums can agree.
+    pub sums_keyless: bool,
 }
 
 /// The rule of a table of the plan; `None`: it cannot be compared, which a verification reports.
@@ -139,6 +84,7 @@ pub fn untracked_beforehand(
     tables: &[oms_core::TablePair],
     traits: &BTreeMap<TableName, TrackedTableTraits>,
     logs_cascades: bool,
+    indirect: Option<IndirectTracking>,
     charsets: &Arc<dyn crate::Charsets>,
 ) -> Vec<(TableName, u64, String)> {
     let sources: Vec<_> = tables
@@ -146,21 +92,37 @@ pub fn untracked_beforehand(
         .map(|pair| pair.source.clone())
         .enumerate()
         .collect();
-    let unseen = ForeignKeyCascades::of(&sources, traits).unseen;
+    let rules: Vec<Option<TableRule>> = tables
+        .iter()
+        .map(|pair| TableRule::new(pair.clone(), charsets.clone(), false).ok())
+        .collect();
+    let mut cascades = match logs_cascades {
+        true => ForeignKeyCascades::default(),
+        false => ForeignKeyCascades::of(&sources, traits),
+    };
+    if let Some(indirect) = indirect {
+        cascades.track_children(&rules, indirect);
+    }
+    let by_actions = cascades.untracked_by_actions();
     let why = |place: usize, pair: &oms_core::TablePair| {
-        let rule = TableRule::new(pair.clone(), charsets.clone(), false).ok()?;
-        let cascades = !logs_cascades && !pair.source.cascades.is_empty();
+        let rule = rules.get(place)?.as_ref()?;
+        let has_snapshots = [&pair.source, &pair.destination]
+            .iter()
+            .all(|table| StorageEngineClass::of(&table.engine) != StorageEngineClass::TableLocks);
+        let is_summed = has_snapshots && indirect.is_some_and(|i| i.sums_keyless);
         if traits
             .get(&pair.source.name)
             .is_some_and(|t| t.leaves_out_changes)
         {
             Some(UntrackedReason::ChangesLeftOut.to_string())
-        } else if cascades && unseen.contains(&place) {
+        } else if cascades.unseen.contains(&place) {
             Some(UntrackedReason::Cascade.to_string())
-        } else if rule.key.is_none() {
+        } else if rule.key.is_none() && !is_summed {
             Some("if it is written: it has no key".to_owned())
         } else {
-            cascades.then(|| "if the action of a foreign key changes it, which is not logged".to_owned())
+            by_actions
+                .contains(&place)
+                .then(|| "if the action of a foreign key changes it, which is not logged".to_owned())
         }
     };
     let listed = tables.iter().enumerate().filter_map(|(place, pair)| {

@@ -10,17 +10,18 @@ use oms_core::{Failure, Position, Source, TableName, TablePair};
 use tokio::time::Instant;
 
 use super::{
-    TrackedTableTraits, UntrackedReason,
-    changed_keys::{ChangedKey, ChangedKeys, TableKeys},
+    IndirectTracking, TrackedTableTraits, UntrackedReason,
+    cascades::ForeignKeyCascades,
+    changed_keys::{ChangedKey, ChangedKeys},
     checkpoint::{Checkpoint, CheckpointEntry, CheckpointStore, TrackedTable},
-    compare::compare,
     log_reader::LogReader,
+    sums::RunningSums,
     table::rule_of,
 };
 use crate::{
-    DifferenceKey, ReadRateLimit, Side, VerifyError, VerifyPlan,
+    DifferenceKey, Side, VerifyPlan,
     compare::TableRule,
-    scan::{ReadThrottle, ReaderPair, RowFetcher},
+    scan::{ReaderPair, RowSum},
 };
 
 /// Rounds whose positions are remembered while incremental synchronization has not reached them.
@@ -32,8 +33,11 @@ const MOST_DIFFERING: usize = MOST_SAVED / 2;
 /// How often a checkpoint is saved when nothing changes.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 
+/// Opens a polled side so that its rows are read as of a position of its log.
+pub type SourceAsOf = Arc<dyn Fn(Side, &Position) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
+
 /// The change logs of both sides. They must contain every change to the tables, whoever made it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ChangeLogs {
     /// The source, as the project sees it.
     pub source: Arc<dyn Source>,
@@ -41,6 +45,10 @@ pub struct ChangeLogs {
     pub destination: Arc<dyn Source>,
     /// Whether source and destination find changes by comparing snapshots.
     pub polled: [bool; 2],
+    /// Called only for a side that is polled.
+    pub as_of: SourceAsOf,
+    /// `None`: tables are untracked once they have a change whose key no log names. Earlier releases can then read the checkpoint.
+    pub indirect: Option<IndirectTracking>,
     /// The destination's log has names in lower case.
     pub folds_names: bool,
     /// Of the tables that do not move as they are, by their names at the source.
@@ -52,6 +60,8 @@ pub struct ChangeLogs {
 struct Mark {
     round: u64,
     positions: [Position; 2],
+    /// The running sums there, by place.
+    sums: BTreeMap<usize, RowSum>,
 }
 
 /// Keeps a verification's result valid while both sides are written.
@@ -63,18 +73,22 @@ struct Mark {
 /// All calls are cancel safe. After an error the tracker must be dropped; the next one resumes from its checkpoint. A
 /// log that cannot be read further is not an error: all tables then become untracked.
 pub struct ChangeTracker {
-    plan: VerifyPlan,
+    pub(super) plan: VerifyPlan,
+    pub(super) change_logs: ChangeLogs,
     store: CheckpointStore,
     first_run: u32,
     defined: Vec<TrackedTable>,
     /// By place; `None` of tables that are defined otherwise now.
-    rules: Vec<Option<TableRule>>,
-    keys: ChangedKeys,
+    pub(super) rules: Vec<Option<TableRule>>,
+    pub(super) keys: ChangedKeys,
+    pub(super) sums: RunningSums,
+    /// The source's foreign keys.
+    pub(super) cascades: ForeignKeyCascades,
     /// Of source and destination; none when a log could not be read on.
-    logs: Vec<LogReader>,
+    pub(super) logs: Vec<LogReader>,
     lost: Option<String>,
-    readers: Option<ReaderPair>,
-    round: u64,
+    pub(super) readers: Option<ReaderPair>,
+    pub(super) round: u64,
     marks: VecDeque<Mark>,
     /// The last mark whose keys were all compared.
     compared: Option<Mark>,
@@ -145,29 +159,42 @@ impl ChangeTracker {
             |table: &TrackedTable| rule_of(plan, pairs.get(&table.source)?).filter(|r| defined(r) == *table);
         let mut tracker = Self {
             plan: plan.clone(),
+            change_logs: logs.clone(),
             store: store(plan, number),
             first_run: checkpoint.first_run,
             rules: tables.iter().map(rule).collect(),
             keys: ChangedKeys::new(tables.len()),
+            sums: RunningSums::default(),
+            cascades: ForeignKeyCascades::default(),
             defined: tables,
             logs: Vec::new(),
             lost: None,
             readers: None,
             round: 0,
             marks: VecDeque::new(),
-            compared: checkpoint
-                .positions
-                .clone()
-                .map(|positions| Mark { round: 0, positions }),
+            compared: None,
             saved: (0, Instant::now()),
             awaited: 0,
         };
+        let mut parents = Vec::new();
         for entry in checkpoint.entries {
             match entry {
                 CheckpointEntry::Untracked(place, why) => tracker.keys.untrack(place, &why),
                 CheckpointEntry::Key(place, key) => tracker.note(place, key),
+                CheckpointEntry::Parent(place, name, values) => parents.push((place, name, values)),
+                CheckpointEntry::UnloggedDeletes(place) => tracker.keys.note_unlogged_deletes(place),
+                CheckpointEntry::Sum(place, difference) => {
+                    if let Some(positions) = &checkpoint.positions {
+                        tracker.sums.begin(place, positions.clone());
+                        tracker.sums.complete(place, difference);
+                    }
+                }
             }
         }
+        tracker.compared = checkpoint
+            .positions
+            .clone()
+            .map(|positions| tracker.mark(positions));
         for (place, (table, rule)) in tracker.defined.iter().zip(&tracker.rules).enumerate() {
             if rule.is_none() {
                 tracker.keys.untrack(place, &UntrackedReason::Ddl);
@@ -188,7 +215,36 @@ impl ChangeTracker {
                 }
             }
         }
+        for (place, name, values) in parents {
+            match (tracker.cascades.find(place, &name), values) {
+                (Some(number), DifferenceKey::Key { key, .. }) => {
+                    tracker.keys.note_parent(place, (number, key), 0);
+                }
+                _ => tracker.keys.untrack(place, &UntrackedReason::Cascade),
+            }
+        }
+        tracker.untrack_children();
         Ok(tracker)
+    }
+
+    pub(super) fn rule(&self, place: usize) -> Option<&TableRule> {
+        self.rules.get(place)?.as_ref()
+    }
+
+    /// Of the present round, in which the logs are read to these positions.
+    fn mark(&self, positions: [Position; 2]) -> Mark {
+        Mark {
+            round: self.round,
+            sums: self.sums.at(&positions),
+            positions,
+        }
+    }
+
+    fn positions(&self) -> Option<[Position; 2]> {
+        match self.logs.as_slice() {
+            [source, destination] => Some([source.position.clone(), destination.position.clone()]),
+            _ => None,
+        }
     }
 
     async fn open_logs(
@@ -216,7 +272,7 @@ impl ChangeTracker {
             false => t.destination.clone(),
         });
         let (none, [source_polled, destination_polled]) = (BTreeMap::new(), logs.polled);
-        let (source, destination) = futures::try_join!(
+        let (mut source, destination) = futures::try_join!(
             LogReader::new(
                 Side::Source,
                 (logs.source.clone(), source_polled),
@@ -232,6 +288,10 @@ impl ChangeTracker {
                 at_destination
             ),
         )?;
+        if let Some(indirect) = logs.indirect {
+            source.cascades.track_children(&self.rules, indirect);
+        }
+        self.cascades = source.cascades.clone();
         self.logs = vec![source, destination];
         for log in &mut self.logs {
             for place in log.redefined(&self.rules) {
@@ -242,19 +302,18 @@ impl ChangeTracker {
             }
             log.connect().await?;
         }
-        self.untrack_children();
         Ok(())
     }
 
     /// Rows of an untracked table change unseen, and so may those that its foreign keys act on.
-    fn untrack_children(&mut self) {
+    pub(super) fn untrack_children(&mut self) {
         let untracked = self.keys.iter().filter(|(_, t)| t.untracked.is_some());
         let mut parents: Vec<usize> = untracked.map(|(place, _)| place).collect();
         while let Some(parent) = parents.pop() {
-            for child in self.logs.iter().flat_map(|log| log.cascades.children(parent)) {
-                if self.keys.is_tracked(child.table) {
-                    self.keys.untrack(child.table, &UntrackedReason::Cascade);
-                    parents.push(child.table);
+            for (_, key) in self.logs.iter().flat_map(|log| log.cascades.referring_to(parent)) {
+                if self.keys.is_tracked(key.child) {
+                    self.keys.untrack(key.child, &UntrackedReason::Cascade);
+                    parents.push(key.child);
                 }
             }
         }
@@ -279,7 +338,7 @@ impl ChangeTracker {
         self.save().await
     }
 
-    fn note(&mut self, place: usize, key: DifferenceKey) {
+    pub(super) fn note(&mut self, place: usize, key: DifferenceKey) {
         let rule = self.rules.get(place).and_then(Option::as_ref);
         match (
             key,
@@ -287,16 +346,8 @@ impl ChangeTracker {
         ) {
             (DifferenceKey::Key { side, key }, Some((rule, charsets))) => {
                 let identity = rule.identity(side, &key, charsets);
-                self.keys.note(
-                    place,
-                    identity,
-                    ChangedKey {
-                        side,
-                        key,
-                        round: self.round,
-                        misses: 0,
-                    },
-                );
+                self.keys
+                    .note(place, identity, ChangedKey::new(side, key, self.round));
             }
             _ => self.keys.untrack(place, &UntrackedReason::NoKey),
         }
@@ -316,7 +367,9 @@ impl ChangeTracker {
         self.round += 1;
         let mut read = Ok(());
         for log in &mut self.logs {
-            read = log.read(&self.rules, &mut self.keys, self.round).await;
+            read = log
+                .read(&self.rules, &mut self.keys, &mut self.sums, self.round)
+                .await;
             if read.is_err() {
                 break;
             }
@@ -325,12 +378,9 @@ impl ChangeTracker {
             return self.lose(failure).await;
         }
         self.untrack_children();
-        if let [source, destination] = self.logs.as_slice() {
+        if let Some(mark) = self.positions().map(|positions| self.mark(positions)) {
             self.marks.truncate(MOST_MARKS - 1);
-            self.marks.push_back(Mark {
-                round: self.round,
-                positions: [source.position.clone(), destination.position.clone()],
-            });
+            self.marks.push_back(mark);
         }
         Ok(())
     }
@@ -365,94 +415,11 @@ impl ChangeTracker {
     /// Reads both logs to their ends and compares all keys that are left; tells how many these were.
     pub async fn conclude(&mut self) -> Result<usize, Failure> {
         self.read_logs().await?;
-        self.compare_through(self.round).await
-    }
-
-    async fn compare_through(&mut self, round: u64) -> Result<usize, Failure> {
-        let due = |(place, table): (usize, &TableKeys)| {
-            let keys = table.keys.iter().filter(|(_, changed)| changed.round <= round);
-            (
-                place,
-                keys.map(|(i, c)| (i.clone(), c.clone())).collect::<Vec<_>>(),
-            )
-        };
-        let due: Vec<_> = self
-            .keys
-            .iter()
-            .map(due)
-            .filter(|(_, keys)| !keys.is_empty())
-            .collect();
-        if due.is_empty() {
-            return Ok(0);
-        }
-        // Servers commit in the order of their logs: after this commit, all that the destination's log has shown is visible.
-        self.save().await?;
-        let mut readers = match self.readers.take() {
-            Some(readers) => readers,
-            None => ReaderPair::open(self.plan.sides.as_ref()).await?,
-        };
-        for (place, keys) in &due {
-            match self.compare_table(&mut readers, *place, keys).await {
-                Ok(()) => {}
-                Err(error) if error.ends_run() => return Err(error.into()),
-                // Most likely DDL that is still to come in the log. The verification at rest will tell.
-                Err(error) => {
-                    let why = format!("its changed rows cannot be compared: {error}");
-                    self.keys.untrack(*place, &UntrackedReason::NotCompared(why));
-                    readers = ReaderPair::open(self.plan.sides.as_ref()).await?;
-                }
-            }
-        }
-        self.readers = Some(readers);
-        self.untrack_children();
-        Ok(due.iter().map(|(_, keys)| keys.len()).sum())
-    }
-
-    async fn compare_table(
-        &mut self,
-        readers: &mut ReaderPair,
-        place: usize,
-        keys: &[(Vec<u8>, ChangedKey)],
-    ) -> Result<(), VerifyError> {
-        let rule = self.rules.get(place).and_then(Option::as_ref);
-        let Some((rule, key)) = rule.and_then(|r| Some((r, r.key.as_ref()?))) else {
-            return Err(VerifyError::Internal("keys of a table without a key"));
-        };
-        let (options, pace) = (
-            &self.plan.options,
-            ReadThrottle::new(ReadRateLimit::default(), Arc::default()),
-        );
-        let fetch = RowFetcher {
-            rule,
-            key,
-            pace: &pace,
-            batch_bytes: options.batch_bytes(),
-            with_rows: false,
-        };
-        for part in keys.chunks(options.lookup_keys.max(1)) {
-            let compared = compare(fetch, readers, part, options.ignore_destination_only).await?;
-            for ((identity, changed), outcome) in part.iter().zip(compared) {
-                self.keys.compared(place, identity, outcome.equal);
-                // Once: two keys that find each other's rows would otherwise never count as different.
-                for (side, stray) in outcome.strays {
-                    if changed.misses > 0 || self.keys.holds(place, &stray.identity) {
-                        continue;
-                    }
-                    let stray_changed = ChangedKey {
-                        side,
-                        key: stray.key,
-                        round: changed.round,
-                        misses: 0,
-                    };
-                    self.keys.note(place, stray.identity, stray_changed);
-                }
-            }
-        }
-        Ok(())
+        self.compare_through(u64::MAX).await
     }
 
     /// Saves what holds as of the last mark whose keys were compared; nothing while too many of them are left.
-    async fn save(&mut self) -> Result<(), Failure> {
+    pub(super) async fn save(&mut self) -> Result<(), Failure> {
         let round = self.compared.as_ref().map_or(self.round, |mark| mark.round);
         let (mut entries, mut keys) = (Vec::new(), Vec::new());
         for (place, table) in self.keys.iter().filter(|_| self.lost.is_none()) {
@@ -465,6 +432,23 @@ impl ChangeTracker {
             // Those of later rounds are found in the logs again.
             let left = table.keys.values().filter(|changed| changed.round <= round);
             keys.extend(left.map(|changed| CheckpointEntry::Key(place, changed.difference_key())));
+            for ((number, values), _) in table.parents.iter().filter(|(_, noted)| **noted <= round) {
+                let name = self.cascades.get(*number).map(|key| key.name.clone());
+                let (side, key) = (Side::Source, values.clone());
+                let values = DifferenceKey::Key { side, key };
+                keys.push(CheckpointEntry::Parent(place, name.unwrap_or_default(), values));
+            }
+            if table.has_unlogged_deletes {
+                entries.push(CheckpointEntry::UnloggedDeletes(place));
+            }
+            if self.sums.is_complete(place) {
+                entries.push(
+                    match self.compared.as_ref().and_then(|mark| mark.sums.get(&place)) {
+                        Some(difference) => CheckpointEntry::Sum(place, *difference),
+                        None => CheckpointEntry::Untracked(place, UntrackedReason::NoKey),
+                    },
+                );
+            }
         }
         if keys.len() > MOST_SAVED {
             return Ok(());
@@ -525,13 +509,17 @@ impl ChangeTracker {
         counted.filter(|(_, rows)| *rows > 0).collect()
     }
 
-    /// Of the plan's tables that are tracked and defined as they were: the keys that are left.
+    /// Of the plan's tables that are tracked and defined as they were: the keys that are left. A table whose running sums differ is
+    /// not among them, because only reading it tells the rows.
     pub fn left(&self, plan: &VerifyPlan) -> BTreeMap<TableName, Vec<DifferenceKey>> {
+        let sums = self.positions().map(|at| self.sums.at(&at)).unwrap_or_default();
+        let agrees =
+            |place: usize| !self.sums.is_complete(place) || sums.get(&place) == Some(&RowSum::default());
         let tracked = self
             .defined
             .iter()
             .zip(self.keys.iter())
-            .filter(|(_, (_, keys))| keys.untracked.is_none());
+            .filter(|(_, (place, keys))| keys.untracked.is_none() && agrees(*place));
         let tracked: HashMap<_, _> = tracked
             .map(|(table, (_, keys))| (&table.source, (table, keys)))
             .collect();

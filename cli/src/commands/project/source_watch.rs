@@ -33,9 +33,10 @@ fn add(project: &Project, table: &mut Table) {
     };
     for written in &watch.written {
         let (name, found, position) = (&written.table, timestamp(written.found_at_ms), &written.position);
+        let how = if written.by_ddl { ", by DDL" } else { "" };
         table.property(
             "Old database written",
-            format!("{name}  found {found} at {position}; not replicated"),
+            format!("{name}  found {found} at {position}{how}; not replicated"),
         );
     }
     for error in watch.gap.iter().chain(&watch.failure) {

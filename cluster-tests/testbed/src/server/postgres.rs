@@ -274,6 +274,11 @@ impl Postgres {
         self.client_of("postgres", Self::DATABASE).await
     }
 
+    /// A new connection as `postgres` to another database of the server.
+    pub async fn superuser_elsewhere(&self) -> Result<PostgresClient> {
+        self.client_of("postgres", "postgres").await
+    }
+
     async fn client_of(&self, user: &str, database: &str) -> Result<PostgresClient> {
         let mut config = tokio_postgres::Config::new();
         config

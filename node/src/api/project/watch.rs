@@ -254,6 +254,7 @@ fn ensure_only_writer(state: &MetaState, project: &Project) -> Result<(), Failur
     let tables: Vec<String> = others
         .filter_map(|other| running_watch(other.public.as_ref()?))
         .flat_map(|watch| &watch.written)
+        .filter(|written| !written.by_ddl)
         .map(|written| written.table.clone())
         .collect();
     if tables.is_empty() {

@@ -23,7 +23,9 @@ use oms_types::ComponentKind;
 pub use begin::{DEFAULT_MAX_LAG_SECONDS, planned_switchover, switchover_missing};
 pub use emergency::emergency_switchover;
 pub use order::{SwitchoverOrder, SwitchoverWork, switchover_order};
-pub use prepared::{VerificationOrder, VerificationWork, prepares_constraints, verification_order};
+pub use prepared::{
+    VerificationOrder, VerificationWork, opens_logs, prepares_constraints, verification_order,
+};
 pub use report::MAX_PROGRAM_ITEMS;
 pub use source_watch::running_watch;
 

@@ -62,7 +62,7 @@ pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
 
 /// Whether the verification has yet to open the source's log. It takes a position, and then waits for the transactions that are
 /// open; a slot that advanced meanwhile would pass that position.
-pub(super) fn opens_logs(record: &ProjectRecord) -> bool {
+pub fn opens_logs(record: &ProjectRecord) -> bool {
     let facts = worker(record, ComponentKind::FullVerification).and_then(|c| c.facts.as_ref());
     verification_order(record).is_some_and(|o| o.work == VerificationWork::Prepare)
         && !facts.is_some_and(|f| f.caught_up)

@@ -89,7 +89,9 @@ pub(super) fn report(record: &mut ProjectRecord, now: i64, found: &SourceWatch) 
         watch.position.clone_from(&found.position);
     }
     for table in &found.written {
-        if watch.written.len() < MAX_WRITTEN && watch.written.iter().all(|known| known.table != table.table) {
+        if let Some(known) = watch.written.iter_mut().find(|known| known.table == table.table) {
+            known.by_ddl &= table.by_ddl;
+        } else if watch.written.len() < MAX_WRITTEN {
             watch.written.push(WrittenTable {
                 found_at_ms: now,
                 ..table.clone()

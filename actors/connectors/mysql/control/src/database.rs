@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use mysql_async::prelude::Queryable as _;
 use oms_connector::{
-    Address, Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, LinkProbe,
+    Address, Catalog, DataSource, Database, DdlPorts, DdlWait, DestinationDatabase, ForeignWrites, LinkProbe,
     OpenTransactions, PreparedTransactions, Route, SchemaReader, SchemaSession, SinkSettings, SourceDatabase,
     SourceOptions, TableRebuilder, WriteFreeze,
 };
@@ -232,7 +232,7 @@ impl SourceDatabase for MysqlFamilyDatabase {
         project: &ProjectId,
         tables: &[TableName],
         since: &Position,
-    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+    ) -> Result<Option<ForeignWrites>, Failure> {
         self.member
             .written_by_others(&self.endpoint, project, tables, since)
             .await

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_connector::{ConnectorDescriptor, SinkSettings, SourceOptions};
+use oms_connector::{ConnectorDescriptor, ForeignWrites, SinkSettings, SourceOptions};
 use oms_core::{Failure, Position, PrecheckItem, PrecheckPlan, ProjectId, Sink, Source, TableName};
 use oms_mysql::{
     catalog::Database,
@@ -47,7 +47,7 @@ pub trait MysqlFamilyMember: Send + Sync {
         _project: &ProjectId,
         _tables: &[TableName],
         _since: &Position,
-    ) -> Result<Option<(Vec<TableName>, Position)>, Failure> {
+    ) -> Result<Option<ForeignWrites>, Failure> {
         Ok(None)
     }
 

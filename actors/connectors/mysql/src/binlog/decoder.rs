@@ -360,6 +360,13 @@ impl BinlogDecoder {
         let event = QueryEvent::parse(header, body, self.limit)?;
         let text = event.statement.trim_ascii();
         if is_word(text, "BEGIN") || is_word(text, "COMMIT") {
+            if let (Some(own), Some(open)) = (&self.own, &mut self.open)
+                && open.begun
+                && own.seems_made(event.session.sql_mode)
+            {
+                open.begun = false;
+                out.push(LogEvent::Abort);
+            }
             return Ok(());
         }
         let database = String::from_utf8_lossy(event.database).into_owned();

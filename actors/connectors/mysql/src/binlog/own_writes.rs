@@ -5,6 +5,10 @@ use oms_core::{Column, ColumnType, LoopFilter, ProjectId, RowChange, TableName, 
 use super::{error::EventError, table_map::TableMapEvent, table_plan::TablePlan};
 use crate::sink::{FENCE_TABLE, META_DATABASE};
 
+/// The bits of a sink's `sql_mode`: NO_AUTO_VALUE_ON_ZERO and ALLOW_INVALID_DATES, and mostly STRICT_ALL_TABLES.
+const SINK_MODE: u64 = (1 << 19) | (1 << 25);
+const STRICT_ALL_TABLES: u64 = 1 << 22;
+
 /// Recognizes the transactions that projects of one replication topology wrote, by the fence table row that each of
 /// them changes first. Cheap to clone; clones share their counters.
 ///
@@ -16,6 +20,12 @@ pub struct OwnWrites(pub LoopFilter);
 impl OwnWrites {
     pub(super) fn count(&self, left_out: bool) {
         self.0.count(left_out);
+    }
+
+    /// Whether changes of tables without transactions, which are logged apart from the marker, are taken for a sink's. The COMMIT
+    /// after them has their session's `sql_mode`.
+    pub(super) fn seems_made(&self, sql_mode: u64) -> bool {
+        self.0.guesses() && (sql_mode & !STRICT_ALL_TABLES) == SINK_MODE
     }
 
     /// How rows of the fence table are read, if it is that.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{DdlExecutor, Failure, codes};
+use oms_core::{DDL_MARKER, DdlExecutor, Failure, codes};
 
 use super::{
     claim::WriterRow,
@@ -29,8 +29,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// statement has ended or the server has ended the session.
 ///
 /// OceanBase keeps such locks for more than a minute after their session is gone (seen on seekdb 1.4.0), so a new owner
-/// would wait needlessly. There a statement instead carries the lock's name in a comment, by which the next owner finds
-/// it.
+/// would wait needlessly. There the next owner instead finds the statement by its comment, which has the lock's name
+/// and so the [`DDL_MARKER`].
 pub(super) struct MysqlDefiner {
     session: Session,
     fence: Fence,
@@ -103,7 +103,7 @@ impl MysqlDefiner {
 fn lock_name(component: &str) -> String {
     use std::fmt::Write as _;
     let digest = ring::digest::digest(&ring::digest::SHA256, component.as_bytes());
-    let mut name = "omsnode_ddl_".to_owned();
+    let mut name = DDL_MARKER.to_owned();
     for byte in digest.as_ref().iter().take(16) {
         // Writing to a text does not fail.
         let _ = write!(name, "{byte:02x}");
@@ -163,9 +163,7 @@ impl DdlExecutor for MysqlDefiner {
         }
         let opening = self.fence.opening(&mut self.session).await?;
         let mut packet = opening.sql().to_vec();
-        if self.session.server.flavor == Flavor::OceanBase {
-            packet.extend_from_slice(format!("/* {} */ ", self.lock).as_bytes());
-        }
+        packet.extend_from_slice(format!("/* {} */ ", self.lock).as_bytes());
         packet.extend_from_slice(statement.as_bytes());
         match self
             .session

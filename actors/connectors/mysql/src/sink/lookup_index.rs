@@ -24,7 +24,7 @@ use super::{
 use crate::connection::{Flavor, ServerInfo};
 
 /// Its name, by which it is found again and by which readers of the destination's log pass over its DDL.
-pub(crate) const LOOKUP_INDEX: &str = "omsnode_row_lookup";
+pub const LOOKUP_INDEX: &str = "omsnode_row_lookup";
 
 /// Tables with fewer rows are scanned.
 const LEAST_ROWS: u64 = 1_000;

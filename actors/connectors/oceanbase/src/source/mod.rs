@@ -36,6 +36,7 @@ use oms_mysql::{
     connection::{Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
+pub(crate) use operations::redefined_by_others;
 use selection::SelectionHistory;
 
 use crate::{

@@ -1,8 +1,11 @@
 //! Reads the server's DDL history: the statements, and the operations that each of them performed.
 
 use mysql_async::{Conn, prelude::Queryable as _};
-use oms_core::{Failure, ScnStatement, TableName};
-use oms_mysql::connection::{Side, failure};
+use oms_core::{DDL_MARKER, Failure, ScnStatement, TableName};
+use oms_mysql::{
+    connection::{Side, failure},
+    sink::LOOKUP_INDEX,
+};
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
 
 /// Steps behind a moment. The versions are microseconds of the same clock, given a little before the commit: they only narrow
@@ -73,6 +76,35 @@ pub(super) async fn read(
         .collect();
     all.sort_by_key(|operation| operation.at);
     Ok(all)
+}
+
+/// Those of the tables that DDL of others than omsnode names after one SCN, up to another. The server records the statements that drop
+/// and rename tables without their comments, so these do not count.
+///
+/// # Errors
+/// As [`read`].
+pub(crate) async fn redefined_by_others(
+    conn: &mut Conn,
+    (from, to): (u64, u64),
+    lower_case: bool,
+    tables: &[TableName],
+) -> Result<Vec<TableName>, Failure> {
+    let mut operations = read(conn, from, lower_case).await?;
+    operations.retain(|o| {
+        let is_reprinted = matches!(
+            o.statement,
+            Some(DdlStatement::DropTable { .. } | DdlStatement::RenameTable { .. })
+        );
+        o.at.scn <= to && !is_reprinted && !o.text.contains(DDL_MARKER) && !o.text.contains(LOOKUP_INDEX)
+    });
+    let is_named = |table: &&TableName| {
+        let stored = match lower_case {
+            true => TableName::new(table.database.to_lowercase(), table.table.to_lowercase()),
+            false => (*table).clone(),
+        };
+        operations.iter().any(|o| o.names(&stored))
+    };
+    Ok(tables.iter().filter(is_named).cloned().collect())
 }
 
 /// The statements behind a place, without those that the server took back. `None`: of one of them that is not known yet, as of a

@@ -39,7 +39,7 @@ fn untranslated(scope: &SwitchoverScope, routines: Vec<Routine>) -> Vec<Switchov
         .is_some_and(|switchover| switchover.move_accounts)
     {
         all.push(items::left(
-            "accounts".to_owned(),
+            items::ACCOUNTS.to_owned(),
             "create the applications' accounts at the destination".to_owned(),
             &[],
             why(),

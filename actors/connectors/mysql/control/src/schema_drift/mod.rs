@@ -10,7 +10,7 @@ mod views;
 use std::collections::BTreeMap;
 
 use oms_connector::{DriftAction, DriftReport};
-use oms_core::{Failure, ObjectKind, TableName};
+use oms_core::{DDL_MARKER, Failure, ObjectKind, TableName};
 use oms_mysql::connection::{Endpoint, Side};
 use oms_plan::{SwitchoverScope, spec_of, steps_include};
 use oms_proto::{
@@ -56,7 +56,10 @@ impl Comparison<'_> {
     async fn execute(&mut self, statement: &str) -> StatementResult<()> {
         match self.action {
             DriftAction::List => Ok(Ok(())),
-            _ => self.destination.execute(statement).await,
+            _ => {
+                let marked = format!("/* {DDL_MARKER}switchover */ {statement}");
+                self.destination.execute(&marked).await
+            }
         }
     }
 }
@@ -80,7 +83,7 @@ fn baselines(scope: &SwitchoverScope) -> BTreeMap<TableName, SchemaBaseline> {
             destination_name: b.name,
             source_checksum: b.destination_checksum,
             destination_checksum: b.source_checksum,
-            table_definition: String::new(),
+            ..b
         });
     let switchovers = scope.record.public.iter().flat_map(|p| &p.switchovers);
     let own = switchovers
@@ -138,7 +141,10 @@ async fn compare_into(
         found,
     };
     comparison.set_session().await?;
-    let views = comparison.selected_views(&mut open).await?;
+    let views = match action {
+        DriftAction::BeforeVerification => views::SelectedViews::default(),
+        _ => comparison.selected_views(&mut open).await?,
+    };
     let mut selection: Vec<SelectedObject> = record
         .selection
         .iter()

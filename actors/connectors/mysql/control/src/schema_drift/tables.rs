@@ -237,8 +237,10 @@ impl Comparison<'_> {
                 !table_drift(&to, (wanted, Some(former)), former, &self.traits).is_empty()
             });
             // While writes are stopped, only what can have news is read.
-            if self.action == DriftAction::AfterWriteStop
-                && former.is_some()
+            if matches!(
+                self.action,
+                DriftAction::BeforeVerification | DriftAction::AfterWriteStop
+            ) && former.is_some()
                 && !has_changed
                 && losses.is_empty()
             {
@@ -282,7 +284,7 @@ impl Comparison<'_> {
             }
         }
         // The DDL that made the difference may still be on its way.
-        if self.action == DriftAction::BeforeWriteStop && self.replays_ddl {
+        if self.replays_ddl && !matches!(self.action, DriftAction::List | DriftAction::AfterWriteStop) {
             return Ok(());
         }
         due.sort_by_key(|(_, drift)| rank(drift));

@@ -239,9 +239,12 @@ impl Comparison<'_> {
         }
         let (mut there, mut what) = (existing, "the destination has it".to_owned());
         let printed = ViewDefinition::parse(&record.source_definition).ok();
-        let mut definer = printed.and_then(|view| view.definer);
-        // OceanBase prints neither a definer nor INVOKER, so its views say nothing about them.
-        let has_security = definer.is_some();
+        // OceanBase prints neither a definer nor INVOKER. Its views keep those that the other end had.
+        let printed = printed.and_then(|view| Some((view.definer?, view.invoker)));
+        let has_security = printed.is_some();
+        let kept = self.baselines.get(&from).map(|b| (b.definer.clone(), b.invoker));
+        let (source_definer, invoker) = printed.or(kept).unwrap_or_default();
+        let mut definer = Some(source_definer.clone()).filter(|d| !d.is_empty());
         let own = self
             .destination
             .value("SELECT CURRENT_USER()", 0)
@@ -277,6 +280,26 @@ impl Comparison<'_> {
         if self.action == DriftAction::List {
             return Ok(());
         }
+        // DDL replication may have replaced it by one that reads with the privileges of omsnode's account.
+        if let ExistingView::Present(view, _) = &there
+            && !has_security
+            && invoker
+            && !view.invoker
+            && self.owns_schema
+            && view.definer.as_ref() == Some(&own)
+        {
+            let view = ViewDefinition {
+                invoker,
+                ..(**view).clone()
+            };
+            let statement = replacing(&to, &view, None);
+            if let Err(refusal) = self.execute(&statement).await? {
+                let why = format!("it has lost SQL SECURITY INVOKER at the destination ({refusal})");
+                self.found.open(name, &why, &[statement]);
+                return Ok(());
+            }
+            there = existing_view(&mut self.destination, &to).await?;
+        }
         if let (ExistingView::Present(view, _), Some(definer)) = (&there, &definer)
             && self.traits.supports.view_attributes
             && self.owns_schema
@@ -300,6 +323,8 @@ impl Comparison<'_> {
                 ExistingView::Absent | ExistingView::Unreadable => 0,
             },
             table_definition: String::new(),
+            definer: source_definer,
+            invoker,
         };
         self.found.closed(name, &what, Some(baseline));
         Ok(())

@@ -16,7 +16,8 @@ use oms_proto::v1::SwitchoverItem;
 use super::{
     SwitchoverServers,
     account_login::{Login, Password},
-    accounts::{self, Account, AccountList, SYNTAX_ERRORS},
+    account_privileges::{NOTHING_TO_REVOKE, is_wider, refused_revocations, stale_grants},
+    accounts::{Account, AccountList, SYNTAX_ERRORS},
     creation::Stage,
     scratch::Scratch,
 };
@@ -29,8 +30,6 @@ const FOUND: &str = "privileges";
 
 /// No client has this host.
 const SCRATCH_ACCOUNT: &str = "_omsnode_probe@omsnode.invalid";
-/// What servers say when the privilege, role, object or account of a REVOKE is not there.
-const NOTHING_TO_REVOKE: [u16; 11] = [1133, 1141, 1146, 1147, 1305, 1403, 1962, 3523, 3530, 5133, 5362];
 
 /// Something that is left to the user.
 struct Problem {
@@ -86,31 +85,6 @@ fn restrictions(wanted: &Login, there: &Login, has_its_password: bool) -> Vec<St
     clauses
 }
 
-/// The statements that undo one of [`Account::grants`].
-fn revocations(statement: &str, name: &str) -> Vec<String> {
-    if statement.starts_with("SET DEFAULT ROLE ") {
-        let to = if statement.ends_with(&format!(" FOR {name}")) {
-            "FOR"
-        } else {
-            "TO"
-        };
-        return vec![format!("SET DEFAULT ROLE NONE {to} {name}")];
-    }
-    let granted = statement
-        .strip_prefix("GRANT ")
-        .and_then(|rest| rest.rsplit_once(&format!(" TO {name}")));
-    let Some((granted, _)) = granted else {
-        return Vec::new();
-    };
-    let mut all = vec![format!("REVOKE {granted} FROM {name}")];
-    if let Some(line) = GrantLine::parse(statement).filter(|line| line.grantable)
-        && let Some(on) = granted.strip_prefix(line.privileges.as_str())
-    {
-        all.push(format!("REVOKE GRANT OPTION{on} FROM {name}"));
-    }
-    all
-}
-
 fn is_on_routine(statement: &str) -> bool {
     GrantLine::parse(statement).is_some_and(|line| matches!(line.scope, GrantScope::Routine(..)))
 }
@@ -129,16 +103,12 @@ async fn grant_all(
     Ok(())
 }
 
-/// Revokes what was granted `earlier` and is not wanted `now`.
+/// Executes revocations; one that is refused is left to the user.
 async fn revoke(
     destination: &mut ServerSession,
-    name: &str,
-    earlier: &[String],
-    now: &[String],
+    statements: Vec<String>,
     progress: &mut Progress,
 ) -> Result<(), Failure> {
-    let stale = earlier.iter().filter(|statement| !now.contains(statement));
-    let statements: Vec<String> = stale.flat_map(|statement| revocations(statement, name)).collect();
     for statement in statements {
         if let Err(refusal) = destination.execute(&statement).await?
             && !NOTHING_TO_REVOKE.contains(&refusal.code)
@@ -436,9 +406,12 @@ impl<'a> AccountMover<'a> {
         let mut clauses = restrictions(wanted, &there, has_its_password);
         // An interrupted attempt has left no mark, and is recognized by the password.
         if !is_own && !has_its_password && there.password != Password::Unset {
-            if wanted.locked && !there.locked {
-                let reason = "it is locked at the source, and the destination has one of this name with another password";
-                progress.withhold(reason.to_owned(), vec![alter("ACCOUNT LOCK")]);
+            if !clauses.is_empty() {
+                let reason = "it is locked or needs TLS at the source, and the destination has one of this name with another password";
+                progress.withhold(
+                    reason.to_owned(),
+                    clauses.iter().map(|clause| alter(clause)).collect(),
+                );
             }
             return Ok(());
         }
@@ -456,6 +429,15 @@ impl<'a> AccountMover<'a> {
                 .filter(|limit| !there.limits.contains(limit))
                 .cloned(),
         );
+        if is_own && self.source == destination.info.flavor {
+            clauses.extend(
+                wanted
+                    .settings
+                    .iter()
+                    .filter(|s| !there.settings.contains(s))
+                    .cloned(),
+            );
+        }
         for (at, clause) in clauses.iter().enumerate() {
             let Err(refusal) = destination.execute(&alter(clause)).await? else {
                 continue;
@@ -481,7 +463,12 @@ impl<'a> AccountMover<'a> {
         let (ends, accounts) = (self.ends, self.accounts());
         if let Err(why) = &self.listed.0 {
             let what = "create the accounts of applications at the destination".to_owned();
-            return Ok(vec![items::left("accounts".to_owned(), what, &[], why.clone())]);
+            return Ok(vec![items::left(
+                items::ACCOUNTS.to_owned(),
+                what,
+                &[],
+                why.clone(),
+            )]);
         }
         let mut all = Vec::new();
         for account in accounts {
@@ -490,14 +477,24 @@ impl<'a> AccountMover<'a> {
                 all.extend(self.item(account, progress));
             }
         }
+        if self.stage == Stage::Rehearsal {
+            return Ok(all);
+        }
+        // Of the accounts that do not move any more.
+        let mut due = refused_revocations(ends.items());
+        due.retain(|plain, _| accounts.iter().all(|a| a.plain != *plain));
         for former in ends.moved_accounts() {
-            if self.stage == Stage::Rehearsal || accounts.iter().any(|a| a.name == former.name) {
-                continue;
-            }
-            let mut progress = Progress::default();
-            revoke(destination, &former.name, &former.grants, &[], &mut progress).await?;
-            if !progress.problems.is_empty() {
+            if accounts.iter().all(|a| a.name != former.name) {
                 let plain = former.name.replace(['\'', '`'], "");
+                due.entry(plain)
+                    .or_default()
+                    .extend(stale_grants(&former.name, &former.grants, &[]));
+            }
+        }
+        for (plain, statements) in due {
+            let mut progress = Progress::default();
+            revoke(destination, statements, &mut progress).await?;
+            if !progress.problems.is_empty() {
                 all.push(left(format!("changed-account/{plain}"), &progress.problems));
             }
         }
@@ -512,8 +509,13 @@ impl<'a> AccountMover<'a> {
     ) -> Result<(), Failure> {
         let moved = self.ends.moved_accounts().iter().find(|a| a.name == account.name);
         let earlier = moved.map(|a| a.grants.as_slice()).unwrap_or_default();
+        let mut due = refused_revocations(self.ends.items())
+            .remove(&account.plain)
+            .unwrap_or_default();
+        due.extend(stale_grants(&account.name, earlier, &account.grants));
+        let revokes = !due.is_empty();
         if self.stage != Stage::Rehearsal {
-            revoke(destination, &account.name, earlier, &account.grants, progress).await?;
+            revoke(destination, due, progress).await?;
         }
         if progress.is_withheld {
             progress.problem("it was given no privileges".to_owned(), account.grants.clone());
@@ -535,7 +537,7 @@ impl<'a> AccountMover<'a> {
         let item = account.item();
         let known = self.ends.items().iter().find(|i| i.name == item);
         let is_granted = known.is_some_and(|i| !i.creation_mark.is_empty() && i.error.is_empty());
-        if is_granted && !progress.is_new && earlier == account.grants.as_slice() {
+        if is_granted && !progress.is_new && !revokes && earlier == account.grants.as_slice() {
             // A routine that was replaced has lost its grants.
             statements.retain(|statement| is_on_routine(statement));
         }
@@ -577,45 +579,5 @@ impl<'a> AccountMover<'a> {
             creation_mark: mark.to_owned(),
             ..item
         })
-    }
-}
-
-/// Whether the destination's role of this name has privileges on something, or roles, where the source's has none.
-async fn is_wider(role: &Account, destination: &mut ServerSession) -> Result<bool, Failure> {
-    let Ok(rows) = destination
-        .rows(&format!("SHOW GRANTS FOR {}", role.name))
-        .await?
-    else {
-        return Ok(true);
-    };
-    let (lines, wanted) = (rows.concat(), accounts::scopes(&role.grants));
-    let is_foreign = |scope: &GrantScope| !wanted.contains(scope) && !role.scopes.contains(scope);
-    Ok(accounts::scopes(&lines).iter().any(is_foreign)
-        || accounts::roles(&lines).len() > accounts::roles(&role.grants).len())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::revocations;
-
-    #[test]
-    fn every_grant_can_be_undone() {
-        let name = "'a'@'%'";
-        for (granted, revoked) in [
-            (
-                "GRANT UPDATE (`m`, `n`) ON `d`.`t` TO 'a'@'%' WITH GRANT OPTION",
-                "REVOKE UPDATE (`m`, `n`) ON `d`.`t` FROM 'a'@'%'; REVOKE GRANT OPTION ON `d`.`t` FROM 'a'@'%'",
-            ),
-            (
-                "GRANT `r` TO 'a'@'%' WITH ADMIN OPTION",
-                "REVOKE `r` FROM 'a'@'%'",
-            ),
-            (
-                "SET DEFAULT ROLE `r` FOR 'a'@'%'",
-                "SET DEFAULT ROLE NONE FOR 'a'@'%'",
-            ),
-        ] {
-            assert_eq!(revocations(granted, name).join("; "), revoked);
-        }
     }
 }

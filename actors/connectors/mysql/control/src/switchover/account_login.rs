@@ -93,6 +93,8 @@ pub(super) struct Login {
     pub(super) require: Option<String>,
     /// Resource limits and password policies, as clauses of ALTER USER.
     pub(super) limits: Vec<String>,
+    /// Its attributes and its exemptions from the server's password policies, as clauses for a server of the same kind.
+    pub(super) settings: Vec<String>,
 }
 
 /// The tokens of a statement that a server has printed.
@@ -182,6 +184,9 @@ impl Login {
                 continue;
             }
             if restricts_nothing {
+                if first.is("ATTRIBUTE") || (first.is("PASSWORD") && !last.is("DEFAULT")) {
+                    login.settings.push(text.to_owned());
+                }
                 continue;
             }
             if first.is("REQUIRE") {
@@ -227,6 +232,24 @@ mod tests {
         assert_eq!(
             login.password.clauses(Flavor::Mysql, Flavor::MariaDb),
             [format!("IDENTIFIED BY PASSWORD '{HASH}'")]
+        );
+    }
+
+    #[test]
+    fn attributes_and_exemptions_are_settings() {
+        let login = Login::parse(
+            "CREATE USER `a`@`%` IDENTIFIED WITH 'auth_socket' REQUIRE NONE PASSWORD EXPIRE NEVER ACCOUNT UNLOCK PASSWORD HISTORY 0 \
+             PASSWORD REUSE INTERVAL DEFAULT ATTRIBUTE '{\"team\": 1}'",
+        )
+        .unwrap();
+        assert!(login.limits.is_empty() && !login.expired);
+        assert_eq!(
+            login.settings,
+            [
+                "PASSWORD EXPIRE NEVER",
+                "PASSWORD HISTORY 0",
+                "ATTRIBUTE '{\"team\": 1}'"
+            ]
         );
     }
 

@@ -15,6 +15,7 @@ use oms_sql::{Token, TokenKind, quote_identifier};
 use super::{
     SwitchoverServers,
     account_login::{Login, Password, tokens},
+    account_privileges::{effective, exact_pattern, unify_patterns},
     inventory,
 };
 use crate::server::{ServerSession, StatementResult};
@@ -59,7 +60,7 @@ const BUILT_IN: [&str; 9] = [
 /// An account or a role.
 pub(super) struct Account {
     /// `user@host` at the source. A role of MariaDB has no host.
-    plain: String,
+    pub(super) plain: String,
     /// The same at the destination.
     pub(super) plain_there: String,
     /// As statements name it at the destination.
@@ -134,6 +135,11 @@ pub(super) async fn list(
         {
             Ok(rows) => rows.concat(),
             Err(refusal) => return Ok(hidden(refusal)),
+        };
+        // OceanBase applies all grants that match a database.
+        let lines = match source.info.flavor {
+            Flavor::OceanBase => lines,
+            _ => effective(&lines, &renames),
         };
         all.insert(plain, lines);
     }
@@ -324,6 +330,7 @@ fn add_grants(
             let to = if flavor == Flavor::MariaDb { "FOR" } else { "TO" };
             statements.push(format!("SET DEFAULT ROLE {} {to} {name}", active.join(", ")));
         }
+        unify_patterns(&mut statements, renames);
         account.grants = statements;
     }
 }
@@ -410,7 +417,7 @@ fn grants(lines: &[String], renames: &NameMapping, account: &str, flavor: Flavor
             // In a grant these two stand for any characters.
             let mut name = renames.database(database);
             if line.scope != GrantScope::Database(database.clone()) && flavor != Flavor::OceanBase {
-                name = name.replace('_', "\\_").replace('%', "\\%");
+                name = exact_pattern(&name);
             }
             add(
                 privileges().filter(holds).collect(),

@@ -153,7 +153,7 @@ pub(super) async fn scheduler_item(
     let is_off = runs_events(source).await? && !runs_events(destination).await?;
     Ok(is_off.then(|| {
         items::left(
-            "event-scheduler".to_owned(),
+            items::EVENT_SCHEDULER.to_owned(),
             "turn the event scheduler on at the destination, also in its configuration".to_owned(),
             &["SET GLOBAL event_scheduler = ON".to_owned()],
             "the source runs events, and the destination does not".to_owned(),

@@ -168,7 +168,8 @@ pub(super) async fn render_alike(
     };
     Ok(render(&ignoring, target).map(|mut rendered| {
         rendered.notes.push(format!(
-            "it reads the parent table to ignore {rows}, except under REPLACE"
+            "it reads the parent table to ignore {rows}; unlike at the source, it still fires for them when REPLACE overwrites \
+             the parent row"
         ));
         rendered
     }))

@@ -2,6 +2,7 @@
 
 mod account_creation;
 mod account_login;
+mod account_privileges;
 mod accounts;
 mod activation;
 mod behaviour;

@@ -347,6 +347,8 @@ impl KafkaCluster {
         let folder = broker.folder.path();
         command.arg("-Dorg.slf4j.simpleLogger.showDateTime=true");
         command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
+        // Each TLS listener encrypts its key into a key store in memory, by default with 10,000 rounds.
+        command.arg("-Dkeystore.pkcs12.keyPbeIterationCount=1");
         command.arg("kafka.Kafka").arg(folder.join("server.properties"));
         let process = ServerProcess::spawn(NAME, &command, folder, &folder.join("server.log"))?;
         broker.process = Some(process);

@@ -1,6 +1,7 @@
 //! Real servers as children of the test process.
 
 mod authority;
+mod cpu_time;
 mod debezium;
 mod hbase;
 mod hbase_client;

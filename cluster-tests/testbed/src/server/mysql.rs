@@ -63,6 +63,10 @@ pub(crate) fn command(kind: ServerKind, launch: &Launch<'_>) -> Command {
             choices.push(("skip_log_bin", None));
         }
     }
+    if matches!(kind, ServerKind::Mysql80 | ServerKind::Mysql84) {
+        // Handing each commit to these threads adds half to its cost when few clients write.
+        choices.push(("innodb_log_writer_threads", Some("OFF")));
+    }
     let gtid = launch.options.gtid && launch.options.binlog;
     let mode = if gtid { "ON" } else { "OFF" };
     choices.extend([

@@ -149,6 +149,9 @@ impl ServerProcess {
     }
 
     fn kill_now(&mut self) {
+        if matches!(self.child.try_wait(), Ok(None)) {
+            super::cpu_time::record(self.name, self.pid());
+        }
         // Errors mean that it has ended already.
         let _ = self.child.kill();
         let _ = self.watch.write_all(b"release\n");

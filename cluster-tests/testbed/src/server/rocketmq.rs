@@ -30,6 +30,8 @@ const JAVA: &[&str] = &[
     "--add-exports=java.base/jdk.internal.ref=ALL-UNNAMED",
     "--add-opens=java.base/java.nio=ALL-UNNAMED",
     "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED",
+    // Otherwise every listener makes itself a certificate, which is most of a start.
+    "-Dtls.server.mode=disabled",
 ];
 /// Version 4 and its tool want a file that says what is logged where.
 const LOGBACK: &str = r#"<configuration>
@@ -262,6 +264,9 @@ impl RocketmqCluster {
             "storePathRootDir={0}\nstorePathCommitLog={0}/commitlog\n",
             store.display()
         ));
+        // Release 5 takes 40 % of a core to save its timer of delayed messages every second. Without the timer it cannot
+        // delete topics.
+        text.push_str("timerFlushIntervalMs=3600000\n");
         match (accounts, self.release) {
             (false, _) => {}
             (true, RocketmqRelease::V4) => {

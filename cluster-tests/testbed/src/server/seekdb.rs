@@ -27,6 +27,17 @@ pub(super) const WITHOUT_DIAGNOSTICS: [(&str, &str); 2] = [
     ("_enable_memleak_light_backtrace", "false"),
 ];
 
+/// What every bootstrap sets, besides [`WITHOUT_DIAGNOSTICS`].
+pub(super) const PARAMETERS: [(&str, &str); 6] = [
+    ("memory_budget", "2G"),
+    ("log_disk_size", "2G"),
+    ("datafile_size", "64M"),
+    ("datafile_next", "64M"),
+    ("datafile_maxsize", "20G"),
+    // A template that is prepared at the hour of the daily major compaction would pass it on to every copy.
+    ("major_freeze_duty_time", "disable"),
+];
+
 /// The start command. Parameters are stored by the server, so a restart needs only port and directory.
 pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
     let mut command = Command::new(launch.program);
@@ -36,17 +47,11 @@ pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
     command.arg("--base-dir").arg(launch.folder.join("data"));
     if start == Start::Prepared {
         command.args(["--log-level", "WARN"]);
+        // By default its allocator gives memory back after a second, and every DDL statement faults it in again.
+        command.env("JE_MALLOC_CONF", "dirty_decay_ms:30000,narenas:2");
     }
     if start == Start::Bootstrap {
-        let mut parameters: BTreeMap<&str, &str> = BTreeMap::from([
-            ("memory_budget", "2G"),
-            ("log_disk_size", "2G"),
-            ("datafile_size", "64M"),
-            ("datafile_next", "64M"),
-            ("datafile_maxsize", "20G"),
-            // A template that is prepared at the hour of the daily major compaction would pass it on to every copy.
-            ("major_freeze_duty_time", "disable"),
-        ]);
+        let mut parameters: BTreeMap<&str, &str> = BTreeMap::from(PARAMETERS);
         parameters.extend(WITHOUT_DIAGNOSTICS);
         for (name, value) in &launch.options.variables {
             parameters.insert(name, value.as_deref().unwrap_or("true"));

@@ -2,16 +2,41 @@
 //! the loading of system packages 7 s.
 
 use std::fs::{File, OpenOptions};
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use super::launch::Launch;
 use super::process::{ServerProcess, log_end};
 use super::{START_BOUND, STOP_BOUND, seekdb, servers_folder, template};
+use crate::client::Client;
 use crate::error::{Result, TestbedError};
 
 /// A server that starts from an older directory would first catch up on its scheduled jobs.
-const LIFETIME_SECONDS: u64 = 3600;
+const LIFETIME: Duration = Duration::from_secs(3600);
+
+/// Tests' tables have no statistics, nor have the system's, so the optimizer would sample them for every new statement.
+const SETTINGS: [&str; 1] = ["SET GLOBAL optimizer_dynamic_sampling = 0"];
+
+/// The system views that most tests read. The first use of one stores its columns, by a definition that also discards its plans.
+const VIEWS: [(&str, &str); 16] = [
+    ("information_schema", "CHARACTER_SETS"),
+    ("information_schema", "CHECK_CONSTRAINTS"),
+    ("information_schema", "COLLATIONS"),
+    ("information_schema", "COLUMNS"),
+    ("information_schema", "KEY_COLUMN_USAGE"),
+    ("information_schema", "PARTITIONS"),
+    ("information_schema", "PROCESSLIST"),
+    ("information_schema", "REFERENTIAL_CONSTRAINTS"),
+    ("information_schema", "ROUTINES"),
+    ("information_schema", "SCHEMATA"),
+    ("information_schema", "STATISTICS"),
+    ("information_schema", "TABLE_CONSTRAINTS"),
+    ("information_schema", "TABLES"),
+    ("information_schema", "TRIGGERS"),
+    ("information_schema", "VIEWS"),
+    ("oceanbase", "DBA_OBJECTS"),
+];
 
 /// The sole use of one template. Copies of it have the same `server_uuid`, so only one of them may run at a time.
 #[derive(Debug)]
@@ -34,12 +59,14 @@ pub(super) async fn copy(launch: &Launch<'_>) -> Result<TemplateLease> {
             Err(std::fs::TryLockError::Error(error)) => return Err(TestbedError::file(&path)(error)),
         }
     };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let size = std::fs::metadata(launch.program)
         .map_err(TestbedError::file(launch.program))?
         .len();
-    let ready = folder.join(format!("{size}-{}", now.as_secs() / LIFETIME_SECONDS));
-    if !ready.is_dir() {
+    // Another program or other settings mean another template.
+    let mut hasher = DefaultHasher::new();
+    (seekdb::PARAMETERS, seekdb::WITHOUT_DIAGNOSTICS, SETTINGS, VIEWS).hash(&mut hasher);
+    let ready = folder.join(format!("{size}-{:016x}", hasher.finish()));
+    if !is_fresh(&ready) {
         std::fs::remove_dir_all(&folder).map_err(TestbedError::file(&folder))?;
         prepare(
             &Launch {
@@ -55,6 +82,11 @@ pub(super) async fn copy(launch: &Launch<'_>) -> Result<TemplateLease> {
         .await
         .map_err(|e| TestbedError::program("copying a data directory", e))??;
     Ok(TemplateLease { _lock: lock })
+}
+
+fn is_fresh(template: &Path) -> bool {
+    let prepared = std::fs::metadata(template).and_then(|meta| meta.modified());
+    prepared.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < LIFETIME))
 }
 
 async fn prepare(launch: &Launch<'_>, ready: &Path) -> Result<()> {
@@ -78,10 +110,36 @@ async fn prepare(launch: &Launch<'_>, ready: &Path) -> Result<()> {
             log: log_end(&log),
         });
     }
+    Box::pin(configure(launch.port, &log)).await?;
     seekdb::flush(launch.port).await?;
     process.stop(STOP_BOUND).await?;
     for name in ["log", "run"] {
         std::fs::remove_dir_all(data.join(name)).map_err(TestbedError::file(&data))?;
     }
     std::fs::rename(&data, ready).map_err(TestbedError::file(ready))
+}
+
+/// Applies [`SETTINGS`], reads [`VIEWS`], and waits until their columns are stored: the server must not end during a definition.
+async fn configure(port: u16, log: &Path) -> Result<()> {
+    let mut client = Client::connect_to("127.0.0.1", port, "root", "").await?;
+    client.run_all(&SETTINGS).await?;
+    let end = Instant::now() + START_BOUND;
+    for (database, view) in VIEWS {
+        let read = format!("SELECT * FROM {database}.{view} LIMIT 0");
+        client.query_drop(&read).await?;
+        let columns = format!(
+            "SELECT COUNT(*) FROM oceanbase.__all_column JOIN oceanbase.__all_table t USING (table_id) WHERE t.table_name = '{view}'"
+        );
+        while client.query_count(&columns).await? == 0 {
+            if Instant::now() > end {
+                return Err(TestbedError::Timeout {
+                    what: format!("the columns of {database}.{view} in seekdb"),
+                    seconds: START_BOUND.as_secs(),
+                    log: log_end(log),
+                });
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+    client.close().await
 }

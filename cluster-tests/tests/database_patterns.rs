@@ -45,12 +45,40 @@ pub(crate) async fn new_databases_join(s: &Scenario) {
     ends(0, s, "project verify p --wait --timeout 2m");
 }
 
+/// Its tables stay at the destination until the user agrees, and the other databases flow.
+async fn a_dropped_database_is_parked(s: &Scenario) {
+    ends(0, s, "project pause p");
+    ends(0, s, "project set p incremental.on_table_error=park");
+    ends(0, s, "project resume p");
+    add_orders(s, "tenant_gone").await;
+    let changes = [
+        "CREATE DATABASE tenant_unused",
+        "DROP DATABASE tenant_unused",
+        "DROP DATABASE tenant_gone",
+        "INSERT INTO tenant_1.orders VALUES (3)",
+    ];
+    sql(&s.source, &changes).await;
+    until("the other database flows", async || {
+        value(&s.destination, "SELECT COUNT(*) FROM tenant_1.orders").await == "3"
+    })
+    .await;
+    assert!(ends(1, s, "project wait p").contains("`tenant_gone`.`orders`"));
+    let kept = "SELECT COUNT(*) FROM tenant_gone.orders";
+    assert_eq!(value(&s.destination, kept).await, "2");
+
+    ends(0, s, "project rebuild p --table tenant_gone.orders --yes");
+    ends(0, s, "project wait p --timeout 2m");
+    let left = "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'tenant_gone'";
+    assert_eq!(value(&s.destination, left).await, "0");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn new_databases_join_or_are_named() {
     let s = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     new_databases_join(&s).await;
+    a_dropped_database_is_parked(&s).await;
     remove(&s);
 
     // Neither the server's own databases nor the hidden tables match. Under `stop` a new table is named, and nothing is "equal".

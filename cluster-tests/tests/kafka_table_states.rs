@@ -286,7 +286,7 @@ async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_are_sent_again_after_lost_changes() {
+async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent() {
     let bed = Bed::shared(&[]).await;
     let source = Server::start(ServerKind::SeekDb, ServerOptions::source())
         .await
@@ -319,4 +319,28 @@ async fn tables_are_sent_again_after_lost_changes() {
     )
     .await;
     assert_eq!(sent.last().unwrap()["recordType"], "INSERT", "{sent:#?}");
+    project.pause(&bed.node).await.unwrap().unwrap();
+
+    // Under `follow` its statements are sent between the rows.
+    let more = "source: polled, databases: [{name: shop}], incremental: {ddl: follow}";
+    let project = launch(&bed, "followed", more, "format: default").await;
+    bed.following(&project).await;
+    let deployment = [
+        "ALTER TABLE shop.items ADD note VARCHAR(9)",
+        "UPDATE shop.items SET note = 'later'",
+        "CREATE TABLE shop.born (id INT PRIMARY KEY)",
+        "INSERT INTO shop.born VALUES (1)",
+    ];
+    sql(&source, &deployment).await;
+    project.wait_caught_up(&bed.node).await.unwrap();
+    let tables = [
+        ("born", "SELECT * FROM shop.born"),
+        ("items", "SELECT * FROM shop.items"),
+    ];
+    let sent = assert_folded(&bed, "followed", &source, &tables).await;
+    let logged = statements(&sent);
+    assert!(
+        matches!(logged[..], [altered, created] if altered.contains("note") && created.contains("born")),
+        "{logged:#?}"
+    );
 }

@@ -9,8 +9,8 @@ use oms_core::{MessageSink, TopicPlan};
 use oms_proto::v1::{
     AddObjectsRequest, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind,
     DatabaseSelection, DdlSynchronization, IncrementalOptions, MessageDialect, MessageFormat, ObjectName,
-    ProjectRequest, ProjectSpec, ProjectState, RemoveObjectsRequest, RocketmqOptions, StepKind, StepState,
-    Steps, TableSelection,
+    Project, ProjectRequest, ProjectSpec, ProjectState, RemoveObjectsRequest, RocketmqOptions, StepKind,
+    StepState, Steps, TableSelection, TableState,
 };
 use oms_rocketmq::{Account, RocketmqSettings, RocketmqSink, StoredMessage};
 use oms_testbed::{
@@ -507,6 +507,39 @@ async fn statements_come_in_their_place() {
         let values: BTreeSet<_> = inserted.map(|m| m["postStruct"]["n"].as_u64()).collect();
         assert_eq!(values, BTreeSet::from([Some(round as u64)]));
     }
+
+    // A statement during a copy is sent, and then TRUNCATE and all rows in their new form.
+    const DURING_COPY: &str = "ALTER TABLE shop.counters DROP COLUMN c0";
+    let omsnode = |words: &str| {
+        let words: Vec<&str> = ["--yes"].into_iter().chain(words.split(' ')).collect();
+        bed.node.client(&words).unwrap()
+    };
+    omsnode("project set told full.max_rows_per_second=1");
+    omsnode("project recopy told --table shop.counters");
+    let is_copied = |project: &Project| {
+        let mut states = project.table_states.iter();
+        states.any(|table| table.state() == TableState::Copying)
+    };
+    project.wait(&bed.node, "the copy", is_copied).await.unwrap();
+    let changes = [DURING_COPY, "DELETE FROM shop.counters WHERE id < 5"];
+    client.run_all(&changes).await.unwrap();
+    omsnode("project set told full.max_rows_per_second=0");
+    project.wait_caught_up(&bed.node).await.unwrap();
+    let mut rows = BTreeMap::new();
+    for queue in read("Topic_told_counters".to_owned()).await {
+        let is_truncate = |m: &Value| m["allMetaData"]["ddlType"] == "TRUNCATE_TABLE";
+        let (earlier, copied) = queue.split_at(queue.iter().rposition(is_truncate).unwrap() + 1);
+        assert!(earlier.iter().any(|m| m["postStruct"]["ddl"] == DURING_COPY));
+        for message in copied {
+            if let Some(row) = message["postStruct"].as_object() {
+                assert!(!row.contains_key("c0"), "{message}");
+                rows.insert(row["id"].as_i64().unwrap(), row["n"].as_i64().unwrap());
+            } else {
+                rows.remove(&message["prevStruct"]["id"].as_i64().unwrap());
+            }
+        }
+    }
+    assert_eq!(rows, counters(&mut client).await);
 }
 
 /// A table comes to a project while it is written to, its topic gets more queues, the node is killed, and another table leaves: all
@@ -579,7 +612,7 @@ async fn objects_and_queues_come_and_go() {
     }
     bed.node.kill().unwrap();
     bed.node.restart().await.unwrap();
-    let joined = |p: &oms_proto::v1::Project| {
+    let joined = |p: &Project| {
         p.state() == ProjectState::Running
             && p.spec.as_ref().is_some_and(|s| s.databases[0].tables.len() == 3)
     };

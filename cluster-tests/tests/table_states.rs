@@ -177,16 +177,22 @@ async fn a_parked_table_is_never_equal_and_comes_back_by_a_copy() {
         "RENAME TABLE d.staging TO d.fresh, d.other TO d.staging",
         "CREATE VIEW d.v AS SELECT id FROM d.fresh",
         "INSERT INTO d.fresh VALUES (8)",
+        // Only the catalog's form of this definition can be parsed.
+        "CREATE TABLE d.odd (id INT PRIMARY KEY, orders INT DEFAULT {d '2020-01-01'})",
+        "INSERT INTO d.odd (id) VALUES (1)",
+        "UPDATE d.orders SET state = 'late'",
     ];
     sql(&s.source, &deployment).await;
     ends(0, &s, "project wait p --timeout 2m");
     assert_eq!(value(&s.destination, "SELECT SUM(id) FROM d.v").await, "15");
     let names = "SELECT GROUP_CONCAT(table_name ORDER BY table_name) FROM information_schema.tables WHERE table_schema = 'd'";
-    assert_eq!(value(&s.destination, names).await, "fresh,items,orders,v");
+    assert_eq!(value(&s.destination, names).await, "fresh,items,odd,orders,v");
     ends(0, &s, "project watch p --until verified --timeout 2m");
     assert_eq!(
-        s.assert_equal("d", &["orders", "items", "fresh"]).await.unwrap(),
-        5
+        s.assert_equal("d", &["orders", "items", "fresh", "odd"])
+            .await
+            .unwrap(),
+        6
     );
     until("no alert", async || {
         !ends(0, &s, "alert list").contains("oms_table_parked")

@@ -1,8 +1,9 @@
 //! `incremental.ddl: follow`, and `start_position`.
 
-use oms_testbed::{ServerKind, ServerOptions};
+use oms_testbed::{Listener, ServerKind, ServerOptions};
 
 use super::{Bed, bank::table, encoder::Format, spec, until};
+use crate::kafka_bed::committed;
 
 const ID: &str = "`id` bigint(20) NOT NULL";
 const KEY: &str = "PRIMARY KEY (`id`) /*T![clustered_index] CLUSTERED */";
@@ -25,7 +26,11 @@ async fn a_deployment_stops_nothing_and_a_backup_catches_up() {
     bed.tidb.commit(&["INSERT INTO items VALUES (1), (2)"]).await;
     let changefeed = bed.changefeed(Format::Open).await;
     bed.node.launch(spec("incremental: {ddl: follow}")).await.unwrap();
+    let to_kafka = "name: messages, destination: brokers, incremental: {ddl: follow}, kafka: {topic: out, partitions: 1}";
+    bed.node.launch(spec(to_kafka)).await.unwrap();
     bed.verified().await;
+    bed.omsnode("project watch messages --until monitoring --timeout 2m")
+        .unwrap();
 
     // TiDB takes a name in any case.
     let note = "`note` varchar(9) CHARACTER SET latin1 COLLATE latin1_bin DEFAULT 'n'";
@@ -45,6 +50,21 @@ async fn a_deployment_stops_nothing_and_a_backup_catches_up() {
     bed.tidb.create(&table("orders", &[&random, KEY], "")).await;
     bed.tidb.commit(&["INSERT INTO orders VALUES (1), (2)"]).await;
     bed.assert_caught_up(&["items", "orders"]).await;
+
+    // A queue gets the statements between the rows.
+    let sent = until("all messages", async || {
+        let sent = committed(&bed.kafka.bootstrap(Listener::Plain), "out").remove(&0);
+        sent.filter(|sent| sent.len() >= 7)
+    })
+    .await;
+    let kinds: Vec<&str> = sent.iter().filter_map(|m| m["recordType"].as_str()).collect();
+    assert_eq!(
+        kinds[2..],
+        ["DDL", "INSERT", "DDL", "INSERT", "INSERT"],
+        "{sent:#?}"
+    );
+    assert_eq!(sent[3]["postStruct"]["note"], "名");
+    bed.omsnode("project pause messages").unwrap();
 
     // The log does not tell the time that existing rows have got, so the table is rebuilt.
     let at = "`at` datetime(6) DEFAULT CURRENT_TIMESTAMP(6)";

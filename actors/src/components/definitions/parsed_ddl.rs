@@ -104,6 +104,43 @@ impl ParsedDdl {
         self.may_redefine(table) || self.statement.as_ref().is_some_and(names_it)
     }
 
+    /// Whether it drops a database.
+    pub(crate) fn drops_database(&self) -> bool {
+        matches!(self.statement, Some(DdlStatement::DropDatabase { .. }))
+    }
+
+    /// The tables and views that it changes, or `None` if that is unknown. Those that it does not name exactly are sought among
+    /// the `known` tables.
+    pub(super) fn changed_objects<'k>(
+        &self,
+        known: impl Iterator<Item = &'k TableName>,
+    ) -> Option<BTreeSet<TableName>> {
+        match &self.statement {
+            Some(DdlStatement::Sequence { .. }) => None,
+            Some(DdlStatement::DropDatabase { name, .. }) => {
+                Some(known.filter(|table| table.database == *name).cloned().collect())
+            }
+            Some(statement) => Some(statement.objects().into_iter().cloned().collect()),
+            None if only_alters(&self.logged.statement) => {
+                Some(known.filter(|name| self.may_redefine(name)).cloned().collect())
+            }
+            None => self.unparsed_table().map(|name| [name].into()),
+        }
+    }
+
+    /// The table of a CREATE TABLE of which only the definition cannot be parsed.
+    fn unparsed_table(&self) -> Option<TableName> {
+        /// Comments and quoted names may hold parentheses, too.
+        const TRIED: usize = 8;
+        let text = &self.logged.statement;
+        let mut heads = text.match_indices('(').take(TRIED).map(|(at, _)| &text[..at]);
+        let table = |head: &str| match DdlStatement::parse(&format!("{head}(c INT)"), &self.context) {
+            Ok(DdlStatement::CreateTable(create)) if !create.temporary => Some(create.table),
+            _ => None,
+        };
+        heads.find_map(table).filter(|_| self.logged.context.exact)
+    }
+
     /// Whether it drops tables.
     pub(crate) fn drops_tables(&self) -> bool {
         matches!(self.statement, Some(DdlStatement::DropTable { .. }))
@@ -208,6 +245,17 @@ impl ParsedDdl {
         }
         Some(table)
     }
+}
+
+/// Whether a statement that cannot be parsed only alters tables that it names.
+fn only_alters(statement: &str) -> bool {
+    let text = statement.to_uppercase();
+    let start: Vec<&str> = text.split_whitespace().take(4).collect();
+    let alters = start.first() == Some(&"ALTER") && start.contains(&"TABLE") || start.contains(&"INDEX");
+    alters
+        && !["RENAME", "EXCHANGE", "CONVERT PARTITION", "CONVERT TABLE"]
+            .iter()
+            .any(|word| text.contains(word))
 }
 
 /// Whether a statement may hold the identifier. Errs towards yes: a column of that name counts, too.
@@ -352,6 +400,29 @@ mod tests {
         assert_eq!(created("CREATE TEMPORARY TABLE new (a int)"), None);
         assert!(parsed("CREATE TABLE new (a NO_SUCH_TYPE)").is_unparsed_create());
         assert!(!parsed("ALTER TABLE t NO SUCH CLAUSE").is_unparsed_create());
+    }
+
+    #[test]
+    fn changed_objects_of_statements_that_do_not_name_them_exactly() {
+        let known = [("d", "t"), ("d", "u"), ("e", "t")].map(|(d, t)| TableName::new(d, t));
+        for (statement, wanted) in [
+            ("DROP DATABASE d", Some("d.t d.u")),
+            ("DROP DATABASE empty", Some("")),
+            ("ALTER TABLE u NO SUCH CLAUSE", Some("d.u")),
+            (
+                "CREATE TABLE e.`n(1)` (a NO_SUCH_TYPE REFERENCES t (id))",
+                Some("e.n(1)"),
+            ),
+            ("ALTER TABLE u NO SUCH CLAUSE, RENAME TO v", None),
+        ] {
+            let found = parsed(statement).changed_objects(known.iter()).map(|names| {
+                let names = names
+                    .iter()
+                    .map(|name| format!("{}.{}", name.database, name.table));
+                names.collect::<Vec<_>>().join(" ")
+            });
+            assert_eq!(found.as_deref(), wanted, "{statement}");
+        }
     }
 
     #[test]

@@ -138,6 +138,13 @@ impl DdlPlanner {
             .collect();
         if let DdlStatement::DropDatabase { name, .. } = &statement {
             concerned.extend(tables.keys().filter(|table| table.database == *name).cloned());
+            if concerned.is_empty() && !before.detached.iter().any(|table| table.database == *name) {
+                return DdlVerdict {
+                    verdict: DdlAction::Pass("a database without replicated tables".to_owned()),
+                    forgotten: Vec::new(),
+                    concerned,
+                };
+            }
         }
         if !ddl.context.exact && !concerned.is_empty() {
             let reason = "its text cannot be read exactly: it has bytes that are no characters of the client's character set, \

@@ -63,7 +63,8 @@ impl DetachedTableDdl {
         if change.objects.is_empty() {
             return Ok(());
         }
-        let Some(obstacle) = self.states.take_over(&change, Refusal::default()).await? else {
+        let refusal = Refusal::of(&ParsedDdl::new(ddl.clone(), self.facts.as_ref()));
+        let Some(obstacle) = self.states.take_over(&change, refusal).await? else {
             return Ok(());
         };
         // Resuming is the user's consent to copy the tables as was requested before.

@@ -15,6 +15,7 @@ use super::{
     batch::present_tables,
     record::{CascadeTie, CopyMode, DetachedTable, ParkCause, TablePhase, add_tied},
 };
+use crate::components::definitions::ParsedDdl;
 
 /// Why a schema change is not executed at the destination.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +23,20 @@ pub(crate) struct Refusal {
     pub(crate) code: ErrorCode,
     /// Why a rebuild would not help, or is not safe.
     pub(crate) obstacle: Option<&'static str>,
+}
+
+impl Refusal {
+    /// The obstacle of DROP DATABASE: a mistake at the source must not destroy the destination's copy too.
+    pub(crate) const DROPPED_DATABASE: &'static str =
+        "the tables of a dropped database are only dropped on request";
+
+    /// The refusal of a logged statement that has no error of its own.
+    pub(crate) fn of(ddl: &ParsedDdl) -> Self {
+        Self {
+            obstacle: ddl.drops_database().then_some(Self::DROPPED_DATABASE),
+            ..Self::default()
+        }
+    }
 }
 
 impl Default for Refusal {

@@ -25,7 +25,7 @@ impl DdlReplicator {
                 let only = BTreeSet::from([name.clone()]);
                 kept_rows::verdict(statement, &self.parts.selection.choices, &only).is_none()
             }
-            Some(_) => false,
+            Some(_) => parsed.drops_database() && parsed.may_redefine(name),
             None => parsed.may_redefine(name),
         });
         tables

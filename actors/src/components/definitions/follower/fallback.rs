@@ -19,17 +19,6 @@ use crate::components::{
     table_sync::Refusal,
 };
 
-/// Whether a statement that cannot be parsed only alters tables that it names.
-pub(super) fn only_alters(statement: &str) -> bool {
-    let text = statement.to_uppercase();
-    let start: Vec<&str> = text.split_whitespace().take(4).collect();
-    let alters = start.first() == Some(&"ALTER") && start.contains(&"TABLE") || start.contains(&"INDEX");
-    alters
-        && !["RENAME", "EXCHANGE", "CONVERT PARTITION", "CONVERT TABLE"]
-            .iter()
-            .any(|word| text.contains(word))
-}
-
 impl DdlReplicator {
     /// Leaves out the tables that are not streaming now.
     pub(super) fn note_detached(&self) {
@@ -53,21 +42,11 @@ impl DdlReplicator {
         let is_view = |name: &TableName| state.tracker().has_view(name);
         // Creating a table from the catalog fails in the same way, unless it needs one that is not streaming. A queue creates none.
         let is_hopeless = state.detached.is_empty() && !self.judge.announces;
-        let (objects, needs_user): (BTreeSet<TableName>, bool) = match &parsed.statement {
-            Some(DdlStatement::Sequence { .. }) => return None,
-            Some(DdlStatement::CreateTable(create)) => (
-                [create.table.clone()].into(),
-                is_hopeless && create.query.is_none(),
-            ),
-            Some(statement) => (statement.objects().into_iter().cloned().collect(), false),
-            None if only_alters(&entry.statement) => {
-                let known = state
-                    .tables(&self.parts.selection)
-                    .into_keys()
-                    .chain(state.detached.iter().cloned());
-                (known.filter(|name| parsed.may_redefine(name)).collect(), false)
-            }
-            None => return None,
+        let needs_user = is_hopeless
+            && matches!(&parsed.statement, Some(DdlStatement::CreateTable(create)) if create.query.is_none());
+        let objects = match &parsed.statement {
+            Some(DdlStatement::CreateTable(create)) => [create.table.clone()].into(),
+            _ => parsed.changed_objects(state.tables(&self.parts.selection).keys().chain(&state.detached))?,
         };
         let views = objects.iter().filter(|name| is_view(name)).count();
         let are_views = views > 0 || matches!(parsed.statement, Some(DdlStatement::CreateView(_)));
@@ -91,6 +70,7 @@ impl DdlReplicator {
         };
         let objects: BTreeSet<TableName> = objects.into_iter().filter(|name| !is_tools(name)).collect();
         let obstacle = (needs_user || unhelped.contains(&code)).then_some("that would not help");
+        let obstacle = obstacle.or(Refusal::of(&parsed).obstacle);
         let description = format!("{}: {reason}", shortened(&entry.statement));
         (!(objects.is_empty() || are_views && has_tables)).then(|| {
             (
@@ -124,10 +104,10 @@ impl DdlReplicator {
                     let is_parsed = ParsedDdl::in_context(logged(&entry), entry.context.clone())
                         .statement
                         .is_some();
-                    entry.forgotten = forgotten;
-                    entry
-                        .forgotten
-                        .extend(change.objects.into_iter().filter(|_| !is_parsed));
+                    entry.forgotten = match is_parsed {
+                        true => forgotten,
+                        false => change.objects.into_iter().collect(),
+                    };
                     if self.judge.announces {
                         let refusal = Some(format!("{code} {reason}"));
                         return Box::pin(self.announce_as_logged(entry, refusal)).await;

@@ -7,7 +7,7 @@ use oms_connector::{SchemaChange, SchemaEffect};
 use oms_core::{Failure, Position, TableName, codes};
 use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
-use super::{DdlReplicatorDeps, fallback::only_alters};
+use super::DdlReplicatorDeps;
 use crate::components::definitions::{
     archive::SchemaSnapshot,
     backlog::DdlBacklog,
@@ -30,33 +30,24 @@ struct EarlyDdl {
     removed: BTreeSet<TableName>,
     renamed: BTreeSet<TableName>,
     views: BTreeSet<TableName>,
+    /// The tables of dropped databases.
+    dropped: BTreeSet<TableName>,
 }
 
 impl EarlyDdl {
-    /// Gives the stop back if the statement is not about tables or views that it names. An ALTER that cannot be parsed is
-    /// searched for the `known` ones.
+    /// Gives the stop back unless it is known which tables or views the statement changes, among the `known` ones or by name.
     fn add<'k>(
         &mut self,
         ddl: ParsedDdl,
         known: impl Iterator<Item = &'k TableName>,
         stop: Failure,
     ) -> Result<(), Failure> {
-        let statement = ddl
-            .statement
-            .as_ref()
-            .filter(|s| !matches!(s, DdlStatement::Sequence { .. }));
-        let objects: Vec<TableName> = match statement {
-            Some(statement) => statement.objects().into_iter().cloned().collect(),
-            None if ddl.statement.is_none() && only_alters(&ddl.logged.statement) => {
-                known.filter(|name| ddl.may_redefine(name)).cloned().collect()
-            }
-            None => Vec::new(),
-        };
+        let objects = ddl.changed_objects(known).unwrap_or_default();
         if objects.is_empty() {
             return Err(self.stop.take().unwrap_or(stop));
         }
         let are_views = matches!(
-            statement,
+            ddl.statement,
             Some(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
         );
         for name in &objects {
@@ -64,6 +55,7 @@ impl EarlyDdl {
             self.removed.extend(ddl.may_remove().then(|| name.clone()));
             self.renamed.extend(ddl.may_rename().then(|| name.clone()));
             self.views.extend(are_views.then(|| name.clone()));
+            self.dropped.extend(ddl.drops_database().then(|| name.clone()));
         }
         self.stop.get_or_insert(stop);
         Ok(())
@@ -90,7 +82,13 @@ impl EarlyDdl {
             present.table(name).is_none() && (self.views.contains(name) || present.has_view(name))
         };
         let (views, tables): (BTreeSet<_>, BTreeSet<_>) = self.named.iter().cloned().partition(is_view);
-        for (objects, are_views) in [(tables, false), (views, true)] {
+        let (dropped, tables): (BTreeSet<_>, BTreeSet<_>) =
+            tables.into_iter().partition(|name| self.dropped.contains(name));
+        for (objects, are_views, obstacle) in [
+            (dropped, false, Some(Refusal::DROPPED_DATABASE)),
+            (tables, false, None),
+            (views, true, None),
+        ] {
             let change = SchemaChange {
                 effect: match objects.is_disjoint(&self.removed) {
                     true => SchemaEffect::Definition,
@@ -105,7 +103,7 @@ impl EarlyDdl {
             };
             let refusal = Refusal {
                 code: stop.code(),
-                obstacle: None,
+                obstacle,
             };
             if change.objects.is_empty() {
                 continue;

@@ -28,7 +28,7 @@ pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
 }
 
 /// Waits until `project show` lists the table in this state.
-async fn shown(scenario: &Scenario, state: &str, table: &str) {
+pub(crate) async fn shown(scenario: &Scenario, state: &str, table: &str) {
     let is_listed = |line: &str| line.starts_with(state) && line.contains(&format!(" {table} "));
     until(&format!("{state} {table}"), async || {
         ends(0, scenario, "project show p").lines().any(is_listed)

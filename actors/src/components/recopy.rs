@@ -133,7 +133,7 @@ impl Recopy {
                 keeps_rows: self.keeps_rows,
                 is_merged: self.merged.members(&table.source).is_some(),
             };
-            let changes = repair.run(table, &state).await?;
+            let changes = repair.run(table, &state, &mut None).await?;
             context.log.info(format!(
                 "{} is repaired by {}",
                 table.destination,

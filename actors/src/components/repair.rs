@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_core::{
     AppliedSet, ApplyMode, Claim, ClaimToken, ContinuityProof, Failure, LaneId, LaneState, Position, RowOp,
-    Sink, SinkOptions, Source, TableNameMapping, Watermark, codes,
+    Sink, SinkOptions, SnapshotReader, Source, TableNameMapping, Watermark, codes,
 };
 use oms_plan::server_charsets;
 use oms_verify::{Reconciler, RowCorrection, SourceAndSink};
@@ -44,7 +44,7 @@ pub(super) async fn move_checkpoint(
 
 /// Writes the rows of a table with a key that differ.
 ///
-/// The source changes meanwhile, as it does during an import by chunks; the replay in safe mode makes up for both.
+/// Outside a snapshot the source changes meanwhile, as it does during an import by chunks; the replay in safe mode makes up for both.
 pub(super) struct TableRepair {
     pub(super) source: Arc<dyn Source>,
     pub(super) sink: Arc<dyn Sink>,
@@ -56,8 +56,14 @@ pub(super) struct TableRepair {
 }
 
 impl TableRepair {
-    /// Claims, commits with this state, and gives the number of changes.
-    pub(super) async fn run(self, table: &TableNameMapping, state: &LaneState) -> Result<u64, Failure> {
+    /// Claims, commits with this state, and gives the number of changes. The source is read through `snapshot` if there is one,
+    /// which an error consumes.
+    pub(super) async fn run(
+        self,
+        table: &TableNameMapping,
+        state: &LaneState,
+        snapshot: &mut Option<Box<dyn SnapshotReader>>,
+    ) -> Result<u64, Failure> {
         let pairs = load_pairs(&*self.source, &*self.sink, std::slice::from_ref(table)).await?;
         let Some(pair) = pairs.first().filter(|pair| pair.key.is_some()).cloned() else {
             return Err(Failure::new(
@@ -77,7 +83,15 @@ impl TableRepair {
         };
         let (sender, mut receiver) = mpsc::channel(REPAIR_ROWS);
         let reconciler = Reconciler::new(pair, Arc::new(sides), server_charsets(), !self.is_merged);
-        let comparing = AbortOnDropHandle::new(tokio::spawn(reconciler.run(sender)));
+        let reader = snapshot.take();
+        let comparing = AbortOnDropHandle::new(tokio::spawn(async move {
+            match reader {
+                Some(reader) => Box::pin(reconciler.run_in_snapshot(reader, sender))
+                    .await
+                    .map(Some),
+                None => Box::pin(reconciler.run(sender)).await.map(|()| None),
+            }
+        }));
         let mut applier = claim.applier(LaneId(0)).await?;
         let (mut found, mut changes) = (Vec::new(), 0);
         while receiver.recv_many(&mut found, REPAIR_ROWS).await > 0 {
@@ -90,7 +104,7 @@ impl TableRepair {
             applier.commit(state).await?;
             changes += ops.len() as u64;
         }
-        comparing
+        *snapshot = comparing
             .await
             .map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))??;
         Ok(changes)

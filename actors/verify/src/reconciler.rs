@@ -1,11 +1,11 @@
 //! Finds the rows to write and to delete so that a table at the destination equals the source's.
 //!
 //! Unlike in a verification, nothing is re-checked: a caller whose source changes meanwhile must replay those changes in safe
-//! mode.
+//! mode, or read the source in a consistent snapshot.
 
 use std::sync::Arc;
 
-use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, TablePair, Value};
+use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TablePair, Value};
 use tokio::sync::mpsc;
 
 use crate::{
@@ -84,13 +84,31 @@ impl Reconciler {
     /// # Errors
     /// Those of the databases; `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
     pub async fn run(self, changes: mpsc::Sender<RowCorrection>) -> Result<(), Failure> {
-        match self.compare(&changes).await {
-            Ok(()) | Err(VerifyError::Cancelled) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
+        outcome(self.compare(&mut readers, false, &changes).await)
     }
 
-    async fn compare(&self, changes: &mpsc::Sender<RowCorrection>) -> Result<(), VerifyError> {
+    /// Like [`Self::run`], but reads the source only through a reader that is in a consistent snapshot, and gives that back.
+    ///
+    /// # Errors
+    /// Those of [`Self::run`].
+    pub async fn run_in_snapshot(
+        self,
+        source: Box<dyn SnapshotReader>,
+        changes: mpsc::Sender<RowCorrection>,
+    ) -> Result<Box<dyn SnapshotReader>, Failure> {
+        let destination = self.sides.open(Side::Destination).await?;
+        let mut readers = ReaderPair { source, destination };
+        outcome(self.compare(&mut readers, true, &changes).await)?;
+        Ok(readers.source)
+    }
+
+    async fn compare(
+        &self,
+        readers: &mut ReaderPair,
+        is_in_snapshot: bool,
+        changes: &mpsc::Sender<RowCorrection>,
+    ) -> Result<(), VerifyError> {
         let rule = TableRule::new(self.pair.clone(), self.charsets.clone(), true)?;
         let Some(key) = &rule.key else {
             return Err(VerifyError::NotComparable {
@@ -104,28 +122,34 @@ impl Reconciler {
             pace: ReadThrottle::new(self.options.pacing, Arc::default()),
             changes,
         };
-        let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
         if self.is_ordered && key.is_ordered() {
             if table
-                .scan(key, ChunkScanMethod::Merge, Side::Source, &mut readers)
+                .scan(key, ChunkScanMethod::Merge, Side::Source, readers)
                 .await?
                 == Ended::Compared
             {
                 return Ok(());
             }
             tracing::info!(table = %self.pair.source.name, "keys are ordered differently: looking keys up");
-            readers = ReaderPair::open(self.sides.as_ref()).await?;
+            readers.destination = self.sides.open(Side::Destination).await?;
+            if !is_in_snapshot {
+                readers.source = self.sides.open(Side::Source).await?;
+            }
         }
         for side in [Side::Source, Side::Destination] {
-            if table
-                .scan(key, ChunkScanMethod::LookUp, side, &mut readers)
-                .await?
-                == Ended::Disordered
-            {
+            if table.scan(key, ChunkScanMethod::LookUp, side, readers).await? == Ended::Disordered {
                 return Err(VerifyError::Internal("looking keys up depends on their order"));
             }
         }
         Ok(())
+    }
+}
+
+/// A comparison whose changes nobody takes any more has not failed.
+fn outcome(compared: Result<(), VerifyError>) -> Result<(), Failure> {
+    match compared {
+        Ok(()) | Err(VerifyError::Cancelled) => Ok(()),
+        Err(error) => Err(error.into()),
     }
 }
 

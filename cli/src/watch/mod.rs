@@ -181,6 +181,11 @@ async fn attempt(
         if project.version < from_version {
             continue;
         }
+        if !*seen && until == Until::Verified && until::lacks_verification(project) {
+            context.out.warning(
+                "the project has no step `verification`, so this waits until it ends; `--until monitoring` waits until it has caught up",
+            )?;
+        }
         *seen = true;
         *lost_since = None;
         view.show(&snapshot)?;

@@ -32,6 +32,12 @@ pub(crate) enum WatchOutcome {
     Failed(ErrorInfo),
 }
 
+/// Whether the project follows changes and has no step that verifies them.
+pub(crate) fn lacks_verification(project: &Project) -> bool {
+    let has = |kind: StepKind| project.steps.iter().any(|step| step.kind() == kind);
+    has(StepKind::IncrTransfer) && !has(StepKind::FullVerifier)
+}
+
 /// Whether a watch for `until` is over with the project in this state.
 pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
     let state = project.state();

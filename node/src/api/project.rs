@@ -10,6 +10,7 @@ mod failed_change;
 mod preview;
 mod preview_messages;
 mod recopy;
+mod repair_scope;
 mod results;
 mod setting;
 mod several;

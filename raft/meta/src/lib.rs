@@ -61,7 +61,7 @@ pub use switchover::{
     VerificationWork, emergency_switchover, keeps_slot, opens_logs, planned_switchover, prepares_constraints,
     reads_from_stop, running_watch, switched_over, switchover_missing, switchover_order, verification_order,
 };
-pub use table_states::{LISTED_TABLE_STATES, not_streaming, takes_table_requests};
+pub use table_states::{LISTED_TABLE_STATES, TIED_TO_REPAIR, not_streaming, takes_table_requests};
 pub use tuning::{MOST_WORKERS, check_full, check_incremental};
 pub use verification::verifies_failed;
 pub use view::{ClusterView, Liveness, NodeView, RaftMembers};

@@ -21,6 +21,8 @@ use crate::{
 
 /// Tables that a project lists.
 pub const LISTED_TABLE_STATES: usize = 1_000;
+/// The reason of a table that gets only its changes during the repair of another.
+pub const TIED_TO_REPAIR: &str = "a cascading foreign key ties it to a table that is repaired";
 /// Requests that are kept.
 const KEPT_REQUESTS: usize = 32;
 

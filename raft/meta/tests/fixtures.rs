@@ -755,6 +755,7 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     repaired: vec![name("a", "c")],
                     rebuilt: vec![name("a", "d")],
                     added: vec![name("a", "e")],
+                    streamed: vec![name("a", "f")],
                 }),
                 import_epoch: 3,
             }),

@@ -559,12 +559,18 @@ impl IncrSync {
             .iter()
             .filter_map(|(name, position)| tables.find(name).map(|i| (i, position.clone())))
             .collect();
+        let mut always_safe = self.settings.always_safe.among(&tables);
+        let damaged = self
+            .table_states
+            .iter()
+            .flat_map(|states| states.awaiting_repair());
+        always_safe.extend(damaged.filter_map(|name| tables.find(&name)));
         SyncPlan {
             tables: pairs,
             foreign_keys: Vec::new(),
             skip_until,
             safe_until: self.safe_until(),
-            always_safe: self.settings.always_safe.among(&tables),
+            always_safe,
             stop_at,
         }
     }

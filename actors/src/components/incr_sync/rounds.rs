@@ -77,7 +77,7 @@ impl IncrSync {
     ) -> Result<bool, Failure> {
         let checkpoint = &round.checkpoint;
         let at = &checkpoint.watermark.position;
-        let has_begun = coordinator.start(context, at).await?;
+        let has_begun = coordinator.start(context, checkpoint).await?;
         let holds_log = coordinator.needs_log_after().is_some();
         context.progress.update(|p| p.holds_log = holds_log);
         if has_begun {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use oms_apply::ExistingPolicy;
 use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
 
 use super::{
@@ -42,6 +43,8 @@ impl TableStates {
                         || self.customization(project, &edited, name).is_none());
                 let mode = if rebuilds {
                     CopyMode::Rebuild
+                } else if leader.mode <= CopyMode::Repair {
+                    CopyMode::Changes
                 } else {
                     CopyMode::Recopy
                 };
@@ -64,6 +67,10 @@ impl TableStates {
                         let table = own.cloned().or_else(|| follower(child, (parent, leader)))?;
                         let phase = TablePhase::Parked(cause);
                         Some((child.clone(), DetachedTable { phase, ..table }))
+                    }
+                    // The main stream no longer sees the actions on it.
+                    (Some(own), Some(leader)) if own.is_streamed && !leader.is_streamed => {
+                        Some((child.clone(), own.clone()))
                     }
                     (None, Some(leader)) => Some((child.clone(), follower(child, (parent, leader))?)),
                     (Some(leader), None) if !leader.is_parked() => {
@@ -150,6 +157,22 @@ impl TableStates {
             .map(|t| (t.name.clone(), t.row_key().is_some()))
             .collect();
         let (present, absent): (Vec<_>, Vec<_>) = waiting().partition(|(name, _)| has_key.contains_key(name));
+        let ignores_existing = self.settings.import.existing == ExistingPolicy::Ignore;
+        let would_lose_rows = |(name, table): &&(&TableName, &DetachedTable)| {
+            let keeps_rows = ignores_existing || record.kept.contains(*name);
+            keeps_rows && record.needs_unrequested_repair(table) && has_key.get(*name) == Some(&false)
+        };
+        if let Some((name, _)) = present.iter().find(would_lose_rows) {
+            let words = format!(
+                "{name} has missed changes and has no key; only `project recopy` copies it, because that deletes the destination's own rows"
+            );
+            return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words).of_table(name));
+        }
+        let behind: BTreeSet<TableName> = present
+            .iter()
+            .filter(|(_, table)| record.needs_unrequested_repair(table))
+            .map(|(name, _)| TableName::clone(name))
+            .collect();
         let (created, kept) = self.missing_tables(&present).await?;
         let (mut dropped, mut unborn, mut given_back) = (BTreeSet::new(), Vec::new(), Vec::new());
         for (name, table) in &absent {
@@ -188,9 +211,12 @@ impl TableStates {
                 // Consumers can match rows only by a key, and only if they have got all changes. Of an added table they
                 // have none.
                 let needs_truncate = publishes && !(table.must_be_empty || has_key && table.is_streamed);
+                if behind.contains(name) {
+                    table.mode = CopyMode::Repair;
+                }
                 if dropped.contains(name) || created.contains(name) || needs_truncate {
                     table.mode = CopyMode::Rebuild;
-                } else if !has_key {
+                } else if !has_key && table.mode != CopyMode::Changes {
                     table.mode = table.mode.max(CopyMode::Recopy);
                 } else if table.mode == CopyMode::Recopy && record.kept.contains(name) {
                     table.mode = CopyMode::Repair;

@@ -26,6 +26,7 @@ const LANES: u32 = 4;
 const MEMORY_BYTES: usize = 32 << 20;
 
 /// The copies of a batch, complete but for the changes since its start.
+#[derive(Clone)]
 pub(super) struct CatchUp {
     pub(super) states: Arc<TableStates>,
     pub(super) context: Context,
@@ -89,6 +90,25 @@ impl CatchUp {
                 return Ok(());
             }
             before = took;
+        }
+    }
+
+    /// Follows the main stream up to a position and no further, and gives its own position.
+    pub(super) async fn follow_to(
+        &self,
+        end: &Position,
+        main: &mut watch::Receiver<Position>,
+        progress: &Mutex<WorkerProgress>,
+    ) -> Result<Position, Failure> {
+        loop {
+            drop(tokio::time::timeout(SHORT_ROUND, main.wait_for(|at| at >= end)).await);
+            let passed = main.borrow().clone();
+            let is_last = passed >= *end;
+            let reached = Box::pin(self.run_to(if is_last { end } else { &passed })).await?;
+            progress.lock().applied = Some(reached.clone());
+            if is_last {
+                return Ok(reached);
+            }
         }
     }
 

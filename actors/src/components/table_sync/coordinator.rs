@@ -78,9 +78,13 @@ impl TableCoordinator {
     }
 
     /// Begins a batch or its worker if that is due. Says whether the states have changed.
-    pub(crate) async fn start(&mut self, context: &Context, at: &Position) -> Result<bool, Failure> {
+    pub(crate) async fn start(
+        &mut self,
+        context: &Context,
+        checkpoint: &ApplyCheckpoint,
+    ) -> Result<bool, Failure> {
         self.states.report().await?;
-        let record = self.states.record();
+        let (record, at) = (self.states.record(), &checkpoint.watermark.position);
         let members = BatchMembers::of(&record);
         if let Some(outdated) = self.worker.take_if(|worker| worker.members != members) {
             outdated.task.abort();
@@ -89,6 +93,14 @@ impl TableCoordinator {
         }
         let Some(batch) = record.batch.clone() else {
             self.states.is_catching_up.store(false, Ordering::Relaxed);
+            // The worker would apply the transactions above the watermark again, to tables that no copy corrects.
+            let needs_exact_start = record
+                .tables
+                .values()
+                .any(|t| t.is_streamed && t.mode == CopyMode::Changes);
+            if needs_exact_start && !checkpoint.above.is_empty() {
+                return Ok(false);
+            }
             return self.begin_batch(at).await;
         };
         if let Some(worker) = &self.worker {

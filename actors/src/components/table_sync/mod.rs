@@ -19,6 +19,7 @@ mod selection;
 mod settings;
 mod shards;
 mod states;
+mod tied_repair;
 mod worker;
 
 pub use bad_values::SkippedChange;

@@ -15,6 +15,8 @@ const LIST: &str = "tables";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum CopyMode {
+    /// Only its changes are applied. It is in the batch because cascades tie it to a repaired table.
+    Changes,
     /// Rows that differ are overwritten.
     Repair,
     /// The table is emptied and copied. To a queue its rows are sent again.
@@ -70,7 +72,7 @@ pub(super) struct DetachedTable {
     /// It was added to the project, so rows at the destination are somebody else's.
     #[serde(default)]
     pub(super) must_be_empty: bool,
-    /// To a queue: the main stream sends its changes while it waits, so that none is skipped.
+    /// The main stream applies its changes while it waits, so that none is skipped.
     #[serde(default)]
     pub(super) is_streamed: bool,
     /// To a queue: it has changed in its batch. That only sends its changes, and it then waits for this copy.
@@ -189,6 +191,16 @@ impl TableStateRecord {
         };
         self.in_phase(TablePhase::Copying)
             .filter(move |(name, _)| !is_hidden(name))
+    }
+
+    /// Whether a waiting table that was to get only its changes has missed some.
+    pub(super) fn needs_unrequested_repair(&self, table: &DetachedTable) -> bool {
+        let is_incomplete = |name: &TableName| {
+            self.tables
+                .get(name)
+                .is_some_and(|shard| shard.destination == table.destination)
+        };
+        table.mode == CopyMode::Changes && (!table.is_streamed || self.incomplete.keys().any(is_incomplete))
     }
 
     /// The tables of the batch that are replaced or dropped.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use oms_core::{ComponentKind, Failure, TableName, codes};
+use oms_meta::TIED_TO_REPAIR;
 use oms_plan::table_name;
 use oms_proto::{meta::TableRequest, v1::ComponentState};
 
@@ -59,7 +60,7 @@ impl TableStates {
         };
         let selection = self.settings.selection()?;
         // Each table's mode, and whether it is added.
-        let mut wanted = BTreeMap::new();
+        let (mut wanted, mut streamed) = (BTreeMap::new(), BTreeSet::<TableName>::new());
         for request in &requests {
             let lists = [
                 (&request.added, (CopyMode::Recopy, true)),
@@ -68,9 +69,27 @@ impl TableStates {
                 (&request.rebuilt, (CopyMode::Rebuild, false)),
             ];
             for (names, how) in lists {
-                wanted.extend(names.iter().map(|name| (table_name(name), how)));
+                for name in names.iter().map(table_name) {
+                    streamed.remove(&name);
+                    wanted.insert(name, how);
+                }
             }
+            streamed.extend(request.streamed.iter().map(table_name));
         }
+        // One that has a state may have missed changes already.
+        let record = self.record();
+        streamed.retain(|name| !record.tables.contains_key(name));
+        for name in &streamed {
+            wanted.entry(name.clone()).or_insert((CopyMode::Changes, false));
+        }
+        // Merged tables leave the main stream together.
+        let leaving: BTreeSet<TableName> = wanted
+            .keys()
+            .filter(|name| !streamed.contains(*name))
+            .cloned()
+            .collect();
+        let leaving = selection.with_shards(&record, &leaving);
+        streamed.retain(|name| !leaving.contains(name));
         let added = requests.iter().flat_map(|request| &request.added).map(table_name);
         let added: Vec<TableName> = added.filter(|name| selection.listed.contains_key(name)).collect();
         if !added.is_empty() {
@@ -82,12 +101,16 @@ impl TableStates {
             catalog.accept(&rebuilt).await?;
         }
         let now = (self.settings.source)(None)?.current_position().await?;
-        let (record, now_ms) = (self.record(), self.settings.metadata.now_ms());
+        let now_ms = self.settings.metadata.now_ms();
         let table = |(name, (mode, is_added)): (TableName, (CopyMode, bool))| {
-            let reason = if is_added { "added" } else { "requested" };
+            let reason = match mode {
+                _ if is_added => "added",
+                CopyMode::Changes => TIED_TO_REPAIR,
+                _ => "requested",
+            };
             let table = DetachedTable {
                 is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
-                requested_at: Some(now.clone()),
+                requested_at: (mode != CopyMode::Changes).then(|| now.clone()),
                 // The rows that a failed attempt has left are the project's own.
                 must_be_empty: is_added && record.tables.get(&name).is_none_or(|table| table.must_be_empty),
                 ..DetachedTable::waiting(selection.destination(&name)?, mode, reason.to_owned(), now_ms)
@@ -108,11 +131,14 @@ impl TableStates {
         self.update(|record| {
             record.last_request = last;
             for (name, table) in &requested {
-                if table.must_be_empty || !added.contains(name) {
+                if table.must_be_empty || !added.contains(name) && table.mode != CopyMode::Changes {
                     record.kept.remove(name);
                 }
             }
             selection.detach(record, requested);
+            for (name, table) in &mut record.tables {
+                table.is_streamed |= table.mode <= CopyMode::Repair && streamed.contains(name);
+            }
             for (name, table) in resent {
                 record.resend(&name, table);
             }

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use super::{
     TableSyncSettings,
     policy::StreamingTables,
-    record::{DetachedTable, ParkCause, TablePhase, TableStateRecord},
+    record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord},
 };
 use crate::{Context, ReportedFact};
 
@@ -86,6 +86,16 @@ impl TableStates {
         let record = self.record();
         let left_out = record.tables.iter().filter(|(_, table)| !table.is_streamed);
         left_out.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// The tables that the main stream applies while they wait for a repair. Rows may be missing or in the way.
+    pub(crate) fn awaiting_repair(&self) -> Vec<TableName> {
+        let record = self.record();
+        let tables = record.tables.iter();
+        tables
+            .filter(|(_, table)| table.is_streamed && table.mode == CopyMode::Repair)
+            .map(|(name, _)| name.clone())
+            .collect()
     }
 
     pub(crate) fn parks(&self) -> bool {

@@ -9,8 +9,8 @@ use std::{
 use oms_apply::{ExistingPolicy, ImportConfig, ImportEnd, ImportReport, Importer};
 use oms_connector::RebuiltTable;
 use oms_core::{
-    Backoff, Claim, ClaimToken, DdlAnnouncement, DdlStatementKind, Failure, Position, Record, Source,
-    TableName, TableNameMapping, TablePair, codes,
+    Backoff, Claim, ClaimToken, DdlAnnouncement, DdlStatementKind, Failure, LaneState, Position, Record,
+    SnapshotReader, Source, TableName, TableNameMapping, TablePair, codes,
 };
 use oms_transform::{MergedSource, MergedTables};
 use parking_lot::Mutex;
@@ -21,6 +21,7 @@ use super::{
     catch_up::CatchUp,
     copy_component,
     record::{CopyBatch, CopyMode, DetachedTable, TablePhase, TableStateRecord, rebuilt_table},
+    tied_repair::TiedTables,
 };
 use crate::{
     Context,
@@ -36,8 +37,11 @@ use crate::{
 const EXPIRIES: u32 = 3;
 /// A batch's transactions are numbered from its own number shifted by this, so that consumers can tell them from the main stream's.
 const NUMBER_BITS: u32 = 40;
-/// The list of the worker's one record, which names the last batch that was prepared.
+/// The list of the worker's records. Each names the last batch that has passed a step.
 const LIST: &str = "prepared";
+/// Their numbers.
+const PREPARED: u64 = 0;
+const TIED_REPAIRED: u64 = 1;
 /// Pauses after transient errors.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// How often the tuning is passed on and the rows are counted.
@@ -98,7 +102,7 @@ pub(super) fn is_outdated(failure: &Failure) -> bool {
 
 /// Whether the batch imports all rows of a table.
 fn is_imported(table: &DetachedTable) -> bool {
-    table.mode != CopyMode::Repair && table.next_copy.is_none()
+    table.mode > CopyMode::Repair && table.next_copy.is_none()
 }
 
 impl TableWorker {
@@ -152,7 +156,7 @@ impl TableWorker {
     }
 
     /// The source with the batch's merged tables as one.
-    fn source(&self, as_of: &Position) -> Result<Arc<dyn Source>, Failure> {
+    pub(super) fn source(&self, as_of: &Position) -> Result<Arc<dyn Source>, Failure> {
         let source = (self.states.settings.source)(Some(as_of))?;
         if self.batch.hidden.is_empty() {
             return Ok(source);
@@ -171,12 +175,12 @@ impl TableWorker {
         })
     }
 
-    async fn claim(&self, tables: Arc<Vec<TablePair>>) -> Result<Arc<dyn Claim>, Failure> {
+    pub(super) async fn claim(&self, tables: Arc<Vec<TablePair>>) -> Result<Arc<dyn Claim>, Failure> {
         self.states.claim_copies(self.context.epoch, tables, 1).await
     }
 
     /// Some of the tables that the source has, each with the table that gets its rows.
-    fn targets(&self, is_wanted: impl Fn(&DetachedTable) -> bool) -> Vec<TableNameMapping> {
+    pub(super) fn targets(&self, is_wanted: impl Fn(&DetachedTable) -> bool) -> Vec<TableNameMapping> {
         let copied = self.record.copied();
         let copied = copied.filter(|(name, table)| is_wanted(table) && !self.batch.dropped.contains(name));
         let target = |(name, table)| {
@@ -197,55 +201,71 @@ impl TableWorker {
         let settings = &states.settings;
         states.is_catching_up.store(false, Ordering::Relaxed);
         let claim = self.claim(Arc::default()).await?;
-        let prepared = match settings.copy_sink.records(&self.token()?.component) {
-            Some(records) => records.read(LIST, 0, 1).await?,
+        let passed = match settings.copy_sink.records(&self.token()?.component) {
+            Some(records) => records.read(LIST, PREPARED, 2).await?,
             None => Vec::new(),
         };
-        if !prepared.contains(&self.prepared_record()) {
-            Box::pin(self.prepare(&source, &*claim)).await?;
+        let tied = TiedTables::of(&self.record);
+        if !passed.contains(&self.step_record(PREPARED)) {
+            Box::pin(self.prepare(&source, &*claim, &tied)).await?;
         }
         // A queue's producers must not outlive their claim.
         drop(claim);
         let pairs = load_pairs(&*source, &*settings.sink, &self.targets(|_| true)).await?;
         let pairs = with_reproduced_keys(pairs, &*source, Some(&settings.cascades)).await?;
         self.await_main_stream(&*source).await?;
-        let is_copied =
-            |pair: &&TablePair| self.record.tables.get(&pair.source.name).is_some_and(is_imported);
+        let is_copied = |pair: &&TablePair| {
+            let name = &pair.source.name;
+            self.record.tables.get(name).is_some_and(is_imported) && !tied.children.contains(name)
+        };
         let imported = pairs.iter().filter(is_copied).cloned().collect();
         let report = self.import(source.clone(), Arc::new(imported)).await?;
         let summary = verdict(&report)?;
-        // After the definitions, too: the main stream sees any DDL before them before the tables join.
-        let safe_until = source.current_position().await?;
-        self.context
-            .log
-            .info(format!("copied {summary}; catching up from {}", self.batch.from));
-        states.is_catching_up.store(true, Ordering::Relaxed);
         let snapshots = report
             .tables
             .into_iter()
             .filter_map(|t| Some((t.table, t.snapshot?)));
-        let catch_up = CatchUp {
+        let mut catch_up = CatchUp {
             states: self.states.clone(),
             context: self.context.clone(),
             source,
             pairs,
             snapshots: snapshots.collect(),
-            safe_until,
+            safe_until: self.batch.from.clone(),
         };
+        if !tied.children.is_empty() && !passed.contains(&self.step_record(TIED_REPAIRED)) {
+            let claim = Box::pin(self.repair_tied(catch_up.clone(), &tied)).await?;
+            claim
+                .record_writer()?
+                .put(&[self.step_record(TIED_REPAIRED)])
+                .await?;
+        }
+        // After the definitions, too: the main stream sees any DDL before them before the tables join.
+        catch_up.safe_until = catch_up.source.current_position().await?;
+        self.context
+            .log
+            .info(format!("copied {summary}; catching up from {}", self.batch.from));
+        states.is_catching_up.store(true, Ordering::Relaxed);
         catch_up.follow(&mut self.main, &self.progress).await?;
         Ok(catch_up)
     }
 
-    fn prepared_record(&self) -> Record {
+    fn step_record(&self, number: u64) -> Record {
         Record {
             list: LIST.to_owned(),
-            number: 0,
+            number,
             content: self.batch.number.to_string().into(),
         }
     }
 
     /// Creates, empties or repairs the tables, and moves the checkpoint to the batch's start. Repeated whole after an interruption.
-    async fn prepare(&mut self, source: &Arc<dyn Source>, claim: &dyn Claim) -> Result<(), Failure> {
+    /// The rows of tied children are left to [`Self::repair_tied`].
+    async fn prepare(
+        &mut self,
+        source: &Arc<dyn Source>,
+        claim: &dyn Claim,
+        tied: &TiedTables,
+    ) -> Result<(), Failure> {
         let (settings, log) = (&self.states.settings, &self.context.log);
         // A transaction may be logged before the batch's start and not be visible yet.
         source.start_position().await?;
@@ -268,34 +288,15 @@ impl TableWorker {
             created?.into_iter().for_each(|warning| log.warn(warning));
         }
         for table in self.targets(|table| table.mode == CopyMode::Repair) {
-            if self.repaired.contains(&table.source) {
+            if self.repaired.contains(&table.source) || tied.children.contains(&table.source) {
                 continue;
             }
-            let repair = TableRepair {
-                source: source.clone(),
-                sink: settings.copy_sink.clone(),
-                token: self.token()?,
-                keeps_rows: settings.import.existing == ExistingPolicy::Ignore
-                    || self.record.kept.contains(&table.source),
-                is_merged: self
-                    .batch
-                    .hidden
-                    .iter()
-                    .filter_map(|name| self.record.tables.get(name))
-                    .any(|shard| shard.destination == table.destination),
-            };
-            let changes = repair
-                .run(&table, &state)
-                .await
-                .map_err(|f| f.of_table(&table.source))?;
-            log.info(format!(
-                "{} is repaired by {}",
-                table.destination,
-                counted(changes, "change")
-            ));
+            self.repair(source, &table, &state, &mut None).await?;
             self.repaired.insert(table.source);
         }
-        let emptied = load_pairs(&**source, &*settings.sink, &self.targets(is_imported)).await?;
+        let mut emptied = self.targets(is_imported);
+        emptied.retain(|table| !tied.children.contains(&table.source));
+        let emptied = load_pairs(&**source, &*settings.sink, &emptied).await?;
         let claim = self.claim(emptied.clone()).await?;
         for (number, pair) in (0..).zip(emptied.iter()) {
             claim
@@ -303,7 +304,40 @@ impl TableWorker {
                 .await
                 .map_err(|f| f.of_table(&pair.source.name))?;
         }
-        claim.record_writer()?.put(&[self.prepared_record()]).await
+        claim.record_writer()?.put(&[self.step_record(PREPARED)]).await
+    }
+
+    /// Writes the rows of a table that differ from the source's, or from those of `snapshot`.
+    pub(super) async fn repair(
+        &self,
+        source: &Arc<dyn Source>,
+        table: &TableNameMapping,
+        state: &LaneState,
+        snapshot: &mut Option<Box<dyn SnapshotReader>>,
+    ) -> Result<(), Failure> {
+        let settings = &self.states.settings;
+        let repair = TableRepair {
+            source: source.clone(),
+            sink: settings.copy_sink.clone(),
+            token: self.token()?,
+            keeps_rows: settings.import.existing == ExistingPolicy::Ignore
+                || self.record.kept.contains(&table.source),
+            is_merged: self
+                .batch
+                .hidden
+                .iter()
+                .filter_map(|name| self.record.tables.get(name))
+                .any(|shard| shard.destination == table.destination),
+        };
+        let changes = Box::pin(repair.run(table, state, snapshot))
+            .await
+            .map_err(|f| f.of_table(&table.source))?;
+        self.context.log.info(format!(
+            "{} is repaired by {}",
+            table.destination,
+            counted(changes, "change")
+        ));
+        Ok(())
     }
 
     /// Tells a queue's consumers to forget the rows of these tables.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use oms_core::{Capabilities, Failure, TableName, TableSchema, codes};
-use oms_meta::{MetaCommand, MetaState, combined_recopy, takes_table_requests};
+use oms_meta::{MetaCommand, MetaState, TIED_TO_REPAIR, combined_recopy, takes_table_requests};
 use oms_plan::{
     NewTables, Operation, all_mappings, filtered, mappings, qualified_name, spec_of, steps_include,
     table_name, transformed,
@@ -11,10 +11,10 @@ use oms_plan::{
 use oms_proto::{
     Feature,
     meta::{ProjectRecord, QualifiedName, Recopy, RequestTableCopy, StartRecopy, TableRequest},
-    v1::{ObjectName, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
+    v1::{ObjectName, OnExistingRows, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
 };
 
-use super::{ProjectApi, find, public};
+use super::{ProjectApi, find, public, repair_scope::RepairScope};
 
 type Tables = BTreeSet<TableName>;
 
@@ -185,25 +185,47 @@ impl ProjectApi {
             .load_tables(&Vec::from_iter(listed.intersection(&present).cloned()))
             .await?;
         let named = &(named | &with_merged(record, &(named & &listed))?);
+        let has_ties = schemas.iter().any(|t| !t.cascades.is_empty()) && !source.logs_cascades().await?;
+        let keys = schemas.iter().filter(|_| has_ties).flat_map(|child| {
+            let parents = child.cascades.iter().map(|key| key.parent.clone());
+            parents.map(move |parent| (child.name.clone(), parent))
+        });
+        let ties: Vec<(TableName, TableName)> = keys.filter(|(_, parent)| listed.contains(parent)).collect();
         let mut tied = named.clone();
-        if !source.logs_cascades().await? {
+        let mut known = 0;
+        while has_ties && known < tied.len() {
+            known = tied.len();
             add_cascading(&mut tied, &schemas);
             tied.retain(|table| listed.contains(table) || named.contains(table));
+            let merged = with_merged(record, &(&tied & &listed))?;
+            tied.extend(merged);
         }
-        let acts = |t: &TableSchema| t.cascades.iter().any(|key| tied.contains(&key.parent));
-        let has_ties = schemas.iter().any(acts) && !source.logs_cascades().await?;
         match mode {
             RecopyMode::Rebuild => request.rebuilt = recorded(&tied),
-            // Only the steps can repair one end of a cascade and leave the other alone.
-            RecopyMode::Repair if has_ties && steps_include(record, StepKind::FullTransfer) => {
-                return Ok(None);
-            }
-            RecopyMode::Repair if !has_ties => {
-                let keyed = schemas
-                    .iter()
-                    .filter(|t| named.contains(&t.name) && t.row_key_columns().is_some());
-                let keyed: Tables = keyed.map(|t| t.name.clone()).collect();
-                (request.repaired, request.emptied) = (recorded(&keyed), recorded(&(named - &keyed)));
+            RecopyMode::Repair => {
+                let keyed = schemas.iter().filter(|t| t.row_key_columns().is_some());
+                let states = project.table_states.iter().filter_map(|status| {
+                    let name = status.table.as_ref()?;
+                    Some((TableName::new(&name.database, &name.table), status.state()))
+                });
+                let followers = project.table_states.iter().filter_map(|status| {
+                    let name = status
+                        .table
+                        .as_ref()
+                        .filter(|_| status.reason == TIED_TO_REPAIR)?;
+                    Some(TableName::new(&name.database, &name.table))
+                });
+                let scope = RepairScope {
+                    tied,
+                    ties,
+                    keyed: keyed.map(|t| t.name.clone()).collect(),
+                    states: states.collect(),
+                    followers: followers.collect(),
+                    keeps_rows: spec
+                        .full
+                        .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore),
+                };
+                request = scope.request(named);
             }
             _ => request.emptied = recorded(&tied),
         }

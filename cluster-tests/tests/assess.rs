@@ -72,6 +72,9 @@ async fn urls_are_assessed_before_anything_exists() {
         "CREATE TABLE `<b>` (id INT PRIMARY KEY, a TEXT DEFAULT ('x'), b TEXT DEFAULT ('y'))",
         "CREATE TABLE items (id INT PRIMARY KEY, tag INT, FOREIGN KEY (tag) REFERENCES tags (id) ON DELETE CASCADE)",
         "CREATE TRIGGER counted AFTER DELETE ON items FOR EACH ROW SET @gone = OLD.id",
+        "CREATE TABLE pages (id INT PRIMARY KEY, title TEXT, FULLTEXT KEY by_title (title))",
+        "SELECT id FROM pages WHERE MATCH (title) AGAINST ('hunter*' IN BOOLEAN MODE)",
+        "SELECT title FROM pages WHERE MATCH (title) AGAINST ('hunter' IN BOOLEAN MODE)",
         "SELECT id FROM tags WHERE tag = 'hunter2'",
         "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter2'",
         "SELECT ps_current_thread_id() FROM tags WHERE tag = 'hunter3'",
@@ -84,7 +87,7 @@ async fn urls_are_assessed_before_anything_exists() {
     let (from, to) = (url(&scenario.source, "/shop"), url(&scenario.destination, ""));
     let (exit, report) = assess(&scenario.node, &[&from, &to, "--html", page.to_str().unwrap()]);
 
-    assert_eq!((exit, report.tables), (Some(1), 3), "{report:#?}");
+    assert_eq!((exit, report.tables), (Some(1), 4), "{report:#?}");
     assert!(report.findings.is_sorted_by_key(|f| f.severity), "{report:#?}");
     let first = &report.findings[0];
     assert_eq!(
@@ -93,6 +96,9 @@ async fn urls_are_assessed_before_anything_exists() {
         "{report:#?}"
     );
     expect(&report, Blocker, "STATEMENTS", "ps_current_thread_id");
+    // seekdb prepares a search for a prefix, and refuses it when it plans it.
+    expect(&report, Blocker, "STATEMENTS", "SELECT id FROM pages");
+    expect(&report, Warning, "STATEMENTS", "SELECT title FROM pages");
     expect(
         &report,
         NotChecked,

@@ -1,6 +1,6 @@
 //! Transactions that are open when writes stop, and writes at the old database afterwards.
 
-use oms_proto::v1::{ProjectState, Switchover};
+use oms_proto::v1::{ProjectState, StartSwitchoverRequest, Switchover};
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
 
 use crate::{
@@ -148,6 +148,15 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence() {
     switch(&s, "clear", BACK, &[]);
 
     // Switching back ends that watch, and begins one of OceanBase, which has no log.
+    let dry_run = StartSwitchoverRequest {
+        project: BACK.to_owned(),
+        dry_run: true,
+        ..Default::default()
+    };
+    let mut projects = s.node.projects().await.unwrap();
+    let plan = projects.start_switchover(dry_run).await.unwrap().into_inner();
+    let mut items = plan.switchover.iter().flat_map(|planned| &planned.items);
+    assert!(items.any(|item| item.name == "old-database"), "{plan:#?}");
     switch(&s, "start", BACK, &["--watch"]);
     let job = s.destination.client().await.unwrap();
     confirm_beside(&s, BACK, job, "UPDATE d.t SET v = 2").await;
@@ -161,9 +170,20 @@ async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence() {
         value(&s.destination, "SELECT SUM(id) FROM d.u").await == "2"
     })
     .await;
-    for late in [
-        "UPDATE d.t SET v = 9 WHERE id = 1",
+    // A delete is found although the reverse project makes the table grow, and deletes from it, too.
+    let own = [
+        "INSERT INTO d.t VALUES (3, 0), (4, 0), (5, 0)",
         "DELETE FROM d.t WHERE id = 2",
+    ];
+    sql(&s.source, &own).await;
+    until("the changes", async || {
+        value(&s.destination, "SELECT SUM(id) FROM d.t").await == "13"
+    })
+    .await;
+    for late in [
+        "DELETE FROM d.t WHERE id = 1",
+        "UPDATE d.t SET v = 9 WHERE id = 3",
+        "DELETE FROM d.t WHERE id = 4",
         "TRUNCATE TABLE d.t",
         "DROP TABLE d.t",
     ] {

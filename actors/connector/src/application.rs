@@ -15,6 +15,8 @@ pub struct Workload<'a> {
     pub statements: &'a [ApplicationStatement],
     /// The selected tables and views, with their names at the destination.
     pub names: &'a NameMapping,
+    /// The destination has yet to get postponed indexes.
+    pub awaits_indexes: bool,
     /// For each phase. What is not reached by then is reported as not checked.
     pub budget: Duration,
     /// Reads are replayed, and a change of the source takes so long to reach the destination.
@@ -27,7 +29,7 @@ pub struct Workload<'a> {
 /// valid.
 #[async_trait]
 pub trait ApplicationCheck: Send + Sync {
-    /// Has the destination prepare each statement, and replays those that provably only read if that is wanted. Never executes
-    /// any other.
+    /// Has the destination prepare and plan each statement, and replays those that provably only read if that is wanted. Never
+    /// executes any other.
     async fn statements(&self, workload: &Workload<'_>, findings: &mut Findings) -> Result<(), Failure>;
 }

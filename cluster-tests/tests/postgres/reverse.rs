@@ -43,6 +43,14 @@ pub(super) fn omsnode(node: &OmsNode, code: i32, words: &str) -> String {
     said
 }
 
+/// The component of this kind of the project `test`.
+pub(super) fn component(node: &OmsNode, kind: &str) -> serde_json::Value {
+    let listed = omsnode(node, 0, "component list --project test --output json");
+    let listed: serde_json::Value = serde_json::from_str(&listed).unwrap();
+    let mut all = listed["components"].as_array().unwrap().iter();
+    all.find(|component| component["kind"] == kind).unwrap().clone()
+}
+
 /// Completes every item, and gives what is shown of the switchover when it is done.
 fn finish(node: &OmsNode, project: &str) -> String {
     omsnode(node, 0, &format!("project switchover show {project} --watch"));
@@ -332,12 +340,16 @@ async fn open_transactions_delay_the_switchover_and_do_not_fail_it() {
             .any(|step| step.summary.split(' ').any(|word| word == session))
     };
     crate::table_states::until("the session's name in prepared", async || is_named().await).await;
-    // For longer than the slot takes to follow what is applied.
-    bed.sql
-        .execute("INSERT INTO transfers VALUES (1, 'meanwhile')")
-        .await
-        .unwrap();
-    tokio::time::sleep(std::time::Duration::from_secs(8)).await;
+    // The slot would follow a note of what is applied long before the next note.
+    for _ in 0..2 {
+        let noted_at = || component(&bed.node, "incr-sync")["updated_at_ms"].clone();
+        let before = noted_at();
+        crate::table_states::until("a note of what is applied", async || {
+            bed.run("INSERT INTO transfers VALUES (1, 'meanwhile')").await;
+            noted_at() != before
+        })
+        .await;
+    }
     job.execute("COMMIT").await.unwrap();
     omsnode(&bed.node, 0, "project switchover show test --watch");
     let prepared = switchover().await;

@@ -1,6 +1,6 @@
 import { expect, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
-import { copyFileSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { extname } from "node:path";
 import { act, button, env, fill, inspect, logIn, open, region, row, sql, test } from "./browser";
 
@@ -147,6 +147,16 @@ test("a project is made, and is verified", async ({ page }) => {
   await expect(row(region(page, "Preview"), "shop.scratch")).toBeVisible();
   await expect(row(region(page, "Precheck"), "DB_TABLE_EMPTY")).toContainText("`shop`.`orders`");
   await inspect(page, "new-review");
+
+  const assessment = region(page, "Assessment");
+  await fill(assessment, { "Expected copy rate in MB/s": "25" });
+  await button(assessment, "Assess").click();
+  await expect(row(assessment, "LOG_RETENTION")).toContainText("25000 kB/s", { timeout: 120_000 });
+  await expect(row(assessment, "DB_TABLE_EMPTY")).toContainText("`shop`.`orders`");
+  const download = page.waitForEvent("download");
+  await button(assessment, "Download the report").click();
+  expect(readFileSync(await (await download).path(), "utf8")).toContain("LOG_RETENTION");
+  await inspect(page, "new-assessment");
 
   // The command line reads the YAML as the same project.
   const file = test.info().outputPath("spec.yaml");

@@ -20,8 +20,8 @@ use oms_plan::{
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{
-        AssessProjectRequest, Assessment, FindingSeverity, PrecheckItem, PrecheckStatus, ProjectSpec,
-        SchemaObject, Side, StepKind, StepState,
+        AssessProjectRequest, Assessment, FindingSeverity, ObjectKind, ObjectState, PrecheckItem,
+        PrecheckStatus, ProjectSpec, SchemaObject, Side, StepKind, StepState,
     },
 };
 
@@ -72,6 +72,10 @@ pub async fn assess(
     };
     assessor.refuse_impossible(lag)?;
     Box::pin(assessor.run(lag)).await
+}
+
+fn is_awaited_index(object: &SchemaObject) -> bool {
+    object.kind() == ObjectKind::Index && object.state() == ObjectState::Ready && !object.at_switchover
 }
 
 /// The input of all parts of an assessment.
@@ -232,6 +236,7 @@ impl Assessor<'_> {
         let workload = Workload {
             statements: &self.request.statements,
             names: &names,
+            awaits_indexes: self.record.objects.iter().any(is_awaited_index),
             budget: self.budget,
             replay_lag: self.request.replay.then(|| lag + LAG_MARGIN),
             with_literals: self.request.with_literals,

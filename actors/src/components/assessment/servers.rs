@@ -49,6 +49,12 @@ pub(super) fn compare(source: &ServerFacts, destination: &ServerFacts, findings:
     }
 }
 
+/// The user's rate or the cautious one, within the project's limit. 0 stands for none.
+fn copy_rate(given: u64, limit: u64) -> u64 {
+    let rate = if given == 0 { COPY_RATE } else { given };
+    if limit == 0 { rate } else { rate.min(limit) }
+}
+
 fn rough(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),
@@ -65,10 +71,7 @@ impl Assessor<'_> {
             return Ok(());
         }
         let limits = self.spec.full.unwrap_or_default();
-        let rate = match limits.max_bytes_per_second {
-            0 => COPY_RATE,
-            limit => limit.min(COPY_RATE),
-        };
+        let rate = copy_rate(self.request.copy_bytes_per_second, limits.max_bytes_per_second);
         let by_rows = size.estimated_rows.checked_div(limits.max_rows_per_second);
         let copy = Duration::from_secs(size.estimated_bytes.div_ceil(rate).max(by_rows.unwrap_or(0)));
         let expected = format!(
@@ -113,6 +116,19 @@ impl Assessor<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_given_rate_counts_up_to_the_limit() {
+        for (given, limit, rate) in [
+            (0, 0, COPY_RATE),
+            (0, 5, 5),
+            (1 << 30, 0, 1 << 30),
+            (9, 5, 5),
+            (3, 5, 3),
+        ] {
+            assert_eq!(copy_rate(given, limit), rate, "{given} {limit}");
+        }
+    }
 
     #[test]
     fn an_older_version_or_another_product_is_a_warning() {

@@ -11,7 +11,7 @@ use oms_proto::v1::{
 };
 
 use super::Assessor;
-use crate::{SwitchoverDatabases, reverse_missing};
+use crate::{SwitchoverDatabases, components::switchover::unwatched_writes, reverse_missing};
 
 pub(super) const KEY: &str = "SWITCHOVER";
 const SOURCE_CHANGES: &str = "SOURCE_CHANGES";
@@ -31,6 +31,9 @@ impl Assessor<'_> {
             let title =
                 "objects that do not move: without incremental synchronization there is no switchover";
             return self.list_routines(title, findings).await;
+        }
+        if let Some(words) = unwatched_writes(self.source.capabilities()) {
+            findings.entry(Warning, KEY, &words);
         }
         let mut change = |what: &str, when: &str| {
             findings

@@ -39,6 +39,7 @@ pub use reverse::missing as reverse_missing;
 use reverse_check::ReverseCheck;
 pub(crate) use schema::LateSchemaChanges;
 use source_watch::SourceWatcher;
+pub(crate) use source_watch::unwatched_writes;
 pub(crate) use verification::{ContinuousVerification, VerificationFactory};
 
 /// Between two looks at what is to be done, where nothing changes.
@@ -122,6 +123,9 @@ impl Switchover {
                 // If they are hidden, the user hears of it before writes stop.
                 self.open_transactions(context, ends, order).await?;
                 self.can_come_back(context, ends).await?;
+                if let Some(words) = ends.unwatched_writes() {
+                    self.note(context, order, words).await?;
+                }
                 let report = Box::pin(precheck::look(ends)).await?;
                 Box::pin(schema::add_to_precheck(report, ends)).await?
             }

@@ -152,7 +152,12 @@ impl Switchover {
     }
 
     /// Adds a line to the component's log, and to the switchover's where the cluster's level allows.
-    async fn note(&self, context: &Context, order: &SwitchoverOrder, words: String) -> Result<(), Failure> {
+    pub(super) async fn note(
+        &self,
+        context: &Context,
+        order: &SwitchoverOrder,
+        words: String,
+    ) -> Result<(), Failure> {
         context.log.warn(words.clone());
         if self.metadata.state()?.supports(Feature::LateWrites) {
             self.report(context, order, ReportOutcome::Note(words).into())

@@ -8,7 +8,7 @@ use oms_proto::{
     v1::{SwitchStepKind, SwitchStepState, SwitchoverItem},
 };
 
-use super::{Report, SwitchoverDatabases};
+use super::{Report, SwitchoverDatabases, unwatched_writes};
 use crate::{Context, components::plural::counted};
 
 /// Applies the keys and defaults that have changed at the source since the comparison before the write stop.
@@ -59,7 +59,15 @@ impl SwitchoverDatabases {
         let mut all = self.server_objects()?.list().await?.items;
         all.retain(SwitchoverItem::needs_user);
         all.extend(drift.items);
+        if let Some(words) = self.unwatched_writes() {
+            all.push(items::done("old-database".to_owned(), words));
+        }
         Ok((drift.changes, all))
+    }
+
+    /// What the watch after this switchover will not see.
+    pub(super) fn unwatched_writes(&self) -> Option<String> {
+        unwatched_writes(self.source.capabilities()).filter(|_| self.scope.has_reverse())
     }
 }
 

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_connector::{DataSource, SourceOptions};
 use oms_core::{
-    Backoff, CapturedTables, Failure, LoopFilter, LoopPrevention, Position, Source, TableName, codes,
+    Backoff, Capabilities, CapturedTables, Failure, LoopFilter, LoopPrevention, Position, Source, TableName,
+    codes,
 };
 use oms_meta::{MetaCommand, MetaState, running_watch};
 use oms_plan::{all_mappings, position, server_id};
@@ -37,6 +38,26 @@ const MOST_RETAINED: u64 = 1 << 30;
 pub(super) struct SourceWatcher<'a> {
     pub(super) metadata: &'a Metadata,
     pub(super) context: &'a Context,
+}
+
+/// The writes of others that the watch cannot see at an old database of this kind, and what to do instead.
+pub(crate) fn unwatched_writes(old: &Capabilities) -> Option<String> {
+    let product = old.product;
+    let unseen = match old.loop_prevention {
+        LoopPrevention::LogMarker => return None,
+        LoopPrevention::Journal => format!(
+            "the alert about writes at the old database can miss rows that reverse replication overwrites, and deletes among many of \
+             its own: {product} is polled"
+        ),
+        LoopPrevention::None => {
+            format!(
+                "writes at the old database will raise no alert: {product} does not show who has written a row"
+            )
+        }
+    };
+    Some(format!(
+        "{unseen}. Revoke the applications' write privileges there after the switchover, and verify the reverse project"
+    ))
 }
 
 fn written(table: String, position: &Position, by_ddl: bool) -> WrittenTable {

@@ -44,9 +44,12 @@ pub(crate) struct AssessArgs {
     /// Let the report hold the literals of statements, and the keys of rows that do not fit
     #[arg(long)]
     show_literals: bool,
-    /// Time for each part: the scan of values, preparing statements, the replay, confirming its differences
+    /// Time for each part: the scan of values, preparing statements, planning them, the replay, confirming its differences
     #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "60s")]
     budget: Duration,
+    /// Megabytes per second that the copy will reach, as measured in a trial; by default 10 are assumed
+    #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u32).range(1..))]
+    copy_rate: Option<u32>,
     /// Also write the report as a page that needs nothing else
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -75,6 +78,7 @@ impl AssessArgs {
             with_literals: self.show_literals,
             budget_seconds: u32::try_from(self.budget.as_secs().max(1)).unwrap_or(u32::MAX),
             with_html: self.html.is_some(),
+            copy_bytes_per_second: u64::from(self.copy_rate.unwrap_or(0)) * 1_000_000,
             ..AssessProjectRequest::default()
         })
     }

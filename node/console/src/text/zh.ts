@@ -282,6 +282,8 @@ export const zh = {
   Blocker: "阻塞项",
   "Blockers: {0}": "阻塞项：{0}",
   "Download the report": "下载报告",
+  "Expected copy rate in MB/s": "预计复制速率（MB/s）",
+  "If empty, 10 is assumed.": "留空则按 10 估算。",
   "Finds what will stop the migration or the application. It may take some minutes.":
     "查找会导致迁移或应用失败的问题，可能需要几分钟。",
   "Grants at the destination": "目标端授权语句",

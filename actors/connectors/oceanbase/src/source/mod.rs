@@ -38,6 +38,7 @@ use oms_mysql::{
 };
 pub(crate) use operations::redefined_by_others;
 use selection::SelectionHistory;
+pub(crate) use statement::{HIDDEN, WHOLE_WITH_HIDDEN, quoted};
 
 use crate::{
     reader::{OceanBaseReader, SnapshotProvider},

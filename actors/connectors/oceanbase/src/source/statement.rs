@@ -14,8 +14,9 @@ use super::past::RetainedRows;
 /// refused when it is asked for that moment, with the error of a table that was redefined.
 const WHOLE: &str = "/*+ FULL(n) FULL(o) */ ";
 /// The key that OceanBase gives to rows of tables without one, and what shows it.
-const HIDDEN: &str = "__pk_increment";
-const WHOLE_WITH_HIDDEN: &str = "/*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
+pub(crate) const HIDDEN: &str = "__pk_increment";
+pub(crate) const WHOLE_WITH_HIDDEN: &str =
+    "/*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
 const WHOLE_BY_DELTA: &str = "/*+ FULL(d) FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
 /// What makes a read of one moment with a condition on `ora_rowscn` a delta scan: only when it is selected does the kernel
 /// read the changes alone, and rows that are gone with them. `N`: the row is there; `O`: it is gone.
@@ -96,7 +97,7 @@ fn is_beside(column: &Column) -> bool {
     )
 }
 
-fn quoted(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }
 

@@ -10,7 +10,7 @@ import { count } from "../../text/format";
 import { t } from "../../text/translate";
 import { Code } from "../../ui/Code";
 import { ErrorBox } from "../../ui/ErrorBox";
-import { Check } from "../../ui/Fields";
+import { Check, Field } from "../../ui/Fields";
 import { Card, Empty } from "../../ui/Layout";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
@@ -94,9 +94,12 @@ function ReportView({ report }: { report: Report }): ReactNode {
 export function Assessment({ spec, project }: { spec?: ProjectSpec; project?: string }): ReactNode {
   const [replay, setReplay] = useState(false);
   const [withLiterals, setWithLiterals] = useState(false);
+  const [rate, setRate] = useState("");
+  const copyBytesPerSecond = BigInt(rate || 0) * 1_000_000n;
   const may = useMay("write");
   const call = useMutation({
-    mutationFn: () => projects.assessProject({ spec, project, replay, withLiterals, withHtml: true }),
+    mutationFn: () =>
+      projects.assessProject({ spec, project, replay, withLiterals, copyBytesPerSecond, withHtml: true }),
     gcTime: 0,
   });
   const html = call.data?.html;
@@ -125,6 +128,16 @@ export function Assessment({ spec, project }: { spec?: ProjectSpec; project?: st
         )
       }
     >
+      {may && (
+        <Field
+          label={t("Expected copy rate in MB/s")}
+          hint={t("If empty, 10 is assumed.")}
+          inputMode="numeric"
+          maxLength={6}
+          value={rate}
+          onChange={(text) => setRate(text.replace(/\D/g, ""))}
+        />
+      )}
       {call.error && <ErrorBox problem={problemOf(call.error)} />}
       {call.data ? (
         <ReportView report={call.data} />

@@ -1,6 +1,8 @@
 //! Checks an application's statements against the destination. `node/docs/design/assessment.md` has the argument.
 
 mod digest;
+mod full_text;
+mod planning;
 mod prepare;
 mod proven_read;
 mod recorded;
@@ -11,11 +13,11 @@ mod statement;
 use async_trait::async_trait;
 use oms_connector::{ApplicationCheck, Workload};
 use oms_core::Failure;
-use oms_mysql::connection::Side;
+use oms_mysql::connection::{Flavor, Side};
 use oms_plan::Findings;
 use oms_proto::v1::FindingSeverity;
 
-use self::{prepare::Preparation, session::ApplicationSession};
+use self::{planning::Planning, prepare::Preparation, session::ApplicationSession};
 use crate::route::MysqlFamilyRoute;
 
 /// The key of findings about preparing statements.
@@ -34,19 +36,37 @@ impl ApplicationCheck for MysqlFamilyRoute {
             recorded = recorded::read(&mut source.server, workload.names, findings).await?;
             given = &recorded;
         }
-        let statements = statement::select(given, workload, source.dialect, findings);
+        let mut statements = statement::select(given, workload, source.dialect, findings);
         if statements.is_empty() {
             return Ok(());
         }
         let opening = ApplicationSession::open(&self.destination.endpoint, Side::Destination);
         let mut destination = Box::pin(opening).await?;
+        let distinct = statements.len();
+        // MySQL and MariaDB have all operators.
+        if destination.server.info.flavor == Flavor::OceanBase {
+            let endpoint = &self.destination.endpoint;
+            Box::pin(full_text::check(
+                endpoint,
+                &mut statements,
+                source.dialect,
+                findings,
+            ))
+            .await;
+        }
         let mut preparation = Box::pin(Preparation::new(&mut source, &mut destination, workload)).await?;
-        let accepted = Box::pin(preparation.run(&statements, findings)).await?;
+        let prepared = Box::pin(preparation.run(&statements, findings)).await?;
         let routines = preparation.into_routines();
+        let mut planning = Planning {
+            source: &mut source,
+            destination: &mut destination,
+            workload,
+            routines: &routines,
+        };
+        let accepted = Box::pin(planning.run(prepared, findings)).await?;
         let title = format!(
-            "the destination prepares {} of the application's {} distinct statements",
-            accepted.len(),
-            statements.len()
+            "the destination accepts {} of the application's {distinct} distinct statements",
+            accepted.len()
         );
         findings.entry(FindingSeverity::Note, STATEMENTS, &title);
         if let Some(lag) = workload.replay_lag {

@@ -21,15 +21,17 @@ use crate::{
     server::StatementRefusal,
 };
 
-const SYNTAX: [u16; 2] = [1064, 1149];
+pub(super) const SYNTAX: [u16; 2] = [1064, 1149];
 /// A privilege is missing. Servers say so after they have parsed the statement.
 pub(super) const DENIED: [u16; 5] = [1044, 1142, 1143, 1227, 1370];
 const NO_TABLE: [u16; 5] = [1046, 1049, 1051, 1109, 1146];
 const NO_ROUTINE: [u16; 3] = [1305, 1370, 1630];
 /// A character set, variable, feature or collation is missing, whatever the tables are.
-const NO_FEATURE: [u16; 4] = [1115, 1193, 1235, 1273];
+pub(super) const NO_FEATURE: [u16; 4] = [1115, 1193, 1235, 1273];
+/// An index that a hint names, or a FULLTEXT index, is missing.
+const NO_INDEX: [u16; 2] = [1176, 1191];
 /// Further errors whose messages quote only names.
-const OF_NAMES: [u16; 6] = [1052, 1054, 1055, 1093, 1176, 1582];
+const OF_NAMES: [u16; 7] = [1052, 1054, 1055, 1093, 1176, 1191, 1582];
 /// The statement may work without being prepared.
 const NOT_PREPARABLE: [u16; 3] = [1295, 1390, 1461];
 
@@ -200,6 +202,11 @@ impl<'a> Preparation<'a> {
             Verdict::Unknown(
                 "statements on tables that the destination does not have yet, apart from their syntax and functions",
                 "Assess again after the schema migration.",
+            )
+        } else if NO_INDEX.contains(&code) && self.workload.awaits_indexes {
+            Verdict::Unknown(
+                "statements that need an index which the destination may not have yet",
+                "Assess again when the postponed indexes are created.",
             )
         } else if NO_ROUTINE.contains(&code) && !names.is_disjoint(&self.routines) {
             Verdict::Unknown(

@@ -56,24 +56,10 @@ pub(super) struct ProvenRead {
 impl ProvenRead {
     /// `None`: it cannot be proven. `routines` are the names of stored routines, in lower case.
     pub(super) fn of(statement: &str, dialect: Dialect, routines: &BTreeSet<String>) -> Option<Self> {
-        // Servers disagree on which versioned comments they execute.
-        if statement.contains("/*!") || statement.contains("/*M!") {
-            return None;
-        }
-        let (mut text, mut end) = (String::new(), 0);
-        let given = tokens(statement, dialect)?;
-        for token in &given {
-            if token.start > end && !text.is_empty() {
-                text.push(' ');
-            }
-            text.push_str(token.text);
-            end = token.end();
-        }
-        // What is proven is the text that is sent. Joining may have made a comment of two dashes.
+        let text = without_comments(statement, dialect)?;
         let all = tokens(&text, dialect)?;
         let first = all.iter().find(|token| !token.is("("))?;
-        let is_same = all.iter().map(|t| t.text).eq(given.iter().map(|t| t.text));
-        if !is_same || !(first.is("SELECT") || first.is("WITH")) {
+        if !(first.is("SELECT") || first.is("WITH")) {
             return None;
         }
         let (mut is_deterministic, mut is_ordered, mut limit, mut depth) = (true, false, None, 0usize);
@@ -144,6 +130,27 @@ impl ProvenRead {
         }
         read
     }
+}
+
+/// The statement's tokens alone. `None` if a server might read other tokens in it.
+pub(super) fn without_comments(statement: &str, dialect: Dialect) -> Option<String> {
+    // Servers disagree on which versioned comments they execute.
+    if statement.contains("/*!") || statement.contains("/*M!") {
+        return None;
+    }
+    let (mut text, mut end) = (String::new(), 0);
+    let given = tokens(statement, dialect)?;
+    for token in &given {
+        if token.start > end && !text.is_empty() {
+            text.push(' ');
+        }
+        text.push_str(token.text);
+        end = token.end();
+    }
+    // What is proven is the text that is sent. Joining may have made a comment of two dashes.
+    let all = tokens(&text, dialect)?;
+    let is_same = all.iter().map(|t| t.text).eq(given.iter().map(|t| t.text));
+    is_same.then_some(text)
 }
 
 fn tokens(text: &str, dialect: Dialect) -> Option<Vec<Token<'_>>> {

@@ -1,4 +1,4 @@
-//! A session that is set up like an application's, and prepares or reads.
+//! A session that is set up like an application's, and prepares, plans or reads.
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
@@ -126,6 +126,22 @@ impl ApplicationSession {
             conn.close(prepared).await
         };
         answered(preparing, side).await
+    }
+
+    /// Has a statement planned, in a read-only transaction of its own. `None`: the server has no such transactions.
+    pub(super) async fn explain(
+        &mut self,
+        database: &str,
+        text: &str,
+    ) -> Result<Option<Result<(), StatementRefusal>>, Failure> {
+        self.enter(database).await?;
+        if self.server.execute("START TRANSACTION READ ONLY").await?.is_err() {
+            return Ok(None);
+        }
+        let (side, explain) = (self.server.side, format!("EXPLAIN {text}"));
+        let answer = answered(checksum(&mut self.server.conn, &explain), side).await?;
+        self.require("ROLLBACK").await?;
+        Ok(Some(answer.map(drop)))
     }
 
     /// Has the server end every later statement after [`READ_LIMIT`].

@@ -4,6 +4,7 @@
 mod findings;
 mod refusals;
 mod scratch;
+mod search_operators;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,6 +25,7 @@ use crate::{
 use findings::Findings;
 pub(crate) use refusals::recorded as recorded_refusals;
 use scratch::{ScratchTable, obstacle};
+pub(crate) use search_operators::refused as refused_search_operators;
 
 /// What a rehearsal needs on `omsnode_meta`. Without DROP it would leave its table behind.
 const PRIVILEGES: [&str; 7] = ["SELECT", "INSERT", "DELETE", "CREATE", "ALTER", "INDEX", "DROP"];

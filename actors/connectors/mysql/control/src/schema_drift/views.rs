@@ -382,20 +382,48 @@ pub(super) async fn list_changed(
                 continue;
             }
             let former = known.remove(&object.name).map(|b| b.source_checksum);
-            match (former, existing_view(&mut server, &object.name).await?) {
-                (Some(former), ExistingView::Present(_, sum)) if former == sum || former == 0 => {}
-                (Some(_), _) => changed.push((object.name, "changed")),
-                (None, _) if were_listed.contains(&object.name.table.to_lowercase()) => {}
-                (None, _) => changed.push((object.name, "created")),
-            }
+            let present = match existing_view(&mut server, &object.name).await? {
+                ExistingView::Present(_, sum) => Some(sum),
+                ExistingView::Absent | ExistingView::Unreadable => None,
+            };
+            let was_listed = were_listed.contains(&object.name.table.to_lowercase());
+            changed.extend(change_of(former, present, was_listed).map(|change| (object.name, change)));
         }
     }
-    changed.extend(known.into_keys().map(|view| (view, "dropped")));
-    for (view, verb) in changed {
+    changed.extend(known.into_keys().map(|view| (view, "was dropped")));
+    for (view, change) in changed {
         let why = format!(
-            "it was {verb} at the source since the switchover, and is not translated for the destination"
+            "it {change} at the source since the switchover, and is not translated for the destination"
         );
         found.open(item_name("view", &view, ""), &why, &[]);
     }
     Ok(())
+}
+
+/// What has happened to an existing view, by its checksums at the switchover and now. A checksum that is not known proves nothing.
+fn change_of(former: Option<u32>, present: Option<u32>, was_listed: bool) -> Option<&'static str> {
+    match (former, present) {
+        (None, _) if !was_listed => Some("was created"),
+        (None | Some(0), _) | (_, None) => Some("may have been changed"),
+        _ => (former != present).then_some("was changed"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::change_of;
+
+    #[test]
+    fn only_a_view_with_its_former_checksum_is_unchanged() {
+        for (former, present, was_listed, expected) in [
+            (Some(7), Some(7), true, None),
+            (Some(7), Some(8), true, Some("was changed")),
+            (None, Some(8), false, Some("was created")),
+            (None, Some(8), true, Some("may have been changed")),
+            (Some(0), Some(8), true, Some("may have been changed")),
+            (Some(7), None, true, Some("may have been changed")),
+        ] {
+            assert_eq!(change_of(former, present, was_listed), expected);
+        }
+    }
 }

@@ -1,0 +1,59 @@
+//! Tries the operators of boolean full-text search on a scratch table.
+
+use std::collections::BTreeSet;
+
+use oms_core::{Failure, TableName, codes};
+use oms_mysql::connection::{Endpoint, Side};
+
+use super::{
+    is_not_supported, missing_grant,
+    scratch::{ScratchTable, obstacle},
+};
+use crate::server::ServerSession;
+
+/// MySQL's operators, each with a search that uses it.
+const SEARCHES: [(char, &str); 9] = [
+    ('+', "+word"),
+    ('-', "word -other"),
+    ('(', "(word other)"),
+    ('"', "\"word other\""),
+    ('*', "word*"),
+    ('>', ">word"),
+    ('<', "<word"),
+    ('~', "~word"),
+    ('@', "\"word other\" @3"),
+];
+
+/// The operators that a destination refuses. None if it has no FULLTEXT index, which the schema plan reports.
+pub(crate) async fn refused(destination: &Endpoint) -> Result<BTreeSet<char>, Failure> {
+    let mut server = Box::pin(ServerSession::open(destination, Side::Destination)).await?;
+    if let Some(grant) = missing_grant(&mut server).await? {
+        let words = format!("the account may not create and drop a scratch table; run {grant}");
+        return Err(Failure::new(codes::dst::PRIVILEGE_MISSING, words));
+    }
+    let scratch = ScratchTable::reserve(&mut server, oms_plan::server_id("search operators")).await?;
+    let tried = try_all(&mut server, &scratch.name).await;
+    scratch.remove(&mut server).await?;
+    tried
+}
+
+async fn try_all(server: &mut ServerSession, table: &TableName) -> Result<BTreeSet<char>, Failure> {
+    let mut refused = BTreeSet::new();
+    let create = format!("CREATE TABLE {table} (a TEXT, FULLTEXT KEY k (a))");
+    match server.execute(&create).await? {
+        Ok(()) => {}
+        Err(refusal) if is_not_supported(&refusal) => return Ok(refused),
+        Err(refusal) => return Err(obstacle(refusal)),
+    }
+    for (operator, search) in SEARCHES {
+        let query = format!("SELECT 1 FROM {table} WHERE MATCH (a) AGAINST ('{search}' IN BOOLEAN MODE)");
+        match server.execute(&query).await? {
+            Ok(()) => {}
+            Err(refusal) if is_not_supported(&refusal) => {
+                refused.insert(operator);
+            }
+            Err(refusal) => return Err(obstacle(refusal)),
+        }
+    }
+    Ok(refused)
+}

@@ -119,9 +119,16 @@ async fn urls_are_assessed_before_anything_exists() {
             "{key}: {report:#?}"
         );
     }
+    assert!(
+        report.findings.iter().any(|f| f.key == "TIME_ZONE"),
+        "{report:#?}"
+    );
+    // Reverse replication writes at the source, too.
     for grants in [&report.source_grants, &report.destination_grants] {
         assert!(
-            grants.iter().any(|grant| grant.contains("`shop`.*")),
+            grants
+                .iter()
+                .any(|grant| grant.contains("INSERT") && grant.contains("`shop`.*")),
             "{grants:?}"
         );
     }
@@ -156,6 +163,8 @@ async fn a_project_replays_only_reads_under_its_new_names() {
         "USE shop",
         "CREATE TABLE t (id INT PRIMARY KEY, n VARCHAR(9), c INT)",
         "INSERT INTO t VALUES (1, 'a', 1), (2, 'b', 1), (3, 'c', 1)",
+        "CREATE TABLE grown (id INT PRIMARY KEY)",
+        "INSERT INTO grown VALUES (1)",
     ])
     .await
     .unwrap();
@@ -166,6 +175,11 @@ async fn a_project_replays_only_reads_under_its_new_names() {
     verified.await.unwrap();
     let (exit, report) = assess(node, &["--project", "test"]);
     assert_eq!((exit, report.blockers), (Some(0), 0), "{report:#?}");
+    let printed = node.client(&["assess", "--project", "test"]).unwrap();
+    assert!(
+        printed.contains("VERSION") && printed.contains("`store`.*"),
+        "{printed}"
+    );
 
     let folder = tempfile::tempdir().unwrap();
     let (general, slow) = (folder.path().join("general.log"), folder.path().join("slow.log"));
@@ -181,6 +195,7 @@ async fn a_project_replays_only_reads_under_its_new_names() {
         "SELECT n FROM shop.t WHERE id = 1",
         "SELECT id, n FROM t ORDER BY c LIMIT 2",
         "SELECT SUM(id) FROM t",
+        "SELECT MIN(a.id * b.id + c.id) FROM grown a, grown b, grown c",
         "SELECT RAND(), id FROM t",
         "SELECT c FROM t FOR UPDATE",
         "UPDATE t SET c = c + 1 WHERE id = 3",
@@ -196,6 +211,10 @@ async fn a_project_replays_only_reads_under_its_new_names() {
         .query_drop("INSERT INTO store.t VALUES (9, 'z', 9)")
         .await
         .unwrap();
+    // The join has the same result there, from eight million rows.
+    let grow = "INSERT INTO store.grown WITH RECURSIVE s (n) AS (SELECT 2 UNION ALL SELECT n + 1 FROM s WHERE n < 200) \
+                SELECT n FROM s";
+    there.query_drop(grow).await.unwrap();
 
     for log in [general, slow] {
         let (exit, report) = assess(node, &["--project", "test", "--log", log, "--replay"]);
@@ -211,6 +230,8 @@ async fn a_project_replays_only_reads_under_its_new_names() {
             ("OMS-PRECHECK-0005", 1),
             "{report:#?}"
         );
+        let slower = expect(&report, Warning, "REPLAY", "grown");
+        assert_ne!(slower.code, differing.code, "{report:#?}");
         for unchecked in ["RAND()", "FOR UPDATE", "UPDATE t"] {
             expect(&report, NotChecked, "REPLAY", unchecked);
         }

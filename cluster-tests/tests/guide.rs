@@ -156,7 +156,7 @@ async fn the_migration_guide_works_as_written() {
     Box::pin(migrate_switches_over(&scenario, exported)).await;
 }
 
-/// With a trigger, and a default that OceanBase cannot keep.
+/// With a trigger, and a default that only a trigger can give at OceanBase.
 async fn migrate_switches_over(scenario: &Scenario, exported: &str) {
     let (source, destination) = (&scenario.source, &scenario.destination);
     let directory = tempfile::tempdir().unwrap();

@@ -118,6 +118,8 @@ async fn write_at(server: &Server, bank: &str) -> Bank {
 
 async fn there_and_back(destination: ServerKind) {
     let mut scenario = two_ends(destination).await;
+    let notes = "CREATE TABLE first.notes (id INT PRIMARY KEY, note TEXT NOT NULL DEFAULT 'none')";
+    sql(&scenario.source, &[notes]).await;
     scenario.launch(scenario.spec(&BANKS)).await.unwrap();
     let forward = scenario.project.clone();
     forward
@@ -136,11 +138,28 @@ async fn there_and_back(destination: ServerKind) {
     let mut there = scenario.destination.client().await.unwrap();
     Bank::judge(&mut there, BANKS[0], Some(first)).await.unwrap();
 
+    // OceanBase gives the default by a trigger.
+    sql(
+        &scenario.destination,
+        &["INSERT INTO first.notes (id) VALUES (1)"],
+    )
+    .await;
+
     // The destination is what applications use, and then no more.
     let writer = write_at(&scenario.destination, BANKS[1]).await;
     let second = switch(&mut scenario, &back, writer, false).await;
     let mut here = scenario.source.client().await.unwrap();
     Bank::judge(&mut here, BANKS[1], Some(second)).await.unwrap();
+
+    // That trigger has not come back, and is not left to change replicated rows.
+    let triggers = "SELECT COUNT(*) FROM information_schema.triggers WHERE trigger_schema = 'first' AND event_object_table = 'notes'";
+    for client in [&mut here, &mut there] {
+        assert_eq!(client.query_count(triggers).await.unwrap(), 0);
+    }
+    let nullable = "SELECT is_nullable FROM information_schema.columns \
+                    WHERE table_schema = 'first' AND table_name = 'notes' AND column_name = 'note'";
+    assert_eq!(here.query_one(nullable).await.unwrap().as_deref(), Some("NO"));
+    sql(&scenario.source, &["INSERT INTO first.notes (id) VALUES (2)"]).await;
 
     // The first direction runs again.
     let third = write_at(&scenario.source, BANKS[2]).await.stop().await.unwrap();
@@ -158,6 +177,37 @@ async fn there_and_back(destination: ServerKind) {
     assert!(list.contains("test (forward)"), "{list}");
     let running = again.get(&scenario.node).await.unwrap();
     assert_eq!(running.reverse_of, back.get(&scenario.node).await.unwrap().id);
+
+    let mut rows = 2;
+    if matches!(destination, ServerKind::SeekDb) {
+        // A further switchover restores the trigger.
+        command(
+            &scenario,
+            &[
+                "start",
+                &again.name,
+                "--max-lag",
+                "120",
+                "--set-read-only",
+                "--no-reverse",
+                "test",
+                "--watch",
+            ],
+        );
+        assert_eq!(
+            again.get(&scenario.node).await.unwrap().state(),
+            ProjectState::Finished
+        );
+        sql(
+            &scenario.destination,
+            &["INSERT INTO first.notes (id) VALUES (3)"],
+        )
+        .await;
+        rows += 1;
+    }
+    let defaults = "SELECT COUNT(*) FROM first.notes WHERE note = 'none'";
+    assert_eq!(here.query_count(defaults).await.unwrap(), 2);
+    assert_eq!(there.query_count(defaults).await.unwrap(), rows);
 }
 
 #[tokio::test(flavor = "multi_thread")]

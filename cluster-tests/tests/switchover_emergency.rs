@@ -22,10 +22,13 @@ async fn captured_changes_constraints_and_routines_arrive_without_the_source() {
         "CREATE PROCEDURE put(k INT) INSERT INTO parent (n) VALUES (k)",
         "CREATE EVENT tidy ON SCHEDULE EVERY 1 DAY DO DO 1",
         "CREATE SEQUENCE numbers",
+        "CREATE TABLE tickets (id INT PRIMARY KEY AUTO_INCREMENT) AUTO_INCREMENT = 500",
     ];
     sql(&s.source, &setup).await;
     sql(&s.destination, &[grant]).await;
     launch(&s, "databases: [d]");
+    // No row implies this counter, so only the kept definitions can bring it back.
+    sql(&s.destination, &["ALTER TABLE d.tickets AUTO_INCREMENT = 1"]).await;
 
     // The source dies during a switchover of a paused project, and the node has to start without it.
     ends(
@@ -65,6 +68,11 @@ async fn captured_changes_constraints_and_routines_arrive_without_the_source() {
     )
     .await;
     assert_eq!(rows, "101 101 208");
+    sql(&s.destination, &["INSERT INTO d.tickets VALUES (NULL)"]).await;
+    assert_eq!(
+        value(&s.destination, "SELECT id >= 500 FROM d.tickets").await,
+        "1"
+    );
     let mut client = s.destination.client().await.unwrap();
     assert!(
         client

@@ -3,6 +3,8 @@
 use oms_proto::v1::{StepKind, StepState, Switchover, SwitchoverState};
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 
+use crate::stop_advice::ends;
+
 /// Runs `project switchover` with these words.
 fn switch(scenario: &Scenario, words: &[&str]) -> String {
     scenario
@@ -85,6 +87,8 @@ async fn views_follow_to_oceanbase_and_back_and_losses_wait_before_the_stop() {
         &["start", "test", "--set-read-only", "--watch", "--timeout", "3m"],
     );
     assert!(said.contains("OMS-SWITCH-0011 default/d.t.note"), "{said}");
+    let until_done = "project switchover show test --until done --timeout 3m";
+    ends(5, &scenario, until_done);
     assert_eq!(answer(&mut old, "SELECT @@read_only + 0").await, "0");
     assert_eq!(answer(&mut new, "SELECT n FROM d.added").await, "2");
     old.query_drop("CREATE OR REPLACE VIEW d.changed AS SELECT id FROM d.t WHERE id > 2")
@@ -94,7 +98,7 @@ async fn views_follow_to_oceanbase_and_back_and_losses_wait_before_the_stop() {
         &scenario,
         &["accept", "test", "default/d.t.note", "view-security/d.invoked"],
     );
-    switch(&scenario, &["show", "test", "--watch", "--timeout", "3m"]);
+    ends(0, &scenario, until_done);
     let switchover = last(&scenario, "test").await;
     assert_eq!(switchover.state(), SwitchoverState::Done, "{switchover:#?}");
     assert_eq!(

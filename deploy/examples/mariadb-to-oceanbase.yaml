@@ -67,6 +67,8 @@ schema:
   indexes_with_tables: false
   # Leave generated columns generated, even if the destination may compute other values than the source.
   keep_generated_columns: false
+  # The feature level whose conversions the project uses. With 0, the cluster's when the project is created.
+  conversion_level: 0
   # Leave foreign keys or views out.
   omit_foreign_keys: false
   omit_views: false
@@ -137,6 +139,8 @@ incremental:
   both_ways: false
   # Add no temporary index to large tables without a key at the destination; each UPDATE and DELETE then scans its table.
   scan_keyless_tables: false
+  # From PostgreSQL: set REPLICA IDENTITY FULL for the tables that need it, and undo that at the release.
+  set_replica_identity: false
 
 verify:
   concurrency: normal
@@ -160,6 +164,13 @@ verify:
 
 # Where the source is HBase: hbase-to-obkv.yaml.
 # hbase: { max_versions: 3 }
+
+# Where the source is PostgreSQL: columns that refer to large objects, and rules for values that the destination's types lack.
+# values:
+#   large_objects: [public.attachment.content]
+#   rules:
+#     - { type: timestamptz, action: clamp }
+#     - { column: public.line.share, convert_to: text }
 
 # Where the destination is a Kafka cluster, how changes become messages: mariadb-to-kafka.yaml.
 # kafka: { format: default }

@@ -116,6 +116,8 @@ pub enum Feature {
     CycleCheck,
     /// Generated columns that the destination computes differently take the source's values.
     CopiedGeneratedColumns,
+    /// Conversions keep defaults by triggers, and PostgreSQL's unique indexes and generated columns.
+    KeptBehaviour,
     /// A recopy adds full import to a reverse project or a stream whose rows cannot be decoded.
     LateFullImport,
     /// Single tables are parked, copied again and rebuilt while the others flow.
@@ -183,6 +185,7 @@ impl Feature {
             | Self::LateVerification
             | Self::DdlWithMergedTables
             | Self::CopiedGeneratedColumns
+            | Self::KeptBehaviour
             | Self::CycleCheck => 8,
         }
     }

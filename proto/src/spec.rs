@@ -23,6 +23,16 @@ impl ProjectSpec {
             .is_some_and(|i| i.ddl() == DdlSynchronization::Columns)
     }
 
+    /// Adds the columns that `values.large_objects` lacks. Without any, the section is not created.
+    pub fn add_large_objects(&mut self, columns: &[String]) {
+        for column in columns {
+            let named = &mut self.values.get_or_insert_default().large_objects;
+            if !named.contains(column) {
+                named.push(column.clone());
+            }
+        }
+    }
+
     /// Whether DDL of the source is replicated.
     pub fn replicates_ddl(&self) -> bool {
         self.incremental

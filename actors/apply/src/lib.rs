@@ -26,6 +26,6 @@ pub use import::{
 };
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,
-    FailureMemory, RowByRowClaim, SyncConfig, SyncEnd, SyncPlan, Synchronizer, WatermarkTracker,
-    resume_or_initialize,
+    FailureMemory, ReselectScope, RowByRowClaim, SyncConfig, SyncEnd, SyncPlan, Synchronizer,
+    WatermarkTracker, resume_or_initialize,
 };

@@ -119,6 +119,32 @@ fn partial_images_take_the_missing_from_before_or_stop() {
 }
 
 #[test]
+fn changes_without_old_unique_values_keep_their_order() {
+    let columns = [("id", int()), ("u", int())];
+    let plain = table("t", &columns, &[("PRIMARY", &[0]), ("u", &[1])]);
+    let mut functional = TableSchema::clone(&table("f", &columns, &[("PRIMARY", &[0]), ("u", &[1])]));
+    functional.keys[1].parts[0].column = None;
+    let tables = pairs(&[plain, Arc::new(functional)]);
+    let f = Fixture(KeyExtractor::new(&tables, &[]).with_unlogged_keys());
+    let insert = |n, id, u| op(n, None, Some(&[Int(id), Int(u)]));
+    for n in [0, 1] {
+        let update = op(n, Some(&[Int(1), Absent]), Some(&[Int(1), Int(6)]));
+        let delete = op(n, Some(&[Int(2), Absent]), None);
+        let replayed = RowOp {
+            mode: ApplyMode::Safe,
+            ..delete.clone()
+        };
+        for change in [&update, &delete, &replayed] {
+            assert!(f.conflict(change, &insert(n, 3, 5)));
+            assert!(!f.conflict(change, &insert(1 - n, 3, 5)));
+        }
+        assert!(f.conflict(&update, &delete));
+    }
+    assert!(!f.conflict(&insert(0, 1, 5), &insert(0, 2, 6)));
+    assert!(f.conflict(&insert(1, 1, 5), &insert(1, 2, 6)));
+}
+
+#[test]
 fn all_changes_of_a_table_without_a_key_conflict() {
     let t = table("t", &[("a", int()), ("b", text("utf8mb4_general_ci"))], &[]);
     let other = table("other", &[("a", int()), ("b", text("utf8mb4_general_ci"))], &[]);

@@ -245,6 +245,18 @@ impl MessageSettings {
         self.has_ddl() || self.has_truncate_event()
     }
 
+    /// Whether the old row must be known in all columns: the format states all of it, or a schema requires its values.
+    pub fn needs_old_rows(&self) -> bool {
+        match self.format {
+            Format::Canal => false,
+            Format::Maxwell => self.dialect != Dialect::Upstream,
+            Format::Debezium | Format::DebeziumFlatten | Format::DebeziumSmt => {
+                self.schema != SchemaBlock::None || self.encoding != Encoding::Json
+            }
+            Format::Default | Format::DefaultWithSchema | Format::DataworksV2 | Format::Shareplex => true,
+        }
+    }
+
     /// What Debezium calls its connector for the source.
     pub(crate) fn connector(&self) -> &'static str {
         match self.db_type {

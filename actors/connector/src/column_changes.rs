@@ -28,6 +28,9 @@ pub trait ColumnChanges: Send + Sync {
     /// position. Under `incremental.ddl: follow` the Store does that by itself. Idempotent.
     async fn accept(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure>;
 
+    /// Returns why a copy of this new or changed table would lack data, so that it needs the user's decision. Read-only.
+    async fn copy_obstacle(&self, table: &TableName) -> Result<Option<Failure>, Failure>;
+
     /// Whether the Store has taken these tables into its capture.
     async fn captures(&self, tables: &[TableName]) -> Result<bool, Failure>;
 

@@ -4,7 +4,7 @@ use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{Capabilities, Failure};
-use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind, ServerFacts, SourceWrites};
+use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind, ServerFacts, SourceWrites, ValueOptions};
 
 use crate::{
     Credentials, DataSource, DestinationDatabase, GrantRequest, LinkProbe, Queue, Route, SourceDatabase,
@@ -84,6 +84,12 @@ pub trait Database: Any + Send + Sync {
     /// Opens a connection for measuring the network, or returns `None` if this kind has no suitable statement.
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {
         Ok(None)
+    }
+
+    /// Returns this data source with its columns and values converted in every role. Must be `Some` if and only if
+    /// [`Capabilities::converts_values`] is set.
+    fn with_values(&self, _options: &ValueOptions) -> Option<Arc<dyn Database>> {
+        None
     }
 
     /// The source role: reading rows and changes.

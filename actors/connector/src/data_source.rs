@@ -32,6 +32,15 @@ impl DataSource {
         &self.descriptor.capabilities
     }
 
+    /// The data source as a project sees it: with the section `values` of its spec applied.
+    pub fn for_project(mut self, spec: &v1::ProjectSpec) -> Self {
+        let options = spec.values.as_ref();
+        if let Some(database) = options.and_then(|options| self.database.with_values(options)) {
+            self.database = database;
+        }
+        self
+    }
+
     /// The connector's own type, for a route that knows it.
     pub fn downcast<T: Database>(&self) -> Option<&T> {
         (&*self.database as &dyn Any).downcast_ref()

@@ -16,6 +16,8 @@ pub struct SinkSettings {
     /// Safe mode overwrites only the row with the same key; another row with one of its unique values is `OMS-APPLY-0002`.
     /// For bidirectional replication of net changes, where that row was written at the destination and nothing brings it back.
     pub protects_other_rows: bool,
+    /// A transaction holds net changes, whose order is valid only for the source's own unique keys.
+    pub net_changes: bool,
     /// Tables without a key may get an index by which changed rows are found ([`Sink::drop_lookup_indexes`]).
     pub lookup_indexes: bool,
     /// The source's collations, by which the actions of foreign keys find their rows.

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    CapturedTables, CatalogObject, ClaimToken, Failure, LoopFilter, Position, PrecheckItem, PrecheckPlan,
-    PrecheckSide, ProjectId, Source, SqlDialect, TableName, TableSchema,
+    CapturedTables, CatalogObject, ClaimToken, Failure, LoopFilter, OldRowNeeds, Position, PrecheckItem,
+    PrecheckPlan, PrecheckSide, ProjectId, Source, SqlDialect, TableName, TableSchema,
 };
 use oms_plan::MessageOrigin;
 use oms_proto::{meta::ProjectRecord, v1::HbaseOptions};
@@ -28,6 +28,8 @@ pub struct SourceOptions {
     pub selection_changes: Vec<SelectionChange>,
     /// Rows become messages, so no table at a destination limits their values.
     pub for_messages: bool,
+    /// [`Source::prepare`] may alter tables so that they log these old values, until [`Source::release`].
+    pub alters_tables_for: Option<OldRowNeeds>,
     /// Row images that lack columns are delivered instead of refused.
     pub partial_rows: bool,
     /// Decoded DDL is converted for the destination, so it must be in MySQL's SQL.
@@ -69,6 +71,7 @@ impl Default for SourceOptions {
             tables: CapturedTables::these([]),
             selection_changes: Vec::new(),
             for_messages: false,
+            alters_tables_for: None,
             partial_rows: false,
             replicates_ddl: false,
             as_of: None,
@@ -101,6 +104,16 @@ pub trait SourceDatabase: Send + Sync {
     /// Does not connect yet.
     fn collator(&self) -> Option<Arc<dyn oms_core::Collator>> {
         None
+    }
+
+    /// Returns the columns of these tables that belong in `values.large_objects`, named as there. Read-only.
+    async fn large_object_columns(&self, _tables: &[TableName]) -> Result<Vec<String>, Failure> {
+        Ok(Vec::new())
+    }
+
+    /// Whether the server stores texts without checking that they are valid in their encoding.
+    async fn has_unchecked_text(&self) -> Result<bool, Failure> {
+        Ok(false)
     }
 
     /// Returns how published messages identify this source.

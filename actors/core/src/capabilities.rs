@@ -14,6 +14,8 @@ pub struct Capabilities {
     pub net_changes: bool,
     /// Its tables have no DDL and hold cells, which the section `hbase` of a spec describes.
     pub cells: bool,
+    /// It has values that other products lack, which the section `values` of a spec converts.
+    pub converts_values: bool,
     /// A change is the present content of a range of keys: a range delete, then the rows. One lane applies them, in safe mode.
     pub range_changes: bool,
     /// It sends changes until it hears that they are applied, and those that were lost with a node come again with other
@@ -37,6 +39,8 @@ pub struct Capabilities {
     pub column_changes: bool,
     /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
     pub logs_truncate: bool,
+    /// Its log may leave out large values that an update did not change. They are read from the table where they are needed.
+    pub omits_unchanged: bool,
     /// It keeps changes only for a reader that exists already, so no project can begin at an earlier position.
     pub needs_slot: bool,
     /// How omsnode's own writes are told from those of applications.
@@ -56,6 +60,7 @@ impl Capabilities {
         messages: None,
         net_changes: false,
         cells: false,
+        converts_values: false,
         range_changes: false,
         awaits_apply: false,
         upserts: false,
@@ -67,6 +72,7 @@ impl Capabilities {
         executes_ddl: false,
         column_changes: false,
         logs_truncate: false,
+        omits_unchanged: false,
         needs_slot: false,
         loop_prevention: LoopPrevention::None,
         replica_lag: false,

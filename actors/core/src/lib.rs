@@ -76,8 +76,8 @@ pub use name::{ObjectKind, ObjectName, TableName};
 pub use peer_position::PeerPosition;
 pub use position::{BinlogPosition, GtidState, LsnPosition, Position, ScnPosition, ScnStatement};
 pub use precheck::{
-    PRECHECK_KEYS, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps, Projection,
-    are_connected, listed,
+    OldRowNeeds, PRECHECK_KEYS, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
+    Projection, are_connected, listed,
 };
 pub use pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use progress::{CountersSnapshot, ProgressCounters};

@@ -28,6 +28,7 @@ pub fn check_spec(spec: &ProjectSpec, source: &Capabilities) -> Result<(), Failu
     full::check(spec, &mut problems);
     incremental::check(spec, &mut problems);
     crate::options::hbase::check(spec, &mut problems);
+    crate::options::values::check(spec, &mut problems);
     verify::check(spec, &mut problems);
     if let Some(rule) = &spec.conflicts {
         conflicts::check_conflicts(spec, rule, &mut problems);

@@ -46,6 +46,7 @@ pub(crate) fn spec_obstacle(
         parking(spec, source),
         replay(spec, source),
         hbase::against_ends(spec, source, destination),
+        crate::options::values::against_ends(spec, source, destination),
     ];
     problems.into_iter().flatten().next()
 }

@@ -13,6 +13,7 @@ mod findings;
 mod ids;
 mod messages;
 mod objects;
+mod old_rows;
 pub mod options;
 mod record;
 mod reverse;
@@ -33,6 +34,7 @@ pub use messages::{
     published, published_tables, published_to_rocketmq, resolved_rocketmq, topic_plan, topics,
 };
 pub use objects::{can_be_prepared, deferred, label, losses, summary};
+pub use old_rows::old_row_needs;
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, named_besides, reverse_record};
 pub use selection::{

@@ -114,7 +114,15 @@ impl FailedChangeSearch<'_> {
             (Err(failure), Some(op)) if is_about_a_row(&failure) => (failure, op),
             (Err(failure), _) => return Err(failure),
         };
-        let (Some(origin), Some(pair)) = (&op.origin, pairs.get(op.table as usize)) else {
+        // A constraint that is checked at the commit names its table, and no row.
+        let has_row = op.before.is_some() || op.after.is_some();
+        let pair = match has_row {
+            true => pairs.get(op.table as usize),
+            false => pairs
+                .iter()
+                .find(|pair| Some(&pair.source.name) == failure.table()),
+        };
+        let (Some(origin), Some(pair)) = (&op.origin, pair) else {
             return Ok(Some(failure));
         };
         let id = origin
@@ -131,7 +139,7 @@ impl FailedChangeSearch<'_> {
             transaction: origin.number,
             ..FailedChange::of(&op, pair, dialect, charsets)
         };
-        if let Err(why) = keep(&*self.claim, &change).await {
+        if has_row && let Err(why) = keep(&*self.claim, &change).await {
             context
                 .log
                 .warn(format!("the key of the failed change is not kept: {why}"));

@@ -79,6 +79,10 @@ impl EventSource for LogEventSource {
     async fn open(&self, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
         self.open_at(from, from.ends_polling_cycle()).await
     }
+
+    fn database(&self) -> Option<Arc<dyn Source>> {
+        Some(self.source.clone())
+    }
 }
 
 impl LogEventSource {

@@ -126,6 +126,11 @@ impl Assignment<'_> {
         let noted = facts(project, ComponentKind::IncrSync).filter(|_| forgets || accepted);
         let start = position(noted.as_ref().map(|f| f.applied.as_str()))?.unwrap_or(start);
         let filters_new_tables = spec.replicates_ddl() && spec.incremental.is_some_and(|i| i.dml.is_some());
+        let mut config = incremental::config(spec, source);
+        // The captured changes must be applied without the source.
+        if emergency_switchover(project).is_some() {
+            config.reselect = oms_apply::ReselectScope::Never;
+        }
         Ok(IncrSyncSettings {
             tables: mappings(project),
             start,
@@ -133,7 +138,7 @@ impl Assignment<'_> {
             safe_until: position(project.public.as_ref().map(|p| p.safe_mode_until.as_str()))?
                 .or(position(Some(&import.safe_until))?),
             snapshots: snapshots(project, &import)?,
-            config: incremental::config(spec, source),
+            config,
             log_project: shared_log::read_by(project),
             publishes: spec.publishes(),
             source_awaits_apply: source.awaits_apply,

@@ -77,9 +77,15 @@ impl ComponentFactory {
             id,
             project,
             component,
+            source: self
+                .metadata
+                .data_source(&state, &project.source_id)?
+                .for_project(&spec),
+            destination: self
+                .metadata
+                .data_source(&state, &project.destination_id)?
+                .for_project(&spec),
             spec,
-            source: self.metadata.data_source(&state, &project.source_id)?,
-            destination: self.metadata.data_source(&state, &project.destination_id)?,
         };
         match id.kind() {
             ComponentKind::Precheck => Ok(assignment.precheck()),

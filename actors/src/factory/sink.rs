@@ -23,6 +23,7 @@ impl Assignment<'_> {
             let settings = SinkSettings {
                 bidirectional: spec.is_bidirectional(),
                 protects_other_rows: spec.is_bidirectional() && self.source.capabilities().net_changes,
+                net_changes: self.source.capabilities().net_changes,
                 // An older node would leave the index behind.
                 lookup_indexes: !spec.incremental.is_some_and(|i| i.scan_keyless_tables)
                     && self.factory.metadata.state()?.supports(Feature::LookupIndexes),

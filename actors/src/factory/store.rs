@@ -5,7 +5,7 @@ use std::sync::Arc;
 use oms_connector::SourceOptions;
 use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, ProjectId};
 use oms_meta::{direction_ended, emergency_switchover, keeps_slot};
-use oms_plan::{captured_tables, facts, log_family, options::incremental, position};
+use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incremental, position};
 
 use super::{Assignment, full_import::sync_epoch, shared_log};
 use crate::{
@@ -35,7 +35,10 @@ impl Assignment<'_> {
         // A journal is read while changes are captured; markers only when they are decoded.
         let reads_journal =
             spec.is_bidirectional() && capabilities.loop_prevention == LoopPrevention::Journal;
+        let alters_tables = spec.incremental.is_some_and(|i| i.set_replica_identity);
+        let destination = self.destination.record.connection.as_ref();
         let source = self.source.as_source()?.source(SourceOptions {
+            alters_tables_for: alters_tables.then(|| old_row_needs(spec, &project.selection, destination)),
             tables: captured_tables(project),
             loop_filter: reads_journal.then(|| LoopFilter::of(id)),
             ..self.source_options(id.as_str())

@@ -16,7 +16,7 @@ async fn values_that_will_not_fit_are_found_in_every_chunk() {
     INSERT INTO amounts SELECT i, i, '2020-01-01' FROM generate_series(1, 4500) i;
     UPDATE amounts SET amount = 'NaN' WHERE id IN (1, 2000, 2001, 4500);
     CREATE TABLE names (name text PRIMARY KEY, gone int); INSERT INTO names VALUES (repeat('x', 900), 1), ('short', 1);
-    CREATE UNIQUE INDEX some_names ON names (gone) WHERE gone > 1;
+    CREATE UNIQUE INDEX some_names ON names (gone) WHERE hashint4(gone) > 1;
     CREATE FUNCTION one() RETURNS int LANGUAGE sql AS 'SELECT 1';
     CREATE TABLE keyless (day date); INSERT INTO keyless VALUES ('infinity')";
     let bed = Bed::start(16, ServerKind::MariaDb, statements).await;

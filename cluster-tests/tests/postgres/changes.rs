@@ -3,7 +3,7 @@
 use oms_proto::v1::{ObjectName, RemoveObjectsRequest};
 use oms_testbed::{Postgres, ServerKind};
 
-use super::Bed;
+use super::{Bed, reverse::omsnode};
 use crate::wording::{
     KEY_CHANGED, PARTITION_ATTACHED, PARTITION_DROPPED, PARTITION_TRUNCATED, RENAMED_TO, TABLE_DROPPED,
     TABLE_REWRITTEN, TYPE_CHANGED, VALUES_NOT_LOGGED,
@@ -17,6 +17,7 @@ async fn toast_truncate_and_partitions_are_applied() {
     let bed = Bed::usual(&format!("
     CREATE TABLE docs (id int PRIMARY KEY, n int, body text); INSERT INTO docs VALUES (1, 0, {LONG}), (2, 0, {LONG});
     CREATE TABLE whole (n int, body text); ALTER TABLE whole REPLICA IDENTITY FULL; INSERT INTO whole VALUES (0, {LONG});
+    CREATE TABLE users (id int PRIMARY KEY, email varchar(9) UNIQUE, body text); INSERT INTO users VALUES (1, 'a', {LONG}), (2, 'b', {LONG} || '2');
     CREATE TABLE stage (id int PRIMARY KEY); INSERT INTO stage SELECT generate_series(1, 100);
     CREATE TABLE child (extra int, PRIMARY KEY (id)) INHERITS (stage); INSERT INTO child VALUES (1, 1);
     CREATE TABLE sales (day int, id int, PRIMARY KEY (day, id)) PARTITION BY RANGE (day);
@@ -26,6 +27,10 @@ async fn toast_truncate_and_partitions_are_applied() {
     bed.migrate("").await;
     bed.run("UPDATE docs SET n = 1; UPDATE docs SET id = 3 WHERE id = 2; UPDATE whole SET n = 1")
         .await;
+    for (id, email) in [(1, 'c'), (2, 'a'), (1, 'b')] {
+        bed.run(&format!("UPDATE users SET email = '{email}' WHERE id = {id}"))
+            .await;
+    }
     bed.run("INSERT INTO stage VALUES (101); TRUNCATE ONLY stage; INSERT INTO stage VALUES (1), (101); UPDATE docs SET n = 2; \
  TRUNCATE ONLY stage, sales; INSERT INTO stage VALUES (1), (7); INSERT INTO sales VALUES (2, 102), (12, 103)").await;
     bed.run("CREATE TABLE sales_2 PARTITION OF sales FOR VALUES FROM (20) TO (30)")
@@ -35,12 +40,33 @@ async fn toast_truncate_and_partitions_are_applied() {
     for (columns, table) in [
         ("id, n, md5(body)", "docs"),
         ("n, md5(body)", "whole"),
+        ("id, email, md5(body)", "users"),
         ("*", "ONLY stage"),
         ("*", "child"),
         ("*", "sales"),
     ] {
         bed.assert_same(columns, table).await;
     }
+
+    // In safe mode a row may be missing, and the log has no unchanged TOAST values to create it with.
+    let mut destination = bed.destination.client().await.unwrap();
+    destination
+        .query_drop("DELETE FROM shop.users WHERE id = 1")
+        .await
+        .unwrap();
+    bed.run("UPDATE users SET email = 'd' WHERE id = 1; UPDATE users SET email = 'b' WHERE id = 2; UPDATE users SET id = 3 WHERE id = 2").await;
+    bed.assert_stops("OMS-APPLY-0001", &[]).await;
+    let soon = "parameter set alerts.high.failed_seconds=1 alerts.medium.failed_seconds=1 alerts.low.failed_seconds=1";
+    omsnode(&bed.node, 0, soon);
+    crate::table_states::until("the alert on the retained WAL", async || {
+        omsnode(&bed.node, 0, "alert list").contains("oms_source_log_retained")
+    })
+    .await;
+    bed.node
+        .client(&["project", "resume", "test", "--safe-mode"])
+        .unwrap();
+    bed.verify().await;
+    bed.assert_same("id, email, md5(body)", "users").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

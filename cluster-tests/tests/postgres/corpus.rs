@@ -249,31 +249,65 @@ async fn release_9_is_copied_and_verified() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_that_does_not_fit_stops_with_table_key_and_column() {
-    let bed = Bed::usual(
+    let mut bed = Bed::usual(
         "CREATE TABLE t (id int PRIMARY KEY, n numeric, d date, f float8, at timestamptz, k text UNIQUE); \
  ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t (id, n) VALUES (4711, 'NaN')",
     )
     .await;
+    // New sessions find a database with the encoding SQL_ASCII.
+    bed.run_as_superuser("UPDATE pg_database SET encoding = 0 WHERE datname = current_database()")
+        .await;
+    bed.sql = bed.source.client().await.unwrap();
+    bed.run(
+        r"CREATE TABLE legacy (id int PRIMARY KEY, note text, share numeric, successor int GENERATED ALWAYS AS (id + 1) STORED);
+          INSERT INTO legacy VALUES (1, E'caf\351', 1 / 3.0)",
+    )
+    .await;
+    let set = |setting: &str| {
+        bed.node.client(&["project", "set", "test", setting]).unwrap();
+    };
+    bed.run("INSERT INTO t VALUES (1, 1e-31, 'infinity', '-Infinity', NULL, repeat('k', 769))")
+        .await;
     bed.node.launch(super::spec("")).await.unwrap();
-    for (column, next) in [
-        ("n", "n = 1e-31"),
-        ("n", "n = NULL, d = 'infinity'"),
-        ("d", "d = NULL, f = '-Infinity'"),
-        ("f", "f = NULL, k = repeat('k', 769)"),
-        ("k", "k = NULL"),
-    ] {
-        bed.assert_stops("OMS-DST-0008", &["`t`", "4711", &format!("column {column}:")])
-            .await;
-        // The old value is in the log, too, so the project begins again.
-        bed.project.release(&bed.node).await.unwrap().unwrap();
-        bed.project.wait_released(&bed.node).await.unwrap();
-        bed.project.delete(&bed.node).await.unwrap().unwrap();
-        bed.run(&format!("UPDATE t SET {next}")).await;
-        bed.node.launch(super::spec("")).await.unwrap();
-    }
+    let columns = ["OMS-PRECHECK-0003", "`t`", "`n`", "`d`", "`f`", "`k`"];
+    bed.assert_stops("OMS-PRECHECK-0001", &columns).await;
+    let items = bed.project.precheck_items(&bed.node).await.unwrap();
+    assert!(
+        items
+            .iter()
+            .any(|item| item.key == "DB_DATA_TYPE" && item.message.contains("`note`")),
+        "{items:?}"
+    );
+
+    bed.run("UPDATE t SET k = NULL").await;
+    let rules = r#"{"type":"numeric","action":"clamp"},{"type":"date","convert_to":"text"},{"column":"public.t.f","action":"set_null"},{"type":"text","action":"latin1"},{"column":"public.legacy.share","convert_to":"numeric(20,4)"}"#;
+    set(&format!("values.rules=[{rules}]"));
+    bed.resume().await;
     bed.verified().await;
+
+    bed.run(r"INSERT INTO legacy VALUES (2, E'\200', 2 / 3.0)").await;
     bed.run("INSERT INTO t (id, at) VALUES (815, '0044-03-15 BC')")
         .await;
     bed.assert_stops("OMS-DST-0008", &["`t`", "815", "column at:"])
         .await;
+    set(&format!(
+        r#"values.rules=[{rules},{{"type":"timestamptz","action":"clamp"}}]"#
+    ));
+    bed.resume().await;
+    bed.verify().await;
+    let query = "SELECT CONCAT_WS('|', id, n = 0, d, f, DATE(at)) FROM shop.t ORDER BY id";
+    assert_eq!(
+        bed.at_destination(query).await,
+        [["1|1|infinity"], ["815|0001-01-01"], ["4711"]]
+    );
+    let query = "SELECT CONCAT_WS('|', HEX(note), share, successor) FROM shop.legacy ORDER BY id";
+    assert_eq!(
+        bed.at_destination(query).await,
+        [["636166C3A9|0.3333|2"], ["E282AC|0.6667|3"]]
+    );
+
+    // A generated column that the destination lacks is not equal.
+    bed.at_destination("ALTER TABLE shop.legacy DROP COLUMN successor")
+        .await;
+    assert!(!bed.project.verify(&bed.node).await.unwrap().consistent);
 }

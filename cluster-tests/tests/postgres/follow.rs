@@ -96,6 +96,31 @@ async fn a_deployment_stops_nothing() {
     bed.caught_up().await;
     bed.assert_same("*", "tag").await;
     assert!(before > 0 && copies() == before);
+
+    // Large objects do not become numbers unasked.
+    bed.run("CREATE TABLE file (id int PRIMARY KEY, content oid); INSERT INTO file VALUES (1, lo_from_bytea(0, 'scan'))")
+        .await;
+    let parked = bed.project.wait(&bed.node, "parking", is_alone);
+    let error = parked.await.unwrap().table_states.remove(0).error.unwrap();
+    assert_eq!(error.code, "OMS-SRC-0039");
+    omsnode(&bed.node, 0, "project pause test");
+    omsnode(
+        &bed.node,
+        0,
+        "project set test values.large_objects=public.file.content",
+    );
+    bed.resume().await;
+    // The copy must begin behind the change that was captured with a number.
+    for id in [7, 8] {
+        bed.run(&format!("INSERT INTO member (id) VALUES ({id})")).await;
+        let arrived = format!("SELECT id FROM shop.member WHERE id = {id}");
+        crate::table_states::until("the row", async || !bed.at_destination(&arrived).await.is_empty()).await;
+    }
+    omsnode(&bed.node, 0, "project rebuild test --table public.file");
+    let has_none = |p: &oms_proto::v1::Project| p.table_states.is_empty();
+    bed.project.wait(&bed.node, "all tables", has_none).await.unwrap();
+    let contents = "SELECT CAST(content AS CHAR) FROM shop.file";
+    assert_eq!(bed.at_destination(contents).await, [["scan"]]);
     omsnode(&bed.node, 0, "project watch test --until verified --timeout 2m");
 }
 
@@ -126,12 +151,15 @@ async fn routine_ddl_needs_no_rebuild() {
         bed.assert_same("*", table).await;
     }
 
-    bed.run("CREATE TABLE added (id int PRIMARY KEY); INSERT INTO added VALUES (1)")
+    bed.run("CREATE TABLE added (id int PRIMARY KEY, content oid); INSERT INTO added VALUES (1, lo_from_bytea(0, 'copied'))")
         .await;
     crate::objects::add_table(&bed.project, &bed.node, "public", "added").await;
-    bed.run("INSERT INTO added VALUES (2)").await;
+    bed.run("INSERT INTO added VALUES (2, lo_from_bytea(0, 'captured'))")
+        .await;
     bed.verify().await;
-    bed.assert_same("*", "added").await;
+    bed.assert_same("id", "added").await;
+    let contents = "SELECT CAST(content AS CHAR) FROM shop.added ORDER BY id";
+    assert_eq!(bed.at_destination(contents).await, [["copied"], ["captured"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,7 +22,8 @@ const FORMATS: [&str; 9] = [
     "maxwell",
 ];
 
-/// Sends a table's rows and changes to the topic of each format's name, and those of a deployment to the topic `deployed`.
+/// Sends a table's rows and changes to the topic of each format's name, those of a deployment to the topic `deployed`,
+/// and those of a table with the default replica identity to `keyed`.
 async fn send(queue: Connection, formats: &[&str]) {
     let (folder, section) = (tempfile::tempdir().unwrap(), queue.kind().name());
     let one = if section == "kafka" {
@@ -46,7 +47,7 @@ async fn send(queue: Connection, formats: &[&str]) {
         .unwrap();
     let sql = source.client().await.unwrap();
     sql.execute("CREATE TABLE items (id int PRIMARY KEY, name text, price numeric(6, 2), at timestamptz, tags int[], ok boolean); \
- ALTER TABLE items REPLICA IDENTITY FULL; INSERT INTO items VALUES (1, 'copied', 1.5, now(), '{1,2}', true)").await.unwrap();
+ ALTER TABLE items REPLICA IDENTITY FULL; INSERT INTO items VALUES (1, 'copied', 1.5, 'infinity', '{1,2}', true)").await.unwrap();
     let projects: Vec<ProjectClient> = formats
         .iter()
         .map(|format| ProjectClient {
@@ -55,7 +56,7 @@ async fn send(queue: Connection, formats: &[&str]) {
         .collect();
     for ProjectClient { name } in &projects {
         let more = format!(
-            "steps: {{schema: true, full: true, incremental: true}}, {section}: {{format: {name}, topic: {name}, {one}: 1}}"
+            "steps: {{schema: true, full: true, incremental: true}}, values: {{rules: [{{type: timestamptz, action: clamp}}]}}, {section}: {{format: {name}, topic: {name}, {one}: 1}}"
         );
         node.launch(ProjectSpec {
             name: name.clone(),
@@ -75,6 +76,31 @@ async fn send(queue: Connection, formats: &[&str]) {
     for project in &projects {
         project.wait_caught_up(&node).await.unwrap();
     }
+
+    sql.execute(
+        "CREATE SCHEMA keyed; CREATE TABLE keyed.t (id int PRIMARY KEY, u int UNIQUE, body text); \
+ ALTER TABLE keyed.t ALTER body SET STORAGE EXTERNAL; INSERT INTO keyed.t VALUES (1, 1, repeat('x', 9000))",
+    )
+    .await
+    .unwrap();
+    let keyed = ProjectClient {
+        name: "keyed".to_owned(),
+    };
+    let more = format!(
+        "databases: [{{name: keyed}}], steps: {{schema: true, full: true, incremental: true}}, {section}: {{format: canal, topic: keyed, {one}: 1}}"
+    );
+    node.launch(ProjectSpec {
+        name: keyed.name.clone(),
+        ..super::spec(&more)
+    })
+    .await
+    .unwrap();
+    keyed
+        .wait_step(&node, StepKind::IncrTransfer, &[StepState::Monitoring])
+        .await
+        .unwrap();
+    sql.execute("UPDATE keyed.t SET u = 2").await.unwrap();
+    keyed.wait_caught_up(&node).await.unwrap();
 
     sql.execute("CREATE SCHEMA app; CREATE TABLE app.t (id int PRIMARY KEY, v varchar(3)); ALTER TABLE app.t REPLICA IDENTITY FULL; INSERT INTO app.t VALUES (1, 'a')").await.unwrap();
     let more = format!(
@@ -131,6 +157,16 @@ fn judge_deployment(messages: &[Value]) {
     assert_eq!(messages[6]["postStruct"]["w"], "old");
 }
 
+/// An update has the TOAST value that the log lacks.
+fn judge_default_identity(messages: &[Value]) {
+    let update = messages.last().unwrap();
+    let body = update["data"][0]["body"].as_str();
+    assert_eq!(
+        (update["type"].as_str(), body.map(str::len)),
+        (Some("UPDATE"), Some(9000))
+    );
+}
+
 fn judge(format: &str, messages: &[Value]) {
     let mut wanted = vec![
         "copied",
@@ -157,6 +193,8 @@ fn judge(format: &str, messages: &[Value]) {
             (&update["prevStruct"]["name"], &update["postStruct"]["tags"]),
             (&"copied".into(), &"[1, 2]".into())
         );
+        let clamped = [&messages[0], update].map(|message| message["postStruct"]["at"].to_string());
+        assert!(clamped.iter().all(|at| at.contains("9999-12-31")), "{clamped:?}");
     }
 }
 
@@ -178,6 +216,7 @@ async fn every_format_reaches_kafka() {
         judge(format, &committed(&bootstrap, format)[&0]);
     }
     judge_deployment(&committed(&bootstrap, "deployed")[&0]);
+    judge_default_identity(&committed(&bootstrap, "keyed")[&0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,4 +243,5 @@ async fn every_format_reaches_rocketmq() {
         judge(format, &read(format).await);
     }
     judge_deployment(&read("deployed").await);
+    judge_default_identity(&read("keyed").await);
 }

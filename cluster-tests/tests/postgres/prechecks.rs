@@ -1,8 +1,11 @@
 //! What is found before anything is published.
 
-use oms_proto::v1::{PrecheckStatus, UpdateDataSourceRequest};
+use oms_proto::v1::{
+    PrecheckStatus, Project, SwitchStepKind, SwitchStepState, SwitchoverState, UpdateDataSourceRequest,
+};
 
-use super::{Bed, spec};
+use super::{Bed, reverse::omsnode, spec};
+use crate::switchover::present;
 
 /// The advice of the items that failed, by their keys.
 async fn failed(bed: &Bed) -> Vec<(String, String)> {
@@ -61,7 +64,7 @@ async fn the_printed_statements_are_all_that_is_missing() {
     );
     assert_eq!(
         statements(&items[2].1).matches("REPLICA IDENTITY FULL").count(),
-        4,
+        3,
         "{items:?}"
     );
     assert_eq!(bed.kept().await, "0 0");
@@ -99,6 +102,22 @@ async fn the_printed_statements_are_all_that_is_missing() {
         bed.assert_same("*", table).await;
     }
     assert_eq!(bed.at_destination("SELECT * FROM shop.guarded").await, [["1"]]);
+
+    // On request omsnode runs the statement itself, and undoes it at the release.
+    bed.project.pause(&bed.node).await.unwrap().unwrap();
+    bed.project.release(&bed.node).await.unwrap().unwrap();
+    bed.project.wait_released(&bed.node).await.unwrap();
+    bed.project.delete(&bed.node).await.unwrap().unwrap();
+    bed.at_destination("DROP DATABASE shop").await;
+    bed.run("ALTER TABLE keyless REPLICA IDENTITY DEFAULT").await;
+    bed.migrate("incremental: {set_replica_identity: true}").await;
+    let identity = "SELECT relreplident FROM pg_class WHERE relname = 'keyless'";
+    assert_eq!(bed.sql.query_one(identity).await.unwrap(), "f");
+    bed.project.pause(&bed.node).await.unwrap().unwrap();
+    bed.project.release(&bed.node).await.unwrap().unwrap();
+    bed.project.wait_released(&bed.node).await.unwrap();
+    assert_eq!(bed.sql.query_one(identity).await.unwrap(), "d");
+    assert_eq!(bed.kept().await, "0 0");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,7 +155,7 @@ async fn migrate_copies_without_logical_decoding() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_objects_are_named() {
+async fn large_objects_move_or_are_named() {
     let bed = Bed::usual("
     CREATE DOMAIN lo AS oid; CREATE TYPE file AS (name text, content lo);
     CREATE TABLE t (id int PRIMARY KEY, plain oid, of_domain lo, in_array lo[], in_row file, unused oid, number oid, omitted oid);
@@ -163,21 +182,30 @@ async fn large_objects_are_named() {
     .map(|c| item.message.contains(&format!("`{c}`")));
     assert_eq!(
         named,
-        [true, true, true, true, true, false, false],
+        [false, false, true, true, true, false, false],
         "{}",
         item.message
     );
 
-    bed.run("ALTER TABLE t ALTER plain TYPE bytea USING lo_get(plain)")
-        .await;
     bed.node
         .client(&["project", "set", "test", "precheck.skip=DB_TABLE_LOB_SIZE"])
         .unwrap();
     bed.resume().await;
     bed.verified().await;
+    let contents =
+        "SELECT CONCAT_WS('|', CAST(plain AS CHAR), CAST(of_domain AS CHAR)) FROM shop.t ORDER BY id";
+    assert_eq!(bed.at_destination(contents).await, [["contract|contract"]]);
+
+    bed.run("INSERT INTO t (id, plain) VALUES (2, lo_from_bytea(0, 'invoice'))")
+        .await;
+    bed.run("SELECT lo_put(plain, 0, 'C') FROM t WHERE id = 1").await;
+    bed.caught_up().await;
+    assert!(!bed.project.verify(&bed.node).await.unwrap().consistent);
+    bed.run("UPDATE t SET number = 8 WHERE id = 1").await;
+    bed.verify().await;
     assert_eq!(
-        bed.at_destination("SELECT CAST(plain AS CHAR) FROM shop.t").await,
-        [["contract"]]
+        bed.at_destination(contents).await,
+        [["Contract|Contract"], ["invoice"]]
     );
     let start = [
         "--yes",
@@ -191,7 +219,37 @@ async fn large_objects_are_named() {
     bed.node.client(&start).unwrap();
     let listed = bed.project.wait(&bed.node, "the item", |project| {
         let mut items = project.switchovers.iter().flat_map(|s| &s.items);
-        items.any(|item| item.name == "large-objects/public.t.of_domain")
+        items.any(|item| item.name == "large-objects/public.t.in_row")
     });
     listed.await.unwrap();
+
+    // The log does not show a change inside an object, and the rows were verified before it.
+    let waits = |project: &Project| {
+        present(project).is_some_and(|step| {
+            (step.kind(), step.state()) == (SwitchStepKind::WritesStopped, SwitchStepState::NeedsUser)
+        })
+    };
+    bed.project.wait(&bed.node, "the stop", waits).await.unwrap();
+    bed.run("SELECT lo_put(plain, 0, 'I') FROM t WHERE id = 2").await;
+    omsnode(&bed.node, 0, "project switchover confirm test writes-stopped");
+    let error = |project: &Project| present(project).and_then(|step| step.error.clone());
+    let failed = bed
+        .project
+        .wait(&bed.node, "an error", |project| error(project).is_some());
+    assert_eq!(error(&failed.await.unwrap()).unwrap().code, "OMS-SWITCH-0003");
+    omsnode(&bed.node, 0, "project switchover cancel test");
+    let is_cancelled = |project: &Project| project.switchovers[0].state() == SwitchoverState::Canceled;
+    bed.project
+        .wait(&bed.node, "cancelled", is_cancelled)
+        .await
+        .unwrap();
+    omsnode(
+        &bed.node,
+        0,
+        "project repair test --table public.t --until verified --timeout 2m",
+    );
+    assert_eq!(
+        bed.at_destination(contents).await,
+        [["Contract|Contract"], ["Invoice"]]
+    );
 }

@@ -170,6 +170,13 @@ async fn restore_under_the_reverse_project(bed: &Bed) {
 
 async fn over_and_back(release: u32, destination: ServerKind) {
     let mut bed = bed(release, destination).await;
+    bed.run("CREATE TABLE files (id int PRIMARY KEY, content oid); INSERT INTO files SELECT n, lo_from_bytea(0, 'A') FROM generate_series(1, 2) n")
+        .await;
+    let has_deferrable_key = destination == ServerKind::SeekDb;
+    if has_deferrable_key {
+        bed.run("CREATE TABLE seats (id int PRIMARY KEY, place int CONSTRAINT one_each UNIQUE DEFERRABLE); INSERT INTO seats VALUES (1, 1)")
+            .await;
+    }
     bed.migrate("").await;
     let missing = omsnode(&bed.node, 1, "project switchover start test --dry-run");
     assert!(
@@ -185,6 +192,15 @@ async fn over_and_back(release: u32, destination: ServerKind) {
         0,
         "project switchover start test --set-read-only --max-lag 60",
     );
+    if has_deferrable_key {
+        let is_held = |p: &oms_proto::v1::Project| p.switchovers.iter().any(|s| s.awaits_items);
+        bed.project.wait(&bed.node, "the item", is_held).await.unwrap();
+        omsnode(
+            &bed.node,
+            0,
+            "project switchover complete test deferrable/public.seats.one_each",
+        );
+    }
     let shown = finish(&bed.node, "test");
     assert!(
         shown.contains("trigger/public.touch on accounts") && shown.contains("function/public.touch()"),
@@ -209,10 +225,24 @@ async fn over_and_back(release: u32, destination: ServerKind) {
         "INSERT INTO shop.accounts (balance) VALUES (0), (0)",
         "DELETE FROM shop.accounts WHERE id = 30 OR id = 42",
         "UPDATE shop.transfers SET note = NULL WHERE n = 0",
+        "UPDATE shop.files SET content = x'42' WHERE id = 2",
+        "INSERT INTO shop.files VALUES (3, x'005cff')",
         r#"INSERT INTO shop.kinds VALUES ('a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11', 1, '1970-01-01 00:00:00', 'P1DT2H', '[1, null]',
            '{"a": [1.5, "é"]}', x'005cff', 'wild', 1.50, 'tab\t😀\\')"#,
     ];
     writer.run_all(&statements).await.unwrap();
+    if has_deferrable_key {
+        writer
+            .query_drop("INSERT INTO shop.seats VALUES (2, 2)")
+            .await
+            .unwrap();
+        assert!(
+            writer
+                .query_drop("INSERT INTO shop.seats VALUES (3, 1)")
+                .await
+                .is_err()
+        );
+    }
     assert_eq!(
         bed.at_destination("SELECT MAX(id) FROM shop.accounts").await[0][0],
         "41"
@@ -254,6 +284,8 @@ async fn over_and_back(release: u32, destination: ServerKind) {
     let kinds = "SELECT (b, at, span, list, doc, raw, m, n::text, t) = (true, 'epoch'::timestamptz, '1 day 2 hours'::interval, \
         '{1,NULL}'::int[], '{\"a\": [1.5, \"é\"]}'::jsonb, '\\x005cff'::bytea, 'wild'::mood, '1.5'::text, E'tab\\t😀\\\\'::text) FROM kinds";
     assert_eq!(bed.sql.query_one(kinds).await.unwrap(), "t");
+    let files = "SELECT string_agg(encode(lo_get(content), 'hex'), ' ' ORDER BY id) FROM files";
+    assert_eq!(bed.sql.query_one(files).await.unwrap(), "41 42 005cff");
     let next: u32 = bed
         .sql
         .query_one("INSERT INTO accounts (balance) VALUES (0) RETURNING id")

@@ -12,8 +12,8 @@ const SCHEMA: &str = r#"
     CREATE TABLE customers (
         id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, email text NOT NULL UNIQUE, name varchar(40) DEFAULT 'it''s \',
         born year, active boolean NOT NULL DEFAULT true, since timestamptz DEFAULT now(), seen timestamp(3) DEFAULT CURRENT_TIMESTAMP,
-        day date DEFAULT CURRENT_DATE, token uuid DEFAULT gen_random_uuid(), tags text[] DEFAULT '{}', luck float8 DEFAULT random(),
-        credit numeric(6, 2) DEFAULT -1.5 CHECK (credit > -100), code text CHECK (code ~ '^[a-z]'));
+        day date DEFAULT CURRENT_DATE, token uuid DEFAULT gen_random_uuid(), tags text[] DEFAULT '{}', luck float8 DEFAULT pg_backend_pid(),
+        credit numeric(6, 2) DEFAULT -1.5 CHECK (credit > -100), code text CHECK (code ~ '^\w'));
     ALTER TABLE customers REPLICA IDENTITY FULL;
     COMMENT ON TABLE customers IS 'who buys';
     CREATE UNIQUE INDEX one_name ON customers (lower(name));
@@ -26,10 +26,23 @@ const SCHEMA: &str = r#"
         words tsvector GENERATED ALWAYS AS (to_tsvector('simple', kind)) STORED);
     CREATE TABLE wide (a varchar(9000), b varchar(9000), c varchar(100000), k1 text, k2 bytea, k3 uuid, k4 state, PRIMARY KEY (k1, k2, k3, k4));
     CREATE TABLE folded (k citext PRIMARY KEY);
+    CREATE TABLE logins (
+        id int PRIMARY KEY, mail citext UNIQUE, name text, gone date, team int, seat int, place int UNIQUE DEFERRABLE,
+        ends timestamptz NOT NULL DEFAULT now() + interval '3 days', net numeric(6, 2), tax numeric(6, 2) GENERATED ALWAYS AS (net * 0.19) STORED);
+    ALTER TABLE logins REPLICA IDENTITY FULL;
+    CREATE UNIQUE INDEX live ON logins (name) WHERE gone IS NULL;
+    CREATE UNIQUE INDEX seated ON logins (team, seat) NULLS NOT DISTINCT WHERE gone IS NULL;
+    CREATE INDEX by_team ON logins (team, coalesce(seat, 0));
+    CREATE INDEX by_place ON logins (place, coalesce(seat, 0));
+    INSERT INTO logins (id, mail, name, team, place) VALUES (1, 'Jose@x', 'n', 1, 1), (2, 'José@x', 'm', 2, 2);
     CREATE VIEW spent AS SELECT c.name || '!' AS who, sum(o.price) AS spent, count(*) FROM customers c
         LEFT JOIN orders o ON o.customer = c.id WHERE c.active AND o.state = 'new' GROUP BY c.name;
-    CREATE VIEW ranked AS SELECT rank() OVER (ORDER BY id) FROM orders;
+    CREATE VIEW ranked AS SELECT rank() OVER (ORDER BY state) FROM orders;
     CREATE MATERIALIZED VIEW kept AS SELECT id FROM orders;
+    CREATE VIEW oldest AS SELECT id, born, id / 2 AS half, rank() OVER (ORDER BY id DESC) - 2 AS place FROM customers ORDER BY born, id LIMIT 1;
+    CREATE VIEW mailed AS WITH paying AS (SELECT customer FROM orders WHERE kind IN ('a', 'b'))
+        SELECT o.half, o.place, string_agg(c.email || c.id, ', ' ORDER BY c.id) AS mails FROM oldest o, customers c
+        WHERE o.id IN (SELECT customer FROM paying) GROUP BY 1, 2 ORDER BY count(*) DESC;
     CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
     CREATE TRIGGER touched BEFORE UPDATE ON orders FOR EACH ROW EXECUTE FUNCTION touch();
     INSERT INTO customers (email, name) VALUES ('a@x', 'Ann'), ('A@x', 'Bob'), ('gone', 'Cy');
@@ -43,16 +56,18 @@ async fn translates(release: u32, destination: ServerKind) {
     bed.run(SCHEMA).await;
     bed.migrate("full: {chunk_rows: 100}").await;
     bed.run(
-        "UPDATE orders SET n = 4; DELETE FROM customers WHERE id = 3; UPDATE wide SET a = 'x' WHERE k1 = '7'",
+        "UPDATE orders SET n = 4, kind = 'b'; DELETE FROM customers WHERE id = 3; UPDATE wide SET a = 'x' WHERE k1 = '7'; \
+         UPDATE logins SET place = 3 - place, net = 9.99",
     )
     .await;
     bed.verify().await;
     for (columns, table) in [
         ("id, email", "customers"),
-        ("id, customer, total", "orders"),
+        ("id, customer, total, words", "orders"),
         ("*", "spent"),
         ("a, k1, k3, k4", "wide"),
         ("*", "folded"),
+        ("*", "mailed"),
     ] {
         bed.assert_same(columns, table).await;
     }
@@ -79,12 +94,10 @@ async fn translates(release: u32, destination: ServerKind) {
         "customers column `luck`: default",
         "customers column `tags`: type",
         "customers constraint `customers_code_check`",
-        "customers key `one_name`: unique",
         "customers key `by_tag`",
         format!("orders column `number`: {SEQUENCE_DEFAULT}").as_str(),
         "orders column `words`: generated",
         "orders trigger `touched`",
-        "folded column `k`: collation",
         "ranked view",
         "kept view: materialized",
     ] {
@@ -114,6 +127,10 @@ async fn translates(release: u32, destination: ServerKind) {
         "customers (email) VALUES ('a@x')",
         "customers (email, name, born) VALUES ('b', 'b', 1800)",
         "customers (email, name, credit) VALUES ('c', 'c', -100)",
+        "customers (email, name) VALUES ('d', 'ANN')",
+        "logins (id, mail, team) VALUES (3, 'JOSE@x', 3)",
+        "logins (id, name, team) VALUES (3, 'n', 3)",
+        "logins (id, team) VALUES (3, 1)",
         "orders (number, kind) VALUES (1, 'c')",
         "orders (number, customer) VALUES (1, 99)",
         "orders (number, email) VALUES (1, 'nobody')",
@@ -130,6 +147,14 @@ async fn translates(release: u32, destination: ServerKind) {
         .query_drop("INSERT INTO shop.orders (number, customer, email, kind) VALUES (1, 1, 'a@x', 'b')")
         .await
         .unwrap();
+    client
+        .query_drop(
+            "INSERT INTO shop.logins (id, mail, name, team, gone) VALUES (3, 'Ann@x', 'n', 1, '2020-01-01')",
+        )
+        .await
+        .unwrap();
+    let query = "SELECT TIMESTAMPDIFF(HOUR, UTC_TIMESTAMP(), ends) BETWEEN 71 AND 72 FROM shop.logins WHERE mail = 'ann@x'";
+    assert_eq!(client.query_strings(query).await.unwrap(), [["1"]]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

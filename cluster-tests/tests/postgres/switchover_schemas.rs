@@ -7,9 +7,9 @@ use super::{Bed, reverse::omsnode};
 const SCHEMA: &str = "
     CREATE TABLE customer (id int PRIMARY KEY, code int, rank int DEFAULT 1 CONSTRAINT ranked CHECK (rank > 0));
     CREATE TABLE invoice (id int PRIMARY KEY, customer int REFERENCES customer ON DELETE CASCADE);
-    CREATE UNIQUE INDEX one_open ON invoice (customer) WHERE id > 100;
+    CREATE UNIQUE INDEX one_open ON invoice (customer) WHERE hashint4(id) > 100;
     CREATE TABLE doc (id int PRIMARY KEY, tenant text);
-    CREATE VIEW newest AS SELECT id FROM customer ORDER BY id DESC LIMIT 1;
+    CREATE VIEW newest AS SELECT id FROM customer ORDER BY hashint4(id) DESC LIMIT 1;
     INSERT INTO customer VALUES (1, 1);
     INSERT INTO invoice VALUES (1, 1);";
 
@@ -17,6 +17,7 @@ const CHANGES: &str = "
     ALTER TABLE invoice DROP CONSTRAINT invoice_customer_fkey, ADD FOREIGN KEY (customer) REFERENCES customer ON DELETE SET NULL;
     ALTER TABLE customer ALTER rank SET DEFAULT 5, DROP CONSTRAINT ranked, ADD UNIQUE (code);
     CREATE POLICY own ON doc USING (true);
+    CREATE RULE kept AS ON DELETE TO doc DO INSTEAD NOTHING;
     ALTER TABLE doc ENABLE ROW LEVEL SECURITY;";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,6 +56,7 @@ async fn changed_constraints_are_applied_and_losses_are_named() {
     let lost = [
         "policy/public.doc.own",
         "row-security/public.doc",
+        "rule/public.doc.kept",
         "unique/public.invoice.one_open",
         "view/public.newest",
     ];

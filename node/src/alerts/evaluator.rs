@@ -12,7 +12,7 @@ use oms_proto::{
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::conditions::AlertConditions;
+use super::{conditions::AlertConditions, retained_logs::RetainedLogs};
 use crate::api::Backend;
 
 const EVERY: Duration = Duration::from_secs(2);
@@ -20,6 +20,7 @@ const EVERY: Duration = Duration::from_secs(2);
 /// Runs until cancelled. A new leader keeps the alerts that fire, and times the other conditions anew.
 pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
     let mut since: BTreeMap<String, i64> = BTreeMap::new();
+    let mut retained_logs = RetainedLogs::default();
     let evaluating = async {
         loop {
             tokio::time::sleep(EVERY).await;
@@ -32,7 +33,9 @@ pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
                 since.clear();
                 continue;
             };
-            let conditions = conditions(&backend, &state).await;
+            let retained = retained_logs.measure(&backend, &state).await;
+            let mut conditions = conditions(&backend, &state).await;
+            conditions.of_retained_logs(&state, &retained);
             for change in changes(&state, conditions, &mut since, backend.metadata.now_ms()) {
                 if let Err(failure) = backend.metadata.propose(operation(change)).await {
                     tracing::debug!("alerts are not up to date: {failure}");

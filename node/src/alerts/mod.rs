@@ -4,6 +4,7 @@ mod channel;
 mod conditions;
 mod dispatcher;
 mod evaluator;
+mod retained_logs;
 
 pub(crate) use channel::NotificationChannel;
 pub(crate) use dispatcher::dispatch;

@@ -89,7 +89,7 @@ impl Backend {
     }
 
     /// The stored data source of this name or id.
-    fn data_source(&self, state: &MetaState, id: &str) -> Result<DataSource, Failure> {
+    pub(crate) fn data_source(&self, state: &MetaState, id: &str) -> Result<DataSource, Failure> {
         self.wiring.data_source(state, id)
     }
 

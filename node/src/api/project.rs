@@ -145,7 +145,10 @@ impl ProjectService for ProjectApi {
         request: Request<CreateProjectRequest>,
     ) -> Result<Response<Project>, Status> {
         let spec = request.into_inner().spec.unwrap_or_default();
-        self.create(spec).await.map(Response::new).map_err(status)
+        Box::pin(self.create(spec))
+            .await
+            .map(Response::new)
+            .map_err(status)
     }
 
     type PreviewProjectStream = Streaming<PreviewItem>;

@@ -84,6 +84,15 @@ impl KeyExtractor {
         Self { tables }
     }
 
+    /// The same for a log that may lack the old values of any key but the row key, whatever the tables' definitions say now.
+    #[must_use]
+    pub fn with_unlogged_keys(mut self) -> Self {
+        for spec in self.tables.iter_mut().flat_map(|table| &mut table.specs) {
+            spec.may_be_unlogged = !spec.always;
+        }
+        self
+    }
+
     /// The locks of a transaction.
     ///
     /// # Errors
@@ -109,9 +118,10 @@ impl KeyExtractor {
                     shared: true,
                 });
                 match (table.locks_of(spec, op, &mut locks), &mut whole_key) {
+                    // Also in safe mode: whoever takes the freed value may be applied strictly.
+                    (Err(ApplyError::PartialImage { .. }), Some(lock)) => lock.shared = false,
                     // The row's other unique values need no lock: in safe mode, whoever takes one replaces the row.
                     (Err(ApplyError::PartialImage { .. }), _) if table.is_safe_delete_by_key(op) => {}
-                    (Err(ApplyError::PartialImage { .. }), Some(lock)) => lock.shared = false,
                     (other, _) => other?,
                 }
                 locks.extend(whole_key);

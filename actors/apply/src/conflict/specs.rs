@@ -45,7 +45,7 @@ pub(super) struct LockSpec {
     pub(super) always: bool,
     /// Whether the lock itself is shared (referencing rows of a foreign key).
     pub(super) shared: bool,
-    /// Whether only the destination is known to have the key, so that the log may lack its old values.
+    /// Whether the log may lack its old values, such as when only the destination is known to have the key.
     pub(super) may_be_unlogged: bool,
 }
 

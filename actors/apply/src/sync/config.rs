@@ -8,7 +8,7 @@ use std::{
 
 use oms_core::{Position, TablePair};
 
-use crate::{AdaptiveConfig, ForeignKeyEdge};
+use crate::{AdaptiveConfig, ForeignKeyEdge, ReselectScope};
 
 /// What is applied. Fixed for a run.
 #[derive(Clone, Debug)]
@@ -90,6 +90,11 @@ pub struct SyncConfig {
     /// Changes with [`oms_core::RowChange::cascades`] are range deletes. Only with one lane: they conflict with rows that they do
     /// not name.
     pub range_deletes: bool,
+    /// Which changes get values that the log leaves out from [`crate::EventSource::database`].
+    pub reselect: ReselectScope,
+    /// The log may lack the old values of any key but the row key. That is a setting of each table, which may have been another
+    /// in the backlog.
+    pub unlogged_keys: bool,
 }
 
 impl SyncConfig {
@@ -135,6 +140,8 @@ impl Default for SyncConfig {
             heartbeat: None,
             origins: false,
             range_deletes: false,
+            reselect: ReselectScope::Never,
+            unlogged_keys: false,
         }
     }
 }

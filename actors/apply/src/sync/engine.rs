@@ -10,8 +10,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ApplyProgress, ApplyStatistics, DdlHandler, EventSource, FailureMemory, SyncConfig, SyncPlan,
+    ApplyProgress, ApplyStatistics, DdlHandler, EventSource, FailureMemory, ReselectScope, SyncConfig,
+    SyncPlan,
     intake::TransactionAssembler,
+    reselect::Reselector,
     running::{RunContext, RunDispatcher, RunInterruption},
     window::PositionBounds,
 };
@@ -173,6 +175,9 @@ impl Synchronizer {
         cancel: &CancellationToken,
     ) -> Result<SyncEnd, Failure> {
         let ApplyCheckpoint { watermark, above, .. } = checkpoint;
+        let scope = self.config.reselect;
+        let database = source.database().filter(|_| scope != ReselectScope::Never);
+        let reselector = database.map(|database| Reselector::new(database, self.plan.tables.clone(), scope));
         let environment = RunContext {
             plan: &self.plan,
             config: &self.config,
@@ -181,6 +186,7 @@ impl Synchronizer {
             progress: &self.progress,
             cancel,
             failure_memory: &self.failure_memory,
+            reselector: reselector.map(Arc::new),
         };
         let mut running = RunDispatcher::start(claim, environment, watermark, &above).await?;
         let window = PositionBounds::new(&self.plan);

@@ -1,7 +1,9 @@
 //! The traits that supply decoded log events to the apply engine.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
-use oms_core::{Failure, LogEvent, Position};
+use oms_core::{Failure, LogEvent, Position, Source};
 
 /// Opens feeds of one source's decoded log.
 #[async_trait]
@@ -9,6 +11,11 @@ pub trait EventSource: Send + Sync {
     /// Opens a feed of the events after a position, which is a transaction boundary. Opening twice at the same position
     /// gives the same transactions in the same order.
     async fn open(&self, from: &Position) -> Result<Box<dyn EventFeed>, Failure>;
+
+    /// The source whose log it is, if its present rows can be read.
+    fn database(&self) -> Option<Arc<dyn Source>> {
+        None
+    }
 }
 
 /// An open stream of decoded log events.

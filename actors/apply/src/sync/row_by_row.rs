@@ -42,7 +42,8 @@ impl RowByRowClaim {
         }
     }
 
-    /// The change at which the run failed, if it failed at one.
+    /// The change at which the run failed, if it failed at one. Where a commit failed for a table's constraint, it has no rows and
+    /// names only the transaction.
     pub fn refused(&self) -> Option<RowOp> {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
@@ -66,6 +67,7 @@ impl Claim for RowByRowClaim {
         Ok(Box::new(SingleRows {
             applier: self.claim.applier(lane).await?,
             refused: self.refused.clone(),
+            last: None,
         }))
     }
 
@@ -85,6 +87,8 @@ impl Claim for RowByRowClaim {
 struct SingleRows {
     applier: Box<dyn Applier>,
     refused: Refused,
+    /// The last change of the open transaction, without its rows.
+    last: Option<RowOp>,
 }
 
 #[async_trait]
@@ -101,11 +105,22 @@ impl Applier for SingleRows {
                 return Err(failure);
             }
         }
+        if let Some(op) = ops.last() {
+            self.last = Some(RowOp {
+                before: None,
+                after: None,
+                ..op.clone()
+            });
+        }
         Ok(())
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
-        self.applier.commit(state).await
+        let (last, committed) = (self.last.take(), self.applier.commit(state).await);
+        if committed.as_ref().is_err_and(|failure| failure.table().is_some()) {
+            *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = last;
+        }
+        committed
     }
 
     async fn rollback(&mut self) -> Result<(), Failure> {

@@ -17,6 +17,7 @@ use super::{
     pace::LaneScaler,
     permits::WritePermits,
     reason::FirstFailure,
+    reselect::Reselector,
     statistics::{ApplyStatistics, UncommittedCounts},
 };
 use crate::{ApplyError, ConflictGraph, KeyExtractor, LanePlacement, TransactionKeys};
@@ -67,6 +68,7 @@ pub(super) struct RunDispatcher<'a> {
     progress: &'a watch::Sender<ApplyProgress>,
     cancel: &'a CancellationToken,
     claim: &'a dyn Claim,
+    reselector: Option<Arc<Reselector>>,
     keys: KeyExtractor,
     graph: ConflictGraph,
     lanes: Vec<LaneHandle>,
@@ -107,6 +109,7 @@ pub(super) struct RunContext<'a> {
     pub(super) progress: &'a watch::Sender<ApplyProgress>,
     pub(super) cancel: &'a CancellationToken,
     pub(super) failure_memory: &'a FailureMemory,
+    pub(super) reselector: Option<Arc<Reselector>>,
 }
 
 impl<'a> RunDispatcher<'a> {
@@ -125,6 +128,7 @@ impl<'a> RunDispatcher<'a> {
             progress,
             cancel,
             failure_memory,
+            reselector,
         } = environment;
         let count = config.lanes.max(1);
         let gauge = Arc::new(MemoryGauge::default());
@@ -136,6 +140,10 @@ impl<'a> RunDispatcher<'a> {
         });
         let (report, reports) = mpsc::channel(count as usize * 4);
         let turn = (config.commit_order == CommitOrder::Strict).then(|| Arc::new(watch::Sender::new(0)));
+        let mut keys = KeyExtractor::new(&plan.tables, &plan.foreign_keys);
+        if config.unlogged_keys {
+            keys = keys.with_unlogged_keys();
+        }
         let mut running = Self {
             tracker: WatermarkTracker::new(watermark.clone()),
             gauge,
@@ -145,9 +153,10 @@ impl<'a> RunDispatcher<'a> {
             tables: &plan.tables,
             progress,
             cancel,
-            keys: KeyExtractor::new(&plan.tables, &plan.foreign_keys),
+            keys,
             graph: ConflictGraph::new(),
             claim,
+            reselector,
             lanes: Vec::new(),
             pace: LaneScaler::new(config, failure_memory),
             permits: Arc::new(WritePermits::new(count as usize)),
@@ -201,6 +210,10 @@ impl<'a> RunDispatcher<'a> {
     }
 
     fn add_lane(&mut self, applier: Box<dyn Applier>) {
+        let applier = match &self.reselector {
+            Some(reselector) => reselector.clone().wrap(applier),
+            None => applier,
+        };
         // Never full: no more than `window` transactions are in flight, and one mark.
         let (work, queue) = mpsc::channel(self.config.window + 2);
         let lane = Lane {

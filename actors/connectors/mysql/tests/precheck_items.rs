@@ -35,7 +35,8 @@ fn plan(tables: &[(&str, &str)], views: &[(&str, &str)]) -> PrecheckPlan {
         meta_database: "omsnode_meta".into(),
         now_us: now.as_micros() as i64,
         merges: false,
-        needs_old_rows: Vec::new(),
+        needs_old_rows: oms_core::OldRowNeeds::default(),
+        sets_replica_identity: false,
         locks_keyless_tables: false,
         seen: std::sync::Arc::new(Ok),
     }

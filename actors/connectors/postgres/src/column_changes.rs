@@ -6,10 +6,18 @@ use async_trait::async_trait;
 use oms_connector::{CapturedTable, ColumnChanges, ColumnPlan};
 use oms_core::{Failure, ProjectId, TableName, TableNameMapping, codes};
 use oms_mysql_control::{ColumnHistory, MysqlFamilyDestination};
-use oms_plan::{selected_table, spec_of};
+use oms_plan::{
+    options::values::{column_name, keeps_references},
+    selected_table, spec_of, transforms,
+};
 use oms_proto::meta::ProjectRecord;
 
-use crate::{database::PostgresDatabase, schema, slot::Slot};
+use crate::{
+    catalog::{self, OidContents},
+    database::PostgresDatabase,
+    schema,
+    slot::Slot,
+};
 
 pub(crate) struct ProjectColumns {
     pub(crate) source: PostgresDatabase,
@@ -46,6 +54,36 @@ impl ColumnChanges for ProjectColumns {
 
     async fn accept(&self, tables: &BTreeSet<TableName>) -> Result<(), Failure> {
         self.slot()?.accept(&self.source.session().await?, tables).await
+    }
+
+    // As the precheck, which such a table has not passed. A new one is usually empty still.
+    async fn copy_obstacle(&self, table: &TableName) -> Result<Option<Failure>, Failure> {
+        let spec = spec_of(&self.project);
+        if keeps_references(&spec) {
+            return Ok(None);
+        }
+        let shape = transforms(&spec, &self.project.selection)
+            .remove(table)
+            .unwrap_or_default();
+        let (session, mut unnamed) = (self.source.session().await?, Vec::new());
+        for column in catalog::oid_columns(&session).await? {
+            let is_omitted = shape.omitted.contains(&column.name)
+                || !shape.columns.is_empty() && !shape.columns.contains(&column.name);
+            if column.table == *table
+                && !is_omitted
+                && !session.values.is_large_object(table, &column.name)
+                && column.contents(&session).await? != OidContents::Numbers
+            {
+                unnamed.push(column_name(table, &column.name));
+            }
+        }
+        Ok((!unnamed.is_empty()).then(|| {
+            let detail = format!(
+                "`values.large_objects` lacks {}; pause the project, add that, resume, and `omsnode project rebuild` the table once the lag is gone",
+                unnamed.join(",")
+            );
+            Failure::new(codes::src::LARGE_OBJECTS_NOT_NAMED, detail)
+        }))
     }
 
     async fn captures(&self, tables: &[TableName]) -> Result<bool, Failure> {

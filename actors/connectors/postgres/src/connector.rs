@@ -21,7 +21,9 @@ const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     capabilities: Capabilities {
         product: "PostgreSQL",
         column_changes: true,
+        converts_values: true,
         logs_truncate: true,
+        omits_unchanged: true,
         needs_slot: true,
         seek_by_position: true,
         write_freeze: true,
@@ -32,7 +34,13 @@ const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
 };
 
 pub(crate) fn is_system_schema(name: &str) -> bool {
-    name.starts_with("pg_") || ["information_schema", "gp_toolkit", META_DATABASE].contains(&name)
+    let others = [
+        "information_schema",
+        "gp_toolkit",
+        META_DATABASE,
+        crate::key_guard::NAME,
+    ];
+    name.starts_with("pg_") || others.contains(&name)
 }
 
 /// The connector of PostgreSQL and Greenplum.
@@ -68,6 +76,7 @@ impl Connector for PostgresConnector {
                 v1::TlsMode::Verify => TlsMode::Verify,
             },
             tls_ca_pem: connection.tls_ca_pem.clone(),
+            values: Arc::default(),
         };
         Ok(Arc::new(PostgresDatabase { endpoint }))
     }

@@ -14,7 +14,10 @@ use oms_core::{
 };
 use oms_mysql_control::MysqlFamilyDestination;
 use oms_plan::MessageOrigin;
-use oms_proto::{meta::ProjectRecord, v1::ServerFacts};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{ServerFacts, ValueOptions},
+};
 
 use crate::{
     catalog,
@@ -26,6 +29,7 @@ use crate::{
     route::ToMysqlFamily,
     source::PostgresSource,
     sql,
+    value_policy::ValuePolicy,
 };
 
 /// A database of PostgreSQL or Greenplum.
@@ -73,6 +77,12 @@ impl Database for PostgresDatabase {
         Ok(Some(Box::new(self.session().await?)))
     }
 
+    fn with_values(&self, options: &ValueOptions) -> Option<Arc<dyn Database>> {
+        let mut database = self.clone();
+        database.endpoint.values = Arc::new(ValuePolicy::new(options.clone()));
+        Some(Arc::new(database))
+    }
+
     fn as_source(&self) -> Option<&dyn SourceDatabase> {
         Some(self)
     }
@@ -112,6 +122,15 @@ impl SourceDatabase for PostgresDatabase {
 
     fn dialect(&self) -> Arc<dyn SqlDialect> {
         Arc::new(PostgresSql)
+    }
+
+    async fn large_object_columns(&self, tables: &[TableName]) -> Result<Vec<String>, Failure> {
+        catalog::large_object_columns(&self.session().await?, tables).await
+    }
+
+    async fn has_unchecked_text(&self) -> Result<bool, Failure> {
+        let [encoding] = self.session().await?.texts("SHOW server_encoding").await?;
+        Ok(encoding == "SQL_ASCII")
     }
 
     fn message_origin(&self) -> MessageOrigin {

@@ -25,9 +25,10 @@ use crate::{
 
 #[async_trait]
 impl DestinationDatabase for PostgresDatabase {
-    fn sink(&self, _: SinkSettings) -> Arc<dyn Sink> {
+    fn sink(&self, settings: SinkSettings) -> Arc<dyn Sink> {
         Arc::new(PostgresSink {
             endpoint: self.endpoint.clone(),
+            net_changes: settings.net_changes,
         })
     }
 

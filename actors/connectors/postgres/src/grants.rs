@@ -3,11 +3,16 @@
 use oms_connector::{AccountRole, GrantRequest};
 
 use crate::{
+    key_guard,
     sink::replica_role_statement,
-    sql::{identifier, string},
+    sql::{dollar_quoted, identifier, string},
 };
 
-/// To be run by a superuser in the database that moves. The request's databases are its schemas.
+/// Has a row on Amazon RDS and Aurora, where this role replaces the attribute REPLICATION.
+pub(crate) const RDS_ROLE: &str = "SELECT 1 FROM pg_roles WHERE rolname = 'rds_replication'";
+
+/// To be run by a superuser, or the administrator of a managed service, in the database that moves.
+/// The request's databases are its schemas.
 pub(crate) fn grants(request: &GrantRequest) -> Option<Vec<String>> {
     let role = identifier(&request.account);
     Some(match request.role {
@@ -35,7 +40,13 @@ fn for_reading(request: &GrantRequest, role: &str) -> Vec<String> {
         ));
     }
     if request.steps.incremental || request.switches_over {
-        statements.push(format!("ALTER ROLE {role} REPLICATION;"));
+        // A server that was restored from RDS has the role, too, where it allows nothing. Only such a server has a superuser.
+        let body = format!(
+            "BEGIN IF EXISTS ({RDS_ROLE}) THEN GRANT rds_replication TO {role}; END IF; \
+ IF NOT EXISTS ({RDS_ROLE}) OR (SELECT rolsuper FROM pg_roles WHERE rolname = current_user) \
+ THEN ALTER ROLE {role} REPLICATION; END IF; END"
+        );
+        statements.push(format!("DO {};", dollar_quoted(&body)));
         let (name, schemas) = (
             string(&request.account),
             request
@@ -51,15 +62,16 @@ fn for_reading(request: &GrantRequest, role: &str) -> Vec<String> {
  FOR owner IN SELECT DISTINCT tableowner FROM pg_tables WHERE schemaname IN ({schemas}) \
  AND NOT pg_has_role({name}, tableowner, 'USAGE') LOOP EXECUTE format('GRANT %I TO %I', owner, {name}); END LOOP; END"
         );
-        let mut tag = "$do$".to_owned();
-        while body.contains(&tag) {
-            tag.insert(1, '_');
-        }
         statements.push(
             "-- Only owners may publish tables: this makes the account a member of the roles that own them."
                 .to_owned(),
         );
-        statements.push(format!("DO {tag} {body} {tag};"));
+        statements.push(format!("DO {};", dollar_quoted(&body)));
+        statements.push(format!(
+            "-- Optional: an event trigger that keeps a published table writable when its key is dropped. DROP SCHEMA {} CASCADE removes it.",
+            key_guard::NAME
+        ));
+        statements.push(key_guard::statement());
     }
     statements
 }
@@ -77,7 +89,7 @@ fn for_writing(request: &GrantRequest, role: &str) -> Vec<String> {
         ));
     }
     let body = format!(
-        "BEGIN EXECUTE format('GRANT CREATE ON DATABASE %I TO %I', current_database(), {}); END",
+        "BEGIN EXECUTE format('GRANT CREATE, TEMPORARY ON DATABASE %I TO %I', current_database(), {}); END",
         string(&request.account)
     );
     statements.push(format!("DO {};", string(&body)));

@@ -12,6 +12,7 @@ mod decoder;
 mod destination;
 mod dialect;
 mod grants;
+mod key_guard;
 mod open_transactions;
 mod precheck;
 mod route;
@@ -23,6 +24,7 @@ mod source;
 mod sql;
 mod switchover;
 mod types;
+mod value_policy;
 mod wal;
 mod write_freeze;
 

@@ -76,7 +76,7 @@ impl Source for PostgresSource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
         let session = self.session().await?;
         let read_at = wal::inserted(&session).await?.position.lsn;
-        let tables = catalog::load(&session, names).await?;
+        let tables = session.values.convert(catalog::load(&session, names).await?)?;
         // Messages about older rows are sent as well as they can be, since all rows follow them.
         let former = match self.slot() {
             Ok(slot) if self.options.for_messages && self.options.replicates_ddl => {
@@ -95,7 +95,10 @@ impl Source for PostgresSource {
 
     async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
         let loaded = self.loaded.lock();
-        let tables = tables.iter().filter_map(|table| loaded.get(&table.name));
+        let policy = &self.endpoint.values;
+        let tables = tables
+            .iter()
+            .filter_map(|table| Some(loaded.get(&table.name)?.with_policy(table, policy)));
         Ok(tables.flat_map(|table| table.backfill_values()).collect())
     }
 
@@ -206,7 +209,7 @@ impl Source for PostgresSource {
         let decoded = tables.iter().map(|table| {
             let found = loaded.get(&table.name).filter(|loaded| loaded.is(table));
             found
-                .cloned()
+                .map(|found| found.with_policy(table, &self.endpoint.values))
                 .ok_or_else(|| Failure::new(codes::src::COLUMNS_CHANGED, table.name.to_string()))
         });
         let mut decoder = PgoutputDecoder::new(

@@ -21,6 +21,15 @@ pub(crate) fn string(text: &str) -> String {
     }
 }
 
+/// A string literal in dollar quotes, which keeps the body of a DO readable.
+pub(crate) fn dollar_quoted(text: &str) -> String {
+    let mut tag = "$do$".to_owned();
+    while text.contains(&tag) {
+        tag.insert(1, '_');
+    }
+    format!("{tag} {text} {tag}")
+}
+
 /// An LSN as servers write it.
 pub(crate) fn lsn_text(lsn: u64) -> String {
     format!("{:X}/{:X}", lsn >> 32, lsn & 0xffff_ffff)
@@ -31,4 +40,9 @@ pub(crate) fn parse_lsn(text: &str) -> Option<u64> {
     let (high, low) = text.split_once('/')?;
     let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
     Some(half(high)? << 32 | half(low)?)
+}
+
+/// The contents of the large object with this `oid`; NULL if there is none.
+pub(crate) fn large_object(oid: &str) -> String {
+    format!("(SELECT lo_get(oid) FROM pg_largeobject_metadata WHERE oid = {oid})")
 }

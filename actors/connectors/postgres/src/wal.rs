@@ -39,9 +39,39 @@ pub(crate) struct WalEnd {
     is_flushed: bool,
 }
 
-/// Every commit so far is before it, asynchronous ones included. Of a server whose changes cannot be captured it is always 0.
-pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
+/// The functions that read positions.
+pub(crate) const FUNCTIONS: [&str; 4] = [
+    "pg_control_system()",
+    "pg_current_wal_insert_lsn()",
+    "pg_current_wal_flush_lsn()",
+    "pg_last_wal_replay_lsn()",
+];
+
+/// The condition that the account may call them.
+pub(crate) fn may_read_positions() -> String {
+    FUNCTIONS
+        .map(|function| format!("has_function_privilege('{function}', 'EXECUTE')"))
+        .join(" AND ")
+}
+
+/// Whether changes of the database can be captured, or a project has begun to. Otherwise no WAL function may be called: a plain
+/// copy needs none, and Aurora refuses them unless `wal_level` is logical.
+pub(crate) async fn has_positions(session: &Session) -> Result<bool, Failure> {
     if session.version < FIRST_WITH_CAPTURE || session.is_greenplum() {
+        return Ok(false);
+    }
+    let query = format!(
+        "SELECT CASE WHEN current_setting('wal_level') = 'logical' AND {} THEN true \
+         ELSE EXISTS (SELECT 1 FROM pg_publication WHERE pubname ~ '^omsnode_') \
+         OR EXISTS (SELECT 1 FROM pg_replication_slots WHERE slot_name ~ '^omsnode_' AND database = current_database()) END",
+        may_read_positions()
+    );
+    Ok(session.texts(&query).await? == ["t"])
+}
+
+/// Every commit so far is before it, asynchronous ones included. Without [`has_positions`] it is always 0.
+pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
+    if !has_positions(session).await? {
         return Ok(WalEnd {
             position: LsnPosition {
                 system: 0,

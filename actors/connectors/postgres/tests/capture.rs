@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_connector::SourceOptions;
-use oms_core::{LogEvent, LoopFilter, Position, Source, TableMap, TableName, Value, codes};
+use oms_core::{LogEvent, LoopFilter, OldRowNeeds, Position, Source, TableMap, TableName, Value, codes};
 use oms_testbed::{Postgres, SlowLink};
 
 const PROJECT: &str = "p_0123456789abcdef0123456789abcdef";
@@ -163,7 +163,7 @@ async fn a_large_row_arrives_over_a_slow_link() {
 
 /// The precheck may be long ago.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_without_a_replica_identity_is_never_published() {
+async fn a_table_without_a_replica_identity_is_published_only_after_an_alter() {
     let server = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
     let sql = server.client().await.unwrap();
     sql.execute("CREATE TABLE t (id int); INSERT INTO t VALUES (1)")
@@ -183,4 +183,47 @@ async fn a_table_without_a_replica_identity_is_never_published() {
         )
     );
     sql.execute("UPDATE t SET id = 2").await.unwrap();
+
+    sql.execute(
+        "CREATE TABLE keyed (id int PRIMARY KEY, u int UNIQUE); \
+         CREATE TABLE read (id int NOT NULL UNIQUE, n int); ALTER TABLE read REPLICA IDENTITY USING INDEX read_id_key",
+    )
+    .await
+    .unwrap();
+    let name = |table: &str| TableName::new("public", table);
+    let needs = OldRowNeeds {
+        columns: vec![
+            (name("keyed"), vec!["id".to_owned()]),
+            (name("read"), vec!["n".to_owned()]),
+        ],
+        ..OldRowNeeds::default()
+    };
+    let options = SourceOptions {
+        alters_tables_for: Some(needs),
+        ..crate::options(PROJECT, ["t", "keyed", "read"].map(name))
+    };
+    let altering = crate::source(&server.connection(), server.password(), options);
+    let identities = "SELECT string_agg(relreplident::text, '' ORDER BY relname) || (SELECT count(*) FROM pg_publication) \
+        FROM pg_class WHERE relname IN ('keyed', 'read', 't')";
+    let application = server.client().await.unwrap();
+    application
+        .execute("BEGIN; LOCK TABLE t IN ACCESS SHARE MODE")
+        .await
+        .unwrap();
+    assert_eq!(
+        altering.prepare().await.unwrap_err().code(),
+        codes::src::TABLE_BUSY
+    );
+    application.execute("COMMIT").await.unwrap();
+    altering.prepare().await.unwrap();
+    assert_eq!(sql.query_one(identities).await.unwrap(), "dff2");
+
+    // The table stays writable for as long as another project publishes it.
+    let other = crate::options("p_fedcba9876543210fedcba9876543210", [table()]);
+    let other = crate::source(&server.connection(), server.password(), other);
+    other.prepare().await.unwrap();
+    altering.release().await.unwrap();
+    assert_eq!(sql.query_one(identities).await.unwrap(), "dif2");
+    other.release().await.unwrap();
+    assert_eq!(sql.query_one(identities).await.unwrap(), "did0");
 }

@@ -3,15 +3,31 @@
 
 mod capture;
 mod login;
+mod net_changes;
+mod plain_copy;
+mod side_effects;
 mod sink_contract;
 mod source_contract;
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use oms_connector::{Connector as _, SourceOptions};
 use oms_core::{CapturedTables, Secret, Source, TableName};
 use oms_postgres::PostgresConnector;
 use oms_proto::v1::Connection;
+use oms_testbed::PostgresClient;
+
+/// Asks until the query's first value is true.
+async fn until(client: &PostgresClient, query: &str) {
+    let end = Instant::now() + Duration::from_secs(60);
+    while client.query_one(query).await.unwrap() != "t" {
+        assert!(Instant::now() < end, "never true: {query}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
 
 /// The options of a project's Store.
 fn options(project: &str, tables: impl IntoIterator<Item = TableName>) -> SourceOptions {

@@ -8,7 +8,7 @@ use super::{
 /// The largest power of ten that is a double exactly.
 const EXACT_POWER: u64 = 22;
 /// Most digits of a DECIMAL, and most after its point.
-const DECIMAL_DIGITS: (usize, usize) = (65, 30);
+pub(super) const DECIMAL_DIGITS: (usize, usize) = (65, 30);
 
 /// Properties of a JSON text and of the server that will parse it.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,7 +1,7 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 60] = [
+pub const PRECHECK_KEYS: [&str; 62] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -22,6 +22,7 @@ pub const PRECHECK_KEYS: [&str; 60] = [
     "DB_GENERATED_KEY",
     "DB_INCR_LOG",
     "DB_INCR_START",
+    "DB_KEY_CHANGE",
     "DB_LONG_TRANSACTION",
     "DB_LOWER_CASE_TABLE_NAMES",
     "DB_MASTER_SLAVE",
@@ -35,6 +36,7 @@ pub const PRECHECK_KEYS: [&str; 60] = [
     "DB_SCHEMA_CONVERSION",
     "DB_SERVICE_STATUS",
     "DB_SQL_MODE",
+    "DB_SYNC_STANDBY",
     "DB_SYSTEM_VIEWS",
     "DB_TABLE_CYCLICALLY",
     "DB_TABLE_EMPTY",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{Failure, TableName, TableSchema};
+use crate::{Failure, OldRowNeeds, TableName, TableSchema};
 
 /// The steps of the project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,8 +34,10 @@ pub struct PrecheckPlan {
     pub merges: bool,
     /// Tables without transactions and without a key may be locked while they are copied.
     pub locks_keyless_tables: bool,
-    /// Source tables whose changes must carry the whole row before: for filters, conflict rules and messages.
-    pub needs_old_rows: Vec<TableName>,
+    /// The old values that changes must carry: for filters, conflict rules and messages.
+    pub needs_old_rows: OldRowNeeds,
+    /// The project may alter source tables so that they log them (`incremental.set_replica_identity`).
+    pub sets_replica_identity: bool,
     /// How tables of the source are seen: with the columns that are chosen of them.
     pub seen: Projection,
 }

@@ -60,6 +60,12 @@ pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
             CommitOrder::Relaxed | CommitOrder::Unspecified => oms_apply::CommitOrder::Relaxed,
         },
         range_deletes: source.range_changes,
+        unlogged_keys: source.omits_unchanged,
+        reselect: match (source.omits_unchanged, spec.publishes()) {
+            (false, _) => oms_apply::ReselectScope::Never,
+            (true, false) => oms_apply::ReselectScope::Tables,
+            (true, true) => oms_apply::ReselectScope::Messages,
+        },
         ..SyncConfig::default()
     }
 }

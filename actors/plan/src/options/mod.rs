@@ -5,6 +5,7 @@ pub mod full;
 pub mod hbase;
 pub mod incremental;
 pub mod schema;
+pub mod values;
 pub mod verify;
 
 use oms_proto::v1::Concurrency;

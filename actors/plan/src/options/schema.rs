@@ -47,6 +47,24 @@ pub fn restrict_to_level(spec: &mut ProjectSpec, feature_level: u32) {
     }
 }
 
+/// Records the conversions that a new project begins with, because they differ between releases.
+pub fn choose_conversions(spec: &mut ProjectSpec, feature_level: u32) {
+    let level = Feature::KeptBehaviour.level();
+    if feature_level >= level && !spec.publishes() {
+        let schema = spec.schema.get_or_insert_default();
+        if schema.conversion_level == 0 {
+            schema.conversion_level = level;
+        }
+    }
+    if let Some(schema) = &mut spec.schema {
+        // A level that the cluster lacks would take effect with an upgrade. Older nodes do not know the key.
+        schema.conversion_level = match feature_level >= level {
+            true => schema.conversion_level.min(feature_level),
+            false => 0,
+        };
+    }
+}
+
 /// How definitions are converted.
 pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> ConvertOptions {
     let schema = resolved(spec);
@@ -84,6 +102,12 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
         // Without `incremental` there is no switchover to create the triggers that replace the expressions.
         keep_generated: schema.keep_generated_columns
             || spec.steps.is_some_and(|steps| steps.schema && !steps.incremental),
+        keeps_behaviour: schema.conversion_level >= Feature::KeptBehaviour.level(),
+        // No chosen step means all.
+        switches_over: spec
+            .steps
+            .is_none_or(|steps| (steps.schema && steps.incremental) || steps == v1::Steps::default()),
+        has_own_case_rules: false,
         columns: transforms(spec, selection)
             .into_iter()
             .map(|(name, shape)| (name, column_choice(shape)))
@@ -187,6 +211,18 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_new_projects_get_the_new_conversions() {
+        let keeps = |spec: &ProjectSpec| convert_options(spec, &[]).keeps_behaviour;
+        let mut spec = ProjectSpec::default();
+        choose_conversions(&mut spec, 7);
+        assert!(!keeps(&spec));
+        choose_conversions(&mut spec, 8);
+        assert!(keeps(&spec));
+        choose_conversions(&mut spec, 7);
+        assert!(!keeps(&spec));
+    }
 
     #[test]
     fn generated_columns_are_kept_beside_older_nodes_and_without_a_switchover() {

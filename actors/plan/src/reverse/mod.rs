@@ -37,6 +37,7 @@ pub fn named_besides(asked: &ProjectSpec) -> Vec<String> {
         ("start_position", !asked.start_position.is_empty()),
         ("kafka", asked.kafka.is_some()),
         ("rocketmq", asked.rocketmq.is_some()),
+        ("values", asked.values.is_some()),
     ];
     let words = |(field, _)| format!("{field}: follows from `reverse_of`, and is not named beside it");
     named.into_iter().filter(|(_, is)| *is).map(words).collect()
@@ -197,6 +198,7 @@ pub fn reverse_record(
                 reverse_of: spec.name,
                 conflicts: spec.conflicts.map(mirrored_rule),
                 alert_level: spec.alert_level,
+                values: spec.values,
                 ..Default::default()
             }),
             reverse_of: project.id,

@@ -29,6 +29,13 @@ impl ResolvedObjects {
                 "a sequence is created and advanced by the switchover",
             );
         }
+        if matches!(&object.object_type, ObjectType::Other(kind) if kind == "GREENPLUM EXTERNAL TABLE") {
+            return self.leave(
+                database,
+                object,
+                "the rows of an external table are not in the database",
+            );
+        }
         self.selected.push(SelectedObject {
             source: Some(QualifiedName {
                 database: database.to_owned(),

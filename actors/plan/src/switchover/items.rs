@@ -12,6 +12,8 @@ const MAX_BYTES: usize = 2 << 20;
 
 /// The name of the item that stands for all accounts, where they cannot be listed or moved.
 pub const ACCOUNTS: &str = "accounts";
+/// The kind of the items about tables whose defaults need triggers that the destination may refuse.
+pub const DEFAULT_TRIGGER: &str = "default-trigger";
 /// The name of the item that says that the destination does not run events.
 pub const EVENT_SCHEDULER: &str = "event-scheduler";
 

@@ -4,7 +4,7 @@ use oms_core::codes;
 
 use super::{
     charset::{MappedCharset, grows},
-    expression,
+    default_trigger, expression,
     report::ConversionReport,
     table::ConversionContext,
 };
@@ -267,6 +267,9 @@ fn default(
 ) {
     let supports = &work.destination.supports;
     let Some(value) = new.default.take() else { return };
+    if default_trigger::takes_over(work, new, label, report) {
+        return;
+    }
     let is_large = new.ty.is_large();
     new.default = match value {
         DefaultValue::Expression(text) => expression_default(work, new, &text, label, report),

@@ -4,7 +4,7 @@
 
 use oms_core::GeneratedKind;
 
-use super::{CharsetRules, charset::same_bytes, report::ConversionReport, time_zone};
+use super::{CharsetRules, ConvertOptions, charset::same_bytes, report::ConversionReport, time_zone};
 use crate::{
     ColumnDefinition, DataType, DestinationTraits, Flavor, ReferenceAction, SourceTraits, TableDefinition,
     syntax,
@@ -183,7 +183,7 @@ impl<'t> Divergences<'t> {
     /// cannot are reported. `computed` names those that an existing table of the destination generates.
     pub(super) fn copied(
         &self,
-        keep_generated: bool,
+        options: &ConvertOptions,
         computed: &[&str],
         report: &mut ConversionReport,
     ) -> Vec<(&'t ColumnDefinition, Divergence<'t>)> {
@@ -196,10 +196,15 @@ impl<'t> Divergences<'t> {
             else {
                 continue;
             };
-            let Some(&divergence) = self.of(&generated.expression, &column.ty).first() else {
+            let changes_case = options.has_own_case_rules
+                && OF_CASE
+                    .iter()
+                    .any(|function| syntax::has_function(&generated.expression, function));
+            let found = self.of(&generated.expression, &column.ty).first().copied();
+            let Some(divergence) = found.or(changes_case.then_some(Divergence::Server)) else {
                 continue;
             };
-            if !keep_generated
+            if !options.keep_generated
                 && self.source.logged_generated.contains(&generated.kept)
                 && !self.changes_unlogged(column)
                 && !computed

@@ -4,12 +4,14 @@ mod charset;
 mod column;
 mod constraint;
 mod database;
+mod default_trigger;
 mod divergence;
 mod engine;
 mod expression;
 mod index;
 mod key_length;
 mod partition;
+mod repeated_expression;
 mod report;
 mod table;
 mod time_zone;
@@ -26,6 +28,7 @@ pub(crate) use divergence::{Divergence, Divergences, OF_BYTES};
 pub(crate) use index::is_multivalued;
 pub use table::convert_table;
 pub(crate) use table::{convert_existing_table, write_statements};
+pub use time_zone::DEFERRABLE_KEY;
 pub use view::convert_view;
 pub(crate) use view::convert_view_as;
 
@@ -132,7 +135,8 @@ pub struct ConvertedObject {
     /// Indexes that wait until the rows are there ([`IndexPolicy::AfterData`]).
     pub deferred: Vec<DestinationStatement>,
     /// Indexes, checks and triggers that depend on the session's time zone, and therefore wait for the switchover.
-    /// So do the triggers of other generated columns that take the source's values. The statements of one object follow each other.
+    /// So do the triggers of other generated columns that take the source's values, the triggers of defaults, and deferrable keys.
+    /// The statements of one object follow each other.
     pub zone_dependent: Vec<DestinationStatement>,
     /// What was changed.
     pub notes: Vec<ConversionNote>,
@@ -199,4 +203,13 @@ pub struct ConvertOptions {
     /// Generated columns stay generated, even if the destination may compute other values.
     #[serde(default)]
     pub keep_generated: bool,
+    /// Whether the conversions of feature level 8 apply, which keep more defaults, unique keys and generated columns.
+    #[serde(default)]
+    pub keeps_behaviour: bool,
+    /// Whether the project can switch over, and so create what waits for that.
+    #[serde(default)]
+    pub switches_over: bool,
+    /// Whether the source changes the case of letters by other rules than its collations suggest.
+    #[serde(default)]
+    pub has_own_case_rules: bool,
 }

@@ -1,11 +1,11 @@
 //! Converts a table definition for the destination.
 
-use oms_core::{ObjectKind, ObjectName};
+use oms_core::{ObjectKind, ObjectName, TableSchema};
 
 use super::{
     CheckPolicy, ConversionOutcome, ConvertOptions, ConvertedObject, DestinationStatement, Divergences,
-    ForeignKeyPolicy, IndexPolicy, charset::MappedCharset, column, constraint, engine, index, partition,
-    report::ConversionReport, time_zone,
+    ForeignKeyPolicy, IndexPolicy, charset::MappedCharset, column, constraint, default_trigger, engine,
+    index, partition, repeated_expression, report::ConversionReport, time_zone,
 };
 use crate::{
     CheckDefinition, DestinationTraits, Flavor, IndexDefinition, IndexKind, IndexPartKey, SourceTraits,
@@ -22,6 +22,8 @@ pub(super) struct ConversionContext<'a> {
     pub(super) options: &'a ConvertOptions,
     /// Of the table at the destination.
     pub(super) charset: MappedCharset,
+    /// The table, if the destination has it already.
+    pub(super) existing: Option<&'a TableSchema>,
 }
 
 impl ConversionContext<'_> {
@@ -47,18 +49,24 @@ pub fn convert_table(
     destination: &DestinationTraits,
     options: &ConvertOptions,
 ) -> ConvertedObject {
-    convert_existing_table(definition, database, source, destination, options, &[])
+    convert_existing_table(definition, database, source, destination, options, None)
 }
 
-/// The same, where the destination has the table already and generates the `computed` columns.
+/// The same, where the destination may have the table already.
 pub(crate) fn convert_existing_table(
     definition: &TableDefinition,
     database: &str,
     source: &SourceTraits,
     destination: &DestinationTraits,
     options: &ConvertOptions,
-    computed: &[&str],
+    existing: Option<&TableSchema>,
 ) -> ConvertedObject {
+    let computed: Vec<&str> = existing
+        .into_iter()
+        .flat_map(|table| &table.columns)
+        .filter(|c| c.generated.is_some())
+        .map(|c| c.name.as_str())
+        .collect();
     let mut report = ConversionReport::default();
     let divergences = Divergences {
         table: definition,
@@ -66,7 +74,7 @@ pub(crate) fn convert_existing_table(
         destination,
         charsets: &options.charsets,
     };
-    let divergent = divergences.copied(options.keep_generated, computed, &mut report);
+    let divergent = divergences.copied(options, &computed, &mut report);
     let (definition, postponed) =
         time_zone::split(definition, &divergent, destination, options.checks, &mut report);
     let definition = &definition;
@@ -79,6 +87,7 @@ pub(crate) fn convert_existing_table(
         destination,
         options,
         charset,
+        existing,
     };
     let name = options.renames.table(&TableName::new(database, &definition.name));
     let mut new = TableDefinition {
@@ -94,6 +103,9 @@ pub(crate) fn convert_existing_table(
         if let Some(index) = index::convert(&work, old, &new, &mut report) {
             new.indexes.push(index);
         }
+    }
+    if destination.flavor == Flavor::OceanBase {
+        repeated_expression::distinguish(&mut new.indexes);
     }
     engine::convert(&work, &mut new, &mut report);
     let of_columns = std::mem::take(&mut new.checks);
@@ -124,7 +136,9 @@ pub(crate) fn convert_existing_table(
     if let Some(old) = &definition.partitioning {
         new.partitioning = partition::convert(&work, old, &mut report);
     }
-    let zone_dependent = postponed.statements(&work, &name, &new, &mut report);
+    // Triggers run in the order of their creation, and generated columns read defaults.
+    let mut zone_dependent = default_trigger::statements(&work, &name, &new);
+    zone_dependent.extend(postponed.statements(&work, &name, &new, &mut report));
     let (notes, outcome) = report.finish();
     let mut converted = finish(&work, name, new, notes, outcome);
     if !converted.statements.is_empty() {
@@ -231,10 +245,20 @@ pub(crate) fn write_statements(
             })
             .collect();
     }
+    let added = match flavor {
+        Flavor::OceanBase => repeated_expression::take(&mut body.indexes),
+        Flavor::MySql | Flavor::MariaDb => Vec::new(),
+    };
     converted.statements = vec![DestinationStatement {
         object: object(ObjectKind::Table, ""),
         sql: body.to_sql(name, flavor),
     }];
+    converted
+        .statements
+        .extend(added.iter().map(|index| DestinationStatement {
+            object: object(ObjectKind::Index, &index.name),
+            sql: format!("ALTER TABLE {name} ADD {}", index_clause(index, flavor)),
+        }));
     converted.foreign_keys = keys
         .iter()
         .map(|key| DestinationStatement {

@@ -19,6 +19,10 @@ use crate::{
     syntax::{self, ZoneDependence},
 };
 
+/// The comment of a unique key that the source checks only at the end of a statement or transaction. Changes are applied row by row, so
+/// such a key waits for the switchover, too.
+pub const DEFERRABLE_KEY: &str = "deferrable at the source";
+
 const WAITS: &str = "it depends on the session's time zone";
 
 impl TableDefinition {
@@ -135,11 +139,14 @@ pub(super) fn split(
         postponed.columns.push((column.name.clone(), value));
     }
     let waits = |index: &IndexDefinition| {
-        index.kind != IndexKind::Primary
-            && index.parts.iter().any(|part| match &part.key {
-                IndexPartKey::Column(name) => rest.column(name).is_some_and(|c| column_depends(&rest, c, 0)),
-                IndexPartKey::Expression(text) => depends(table, text, 0),
-            })
+        index.comment == DEFERRABLE_KEY
+            || index.kind != IndexKind::Primary
+                && index.parts.iter().any(|part| match &part.key {
+                    IndexPartKey::Column(name) => {
+                        rest.column(name).is_some_and(|c| column_depends(&rest, c, 0))
+                    }
+                    IndexPartKey::Expression(text) => depends(table, text, 0),
+                })
     };
     (postponed.indexes, rest.indexes) = table.indexes.iter().cloned().partition(waits);
     if checks == CheckPolicy::WithTable {
@@ -214,7 +221,12 @@ impl DeferredTableParts {
         for old in &self.indexes {
             if let Some(new) = index::convert(work, old, converted, report) {
                 let label = format!("key {}", syntax::identifier(&new.name));
-                report.changed(&label, WAITS, "with the table", "at the switchover");
+                let why = if new.comment == DEFERRABLE_KEY {
+                    "it is deferrable"
+                } else {
+                    WAITS
+                };
+                report.changed(&label, why, "with the table", "at the switchover");
                 let is_part = |c: &mut &ColumnDefinition| {
                     let mut parts = new.parts.iter();
                     parts.any(|p| matches!(&p.key, IndexPartKey::Column(name) if name.eq_ignore_ascii_case(&c.name)))
@@ -263,7 +275,7 @@ impl DeferredTableParts {
                 .map(|(column, value)| format!("NEW.{} = {value}", syntax::identifier(column)))
                 .collect();
             for event in ["INSERT", "UPDATE"] {
-                let trigger = trigger_name(&name.table, event);
+                let trigger = trigger_name(&name.table, "generated", event);
                 let sql = format!(
                     "CREATE TRIGGER {} BEFORE {event} ON {name} FOR EACH ROW SET {}",
                     TableName::new(&name.database, &trigger),
@@ -298,15 +310,15 @@ fn redefined(name: &TableName, table: &TableDefinition, column: &ColumnDefinitio
 }
 
 /// A name of at most 64 characters that no other table's trigger has.
-fn trigger_name(table: &str, event: &str) -> String {
+pub(super) fn trigger_name(table: &str, purpose: &str, event: &str) -> String {
     const STEM: usize = 47;
     let event = event.to_ascii_lowercase();
     if table.chars().count() <= STEM {
-        return format!("{table}_generated_{event}");
+        return format!("{table}_{purpose}_{event}");
     }
     let sum = table
         .bytes()
         .fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
     let stem: String = table.chars().take(STEM - 9).collect();
-    format!("{stem}_{sum:08x}_generated_{event}")
+    format!("{stem}_{sum:08x}_{purpose}_{event}")
 }

@@ -152,7 +152,8 @@ pub(super) fn of_nulls(
             continue;
         };
         let is_filled = source.auto_increment || source.generated.is_some() || old.generated.is_some();
-        if !old.nullable || source.nullable || is_filled || context.flavor == Flavor::OceanBase {
+        let had_nulls = old.nullable && column.source_old.is_none_or(|c| c.nullable);
+        if !had_nulls || source.nullable || is_filled || context.flavor == Flavor::OceanBase {
             continue;
         }
         let value = match source.ty {

@@ -201,10 +201,14 @@ pub(super) fn create(
         }
     }
     for statement in converted.statements {
+        let part = match statement.object.kind {
+            oms_core::ObjectKind::Index => DdlPart::Index(statement.object.part),
+            _ => DdlPart::Table,
+        };
         result.steps.push(DdlStep::new(
             statement.sql,
             false,
-            vec![DdlPostcondition::new(&to, DdlPart::Table, true)],
+            vec![DdlPostcondition::new(&to, part, true)],
         ));
     }
     for statement in converted.foreign_keys {

@@ -239,23 +239,13 @@ impl Builder<'_> {
                 return planned(record, after);
             }
         };
-        let existing = self
-            .request
-            .existing_tables
-            .get(&name)
-            .into_iter()
-            .flat_map(|table| &table.columns);
-        let computed: Vec<&str> = existing
-            .filter(|c| c.generated.is_some())
-            .map(|c| c.name.as_str())
-            .collect();
         let mut converted = convert_existing_table(
             &definition,
             &from.database,
             source,
             destination,
             options,
-            &computed,
+            self.request.existing_tables.get(&name),
         );
         if !chosen.is_empty() && converted.outcome == ConversionOutcome::Compatible {
             converted.outcome = ConversionOutcome::Converted;
@@ -282,6 +272,11 @@ impl Builder<'_> {
                 lossy: false,
             });
         }
+        // As objects of their own, they are still created after a run that ended behind CREATE TABLE.
+        let added: Vec<DestinationStatement> = converted
+            .statements
+            .extract_if(.., |s| s.object.kind == ObjectKind::Index)
+            .collect();
         settle(&mut record, &converted);
         if !matches!(converted.outcome, ConversionOutcome::NotSupported(_)) {
             self.judge_existing(&mut record, &name, &wanted, &converted.zone_dependent);
@@ -293,6 +288,12 @@ impl Builder<'_> {
                     key: key.clone(),
                     sql: statement.sql.clone(),
                 }));
+                for statement in added {
+                    let mut part = self.part(&object.name, &statement.object);
+                    part.ready(vec![statement.sql], Vec::new());
+                    self.complete_if_there(&mut part);
+                    parts_of_it.indexes.push(planned(part, vec![record.name.clone()]));
+                }
                 for statement in &converted.deferred {
                     let mut part = self.part(&object.name, &statement.object);
                     part.ready(vec![statement.sql.clone()], Vec::new());

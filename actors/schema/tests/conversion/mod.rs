@@ -1,5 +1,6 @@
 //! Conversions without servers.
 
+mod behaviour;
 mod case;
 mod columns;
 mod constructs;

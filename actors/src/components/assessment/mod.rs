@@ -25,6 +25,7 @@ use oms_proto::{
     },
 };
 
+pub(crate) use self::values::ValueScan;
 use crate::{MetadataStore, precheck_items};
 
 const DEFAULT_BUDGET: Duration = Duration::from_secs(60);
@@ -45,9 +46,11 @@ pub async fn assess(
     request: &AssessProjectRequest,
     lag: Duration,
 ) -> Result<Assessment, Failure> {
-    let source = metadata.data_source(state, &record.source_id)?;
-    let destination = metadata.data_source(state, &record.destination_id)?;
     let mut spec = spec_of(record);
+    let source = metadata.data_source(state, &record.source_id)?.for_project(&spec);
+    let destination = metadata
+        .data_source(state, &record.destination_id)?
+        .for_project(&spec);
     restrict_to_level(&mut spec, state.feature_level());
     if spec.publishes() {
         let words = "a queue has no application to move; use `omsnode project validate` and `omsnode project preview`";
@@ -140,7 +143,17 @@ impl Assessor<'_> {
         let names: Vec<TableName> = self.tables.iter().map(|m| m.destination.clone()).collect();
         let existing: Vec<Option<TableSchema>> = self.destination.sink()?.load_tables(&names).await?;
         let has_tables = existing.iter().all(Option::is_some);
-        if let Err(failure) = Box::pin(self.scan_values(&planned, existing, &mut findings)).await {
+        let scan = ValueScan {
+            record: self.record,
+            spec: &self.spec,
+            selection: &self.selection,
+            tables: &self.tables,
+            source: &self.source,
+            destination: &self.destination,
+            budget: self.budget,
+            with_literals: self.request.with_literals,
+        };
+        if let Err(failure) = Box::pin(scan.run(&planned, existing, &mut findings)).await {
             findings.failed(values::KEY, "values that may not fit", &failure);
         }
         if let Err(failure) = Box::pin(self.retention(&report, &mut findings)).await {

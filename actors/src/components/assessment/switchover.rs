@@ -133,6 +133,14 @@ impl Assessor<'_> {
             changes.extend(source.keeps().map(|kept| {
                 format!("it creates, under a name with the project's id, and keeps until its release: {kept}")
             }));
+            let alters_tables = self.spec.incremental.is_some_and(|i| i.set_replica_identity);
+            if alters_tables && self.source.capabilities().needs_slot {
+                changes.push(
+                    "it sets REPLICA IDENTITY FULL for the tables that DB_REPLICA_IDENTITY names, each under a short exclusive \
+                     lock, and undoes that at its release"
+                        .to_owned(),
+                );
+            }
             let connection = self.source.record.connection.as_ref();
             if connection.is_some_and(|c| c.capture() == CaptureMethod::Binlog) {
                 changes.push("it writes markers to omsnode_meta".to_owned());

@@ -8,20 +8,23 @@ use std::{
 };
 
 use oms_charset::Charsets;
-use oms_connector::SourceOptions;
+use oms_connector::{DataSource, SourceOptions};
 use oms_core::{
-    ChunkRange, Collator, ColumnRule, Failure, KeyOrder, Row, SnapshotReader, Source, SqlDialect, TableName,
-    TableSchema, ValueRules, codes,
+    ChunkRange, Collator, ColumnRule, ColumnType, Failure, KeyOrder, Row, SnapshotReader, Source, SqlDialect,
+    TableName, TableNameMapping, TableSchema, ValueRules, codes,
 };
 use oms_plan::{Findings, filtered, server_charsets, transforms};
-use oms_proto::v1::{
-    FindingSeverity::{Blocker, NotChecked, Note},
-    ObjectKind, SchemaObject,
+use oms_proto::{
+    meta::{ProjectRecord, SelectedObject},
+    v1::{
+        FindingSeverity::{Blocker, NotChecked, Note},
+        ObjectKind, ProjectSpec, SchemaObject,
+    },
 };
 use oms_schema::{TableDefinition, compatible};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Assessor, collisions::KeyCollisions};
+use super::collisions::KeyCollisions;
 
 pub(super) const KEY: &str = "VALUES";
 /// Rows of one query, and bytes that are held at a time.
@@ -57,9 +60,22 @@ struct Scanner {
     dialect: Option<Arc<dyn SqlDialect>>,
 }
 
-impl Assessor<'_> {
+/// The input of a scan, for an assessment or a precheck.
+pub(crate) struct ValueScan<'a> {
+    pub(crate) record: &'a ProjectRecord,
+    pub(crate) spec: &'a ProjectSpec,
+    pub(crate) selection: &'a [SelectedObject],
+    pub(crate) tables: &'a [TableNameMapping],
+    pub(crate) source: &'a DataSource,
+    pub(crate) destination: &'a DataSource,
+    pub(crate) budget: Duration,
+    /// Keys may be shown.
+    pub(crate) with_literals: bool,
+}
+
+impl ValueScan<'_> {
     /// `existing` has the destination's definition of each table, if it is there.
-    pub(super) async fn scan_values(
+    pub(crate) async fn run(
         &self,
         planned: &[SchemaObject],
         existing: Vec<Option<TableSchema>>,
@@ -79,14 +95,16 @@ impl Assessor<'_> {
         let (source, _) = filtered(database.source(options)?, self.record);
         let names: Vec<TableName> = self.tables.iter().map(|m| m.source.clone()).collect();
         let tables = source.load_tables(&names).await?;
-        let mut scans = self.plan_scans(tables.into_iter().zip(existing), planned, &*rules, findings);
+        let has_unchecked_text = database.has_unchecked_text().await?;
+        let tables = tables.into_iter().zip(existing);
+        let mut scans = self.plan_scans(tables, planned, &*rules, has_unchecked_text, findings);
         scans.sort_by_key(|scan| scan.table.estimated_bytes);
         let mut scanner = Scanner {
             source,
             reader: None,
             collator: self.destination.as_source()?.collator(),
             charsets: server_charsets(),
-            dialect: self.request.with_literals.then(|| database.dialect()),
+            dialect: self.with_literals.then(|| database.dialect()),
         };
         let (deadline, total) = (Instant::now() + self.budget, scans.len());
         let (mut whole, mut rows) = (0u64, 0u64);
@@ -130,19 +148,20 @@ impl Assessor<'_> {
         Ok(())
     }
 
-    /// The scans of the tables that need one. `tables` are in the order of [`Assessor::tables`].
+    /// The scans of the tables that need one. `tables` are in the order of [`Self::tables`].
     fn plan_scans(
         &self,
         tables: impl Iterator<Item = (TableSchema, Option<TableSchema>)>,
         planned: &[SchemaObject],
         rules: &dyn ValueRules,
+        has_unchecked_text: bool,
         findings: &mut Findings,
     ) -> Vec<TableScan> {
         let planned = planned.iter().filter(|o| o.kind() == ObjectKind::Table);
         let planned: BTreeMap<TableName, &SchemaObject> = planned
             .map(|o| (TableName::new(&o.database, &o.table), o))
             .collect();
-        let shapes = transforms(&self.spec, &self.selection);
+        let shapes = transforms(self.spec, self.selection);
         let is_other_product = self.source.capabilities().product != self.destination.capabilities().product;
         let mut scans = Vec::new();
         for (mapping, (table, existing)) in self.tables.iter().zip(tables) {
@@ -179,7 +198,9 @@ impl Assessor<'_> {
                 };
                 match rules.column(&wanted.name, from, to) {
                     Ok(rule) => {
+                        let is_text = from.ty.charset().is_some() || from.ty == ColumnType::Json;
                         let is_at_risk = narrower.contains(&from.name)
+                            || has_unchecked_text && is_text
                             || STOPS.iter().any(|words| warns(&from.name, words))
                             || is_other_product && rule.has_hidden_limits();
                         columns.extend(is_at_risk.then_some((at, rule)));

@@ -9,7 +9,7 @@ use oms_core::{
 };
 use oms_meta::has_step;
 use oms_plan::{
-    Operation, label, losses, message_options,
+    Operation, label, losses, message_options, old_row_needs,
     options::{
         incremental::{applies_partial_rows, start_at_us},
         schema::stops_at_losses,
@@ -59,7 +59,7 @@ async fn check_once(
     selection: &[SelectedObject],
     now_us: i64,
 ) -> Result<Vec<PrecheckItem>, Failure> {
-    let plan = plan(spec, selection, now_us);
+    let plan = plan(spec, selection, destination, now_us);
     let (database, reader) = (source.as_source()?, source.reader()?);
     let mut route = None;
     let mut items = match message_options(spec) {
@@ -116,7 +116,12 @@ async fn check_once(
     Ok(items)
 }
 
-fn plan(spec: &ProjectSpec, selection: &[SelectedObject], now_us: i64) -> PrecheckPlan {
+fn plan(
+    spec: &ProjectSpec,
+    selection: &[SelectedObject],
+    destination: &DataSource,
+    now_us: i64,
+) -> PrecheckPlan {
     let pairs = |views: bool| {
         let objects = selection.iter().filter(|o| o.view == views);
         let pair = |o: &SelectedObject| {
@@ -128,21 +133,10 @@ fn plan(spec: &ProjectSpec, selection: &[SelectedObject], now_us: i64) -> Preche
         objects.filter_map(pair).collect()
     };
     let incr = has_step(spec, StepKind::IncrTransfer);
-    let (tables, shapes): (Vec<(TableName, TableName)>, _) = (pairs(false), transforms(spec, selection));
-    let needs_old_rows = |table: &&TableName| {
-        let reads_values = shapes
-            .get(*table)
-            .is_some_and(|shape| !shape.columns_read().is_empty());
-        reads_values || spec.publishes() || spec.conflicts.is_some()
-    };
     PrecheckPlan {
-        needs_old_rows: tables
-            .iter()
-            .map(|(table, _)| table)
-            .filter(needs_old_rows)
-            .cloned()
-            .collect(),
-        tables,
+        needs_old_rows: old_row_needs(spec, selection, destination.record.connection.as_ref()),
+        sets_replica_identity: spec.incremental.is_some_and(|i| i.set_replica_identity),
+        tables: pairs(false),
         views: pairs(true),
         steps: PrecheckSteps {
             schema: has_step(spec, StepKind::StructTransfer),

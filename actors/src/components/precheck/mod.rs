@@ -8,6 +8,7 @@ mod items;
 mod merged_tables;
 mod retry;
 mod shared_topics;
+mod values;
 
 use async_trait::async_trait;
 use oms_connector::DataSource;
@@ -126,6 +127,9 @@ impl Behavior for Precheck {
                 precheck_items(&self.spec, source, destination, &self.selection, now_us).await?
             }
         };
+        if items.iter().all(|i| i.status() != v1::PrecheckStatus::Failed) {
+            items.extend(Box::pin(self.values_item(context)).await?);
+        }
         let level = self.metadata.state()?.feature_level();
         cascades::require_level(&mut items, level, &cascades::scope(&self.spec, &self.selection));
         if !self.spec.reverse_of.is_empty() {

@@ -40,6 +40,19 @@ pub(super) fn is_due(object: &SchemaObject, phase: SchemaPhase) -> bool {
     }
 }
 
+/// Whether it is a refused trigger for defaults, and an item of the switchover has said that it may be.
+pub(super) fn is_announced_loss(object: &SchemaObject, items: &[v1::SwitchoverItem]) -> bool {
+    let kind = oms_plan::items::DEFAULT_TRIGGER;
+    let names = [
+        format!("{kind}/{}.{}", object.database, object.table),
+        format!("{kind}/more"),
+    ];
+    object.kind() == v1::ObjectKind::Trigger
+        && object.state() == ObjectState::Failed
+        && (object.part.ends_with("_default_insert") || object.part.ends_with("_default_update"))
+        && items.iter().any(|i| !i.automatic && names.contains(&i.name))
+}
+
 /// Fails what would be created with a loss, unless the user has seen exactly these losses and tried again.
 pub(super) fn stop_at_losses(
     objects: &mut [SchemaObject],

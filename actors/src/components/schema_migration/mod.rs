@@ -11,8 +11,8 @@ use std::{
 
 use async_trait::async_trait;
 use decisions::{
-    SchemaObjectKey, begun, is, is_due, is_there, keep_definition, key_of, overlay, plain, stop_at_losses,
-    unplanned_indexes,
+    SchemaObjectKey, begun, is, is_announced_loss, is_due, is_there, keep_definition, key_of, overlay, plain,
+    stop_at_losses, unplanned_indexes,
 };
 use futures::{StreamExt as _, stream};
 pub(crate) use missed_tables::MissedTables;
@@ -299,6 +299,29 @@ impl Behavior for SchemaMigration {
 }
 
 impl SchemaMigration {
+    /// Skips and returns the refused objects that the switchover has had an item for, so that they do not prolong the write stop.
+    fn skip_announced_losses(
+        &self,
+        context: &Context,
+        objects: &mut [SchemaObject],
+    ) -> Result<Vec<SchemaObject>, Failure> {
+        let (state, id) = (self.metadata.state()?, context.id.project());
+        let project = state.project(id.as_str()).and_then(|p| p.public.as_ref());
+        let Some(switchover) = project.and_then(|p| p.switchovers.last()) else {
+            return Ok(Vec::new());
+        };
+        let mut skipped = Vec::new();
+        for object in objects {
+            if is_announced_loss(object, &switchover.items) {
+                context.log.warn(format!("{} is skipped", label(object)));
+                object.set_state(ObjectState::Skipped);
+                object.error = None;
+                skipped.push(object.clone());
+            }
+        }
+        Ok(skipped)
+    }
+
     async fn migrate(&self, context: &Context) -> Result<RunCompletion, Failure> {
         self.wait_for_ddl(context).await?;
         if context.cancel.is_cancelled() {
@@ -377,6 +400,10 @@ impl SchemaMigration {
         self.create(context, others, &tables).await?;
         if context.cancel.is_cancelled() {
             return Ok(RunCompletion::Stopped);
+        }
+        if self.phase == SchemaPhase::Switchover {
+            let skipped = self.skip_announced_losses(context, &mut objects)?;
+            self.record(context, skipped, false).await?;
         }
         finish(&objects, self.phase)
     }

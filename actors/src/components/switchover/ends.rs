@@ -37,10 +37,13 @@ impl SwitchoverDatabases {
         let project = project.parse().map_err(|e| {
             Failure::new(codes::api::INTERNAL, format!("the project's id {project:?}")).with_source(e)
         })?;
+        let spec = spec_of(record);
         Ok(Self {
             id: ComponentId::new(project, ComponentKind::Switchover),
-            source: metadata.data_source(state, &record.source_id)?,
-            destination: metadata.data_source(state, &record.destination_id)?,
+            source: metadata.data_source(state, &record.source_id)?.for_project(&spec),
+            destination: metadata
+                .data_source(state, &record.destination_id)?
+                .for_project(&spec),
             scope: SwitchoverScope::of(state, record),
             tracks_indirectly: state.supports(Feature::IndirectTracking),
         })

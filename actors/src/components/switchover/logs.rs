@@ -9,7 +9,7 @@ use oms_core::{
 };
 use oms_plan::{
     captured_tables, mappings, merged,
-    options::{incremental::applies_partial_rows, verify},
+    options::{incremental::applies_partial_rows, values::has_large_objects, verify},
     server_charsets, server_id, spec_of, transformed, transforms,
 };
 use oms_proto::{
@@ -75,7 +75,8 @@ fn indirect(ends: &SwitchoverDatabases) -> Option<IndirectTracking> {
 
 fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TrackedTableTraits> {
     let mut all: BTreeMap<TableName, TrackedTableTraits> = BTreeMap::new();
-    for (table, shape) in transforms(&spec_of(record), &record.selection) {
+    let spec = spec_of(record);
+    for (table, shape) in transforms(&spec, &record.selection) {
         let traits = all.entry(table).or_default();
         (traits.filtered, traits.leaves_out_changes) = (!shape.is_plain(), !shape.changes.is_all());
     }
@@ -85,6 +86,12 @@ fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TrackedTableTraits> {
             .any(|m| all.get(m).is_some_and(|t| t.leaves_out_changes));
         let traits = all.entry(first.clone()).or_default();
         (traits.members, traits.leaves_out_changes) = (members.to_vec(), leaves_out);
+        traits.has_large_objects = members.iter().any(|m| has_large_objects(&spec, m));
+    }
+    for table in mappings(record).into_iter().map(|m| m.source) {
+        if has_large_objects(&spec, &table) {
+            all.entry(table).or_default().has_large_objects = true;
+        }
     }
     all
 }
@@ -115,7 +122,8 @@ pub(super) async fn unusable(ends: &SwitchoverDatabases, now_ms: i64) -> Result<
         now_us: now_ms.saturating_mul(1_000),
         merges: false,
         locks_keyless_tables: false,
-        needs_old_rows: Vec::new(),
+        needs_old_rows: oms_core::OldRowNeeds::default(),
+        sets_replica_identity: false,
         seen: Arc::new(Ok),
     };
     let items = ends.destination.as_source()?.precheck(&plan).await;

@@ -56,7 +56,8 @@ impl TableStates {
             let is_listed = selection.listed.contains_key(&table.name);
             let is_new = !table.is_gone && selection.destination(&table.name).is_some();
             if is_listed || is_new || before.tables.get(&table.name).is_some_and(|t| !t.is_view) {
-                self.follow_table(table, &before, (is_listed, may_expose)).await?;
+                self.follow_table(catalog, table, &before, (is_listed, may_expose))
+                    .await?;
                 let changes = [table.redefinition(), table.last(SchemaEffect::Constraints)];
                 let positions = changes.into_iter().filter_map(|change| change?.position.as_ref());
                 let last = positions.reduce(|a, b| if a < b { b } else { a });
@@ -126,6 +127,7 @@ impl TableStates {
 
     async fn follow_table(
         &self,
+        catalog: &dyn ColumnChanges,
         table: &CapturedTable,
         record: &TableStateRecord,
         (is_listed, may_expose): (bool, bool),
@@ -159,6 +161,11 @@ impl TableStates {
                 .await;
         }
         if is_due(&change) || !is_listed && detached.is_none() {
+            if !table.is_gone
+                && let Some(obstacle) = catalog.copy_obstacle(name).await?
+            {
+                return self.detach(&change, Some(ParkCause::from(&obstacle))).await;
+            }
             let mode = match table
                 .last(SchemaEffect::Rows)
                 .is_some_and(|rows| rows.is_after(seen))

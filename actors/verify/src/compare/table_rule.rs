@@ -87,7 +87,9 @@ impl TableRule {
             });
         }
         let missing = pair.source.columns.iter().enumerate().find(|(index, column)| {
-            column.generated.is_none() && !columns.iter().any(|c| c.source == *index)
+            // A virtual column holds no values.
+            column.generated != Some(oms_core::GeneratedKind::Virtual)
+                && !columns.iter().any(|c| c.source == *index)
         });
         if let Some((_, column)) = missing {
             return Err(refuse(format!(

@@ -56,7 +56,12 @@ pub struct TrackedTableTraits {
     pub filtered: bool,
     /// Some kinds of changes are left out.
     pub leaves_out_changes: bool,
+    /// Its rows hold the contents of large objects, which change without a change in the log.
+    pub has_large_objects: bool,
 }
+
+/// Why a table with [`TrackedTableTraits::has_large_objects`] is compared completely.
+pub(super) const LARGE_OBJECTS: &str = "it has large objects, whose changes are not logged";
 
 impl TrackedTableTraits {
     pub(super) fn is_plain(&self) -> bool {
@@ -115,6 +120,8 @@ pub fn untracked_beforehand(
             .is_some_and(|t| t.leaves_out_changes)
         {
             Some(UntrackedReason::ChangesLeftOut.to_string())
+        } else if traits.get(&pair.source.name).is_some_and(|t| t.has_large_objects) {
+            Some(LARGE_OBJECTS.to_owned())
         } else if cascades.unseen.contains(&place) {
             Some(UntrackedReason::Cascade.to_string())
         } else if rule.key.is_none() && !is_summed {

@@ -204,6 +204,13 @@ impl ChangeTracker {
                 .is_some_and(|t| t.leaves_out_changes)
             {
                 tracker.keys.untrack(place, &UntrackedReason::ChangesLeftOut);
+            } else if logs
+                .traits
+                .get(&table.source)
+                .is_some_and(|t| t.has_large_objects)
+            {
+                let why = super::table::LARGE_OBJECTS.to_owned();
+                tracker.keys.untrack(place, &UntrackedReason::Log(why));
             }
         }
         match (checkpoint.positions, failure) {

@@ -40,6 +40,9 @@ pub(crate) struct MigrateArgs {
     /// After an error of one table, leave that table out and go on with the others
     #[arg(long, conflicts_with = "no_incremental")]
     park_tables: bool,
+    /// From postgres: set REPLICA IDENTITY FULL for the tables that need it, and undo that at the release
+    #[arg(long, conflicts_with = "no_incremental")]
+    set_replica_identity: bool,
     #[command(flatten)]
     switchover: SwitchoverArgs,
     /// End the migration for good: remove the captured changes and the checkpoints at the destination

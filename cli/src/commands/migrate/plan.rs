@@ -31,8 +31,12 @@ impl MigrationPlan {
     pub(super) async fn of(arguments: &MigrateArgs, context: &Context) -> Result<Self, CliError> {
         let urls = [arguments.source.as_str(), arguments.destination.as_str()];
         let mut plan = Self::between(urls, &arguments.database, !arguments.no_incremental, context).await?;
-        plan.spec.incremental = (arguments.follow_ddl || arguments.park_tables).then(|| {
-            let mut options = IncrementalOptions::default();
+        let has_options = arguments.follow_ddl || arguments.park_tables || arguments.set_replica_identity;
+        plan.spec.incremental = has_options.then(|| {
+            let mut options = IncrementalOptions {
+                set_replica_identity: arguments.set_replica_identity,
+                ..IncrementalOptions::default()
+            };
             if arguments.follow_ddl {
                 options.set_ddl(DdlSynchronization::Follow);
             }

@@ -343,6 +343,7 @@ fn filled(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
         kafka: spec.kafka.or(template.kafka),
         rocketmq: spec.rocketmq.or(template.rocketmq),
         hbase: spec.hbase.or(template.hbase),
+        values: spec.values,
         share_log: spec.share_log,
         reverse_of: spec.reverse_of,
         start_position: spec.start_position,

@@ -58,6 +58,8 @@ impl ProjectApi {
         }
         let selecting = ResolvedSelection::of(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
+        let source = selecting.choose_large_objects(&mut spec, source, state).await?;
+        oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
         Ok(ProjectRecord {

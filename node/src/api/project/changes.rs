@@ -19,7 +19,7 @@ use oms_types::ProjectId;
 
 use super::{
     ProjectApi,
-    create::{ResolvedSelection, capabilities, check_transforms},
+    create::{ResolvedSelection, capabilities, check_transforms, name_large_objects},
     find, obstacle, public, refuse_unsupported,
 };
 
@@ -60,6 +60,8 @@ impl ProjectApi {
         let moved: BTreeSet<(&str, &str)> = record.selection.iter().filter_map(|o| key(&o.source)).collect();
         selection
             .retain(|o| key(&o.source).is_some_and(|(d, t)| !(whole.contains(d) && moved.contains(&(d, t)))));
+        Box::pin(name_large_objects(&mut names, &source, &selection, &state)).await?;
+        let source = source.for_project(&names);
         check_transforms(&spec, &source, &selection).await?;
         // The schema history of a running project has the definitions of its own databases only.
         let known: BTreeSet<&str> = moved.iter().map(|(database, _)| *database).collect();

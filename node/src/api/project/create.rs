@@ -8,8 +8,9 @@ use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPreventi
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
 use oms_plan::{
     ResolvedObjects, ReverseProjectRequest, ReverseStart, add_message_section, check_against, check_ends,
-    check_expression_level, check_spec, databases, effective_spec, named_besides, published,
-    published_to_rocketmq, resolve, reverse_record, table_name, transforms,
+    check_expression_level, check_spec, databases, effective_spec, named_besides,
+    options::{schema::choose_conversions, values::keeps_references},
+    published, published_to_rocketmq, resolve, reverse_record, table_name, transforms,
 };
 use oms_proto::{
     Feature,
@@ -45,6 +46,8 @@ impl ProjectApi {
         }
         let (selecting, mut spec) = (ResolvedSelection::of(spec, &source).await?, spec.clone());
         selecting.choose_index_step(&mut spec, state.feature_level());
+        let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
+        choose_conversions(&mut spec, state.feature_level());
         let (spec, selection) = (&spec, selecting.resolved.selected);
         check_transforms(spec, &source, &selection).await?;
         let wanted = reverse.unwrap_or_else(|| ProjectRecord {
@@ -91,6 +94,8 @@ impl ProjectApi {
         let (source, destination) = self.ends(&state, &spec)?;
         let selecting = ResolvedSelection::of(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
+        let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
+        choose_conversions(&mut spec, state.feature_level());
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
         spec.source.clone_from(&source.record.name);
@@ -171,7 +176,7 @@ impl ProjectApi {
             let words = "incremental.start_at: lies in the future; leave it out to take changes from the start of the project";
             return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
         }
-        Ok((source, destination))
+        Ok((source.for_project(spec), destination.for_project(spec)))
     }
 
     /// The spec of a project to this destination: one to Kafka says how messages are written, if only that all is as
@@ -327,6 +332,27 @@ pub(super) async fn check_transforms(
     check_against(spec, selection, definitions)
 }
 
+/// Adds the selected tables' columns that refer to large objects to `values.large_objects`, if the project defines its columns.
+pub(super) async fn name_large_objects(
+    spec: &mut ProjectSpec,
+    source: &DataSource,
+    selection: &[SelectedObject],
+    state: &MetaState,
+) -> Result<(), Failure> {
+    let defines_columns = spec.publishes() || has_step(spec, StepKind::StructTransfer);
+    if keeps_references(spec) || !defines_columns || !state.supports(Feature::TableStates) {
+        return Ok(());
+    }
+    let tables: Vec<TableName> = selection
+        .iter()
+        .filter(|o| !o.view)
+        .filter_map(|o| o.source.as_ref().map(table_name))
+        .collect();
+    let columns = source.as_source()?.large_object_columns(&tables).await?;
+    spec.add_large_objects(&columns);
+    Ok(())
+}
+
 /// A spec's object selection, resolved against the source's catalog.
 pub(super) struct ResolvedSelection {
     pub(super) resolved: ResolvedObjects,
@@ -348,6 +374,20 @@ impl ResolvedSelection {
             .await?;
         let resolved = resolve(spec, &existing)?;
         Ok(Self { resolved, existing })
+    }
+
+    /// Names the columns that refer to large objects where the spec leaves that open, and gives the source as the project sees it then.
+    /// The choice is stored, because a column's type must not depend on its later values.
+    pub(super) async fn choose_large_objects(
+        &self,
+        spec: &mut ProjectSpec,
+        source: DataSource,
+        state: &MetaState,
+    ) -> Result<DataSource, Failure> {
+        if spec.values.as_ref().is_none_or(|v| v.large_objects.is_empty()) {
+            Box::pin(name_large_objects(spec, &source, &self.resolved.selected, state)).await?;
+        }
+        Ok(source.for_project(spec))
     }
 
     /// Postpones indexes where the spec leaves that open and tables are large. For small ones a statement more costs more than it saves.

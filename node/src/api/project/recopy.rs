@@ -104,7 +104,9 @@ impl ProjectApi {
             _ => return Ok(None),
         };
         let (source, spec, project) = (
-            self.0.data_source(state, &record.source_id)?,
+            self.0
+                .data_source(state, &record.source_id)?
+                .for_project(&spec_of(record)),
             spec_of(record),
             public(record)?,
         );
@@ -268,7 +270,10 @@ impl ProjectApi {
         named: &Tables,
         repair: bool,
     ) -> Result<Recopy, Failure> {
-        let source = self.0.data_source(state, &record.source_id)?;
+        let source = self
+            .0
+            .data_source(state, &record.source_id)?
+            .for_project(&spec_of(record));
         let synchronizes = steps_include(record, StepKind::IncrTransfer);
         refuse_partial_copy(record, source.capabilities(), false)?;
         let wrong = |words: String| Err(needs_all(record, &words));

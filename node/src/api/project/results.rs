@@ -41,9 +41,13 @@ impl ProjectApi {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
         let project = public(record)?;
-        let source = self.0.data_source(&state, &record.source_id)?.reader()?;
-        let (source, _) = transformed(source, record);
-        let destination = self.0.data_source(&state, &record.destination_id)?;
+        let spec = oms_plan::spec_of(record);
+        let source = self.0.data_source(&state, &record.source_id)?.for_project(&spec);
+        let (source, _) = transformed(source.reader()?, record);
+        let destination = self
+            .0
+            .data_source(&state, &record.destination_id)?
+            .for_project(&spec);
         let (sink, dialect) = (destination.sink()?, destination.as_destination()?.dialect());
         let id: ProjectId = project
             .id

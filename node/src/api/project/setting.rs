@@ -48,6 +48,13 @@ impl ProjectApi {
             // The Store watches the catalog.
             restart.push(ComponentKind::Store);
         }
+        if changes.iter().any(|change| change.key == "values.rules") {
+            restart.push(ComponentKind::FullImport);
+        }
+        if changes.iter().any(|change| change.key == "values.large_objects") {
+            // The Store reads their contents, and runs on in a project that has failed.
+            restart.push(ComponentKind::Store);
+        }
         check_spec(&new, ends.0)?;
         check_ends(&new, ends)?;
         check_combination_level(&state, &new, ends.0)?;

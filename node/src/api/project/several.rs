@@ -219,7 +219,7 @@ impl ProjectApi {
             destination: record.destination_id.clone(),
             ..spec_of(&project)
         };
-        self.create(spec).await
+        Box::pin(self.create(spec)).await
     }
 
     pub(super) async fn labels(&self) -> Result<ListLabelsResponse, Failure> {
@@ -262,6 +262,7 @@ impl ProjectApi {
                 share_log: false,
                 reverse_of: String::new(),
                 start_position: String::new(),
+                values: None,
                 incremental: spec.incremental.map(|i| IncrementalOptions { start_at: 0, ..i }),
                 ..spec
             }),

@@ -153,6 +153,9 @@ pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position:
             &record.selection,
             keeps_whole,
         );
+        if let Some(values) = &of_sub.values {
+            spec.add_large_objects(&values.large_objects);
+        }
     }
 }
 

@@ -163,10 +163,13 @@ fn adding(
         .definition
         .as_ref()
         .ok_or_else(|| refused("the table's definition cannot be converted"))?;
-    // Schema migration leaves out a generated column that it cannot translate.
+    // Projects from before feature level 8 leave out a generated column that cannot be translated.
     let Some(mut column) = definition.column(&change.column).cloned() else {
         return Ok(change);
     };
+    // The destination computes its generated columns.
+    let null = DefaultValue::Null;
+    let existing = existing.or(column.generated.is_some().then_some(&null));
     let existing = existing.ok_or_else(|| refused("the value of its existing rows cannot be translated"))?;
     if *existing == DefaultValue::Null && !column.nullable && column.generated.is_none() {
         // The updates that fill it are still to come.

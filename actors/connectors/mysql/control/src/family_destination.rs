@@ -29,7 +29,7 @@ use crate::{
     schema_check::{CheckedSource, ProjectSchemaCheck},
     schema_drift,
     server::ServerSession,
-    switchover::counters,
+    switchover::{conversion_triggers, counters},
     traits::{Refusals, destination_traits_with},
 };
 
@@ -48,6 +48,11 @@ pub trait ForeignSource: Send + Sync {
     /// Returns the kinds of generated columns whose values the source's changes carry.
     fn logged_generated(&self) -> Vec<oms_core::GeneratedKind> {
         Vec::new()
+    }
+
+    /// Whether `upper` and `lower` follow its own locale, and not the collations of its translated definitions.
+    fn has_own_case_rules(&self) -> bool {
+        false
     }
 
     /// Whether its log has its DDL, so that DDL replication misses no change of a table.
@@ -167,6 +172,7 @@ impl MysqlFamilyDestination {
         let destination = destination_traits_with(&mut server.conn, &server.info, refusals).await?;
         let mut options = convert_options(spec, selection);
         options.renames.lower_case = destination.lower_case_names;
+        options.has_own_case_rules = options.keeps_behaviour && source.has_own_case_rules();
         let omit_views = spec.schema.as_ref().is_some_and(|s| s.omit_views);
         let wanted: Vec<SelectedObject> = selection
             .iter()
@@ -216,6 +222,25 @@ impl MysqlFamilyDestination {
     /// Those of that method.
     pub async fn changed_views(&self, scope: &SwitchoverScope) -> Result<DriftReport, Failure> {
         Box::pin(schema_drift::changed_views(&self.0, scope)).await
+    }
+
+    /// The databases and names of the triggers that stand for defaults and generated columns here, at the source of a reverse project.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub async fn conversion_triggers(&self, scope: &SwitchoverScope) -> Result<Vec<TableName>, Failure> {
+        Box::pin(conversion_triggers::names(&self.0, scope)).await
+    }
+
+    /// Drops the [`Self::conversion_triggers`], and gives an item for each.
+    ///
+    /// # Errors
+    /// Those of the connection.
+    pub async fn drop_conversion_triggers(
+        &self,
+        scope: &SwitchoverScope,
+    ) -> Result<Vec<SwitchoverItem>, Failure> {
+        Box::pin(conversion_triggers::drop_all(&self.0, scope)).await
     }
 
     /// Compares the tables of a project with what the source's definitions convert to.

@@ -85,7 +85,7 @@ pub(crate) fn plan(ops: &[RowOp], plans: &TablePlans) -> Result<Vec<TableSteps>,
                 })
                 .push((*index, op));
         }
-        let safe = run.first().is_some_and(|(_, op)| op.mode == ApplyMode::Safe);
+        let safe = run.first().is_some_and(|(_, op)| op.mode != ApplyMode::Strict);
         for table in order {
             let plan = plans.get(table)?;
             let ops = by_table.remove(&table).unwrap_or_default();
@@ -422,7 +422,7 @@ fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<BatchStep>, F
                     }
                     last.insert(needs_key(at, &full)?, (at, Some(full.clone()), full.clone()));
                     push_replace(&mut ordered, at, full);
-                } else if moved || plan.other_unique_keys {
+                } else if op.mode == ApplyMode::Safe && (moved || plan.other_unique_keys) {
                     // The row may have to be made anew here, and this change does not hold it.
                     return Err(partial(
                         plan,

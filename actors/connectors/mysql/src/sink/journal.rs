@@ -97,7 +97,7 @@ impl Journal {
             };
             match &op.before {
                 Some(before) if moved => keys.add(op.table, plan, before, WENT)?,
-                Some(before) if op.mode == ApplyMode::Strict => {
+                Some(before) if op.mode != ApplyMode::Safe => {
                     keys.add(op.table, plan, before, STAYED)?;
                 }
                 _ => {}

@@ -136,7 +136,7 @@ impl ConflictResolver {
                 }
                 continue;
             }
-            let is_safe = part.first().is_some_and(|op| op.mode == ApplyMode::Safe);
+            let is_safe = part.first().is_some_and(|op| op.mode != ApplyMode::Strict);
             let done = if is_safe {
                 execute(session, plans, part, None, RowMatching::Key).await
             } else {

@@ -53,6 +53,7 @@ impl ValueRules for MysqlValueRules {
         Ok(Box::new(Rule {
             plan: ColumnPlan::new(table, 0, from, to, &self.server, negative_zero)?,
             nullable: to.nullable,
+            json_is_text: self.server.flavor == Flavor::MariaDb,
             invalid_dates: self.invalid_dates,
             decoder: from.ty.charset().and_then(Decoder::find),
             repertoire: narrower.map_or(Repertoire::All, Repertoire::of),
@@ -101,6 +102,8 @@ impl Repertoire {
 struct Rule {
     plan: ColumnPlan,
     nullable: bool,
+    /// A planned JSON column will be LONGTEXT, which keeps all digits.
+    json_is_text: bool,
     invalid_dates: bool,
     /// Of the source's character set.
     decoder: Option<Decoder>,
@@ -137,7 +140,7 @@ impl ColumnRule for Rule {
 
     fn refusal(&self, value: Value<'_>) -> Option<&'static str> {
         if let Err(unfit) = value::write(&mut Vec::new(), &self.plan, value) {
-            return Some(unfit.0);
+            return (!(self.json_is_text && unfit == value::JSON_DIGITS)).then_some(unfit.0);
         }
         match value {
             Value::Null => (!self.nullable).then_some("NULL, which the destination's column does not take"),

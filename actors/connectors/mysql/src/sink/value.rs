@@ -22,6 +22,8 @@ const DIGITS: UnfitValue = UnfitValue("more digits than the destination's type h
 pub(super) const LONG: UnfitValue = UnfitValue("longer than the destination's type allows");
 const SPECIAL: UnfitValue =
     UnfitValue("NaN, an infinity, or beyond the digits, years or dimensions that the destination has");
+pub(super) const JSON_DIGITS: UnfitValue =
+    UnfitValue("a number in the document has more than 65 digits, or more than 30 behind the point");
 const MEMBER: UnfitValue = UnfitValue("not a member of the destination's ENUM or SET");
 const CHARACTER: UnfitValue = UnfitValue("bytes that are no characters of the source column's character set");
 const PADDING: UnfitValue =
@@ -105,6 +107,7 @@ pub(crate) fn write_as<F: ValueFormat>(
         ) if column.from.charset().is_none() => return Err(SPECIAL),
         (Value::Text(v), _) => text::<F>(out, column, v)?,
         (Value::Bytes(v), to) => binary::<F>(out, v, to)?,
+        (Value::Json(v), ColumnType::Json) if json::has_long_number(v) => return Err(JSON_DIGITS),
         (Value::Json(v), ColumnType::Json) => document::<F>(out, column, v, false),
         (Value::Json(v), ColumnType::Text { tier, .. }) => {
             let v = json::unmarked(v);

@@ -1,7 +1,7 @@
 //! The task that reads the replication connection and answers the server.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, VecDeque},
     convert::Infallible,
     sync::{
         Arc,
@@ -16,7 +16,10 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
-use super::{assembler::RecordAssembler, continuity::OverlapCheck, other_relations};
+use super::{
+    assembler::RecordAssembler, continuity::OverlapCheck, generated::GeneratedValues,
+    large_objects::LargeObjectReader, other_relations, standby_guard::StandbyGuard,
+};
 use crate::{
     connection::{ReplicationConnection, Session, WalMessage},
     slot::SchemaWatcher,
@@ -38,11 +41,16 @@ pub(super) struct ReplicationWorker {
     replication: ReplicationConnection,
     watch: SchemaWatcher,
     assembler: RecordAssembler,
+    generated: GeneratedValues,
+    large_objects: LargeObjectReader,
+    /// What is left of the last buffer of messages.
+    pending: VecDeque<WalMessage>,
     /// Until continuity is proven, no record is given and the slot does not advance.
     overlap: Option<OverlapCheck>,
     /// The server has sent everything before it.
     received: u64,
     confirmed: Arc<AtomicU64>,
+    standby_guard: StandbyGuard,
     reported: u64,
     /// The catalogue was last seen with all commits before this LSN.
     seen: u64,
@@ -71,9 +79,13 @@ impl ReplicationWorker {
             replication,
             watch,
             assembler: RecordAssembler::new(from),
+            generated: GeneratedValues::default(),
+            large_objects: LargeObjectReader::default(),
+            pending: VecDeque::new(),
             overlap,
             received: from.lsn,
             confirmed,
+            standby_guard: StandbyGuard::default(),
             reported: 0,
             seen: 0,
             looked: Instant::now(),
@@ -96,7 +108,13 @@ impl ReplicationWorker {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         self.look().await?;
         loop {
-            while let Some(message) = self.replication.buffered()? {
+            if self.pending.is_empty() {
+                self.pending = self.buffered().await?.into();
+            }
+            // With large objects, a buffer of short messages may become records of any size.
+            while (self.assembler.records.is_empty() || !self.session.values.has_large_objects())
+                && let Some(message) = self.pending.pop_front()
+            {
                 self.take(message).await?;
             }
             // Nothing more is read until the records are taken, which bounds memory; the server is answered all the same.
@@ -120,6 +138,20 @@ impl ReplicationWorker {
         }
     }
 
+    /// The messages that have been received, with the values of generated columns.
+    async fn buffered(&mut self) -> Result<Vec<WalMessage>, Failure> {
+        let mut messages = Vec::new();
+        while let Some(message) = self.replication.buffered()? {
+            messages.push(message);
+        }
+        if !messages.is_empty() {
+            let completing = Box::pin(self.generated.complete(&self.session, &mut messages));
+            let late = |_| Failure::new(codes::src::UNREACHABLE, "no answer about generated columns");
+            timeout(ANSWER, completing).await.map_err(late)??;
+        }
+        Ok(messages)
+    }
+
     async fn take(&mut self, mut message: WalMessage) -> Result<(), Failure> {
         if let WalMessage::Data(data) = &mut message
             && !other_relations::remove(data, &self.other_relations)
@@ -131,6 +163,8 @@ impl ReplicationWorker {
                 WalMessage::Data(data) if !overlap.ends_with(data)? => {
                     // A relation is described once. One that is no longer known stops capture only if it changes again.
                     if data.first() == Some(&b'R') {
+                        let table_of = |relation| self.watch.table_of(relation, 0);
+                        self.large_objects.describe(data, &self.session.values, &table_of);
                         let _ = self
                             .assembler
                             .take(data, &|relation| self.watch.table_of(relation, 0));
@@ -153,7 +187,10 @@ impl ReplicationWorker {
                         .changed(&self.session, u32::from_be_bytes([a, b, c, d]), commit)
                         .await?;
                 }
+                let data = self.large_objects.fill(&self.session, data).await?;
                 let table_of = |relation| self.watch.table_of(relation, commit);
+                self.large_objects
+                    .describe(&data, &self.session.values, &table_of);
                 self.assembler.take(&data, &table_of)?;
                 if let Some(record) = self.assembler.records.last() {
                     self.complete_us = self.complete_us.max(record.source_time_us);
@@ -186,6 +223,8 @@ impl ReplicationWorker {
 
     async fn look(&mut self) -> Result<(), Failure> {
         let looking = async {
+            let confirmed = self.confirmed.load(Ordering::Relaxed);
+            self.standby_guard.advance(&self.session, confirmed).await?;
             Ok((
                 wal::reachable_end(&self.session).await?,
                 self.watch.look(&self.session).await?,
@@ -205,12 +244,14 @@ impl ReplicationWorker {
     }
 
     async fn report(&mut self, wants_reply: bool) -> Result<(), Failure> {
-        let confirmed = self.confirmed.load(Ordering::Relaxed);
+        let confirmed = self.standby_guard.reportable();
         if confirmed > self.reported && self.overlap.is_none() {
-            self.replication.report(self.received, confirmed, false).await?;
+            // A later write position would acknowledge commits under `synchronous_commit = remote_write`.
+            self.replication.report(confirmed, confirmed, false).await?;
             self.reported = confirmed;
         }
         // The last word is always "no flush position": with one that lags, the server would wait for it when it shuts down.
+        // Without one, the connection is no candidate for a synchronous standby either.
         self.replication.report(self.received, 0, wants_reply).await
     }
 }

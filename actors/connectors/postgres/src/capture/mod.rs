@@ -4,7 +4,11 @@ mod assembler;
 mod continuity;
 mod follower;
 pub(crate) mod frame;
+mod generated;
+mod large_objects;
 mod other_relations;
+mod standby_guard;
+mod visibility;
 
 use std::sync::{
     Arc,
@@ -18,6 +22,7 @@ use oms_core::{
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
+pub(crate) use self::standby_guard::matches_omsnode;
 use self::{continuity::OverlapCheck, follower::ReplicationWorker};
 use crate::{
     connection::{Endpoint, ReplicationConnection, Session, Side},

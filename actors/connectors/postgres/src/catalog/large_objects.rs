@@ -2,9 +2,11 @@
 
 use std::fmt;
 
-use oms_core::{Failure, TableName};
+use oms_core::{Failure, TableName, codes};
+use oms_plan::options::values::column_name;
 
-use crate::{connection::Session, sql};
+use super::load;
+use crate::{connection::Session, sql, value_policy::large_object_obstacle};
 
 /// `oid` and the types that contain it: domains such as `lo`, arrays and composite types, at any depth.
 const HOLDERS: &str = "WITH RECURSIVE parts(whole, part) AS ( \
@@ -47,6 +49,47 @@ pub(crate) async fn oid_columns(session: &Session) -> Result<Vec<OidColumn>, Fai
         });
     }
     Ok(columns)
+}
+
+/// The columns of these tables whose large objects can move: those that refer to one, and empty ones of the domain `lo`.
+pub(crate) async fn large_object_columns(
+    session: &Session,
+    tables: &[TableName],
+) -> Result<Vec<String>, Failure> {
+    let mut names = Vec::new();
+    // Without `lo_get` they cannot be read.
+    if session.version < 90_400 || session.is_greenplum() {
+        return Ok(names);
+    }
+    for column in oid_columns(session).await? {
+        if !tables.contains(&column.table) {
+            continue;
+        }
+        // The precheck reports what is no table, or may not be read.
+        let loaded = match load(session, std::slice::from_ref(&column.table)).await {
+            Err(failure) if failure.code() == codes::src::TABLE_MISSING => continue,
+            loaded => loaded?,
+        };
+        let Some(table) = loaded
+            .first()
+            .filter(|t| t.relation.is_readable && !t.relation.hides_rows)
+        else {
+            continue;
+        };
+        let found = table.columns.iter().find(|c| c.name == column.name);
+        let Some(attribute) = found.filter(|c| large_object_obstacle(table, c).is_none()) else {
+            continue;
+        };
+        let refers = match column.contents(session).await? {
+            OidContents::LargeObjects => true,
+            OidContents::Nothing => attribute.declared.ends_with(".lo"),
+            OidContents::Numbers => false,
+        };
+        if refers {
+            names.push(column_name(&column.table, &column.name));
+        }
+    }
+    Ok(names)
 }
 
 impl OidColumn {

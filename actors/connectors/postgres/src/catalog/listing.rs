@@ -43,6 +43,7 @@ pub(crate) async fn objects(
                     RelationKind::Table | RelationKind::Partitioned => ObjectType::Table,
                     RelationKind::View | RelationKind::MaterializedView => ObjectType::View,
                     RelationKind::Foreign => ObjectType::Other("FOREIGN TABLE".to_owned()),
+                    RelationKind::External => ObjectType::Other("GREENPLUM EXTERNAL TABLE".to_owned()),
                 },
                 name: relation.name,
                 engine: String::new(),

@@ -14,6 +14,8 @@ pub(crate) enum RelationKind {
     View,
     MaterializedView,
     Foreign,
+    /// Greenplum's: its rows are files or the output of a command.
+    External,
 }
 
 /// `REPLICA IDENTITY`: what is logged of a row before its change.
@@ -59,13 +61,33 @@ impl Relation {
     }
 }
 
+/// Greenplum 4 to 6 keeps partitions as inheriting tables, with `relkind` 'r' at every level.
+const GREENPLUM_PARTITION: &str = "EXISTS (SELECT 1 FROM pg_partition_rule r WHERE r.parchildrelid = c.oid)";
+
+/// `relkind` as PostgreSQL 10 would give it, and 'x' for an external table.
+fn kind(session: &Session) -> String {
+    let mut kind = "c.relkind".to_owned();
+    if session.lists_partitions {
+        kind = format!(
+            "CASE WHEN EXISTS (SELECT 1 FROM pg_partition p WHERE p.parrelid = c.oid) OR ({GREENPLUM_PARTITION} \
+             AND EXISTS (SELECT 1 FROM pg_inherits i WHERE i.inhparent = c.oid)) THEN 'p'::\"char\" ELSE {kind} END"
+        );
+    }
+    if session.lists_external_tables {
+        kind = format!(
+            "CASE WHEN EXISTS (SELECT 1 FROM pg_exttable x WHERE x.reloid = c.oid) THEN 'x'::\"char\" ELSE {kind} END"
+        );
+    }
+    kind
+}
+
 async fn query(
     session: &Session,
     condition: &str,
     value: &(dyn ToSql + Sync),
 ) -> Result<Vec<Relation>, Failure> {
     let query = format!(
-        "SELECT c.oid, n.nspname, c.relname, c.relkind, {identity}, {logged}, {partition}, \
+        "SELECT c.oid, n.nspname, c.relname, {kind}, {identity}, {logged}, {partition}, \
  EXISTS (SELECT 1 FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e'), \
  EXISTS (SELECT 1 FROM pg_inherits i WHERE i.inhparent = c.oid), \
  EXISTS (SELECT 1 FROM pg_inherits i WHERE i.inhrelid = c.oid), \
@@ -73,9 +95,13 @@ async fn query(
  {hides}, c.relfilenode, c.reltuples::int8, c.relpages::int8 * 8192, obj_description(c.oid, 'pg_class') \
  FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
  WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND {condition} ORDER BY 2, 3",
+        kind = kind(session),
         identity = session.since(90_400, "c.relreplident", "'d'::\"char\""),
         logged = session.since(90_100, "c.relpersistence = 'p'", "true"),
-        partition = session.since(100_000, "c.relispartition", "false"),
+        partition = match session.lists_partitions {
+            true => GREENPLUM_PARTITION,
+            false => session.since(100_000, "c.relispartition", "false"),
+        },
         hides = session.since(90_500, "row_security_active(c.oid)", "false"),
     );
     let mut found = Vec::new();
@@ -95,6 +121,7 @@ async fn query(
                 b'p' => RelationKind::Partitioned,
                 b'v' => RelationKind::View,
                 b'm' => RelationKind::MaterializedView,
+                b'x' => RelationKind::External,
                 _ => RelationKind::Foreign,
             },
             identity: match letter(4)? {

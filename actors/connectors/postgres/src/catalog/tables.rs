@@ -98,9 +98,10 @@ impl Table {
             .map(|(index, _)| index)
     }
 
-    /// Whether it has a unique key besides the row key.
-    pub(crate) fn has_other_keys(&self) -> bool {
-        self.keys().count() > usize::from(self.row_key().is_some())
+    /// Whether it has a generated column that is not stored.
+    pub(crate) fn has_virtual_columns(&self) -> bool {
+        let is_virtual = |column: &Attribute| column.generated == Some(GeneratedKind::Virtual);
+        self.columns.iter().any(is_virtual)
     }
 
     /// Whether updates and deletes of a leaf are logged with what finds the row.

@@ -5,12 +5,16 @@ mod replication;
 mod session;
 mod stream;
 
+use std::sync::Arc;
+
 use oms_core::Secret;
 pub(crate) use oms_mysql::connection::{Side, TlsMode};
 
 pub(crate) use failure::failure;
 pub(crate) use replication::{ReplicationConnection, WalMessage};
 pub(crate) use session::Session;
+
+use crate::value_policy::ValuePolicy;
 
 /// A database and how to log in to it.
 #[derive(Clone, Debug)]
@@ -23,6 +27,8 @@ pub(crate) struct Endpoint {
     pub(crate) tls: TlsMode,
     /// For [`TlsMode::Verify`]; empty: the built-in roots.
     pub(crate) tls_ca_pem: String,
+    /// That of the project which uses the database.
+    pub(crate) values: Arc<ValuePolicy>,
 }
 
 impl Endpoint {

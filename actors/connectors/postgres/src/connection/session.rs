@@ -1,5 +1,7 @@
 //! A connection for queries.
 
+use std::sync::Arc;
+
 use oms_core::{
     Failure,
     codes::{dst, src},
@@ -16,6 +18,7 @@ use super::{
     failure::{at, failure},
     stream,
 };
+use crate::value_policy::ValuePolicy;
 
 /// Settings under which values have one text, whatever the server, database or role has set; each with its first version.
 const SETTINGS: [(u32, &str); 16] = [
@@ -39,10 +42,14 @@ const SETTINGS: [(u32, &str); 16] = [
     (170_000, "transaction_timeout = 0"),
 ];
 
+/// Such a database may hold bytes that are not UTF-8. The server would fail the whole COPY or WAL stream at them, and name no table.
+const UNCHECKED_TEXT: &str = "SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE current_setting('server_encoding') = 'SQL_ASCII';";
+
 /// The statements that every connection begins with.
 pub(super) fn settings(version: u32) -> impl Iterator<Item = String> {
     let known = SETTINGS.iter().filter(move |(since, _)| version >= *since);
-    known.map(|(_, setting)| format!("SET {setting};"))
+    let known = known.map(|(_, setting)| format!("SET {setting};"));
+    known.chain([UNCHECKED_TEXT.to_owned()])
 }
 
 /// A connection with omsnode's settings. Dropping it closes it.
@@ -57,6 +64,11 @@ pub(crate) struct Session {
     pub(crate) time_zone: String,
     /// Digits behind the point of `money` for applications.
     pub(crate) money_scale: u8,
+    /// Whether the catalogue has Greenplum's lists of partitions (releases 4 to 6), and of external tables.
+    pub(crate) lists_partitions: bool,
+    pub(crate) lists_external_tables: bool,
+    /// As [`Endpoint::values`].
+    pub(crate) values: Arc<ValuePolicy>,
     _driver: AbortOnDropHandle<()>,
 }
 
@@ -102,11 +114,18 @@ impl Session {
             banner: String::new(),
             time_zone: String::new(),
             money_scale: 0,
+            lists_partitions: false,
+            lists_external_tables: false,
+            values: endpoint.values.clone(),
             _driver: driver,
         };
+        // The namespace 11 is `pg_catalog`.
         let query = "SELECT pg_catalog.current_setting('server_version_num'), pg_catalog.version(), \
- pg_catalog.current_setting('TimeZone'), '1'::pg_catalog.money";
-        let [version, banner, time_zone, one] = session.texts(query).await?;
+ pg_catalog.current_setting('TimeZone'), '1'::pg_catalog.money, \
+ EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE relname = 'pg_partition_rule' AND relnamespace = 11), \
+ EXISTS (SELECT 1 FROM pg_catalog.pg_class WHERE relname = 'pg_exttable' AND relnamespace = 11)";
+        let [version, banner, time_zone, one, partitions, external] = session.texts(query).await?;
+        (session.lists_partitions, session.lists_external_tables) = (partitions == "t", external == "t");
         session.version = version.parse().map_err(|_| stream::not_postgres(side))?;
         (session.banner, session.time_zone) = (banner, time_zone);
         session.money_scale = u8::try_from(one.matches('0').count()).unwrap_or(2);

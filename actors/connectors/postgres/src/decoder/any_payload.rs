@@ -57,6 +57,7 @@ pub fn decode_any(frames: &[u8]) -> Result<Vec<LogEvent>, Failure> {
             name,
             ty: (0, 0),
             kind,
+            substitution: Default::default(),
             is_generated: false,
             in_older_rows: Some(None),
         });

@@ -244,7 +244,7 @@ impl TupleLayout {
             match cell {
                 Cell::Null => builder.push(Value::Null),
                 Cell::NotSent => builder.push(Value::Absent),
-                Cell::Text(text) => types::push(builder, &column.kind, text, scratch),
+                Cell::Text(text) => column.substitution.push(builder, &column.kind, text, scratch),
             }
         }
         builder.finish().ok()

@@ -1,15 +1,18 @@
 //! The table metadata that the decoder needs.
 
+use std::sync::Arc;
+
 use oms_core::{BackfillValues, RowBuilder, TableName, TableSchema, Value};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     catalog::Table,
     slot::FormerDefinition,
-    types::{self, TypeKind},
+    types::{Substitution, TypeKind},
+    value_policy::ValuePolicy,
 };
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct DecodedTable {
     pub(super) name: TableName,
     pub(super) columns: Vec<DecodedColumn>,
@@ -20,12 +23,15 @@ pub(crate) struct DecodedTable {
     pub(super) redefined_at: u64,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(super) struct DecodedColumn {
     pub(super) name: String,
     /// Its type and modifier.
     pub(super) ty: (u32, i32),
     pub(super) kind: TypeKind,
+    /// Not stored with the definition: the project's rules may change.
+    #[serde(skip)]
+    pub(super) substitution: Substitution,
     pub(super) is_generated: bool,
     #[serde(default)]
     pub(super) is_key: bool,
@@ -53,6 +59,7 @@ impl DecodedTable {
             name: column.name.clone(),
             ty: (column.type_oid, column.modifier),
             kind: column.ty.kind.clone(),
+            substitution: Substitution::default(),
             is_generated: column.generated.is_some(),
             is_key: key.is_some_and(|key| key.parts.iter().any(|(number, _)| *number == column.number)),
             former_names: names()
@@ -69,13 +76,26 @@ impl DecodedTable {
         }
     }
 
+    /// The table with the project's present rules for values. `schema` is one that it [is](Self::is).
+    pub(crate) fn with_policy(&self, schema: &TableSchema, policy: &ValuePolicy) -> Arc<Self> {
+        let mut table = self.clone();
+        for (at, column) in table.columns.iter_mut().enumerate() {
+            column.substitution = policy.substitution(schema, at, &column.kind);
+        }
+        Arc::new(table)
+    }
+
     /// As [`oms_core::Source::backfill_values`].
     pub(crate) fn backfill_values(&self) -> BackfillValues {
         let value = |column: &DecodedColumn| {
             let mut row = RowBuilder::new();
             row.begin(1);
             match column.in_older_rows.as_ref()? {
-                Some(text) => types::push(&mut row, &column.kind, text.as_bytes(), &mut Vec::new()),
+                Some(text) => {
+                    column
+                        .substitution
+                        .push(&mut row, &column.kind, text.as_bytes(), &mut Vec::new())
+                }
                 None => row.push(Value::Null),
             }
             Some(((self.name.clone(), column.name.clone()), row.finish().ok()?))

@@ -196,6 +196,7 @@ async fn definitions_fit(source: &DataSource, plan: &PrecheckPlan, tables: &[Tab
 pub(crate) async fn loop_test(endpoint: &Endpoint, writer: ClaimToken, side: PrecheckSide) -> PrecheckItem {
     let sink = PostgresSink {
         endpoint: endpoint.clone(),
+        net_changes: false,
     };
     let component = writer.component.clone();
     let tested = async {

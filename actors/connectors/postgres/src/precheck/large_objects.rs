@@ -10,8 +10,9 @@ use crate::{
 };
 
 const KEY: &str = "DB_TABLE_LOB_SIZE";
-const ACTION: &str = "Only the numbers of large objects move, not their contents. Store the contents in the table (ALTER TABLE t ALTER c \
-    TYPE bytea USING lo_get(c)) and resume, or leave the column out. If you move them yourself, or the numbers mean something else, add \
+const ACTION: &str = "Only the numbers in these columns would move. To move the contents, name all such columns in `omsnode project set \
+    PROJECT values.large_objects=SCHEMA.TABLE.COLUMN,…` and resume. That needs a table with a key, and no array or composite type; \
+    otherwise store the contents in the table (ALTER TABLE t ALTER c TYPE bytea USING lo_get(c)), or leave the column out. If you move them yourself, or the numbers mean something else, add \
     DB_TABLE_LOB_SIZE to `precheck.skip` and resume.";
 
 /// The item, if a column that moves can hold such a reference. One without values counts where changes follow.
@@ -20,7 +21,7 @@ pub(super) async fn item(
     plan: &PrecheckPlan,
     tables: &[Table],
 ) -> Result<Option<PrecheckItem>, Failure> {
-    let (mut referring, mut numbers) = (Vec::new(), Vec::new());
+    let (mut referring, mut numbers, mut moved) = (Vec::new(), Vec::new(), Vec::new());
     for column in oid_columns(session).await? {
         let Some(table) = tables
             .iter()
@@ -29,6 +30,10 @@ pub(super) async fn item(
             continue;
         };
         if !moves(plan, table, &column.name) {
+            continue;
+        }
+        if session.values.is_large_object(&column.table, &column.name) {
+            moved.push(column.to_string());
             continue;
         }
         match column.contents(session).await? {
@@ -43,14 +48,25 @@ pub(super) async fn item(
             none_of(KEY, codes::src::TYPE_NOT_SUPPORTED, found, ACTION).skippable(),
         ));
     }
-    let message = format!("columns of type oid move as numbers: {}", listed(&numbers));
-    Ok((!numbers.is_empty()).then(|| {
-        warning(
-            KEY,
-            message,
-            "Do not store large objects in them while the project runs.",
-        )
-    }))
+    let (mut messages, mut actions) = (Vec::new(), Vec::new());
+    if !moved.is_empty() {
+        messages.push(format!(
+            "columns that move as the contents of their large objects: {}",
+            listed(&moved)
+        ));
+        actions.push(
+            "A change by lo_put or lo_write arrives with the next change of its row. Verification and the switchover find the others; \
+             `omsnode project repair` copies them.",
+        );
+    }
+    if !numbers.is_empty() {
+        messages.push(format!(
+            "columns of type oid move as numbers: {}",
+            listed(&numbers)
+        ));
+        actions.push("Do not store large objects in columns that move as numbers while the project runs.");
+    }
+    Ok((!messages.is_empty()).then(|| warning(KEY, messages.join("; "), &actions.join(" "))))
 }
 
 /// Whether the project takes a column, under whatever name: it is marked, and looked for in the projection.

@@ -3,6 +3,7 @@
 mod destination;
 mod large_objects;
 mod replication;
+mod side_effects;
 mod tables;
 
 use oms_core::{
@@ -82,7 +83,7 @@ async fn check(
         "SQL_ASCII" => warning(
             "DB_CHARSET",
             "the database has the encoding SQL_ASCII".to_owned(),
-            "Its texts are read as UTF-8; one that is not stops the project.",
+            "Its texts are read as UTF-8. One that is not stops the project, unless `values.rules` has a rule for the type `text`.",
         ),
         _ => PrecheckItem::passed(
             "DB_CHARSET",

@@ -2,10 +2,11 @@
 
 use oms_core::{Failure, GeneratedKind, PrecheckItem, PrecheckPlan, codes, listed};
 
-use super::{DestinationKind, SIDE, failed, none_of, warning};
+use super::{DestinationKind, SIDE, failed, none_of, side_effects, warning};
 use crate::{
     catalog::Table,
     connection::{Endpoint, ReplicationConnection, Session},
+    grants::RDS_ROLE,
     slot::{identity_statement, server_problem, unidentified, unpublishable},
     sql,
 };
@@ -38,6 +39,8 @@ pub(super) async fn check(
         items.push(generated_columns(session, plan, tables));
     }
     items.push(long_transactions(session).await?);
+    items.push(side_effects::synchronous_standby(session).await?);
+    items.push(side_effects::key_changes(session).await?);
     Ok(())
 }
 
@@ -86,7 +89,10 @@ async fn privileges(
     // Tried, because managed services grant it by roles of their own, and pg_hba.conf may refuse it.
     if let Err(failure) = ReplicationConnection::open(endpoint, session.version).await {
         missing.push(format!("a replication connection ({})", failure.detail()));
-        statements.push(format!("ALTER ROLE {role} REPLICATION;"));
+        statements.push(match session.rows(RDS_ROLE, &[]).await?.is_empty() {
+            true => format!("ALTER ROLE {role} REPLICATION;"),
+            false => format!("GRANT rds_replication TO {role};"),
+        });
     }
     if session
         .texts("SELECT has_database_privilege(current_database(), 'CREATE')")
@@ -127,27 +133,57 @@ async fn privileges(
 }
 
 fn identities(plan: &PrecheckPlan, tables: &[Table]) -> PrecheckItem {
-    let (mut lacking, mut statements) = (Vec::new(), Vec::new());
+    const KEY: &str = "DB_REPLICA_IDENTITY";
+    let (mut lacking, mut statements, mut key_only) = (Vec::new(), Vec::new(), Vec::new());
+    let mut will_be_set = plan.sets_replica_identity;
     for table in tables {
-        let needs_old_rows = plan.needs_old_rows.contains(table.name());
+        let needs_old_rows = plan.needs_old_rows.exceeds_key(&table.schema());
         let needed: Vec<String> = unidentified(table, needs_old_rows)
             .map(identity_statement)
             .collect();
+        if needed.is_empty() {
+            key_only.extend(unidentified(table, true).next().map(|_| table.name().to_string()));
+            continue;
+        }
         let why = match table.row_key() {
             None => "it has no usable key",
-            Some(_) if needs_old_rows => "filters, conflict rules and messages need the old row",
-            Some(_) if table.has_other_keys() => "it has several unique keys",
+            Some(_) if needs_old_rows => "a filter, a conflict rule or its messages need the old row",
             Some(_) => "its key is not its replica identity",
         };
-        lacking.extend((!needed.is_empty()).then(|| format!("{} ({why})", table.name())));
+        // Under REPLICA IDENTITY FULL its updates would fail.
+        will_be_set &= !table.has_virtual_columns();
+        lacking.push(format!("{} ({why})", table.name()));
         statements.extend(needed);
     }
+    if will_be_set && !lacking.is_empty() {
+        let message = format!(
+            "tables that get REPLICA IDENTITY FULL until the release: {}",
+            listed(&lacking)
+        );
+        return warning(
+            KEY,
+            message,
+            "Each takes a short exclusive lock, and logs whole old rows meanwhile.",
+        );
+    }
+    if lacking.is_empty() && plan.needs_old_rows.for_messages && !key_only.is_empty() {
+        let message = format!(
+            "tables whose messages have only the key of the old row: {}",
+            listed(&key_only)
+        );
+        return warning(
+            KEY,
+            message,
+            "If consumers need old values, give them REPLICA IDENTITY FULL.",
+        );
+    }
     let action = format!(
-        "Run at the source; each takes a short exclusive lock: {}",
+        "Set `incremental.set_replica_identity` (migrate --set-replica-identity), or run these at the source; each takes a short \
+         exclusive lock: {}",
         statements.join(" ")
     );
     none_of(
-        "DB_REPLICA_IDENTITY",
+        KEY,
         codes::src::REPLICA_IDENTITY,
         (&lacking, "tables that need REPLICA IDENTITY FULL"),
         &action,

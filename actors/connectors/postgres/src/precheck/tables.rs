@@ -56,7 +56,14 @@ pub(super) async fn check(
     let (mut unreadable, mut statements) = (Vec::new(), BTreeSet::new());
     for relation in &relations {
         let schema = sql::identifier(&relation.name.database);
-        if !relation.is_readable {
+        if !relation.is_readable && session.version < 90_000 {
+            // Greenplum 4 and 5 have no ON ALL TABLES.
+            unreadable.push(relation.name.to_string());
+            let table = sql::table(&relation.name);
+            statements.insert(format!(
+                "GRANT USAGE ON SCHEMA {schema} TO {role}; GRANT SELECT ON {table} TO {role};"
+            ));
+        } else if !relation.is_readable {
             unreadable.push(relation.name.to_string());
             statements.insert(format!("GRANT USAGE ON SCHEMA {schema} TO {role}; GRANT SELECT ON ALL TABLES IN SCHEMA {schema} TO {role};"));
         } else if relation.hides_rows {
@@ -72,7 +79,9 @@ pub(super) async fn check(
         &action,
     ));
 
-    let tables = catalog::load_relations(session, relations).await?;
+    let tables = session
+        .values
+        .convert(catalog::load_relations(session, relations).await?)?;
     let keyless: Vec<String> = tables
         .iter()
         .filter(|table| table.row_key().is_none())

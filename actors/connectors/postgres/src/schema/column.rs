@@ -3,11 +3,16 @@
 use oms_core::{RowBuilder, Value};
 use oms_schema::{ColumnDefinition, DataType, DefaultValue};
 
-use super::{column_types::usual, notes::ConversionNotes, tokens};
+use super::{Selected, column_types::usual, expression, notes::ConversionNotes, tokens};
 use crate::{
-    catalog::Attribute,
+    catalog::{Attribute, Table},
     types::{self, TypeKind},
 };
+
+/// Collations that ignore case and not accents, as `citext` does: MySQL's and MariaDB's.
+const IGNORE_CASE: [&str; 2] = ["utf8mb4_0900_as_ci", "utf8mb4_uca1400_nopad_as_ci"];
+/// For `citext` at a destination that has none of those.
+pub(super) const IGNORES_ACCENTS: &str = "utf8mb4_general_ci";
 
 pub(super) fn label(column: &Attribute) -> String {
     format!("column {}", oms_sql::quote_identifier(&column.name))
@@ -23,10 +28,22 @@ pub(super) fn is_serial(column: &Attribute) -> bool {
 }
 
 /// Without AUTO_INCREMENT and the expression of a generated column, which depend on the table.
-pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) -> ColumnDefinition {
+pub(super) fn translate(
+    selected: &Selected<'_>,
+    table: &Table,
+    column: &Attribute,
+    ty: &DataType,
+    notes: &mut ConversionNotes,
+) -> ColumnDefinition {
     note_type(column, ty, notes);
     let label = label(column);
-    if column.folds {
+    let collation = collation(selected, table, column);
+    if collation == Some(IGNORES_ACCENTS) {
+        let what = "collation; comparisons ignore accents too, and unique keys only case";
+        notes.weakened(&label, what, &column.declared, IGNORES_ACCENTS);
+    } else if let Some(collation) = collation {
+        notes.changed(&label, "collation", &column.declared, collation);
+    } else if column.folds {
         notes.weakened(
             &label,
             "collation; values are compared by their bytes",
@@ -38,10 +55,13 @@ pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut Conversio
         .default
         .as_deref()
         .filter(|text| column.generated.is_none() && !is_serial(column) && !text.starts_with("NULL::"));
-    let default = given.and_then(|text| default(&column.ty.kind, text));
+    let default = given.and_then(|text| {
+        default(&column.ty.kind, text)
+            .or_else(|| computed_default(&column.ty.kind, text).filter(|_| selected.options.keeps_behaviour))
+    });
     match (given, &default) {
         (Some(text), None) => notes.lost(&label, "default that cannot be translated", text),
-        (Some(text), Some(_)) if column.ty.kind == TypeKind::Uuid && text.ends_with("()") => notes.weakened(
+        (Some(text), Some(DefaultValue::Expression(sql))) if sql == "uuid()" => notes.weakened(
             &label,
             "default; the UUIDs are of version 1, not random",
             text,
@@ -50,10 +70,44 @@ pub(super) fn translate(column: &Attribute, ty: &DataType, notes: &mut Conversio
         _ => {}
     }
     ColumnDefinition {
+        charset: collation.map(|_| types::CHARSET.to_owned()),
+        collation: collation.map(str::to_owned),
         nullable: !column.not_null,
         default,
         comment: notes.comment(&label, &column.comment, 1_024),
         ..ColumnDefinition::new(&column.name, ty.clone())
+    }
+}
+
+/// The collation of a `citext` column. `None`: the table's, which compares bytes.
+fn collation(selected: &Selected<'_>, table: &Table, column: &Attribute) -> Option<&'static str> {
+    if column.ty.name != "citext" || !selected.options.keeps_behaviour {
+        return None;
+    }
+    let has = |name: &&str| selected.destination.collations.contains(*name);
+    // The row key must be a key over its columns, and rows that differ in an accent would collide in it.
+    let is_in_row_key = table
+        .row_key()
+        .is_some_and(|key| key.parts.iter().any(|(number, _)| *number == column.number));
+    IGNORE_CASE
+        .into_iter()
+        .find(has)
+        .or((!is_in_row_key).then_some(IGNORES_ACCENTS))
+}
+
+/// A default of bytes, or one that is computed.
+fn computed_default(kind: &TypeKind, text: &str) -> Option<DefaultValue> {
+    match kind {
+        TypeKind::Bytes => {
+            let constant = tokens::constant(text)?;
+            let digits = constant.strip_prefix("\\x")?;
+            let is_hex = digits.chars().all(|c| c.is_ascii_hexdigit());
+            is_hex.then(|| match digits {
+                "" => DefaultValue::Text(String::new()),
+                _ => DefaultValue::Bits(format!("x'{digits}'")),
+            })
+        }
+        _ => expression::default(text, kind).map(DefaultValue::Expression),
     }
 }
 
@@ -118,8 +172,12 @@ fn note_type(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) {
         ),
         TypeKind::Uuid | TypeKind::Enum(_) => ("type", false),
         TypeKind::Jsonb => (
-            "type; a JSON type keeps numbers of more than 65 digits as doubles",
+            "type; in a JSON type, numbers of more than 65 digits or 30 behind the point stop the project",
             false,
+        ),
+        TypeKind::LargeObject => (
+            "type; values are the contents of the large objects, and NULL where none exists",
+            true,
         ),
         TypeKind::Array(_) => (
             "type; values are JSON arrays, with strings for all but integers and booleans",
@@ -148,7 +206,7 @@ fn note_type(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) {
 /// What rows got that were there when the column was added. `None`: that is not known, or has no literal.
 pub(crate) fn in_older_rows(column: &Attribute) -> Option<DefaultValue> {
     match column.generated {
-        Some(_) => Some(DefaultValue::Null),
+        Some(_) => None,
         None => column.in_older_rows()?.map_or(Some(DefaultValue::Null), |text| {
             literal(&column.ty.kind, text.to_owned())
         }),

@@ -6,12 +6,12 @@ use super::{
     expression::{self, ExpressionColumns},
     notes::ConversionNotes,
 };
-use crate::catalog::{Index, Table};
+use crate::catalog::{Attribute, Index, Table};
 
 /// Characters or bytes of a TEXT or BLOB that an index takes.
 const PREFIX: u32 = 255;
 /// Columns of an index in MySQL.
-const MOST_PARTS: usize = 16;
+pub(super) const MOST_PARTS: usize = 16;
 
 /// `None`: it is left out. `definition` has the columns.
 pub(super) fn translate(
@@ -64,22 +64,31 @@ pub(super) fn translate(
     })
 }
 
+/// Whether the expression of an index may read the column: servers refuse AUTO_INCREMENT, and OceanBase generated ones.
+pub(super) fn is_readable(attribute: &Attribute, definition: &TableDefinition) -> bool {
+    let column = definition.column(&attribute.name);
+    column.is_some_and(|column| column.generated.is_none()) && !super::column::is_serial(attribute)
+}
+
+/// The columns for an expression that is a part of an index. It has no prefix length, so its value must be short.
+pub(super) fn short_columns(table: &Table, definition: &TableDefinition) -> ExpressionColumns {
+    let is_short = |name: &str| {
+        definition.column(name).is_some_and(|column| match column.ty {
+            DataType::VarChar(length) => length <= PREFIX,
+            _ => !column.ty.is_large(),
+        })
+    };
+    ExpressionColumns::of(
+        table
+            .columns
+            .iter()
+            .filter(|c| is_short(&c.name) && is_readable(c, definition)),
+    )
+}
+
 fn part(table: &Table, (number, text): (i16, &str), definition: &TableDefinition) -> Option<IndexPart> {
     let Some(attribute) = table.place(number).and_then(|at| table.columns.get(at)) else {
-        // An expression has no prefix length, so its value must be short.
-        let is_short = |name: &str| {
-            definition.column(name).is_some_and(|column| match column.ty {
-                DataType::VarChar(length) => length <= PREFIX,
-                DataType::Text(_) => false,
-                _ => true,
-            })
-        };
-        let columns = ExpressionColumns::of(
-            table
-                .columns
-                .iter()
-                .filter(|c| is_short(&c.name) && !super::column::is_serial(c)),
-        );
+        let columns = short_columns(table, definition);
         return Some(IndexPart {
             key: IndexPartKey::Expression(expression::scalar(text, &columns)?),
             ..IndexPart::column("")

@@ -9,6 +9,7 @@ mod listed;
 mod notes;
 mod table;
 mod tokens;
+mod unique;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,7 @@ use crate::{
 /// The selected tables together: foreign keys make the types of one depend on another.
 struct Selected<'a> {
     tables: BTreeMap<u32, Table>,
+    views: BTreeMap<u32, Relation>,
     constraints: Vec<Constraint>,
     destination: &'a DestinationTraits,
     options: &'a ConvertOptions,
@@ -79,6 +81,7 @@ impl ForeignSource for PostgresDatabase {
             relations.values().filter(|r| r.is_table()).cloned().collect(),
         )
         .await?;
+        let tables = session.values.convert(tables)?;
         let oids: Vec<u32> = tables.iter().map(|table| table.relation.oid).collect();
         let domains: Vec<u32> = tables
             .iter()
@@ -88,6 +91,11 @@ impl ForeignSource for PostgresDatabase {
         let selected = Selected {
             constraints: catalog::constraints(&session, &oids, &domains).await?,
             tables: oids.into_iter().zip(tables).collect(),
+            views: relations
+                .values()
+                .filter(|r| r.kind == catalog::RelationKind::View)
+                .map(|r| (r.oid, r.clone()))
+                .collect(),
             destination,
             options,
         };
@@ -122,7 +130,10 @@ impl ForeignSource for PostgresDatabase {
                 .iter()
                 .filter(|b| relation.is_some_and(|r| r.oid == b.relation))
             {
-                notes.lost_behaviour(behaviour);
+                // The translation of the index has decided about NULLS NOT DISTINCT.
+                if behaviour.kind != "nulls" || !options.keeps_behaviour {
+                    notes.lost_behaviour(behaviour);
+                }
             }
             objects.push((
                 object(
@@ -138,6 +149,15 @@ impl ForeignSource for PostgresDatabase {
             ));
         }
         Ok(objects)
+    }
+
+    fn logged_generated(&self) -> Vec<oms_core::GeneratedKind> {
+        // Capture adds what the server does not log.
+        vec![oms_core::GeneratedKind::Stored]
+    }
+
+    fn has_own_case_rules(&self) -> bool {
+        true
     }
 
     fn logs_ddl(&self) -> bool {

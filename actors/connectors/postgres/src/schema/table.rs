@@ -9,6 +9,7 @@ use super::{
     expression::{self, ExpressionColumns},
     index,
     notes::ConversionNotes,
+    unique,
 };
 use crate::{
     catalog::{Attribute, RelationKind, Table},
@@ -62,8 +63,21 @@ pub(super) fn translate(
             continue;
         };
         let generated = match (attribute.generated, attribute.default.as_deref()) {
+            (Some(kept), Some(text)) if selected.options.keeps_behaviour => {
+                let expression = expression::generated(text, attribute, &readable);
+                if expression.is_none() {
+                    let what = "generated column whose expression cannot be translated; it gets the source's values, and nothing \
+                                computes it after the switchover";
+                    notes.lost(&column::label(attribute), what, text);
+                }
+                expression.map(|expression| GeneratedColumn {
+                    expression: rounded(expression, &attribute.ty.kind),
+                    kept,
+                })
+            }
             (Some(kept), Some(text)) => {
-                let Some(expression) = expression::generated(text, attribute, &readable) else {
+                let Some(expression) = expression::generated_before_level_8(text, attribute, &readable)
+                else {
                     notes.lost(
                         &column::label(attribute),
                         "generated column whose expression cannot be translated",
@@ -83,15 +97,19 @@ pub(super) fn translate(
             }
             _ => None,
         };
-        let mut column = column::translate(attribute, ty, &mut notes);
+        let mut column = column::translate(selected, table, attribute, ty, &mut notes);
+        // Applications leave it out of their inserts.
+        column.nullable |= attribute.generated.is_some() && generated.is_none();
         column.generated = generated;
         definition.columns.push(column);
     }
-    definition.indexes = table
-        .indexes
-        .iter()
-        .filter_map(|i| index::translate(table, i, &definition, &mut notes))
-        .collect();
+    for old in &table.indexes {
+        let indexes = match unique::translate(selected, table, old, &mut definition, &mut notes) {
+            Some(indexes) => indexes,
+            None => Vec::from_iter(index::translate(table, old, &definition, &mut notes)),
+        };
+        definition.indexes.extend(indexes);
+    }
     for attribute in table
         .columns
         .iter()
@@ -102,6 +120,16 @@ pub(super) fn translate(
     definition.checks = constraints::checks(selected, table, &readable, &mut notes);
     definition.foreign_keys = constraints::foreign_keys(selected, types, table, &mut notes);
     (definition, notes.0)
+}
+
+/// Both servers round a value to its column's scale, but MariaDB warns of it unless the expression does so.
+fn rounded(expression: String, kind: &TypeKind) -> String {
+    match kind {
+        TypeKind::Numeric {
+            scale, bounded: true, ..
+        } => format!("round({expression}, {scale})"),
+        _ => expression,
+    }
 }
 
 /// A table can have one such column, which must begin an index.

@@ -1,126 +1,126 @@
-//! The tokens of SQL as the server prints it from its parse trees.
+//! Parses SQL as the server prints it from its parse trees.
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Token {
-    /// Without quotes: a keyword in upper case, or a name in lower case.
-    Word(String),
-    Quoted(String),
-    String(String),
-    Number(String),
-    Sign(String),
+use sqlparser::{
+    ast::{Expr, Query, UnaryOperator, Value},
+    dialect::PostgreSqlDialect,
+    parser::{Parser, ParserError},
+    tokenizer::{Token, Tokenizer},
+};
+
+/// Limits the length of operator chains, which the parser's recursion limit does not count.
+const MOST_TOKENS: usize = 30_000;
+const DEEPEST: usize = 100;
+/// Enough for both limits; the stack of a runtime's worker is not.
+const STACK_BYTES: usize = 64 << 20;
+
+/// The keywords that the server prints in lower case, apart from the first word of a type.
+const LOWER_CASE_KEYWORDS: [&str; 8] = [
+    "true",
+    "false",
+    "varying",
+    "precision",
+    "with",
+    "without",
+    "time",
+    "zone",
+];
+
+/// Quotes all names, because the parser reserves words that PostgreSQL does not.
+fn tokenize(text: &str) -> Result<Vec<Token>, ParserError> {
+    let mut tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize()?;
+    tokens.retain(|token| !matches!(token, Token::Whitespace(_) | Token::SemiColon));
+    if tokens.len() > MOST_TOKENS {
+        return Err(ParserError::RecursionLimitExceeded);
+    }
+    let mut is_type = false;
+    for token in &mut tokens {
+        if let Token::Word(word) = &*token
+            && !is_type
+            && word.quote_style.is_none()
+            && !word.value.contains(|c: char| c.is_ascii_uppercase())
+            && !LOWER_CASE_KEYWORDS.contains(&word.value.as_str())
+        {
+            *token = Token::make_word(&word.value, Some('"'));
+        }
+        is_type = matches!(token, Token::DoubleColon);
+    }
+    Ok(tokens)
 }
 
-/// A cursor over tokens.
-pub(super) struct Tokens {
-    tokens: Vec<Token>,
-    at: usize,
+/// Parses all of `text` and passes the tree to `read`, on a thread with a large stack. An error names what is refused.
+fn with_tree<Tree, T: Send>(
+    text: &str,
+    parse: fn(&mut Parser<'_>) -> Result<Tree, ParserError>,
+    read: impl FnOnce(&Tree) -> Result<T, String> + Send,
+) -> Result<T, String> {
+    let refusal = |error: ParserError| match error {
+        ParserError::RecursionLimitExceeded => "its length or depth".to_owned(),
+        other => format!("its syntax ({other})"),
+    };
+    let work = move || -> Result<T, String> {
+        let dialect = PostgreSqlDialect {};
+        let mut parser = Parser::new(&dialect)
+            .with_recursion_limit(DEEPEST)
+            .with_tokens(tokenize(text).map_err(refusal)?);
+        let tree = parse(&mut parser).map_err(refusal)?;
+        match parser.peek_token().token {
+            Token::EOF => read(&tree),
+            rest => Err(format!("its syntax at {rest}")),
+        }
+    };
+    std::thread::scope(|scope| {
+        std::thread::Builder::new()
+            .stack_size(STACK_BYTES)
+            .spawn_scoped(scope, work)
+            .map_err(|error| format!("a thread that did not start ({error})"))?
+            .join()
+            .unwrap_or_else(|_| Err("a failure of the parser".to_owned()))
+    })
 }
 
-/// A text in these quotes, which are doubled in it, and what follows.
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let (mut content, mut rest) = (String::new(), text);
-    while let Some(inner) = rest.strip_prefix(quote) {
-        if rest.len() != text.len() {
-            content.push(quote);
-        }
-        let (part, behind) = inner.split_once(quote)?;
-        content.push_str(part);
-        rest = behind;
-    }
-    Some((content, rest))
+pub(super) fn with_expression<T: Send>(
+    text: &str,
+    read: impl FnOnce(&Expr) -> Result<T, String> + Send,
+) -> Result<T, String> {
+    with_tree::<Expr, T>(text, |parser| parser.parse_expr(), read)
 }
 
-impl Tokens {
-    pub(super) fn of(mut text: &str) -> Option<Self> {
-        let mut tokens = Vec::new();
-        loop {
-            text = text.trim_start();
-            let run = |is: fn(char) -> bool| text.split_at(text.find(|c| !is(c)).unwrap_or(text.len()));
-            let made = |kind: fn(String) -> Token, (token, rest): (&str, _)| (kind(token.to_owned()), rest);
-            let (token, rest) = match text.chars().next() {
-                None => return Some(Self { tokens, at: 0 }),
-                Some('\'') => quoted(text, '\'').map(|(content, rest)| (Token::String(content), rest))?,
-                Some('"') => quoted(text, '"').map(|(content, rest)| (Token::Quoted(content), rest))?,
-                Some('0'..='9') => made(Token::Number, run(|c| c.is_ascii_digit() || c == '.')),
-                Some('(' | ')' | '[' | ']' | ',' | '.' | ';') => made(Token::Sign, text.split_at(1)),
-                Some(c) if c.is_alphabetic() || c == '_' => {
-                    made(Token::Word, run(|c| c.is_alphanumeric() || c == '_'))
-                }
-                Some(c) if ":+-*/<>=~!|".contains(c) => made(Token::Sign, run(|c| ":+-*/<>=~!|".contains(c))),
-                Some(_) => return None,
-            };
-            tokens.push(token);
-            text = rest;
-        }
-    }
+pub(super) fn with_query<T: Send>(
+    text: &str,
+    read: impl FnOnce(&Query) -> Result<T, String> + Send,
+) -> Result<T, String> {
+    with_tree::<Query, T>(text, |parser| parser.parse_query().map(|query| *query), read)
+}
 
-    pub(super) fn peek(&self) -> Option<&Token> {
-        self.tokens.get(self.at)
+/// The expression without the parentheses around it.
+pub(super) fn bare(mut expr: &Expr) -> &Expr {
+    while let Expr::Nested(inner) = expr {
+        expr = inner.as_ref();
     }
+    expr
+}
 
-    pub(super) fn next(&mut self) -> Option<Token> {
-        self.at += 1;
-        self.tokens.get(self.at - 1).cloned()
-    }
-
-    /// Takes these keywords and signs, which spaces separate, if all of them are next.
-    pub(super) fn take(&mut self, words: &str) -> bool {
-        let is = |(at, word): (usize, &str)| matches!(self.tokens.get(self.at + at), Some(Token::Word(t) | Token::Sign(t)) if t == word);
-        let are_next = words.split(' ').enumerate().all(is);
-        self.at += if are_next { words.split(' ').count() } else { 0 };
-        are_next
-    }
-
-    pub(super) fn expect(&mut self, words: &str) -> Option<()> {
-        self.take(words).then_some(())
-    }
-
-    /// Takes a name, if one is next.
-    pub(super) fn name(&mut self) -> Option<String> {
-        let name = match self.peek()? {
-            Token::Quoted(name) => name,
-            Token::Word(name) if !name.contains(|c: char| c.is_ascii_uppercase()) => name,
-            _ => return None,
-        }
-        .clone();
-        self.at += 1;
-        Some(name)
-    }
-
-    /// Takes the type behind `::`: its words with their schema, and whether it has a modifier. Arrays have their element's.
-    pub(super) fn cast(&mut self) -> Option<(String, bool)> {
-        let (mut name, mut has_modifier) = (self.name()?, false);
-        loop {
-            if let Some(words) = ["varying", "precision", "with time zone", "without time zone"]
-                .into_iter()
-                .find(|words| self.take(words))
-            {
-                name = format!("{name} {words}");
-            } else if self.take(".") {
-                name = format!("{name}.{}", self.name()?);
-            } else if self.take("(") {
-                has_modifier = true;
-                while self.next()? != Token::Sign(")".to_owned()) {}
-            } else if !self.take("[ ]") {
-                return Some((name, has_modifier));
+/// The text of a string or number within its casts and parentheses.
+pub(super) fn literal(expr: &Expr) -> Option<String> {
+    match bare(expr) {
+        Expr::Cast { expr, .. } => literal(expr),
+        Expr::UnaryOp {
+            op: UnaryOperator::Minus,
+            expr,
+        } => literal(expr)
+            .filter(|text| !text.starts_with('-'))
+            .map(|text| format!("-{text}")),
+        Expr::Value(value) => match &value.value {
+            Value::Number(text, _) | Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => {
+                Some(text.clone())
             }
-        }
+            _ => None,
+        },
+        _ => None,
     }
 }
 
 /// The text of a constant with its casts and parentheses.
 pub(super) fn constant(text: &str) -> Option<String> {
-    let mut tokens = Tokens::of(text)?;
-    while tokens.take("(") {}
-    let sign = if tokens.take("-") { "-" } else { "" };
-    let (Token::String(value) | Token::Number(value)) = tokens.next()? else {
-        return None;
-    };
-    while tokens.peek().is_some() {
-        if !tokens.take(")") {
-            tokens.expect("::")?;
-            tokens.cast()?;
-        }
-    }
-    Some(format!("{sign}{value}"))
+    with_expression(text, |expr| Ok(literal(expr))).ok().flatten()
 }

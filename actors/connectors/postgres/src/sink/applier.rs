@@ -1,11 +1,13 @@
 //! Applies the transactions of one apply worker.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{Applier, Failure, LaneId, LaneState, RowOp};
 
-use super::{cascade, claim::ClaimContext, impossible, statements::StatementBatch};
+use super::{
+    cascade, claim::ClaimContext, deferral::Deferral, impossible, lookup, statements::StatementBatch,
+};
 use crate::connection::Session;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,6 +23,8 @@ pub(super) struct PostgresApplier {
     claimed: Arc<ClaimContext>,
     lane: LaneId,
     stage: Stage,
+    /// The tables whose constraints are deferred in the open transaction.
+    deferred: BTreeMap<u32, Arc<Deferral>>,
 }
 
 impl PostgresApplier {
@@ -30,6 +34,7 @@ impl PostgresApplier {
             claimed,
             lane,
             stage: Stage::Idle,
+            deferred: BTreeMap::new(),
         }
     }
 
@@ -42,12 +47,64 @@ impl PostgresApplier {
             )),
         }
     }
+
+    async fn send<'p>(&'p self, statements: &mut StatementBatch<'p>, ops: &[RowOp]) -> Result<(), Failure> {
+        let hints = lookup::locate(&self.session, &self.claimed, ops).await?;
+        for (place, op) in ops.iter().enumerate() {
+            if op.cascades {
+                statements.send(&self.session).await?;
+                self.restore_deferred().await?;
+                cascade::act(&self.session, &self.claimed, op).await?;
+                continue;
+            }
+            let plan = self.claimed.plan(op.table)?;
+            match self.deferred.get(&op.table) {
+                Some(deferral) => deferral.change(statements, plan, op)?,
+                None => statements.change(plan, op, hints.get(&place).map(String::as_str))?,
+            }
+            statements.send_if_full(&self.session).await?;
+        }
+        statements.send(&self.session).await
+    }
+
+    /// Sends changes, and begins them again with a deferral for each table that refuses their order.
+    async fn send_deferring(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        self.session.execute("SAVEPOINT omsnode_order").await?;
+        loop {
+            let mut statements = StatementBatch::default();
+            let sent = self.send(&mut statements, ops).await;
+            let Some(table) = statements.deferrable else {
+                sent?;
+                return self.session.execute("RELEASE omsnode_order").await;
+            };
+            let Some(deferral) = self.claimed.plan(table)?.deferral.clone() else {
+                return sent;
+            };
+            let again = format!(
+                "ROLLBACK TO omsnode_order; {}; RELEASE omsnode_order; SAVEPOINT omsnode_order",
+                deferral.create
+            );
+            self.session.execute(&again).await?;
+            self.deferred.insert(table, deferral);
+        }
+    }
+
+    async fn restore_deferred(&self) -> Result<(), Failure> {
+        for deferral in self.deferred.values() {
+            let mut statements = StatementBatch::default();
+            deferral.restore(&mut statements);
+            let sent = statements.send(&self.session).await;
+            sent.map_err(|failure| failure.of_table(&deferral.staging.source))?;
+        }
+        Ok(())
+    }
 }
 
 #[async_trait]
 impl Applier for PostgresApplier {
     async fn begin(&mut self) -> Result<(), Failure> {
         self.leave(Stage::Idle)?;
+        self.deferred.clear();
         self.claimed.holder.begin(&self.session).await?;
         self.stage = Stage::Open;
         Ok(())
@@ -55,17 +112,17 @@ impl Applier for PostgresApplier {
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         self.leave(Stage::Open)?;
-        let mut statements = StatementBatch::default();
-        for op in ops {
-            if op.cascades {
-                statements.send(&self.session).await?;
-                cascade::act(&self.session, &self.claimed, op).await?;
-            } else {
-                statements.change(self.claimed.plan(op.table)?, op)?;
-                statements.send_if_full(&self.session).await?;
-            }
+        let may_defer = |op: &RowOp| {
+            self.claimed
+                .plan(op.table)
+                .is_ok_and(|plan| plan.deferral.is_some())
+        };
+        if ops.iter().any(may_defer) {
+            self.send_deferring(ops).await?;
+        } else {
+            let mut statements = StatementBatch::default();
+            self.send(&mut statements, ops).await?;
         }
-        statements.send(&self.session).await?;
         self.stage = Stage::Open;
         Ok(())
     }
@@ -78,9 +135,11 @@ impl Applier for PostgresApplier {
         self.leave(Stage::Open)?;
         self.session.execute("SAVEPOINT omsnode_try").await?;
         self.stage = Stage::Open;
+        let deferred = self.deferred.clone();
         let refusal = match self.write(ops).await {
             Err(failure) if is_refusal(failure.code()) => {
                 self.session.execute("ROLLBACK TO omsnode_try").await?;
+                self.deferred = deferred;
                 Some(failure)
             }
             written => written.map(|()| None)?,
@@ -93,6 +152,7 @@ impl Applier for PostgresApplier {
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
         self.leave(Stage::Open)?;
+        self.restore_deferred().await?;
         let holder = &self.claimed.holder;
         holder
             .commit(&self.session, &holder.saving(self.lane.0.into(), state)?)

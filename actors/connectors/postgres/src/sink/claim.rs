@@ -9,8 +9,10 @@ use oms_core::{
 };
 
 use super::{
+    PostgresSink,
     applier::PostgresApplier,
     chunk_writer::{self, PostgresChunkWriter},
+    deferral::{self, Deferral},
     existing_tables,
     fence::{self, ClaimHolder, OWN_ROW},
     impossible, meta,
@@ -48,7 +50,7 @@ impl fmt::Debug for PostgresClaim {
 }
 
 pub(super) async fn take(
-    endpoint: &Endpoint,
+    sink: &PostgresSink,
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<PostgresClaim, Failure> {
@@ -57,6 +59,7 @@ pub(super) async fn take(
             "PostgreSQL as a destination has no rules for conflicts; create the projects without `conflicts`";
         return Err(Failure::new(codes::apply::CONFLICT, detail));
     }
+    let endpoint = &sink.endpoint;
     let session = writing_session(endpoint).await?;
     let names: Vec<TableName> = options
         .tables
@@ -64,16 +67,22 @@ pub(super) async fn take(
         .map(|pair| pair.destination.name.clone())
         .collect();
     let found = existing_tables(&session, &names).await?;
-    let plans = options.tables.iter().map(|pair| {
+    let oids: Vec<u32> = found.values().map(|table| table.relation.oid).collect();
+    let excluding = deferral::with_exclusions(&session, &oids).await?;
+    let triggering = deferral::with_replica_triggers(&session).await?;
+    let mut plans = Vec::new();
+    for (number, pair) in (0..).zip(options.tables.iter()) {
         let name = &pair.destination.name;
-        TablePlan::new(
-            pair,
-            found
-                .get(name)
-                .ok_or_else(|| Failure::new(codes::dst::TABLE_MISSING, name.to_string()))?,
-        )
-    });
-    let plans = plans.collect::<Result<_, _>>()?;
+        let table = found
+            .get(name)
+            .ok_or_else(|| Failure::new(codes::dst::TABLE_MISSING, name.to_string()))?;
+        let mut plan = TablePlan::new(number, pair, table)?;
+        let mut relations = table.leaves.iter().chain([&table.relation]);
+        if sink.net_changes && !relations.any(|relation| triggering.contains(&relation.oid)) {
+            plan.deferral = Deferral::of((pair, &plan), table, excluding.contains(&table.relation.oid));
+        }
+        plans.push(plan);
+    }
     meta::create(&session).await?;
     meta::publish_marker(&session, token.component.project()).await?;
     Ok(PostgresClaim(Arc::new(ClaimContext {
@@ -104,8 +113,10 @@ impl ClaimContext {
             .chain(schemas)
             .map(sql::identifier)
             .collect();
+        // A statement on one row would be compiled for the scan that it hardly ever makes.
+        let no_jit = session.since(110_000, "SET jit = off", "");
         session
-            .execute(&format!("SET search_path = {}", path.join(", ")))
+            .execute(&format!("SET search_path = {}; {no_jit}", path.join(", ")))
             .await?;
         self.holder.check(&session).await?;
         Ok(session)

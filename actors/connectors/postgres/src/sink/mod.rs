@@ -4,7 +4,9 @@ mod applier;
 mod cascade;
 mod chunk_writer;
 mod claim;
+mod deferral;
 mod fence;
+mod lookup;
 mod meta;
 mod plan;
 mod record;
@@ -34,6 +36,8 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct PostgresSink {
     pub(crate) endpoint: Endpoint,
+    /// As [`oms_connector::SinkSettings::net_changes`].
+    pub(crate) net_changes: bool,
 }
 
 /// A connection that may write, also where a switchover has made the database read-only for applications.
@@ -102,6 +106,7 @@ pub(crate) async fn existing_tables(
         relations.into_values().filter(|r| r.is_table()).collect(),
     )
     .await?;
+    let tables = session.values.convert(tables)?;
     Ok(tables
         .into_iter()
         .map(|table| (table.name().clone(), table))
@@ -135,7 +140,7 @@ impl Sink for PostgresSink {
     }
 
     async fn claim(&self, token: ClaimToken, options: SinkOptions) -> Result<Arc<dyn Claim>, Failure> {
-        Ok(Arc::new(claim::take(&self.endpoint, token, options).await?))
+        Ok(Arc::new(claim::take(self, token, options).await?))
     }
 
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure> {

@@ -1,22 +1,31 @@
 //! SQL fragments for writing to one table, prepared once per claim.
 
+use std::sync::Arc;
+
 use oms_core::{ColumnType, Failure, Key, KeyPart, Row, TableName, TablePair, TableSchema, codes};
 
-use super::{impossible, value::exact_text};
+use super::{deferral::Deferral, impossible, value::exact_text};
 use crate::{
-    catalog::{Attribute, RelationKind, Table},
+    catalog::{Attribute, Index, RelationKind, Table},
     sql,
     types::TypeKind,
 };
 
-/// A table as a destination: with every unique index that is checked at once, by which changes must be ordered.
+/// A table as a destination: with every unique index by which changes must be ordered or rows can be found.
 pub(crate) fn destination_schema(table: &Table) -> TableSchema {
+    // The source may identify rows by a key that is deferrable here.
+    let key_columns = |index: &Index| {
+        table.key_columns(&Index {
+            is_deferrable: false,
+            ..index.clone()
+        })
+    };
     let unique = table
         .indexes
         .iter()
-        .filter(|index| index.is_unique && !index.is_deferrable);
+        .filter(|&index| index.is_unique && (!index.is_deferrable || key_columns(index).is_some()));
     let keys = unique.map(|index| {
-        let columns = table.key_columns(index);
+        let columns = key_columns(index);
         Key {
             name: if index.is_primary {
                 "PRIMARY".to_owned()
@@ -47,6 +56,7 @@ pub(crate) fn destination_schema(table: &Table) -> TableSchema {
 }
 
 /// A column that is written.
+#[derive(Clone)]
 pub(super) struct ColumnPlan {
     /// Its place in the source's rows.
     pub(super) source: usize,
@@ -54,9 +64,14 @@ pub(super) struct ColumnPlan {
     pub(super) to: Attribute,
     /// Quoted.
     pub(super) name: String,
+    /// Whether an index begins with it and serves `=` of `pg_catalog`.
+    pub(super) is_indexed: bool,
 }
 
+#[derive(Clone)]
 pub(super) struct TablePlan {
+    /// Its place among the claim's tables.
+    pub(super) number: u32,
     pub(super) source: TableName,
     pub(super) name: TableName,
     /// What follows UPDATE and DELETE FROM.
@@ -69,6 +84,8 @@ pub(super) struct TablePlan {
     unique: Vec<Vec<usize>>,
     source_columns: usize,
     is_partitioned: bool,
+    /// Set if changes may come in an order that the table refuses.
+    pub(super) deferral: Option<Arc<Deferral>>,
 }
 
 impl ColumnPlan {
@@ -84,19 +101,49 @@ impl ColumnPlan {
         format!("{column} = {}::{cast}", sql::string(text))
     }
 
-    /// Whether it has this very value. Not every type has `=`, and that of some joins values that differ.
+    /// Whether its values are told apart by their text. Not every type has `=`, and that of some joins values that differ.
+    pub(super) fn compares_as_text(&self) -> bool {
+        matches!(
+            self.to.ty.kind,
+            TypeKind::Text(_) | TypeKind::Array(_) | TypeKind::Point | TypeKind::PostGis
+        )
+    }
+
+    /// Whether it has this very value.
     fn is_exactly(&self, text: Option<&str>) -> String {
         let name = &self.name;
-        match (text, &self.to.ty.kind) {
+        match text {
+            None if self.is_indexed => format!("{name} IS NULL"),
             // `IS NULL` is also true of a composite whose fields are NULL.
-            (None, _) => format!("num_nulls({name}) = 1"),
-            (Some(text), TypeKind::Text(_) | TypeKind::Array(_) | TypeKind::Point | TypeKind::PostGis) => {
+            None => format!("num_nulls({name}) = 1"),
+            Some(text) if self.compares_as_text() => {
                 let value = format!("{}::{}", sql::string(text), self.to.ty.cast());
-                format!("num_nulls({name}) = 0 AND concat({name}) COLLATE \"C\" = concat({value})")
+                let candidates = match self.is_indexed {
+                    true => self.equals(text),
+                    false => format!("num_nulls({name}) = 0"),
+                };
+                format!("{candidates} AND concat({name}) COLLATE \"C\" = concat({value})")
             }
-            (Some(text), _) => self.equals(text),
+            Some(text) => self.equals(text),
         }
     }
+}
+
+fn is_indexed(table: &Table, column: &Attribute) -> bool {
+    let leads = |index: &Index| {
+        let first = index.parts.first().map(|(number, _)| *number);
+        index.method == "btree" && !index.is_partial && first == Some(column.number)
+    };
+    column.ty.schema == "pg_catalog" && column.ty.kind.identifies() && table.indexes.iter().any(leads)
+}
+
+/// An INSERT up to its first row.
+fn insert_into(table: &str, columns: &[ColumnPlan]) -> String {
+    let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
+    format!(
+        "INSERT INTO {table} ({}) OVERRIDING SYSTEM VALUE VALUES ",
+        names.join(", ")
+    )
 }
 
 /// A literal that the server reads as the type of its column.
@@ -107,7 +154,7 @@ pub(super) fn literal(text: Option<&str>) -> String {
 impl TablePlan {
     /// # Errors
     /// `OMS-DST-0010` when the table has lost a column of the pair.
-    pub(super) fn new(pair: &TablePair, table: &Table) -> Result<Self, Failure> {
+    pub(super) fn new(number: u32, pair: &TablePair, table: &Table) -> Result<Self, Failure> {
         let name = table.name();
         let columns = pair.columns.iter().map(|at| {
             let (from, to) = (
@@ -129,6 +176,7 @@ impl TablePlan {
                 from: from.ty.clone(),
                 to: to.clone(),
                 name: sql::identifier(&to.name),
+                is_indexed: is_indexed(table, to),
             })
         });
         let columns: Vec<ColumnPlan> = columns.collect::<Result<_, Failure>>()?;
@@ -142,22 +190,30 @@ impl TablePlan {
             .keys
             .iter()
             .filter_map(|key| key.parts.iter().map(written).collect());
-        let names: Vec<&str> = columns.iter().map(|column| column.name.as_str()).collect();
         Ok(Self {
+            number,
             source: pair.source.name.clone(),
             name: name.clone(),
             target: table.own_rows(),
-            insert: format!(
-                "INSERT INTO {} ({}) OVERRIDING SYSTEM VALUE VALUES ",
-                sql::table(name),
-                names.join(", ")
-            ),
+            insert: insert_into(&sql::table(name), &columns),
             key: pair.key.clone(),
             unique: unique.collect(),
             columns,
             source_columns: pair.source.columns.len(),
             is_partitioned: table.relation.kind == RelationKind::Partitioned,
+            deferral: None,
         })
+    }
+
+    /// The plan that writes a plain table with the same columns instead.
+    pub(super) fn redirected(&self, table: &str) -> Self {
+        Self {
+            target: table.to_owned(),
+            insert: insert_into(table, &self.columns),
+            is_partitioned: false,
+            deferral: None,
+            ..self.clone()
+        }
     }
 
     /// The schemas that have the operators of its keys, besides `pg_catalog`.
@@ -198,12 +254,25 @@ impl TablePlan {
         })
     }
 
+    /// The expression that an INSERT or UPDATE assigns to a column.
+    pub(super) fn written(&self, column: &ColumnPlan, row: &Row) -> Result<String, Failure> {
+        let text = self.text(column, row)?;
+        let value = literal(text.as_deref());
+        if text.is_none() || column.to.ty.kind != TypeKind::LargeObject {
+            return Ok(value);
+        }
+        // A new large object belongs to the current role, and applications could not read one of omsnode's.
+        let table = sql::string(&sql::table(&self.name));
+        let owner =
+            format!("(SELECT pg_get_userbyid(relowner)::text FROM pg_class WHERE oid = {table}::regclass)");
+        Ok(format!(
+            "(ARRAY[set_config('role', {owner}, true), lo_from_bytea(0, {value})::text, set_config('role', 'none', true)])[2]::oid"
+        ))
+    }
+
     /// A row of an INSERT.
     pub(super) fn values(&self, row: &Row) -> Result<String, Failure> {
-        let values = self
-            .columns
-            .iter()
-            .map(|column| Ok(literal(self.text(column, row)?.as_deref())));
+        let values = self.columns.iter().map(|column| self.written(column, row));
         Ok(format!(
             "({})",
             values.collect::<Result<Vec<_>, Failure>>()?.join(", ")
@@ -223,7 +292,8 @@ impl TablePlan {
     }
 
     /// The condition for the one row that a change means: by its key, or any one that is equal in all columns.
-    pub(super) fn finding(&self, row: &Row) -> Result<String, Failure> {
+    /// `hint` is a condition for the place to try first.
+    pub(super) fn finding(&self, row: &Row, hint: Option<&str>) -> Result<String, Failure> {
         if let Some(key) = &self.key {
             return Ok(self.by_key(key, row)?.unwrap_or_else(|| "false".to_owned()));
         }
@@ -231,7 +301,11 @@ impl TablePlan {
             .columns
             .iter()
             .map(|column| Ok(column.is_exactly(self.text(column, row)?.as_deref())));
-        Ok(self.some_rows(&parts.collect::<Result<Vec<_>, Failure>>()?.join(" AND "), 1))
+        let equal = parts.collect::<Result<Vec<_>, Failure>>()?.join(" AND ");
+        Ok(match hint {
+            Some(hint) => self.first_rows(&[format!("{hint} AND {equal}").as_str(), equal.as_str()], 1),
+            None => self.some_rows(&equal, 1),
+        })
     }
 
     /// The condition for all rows that are in the way of this one.
@@ -245,10 +319,24 @@ impl TablePlan {
 
     /// The condition for at most so many of the rows that meet another.
     pub(super) fn some_rows(&self, condition: &str, rows: u64) -> String {
-        let from = format!("FROM {} WHERE {condition} LIMIT {rows}", self.target);
+        self.first_rows(&[condition], rows)
+    }
+
+    /// The same for several conditions. One is evaluated only if those before it give too few rows.
+    fn first_rows(&self, conditions: &[&str], rows: u64) -> String {
+        let place = if self.is_partitioned {
+            "tableoid, ctid"
+        } else {
+            "ctid"
+        };
+        let queries: Vec<String> = conditions
+            .iter()
+            .map(|condition| format!("SELECT {place} FROM {} WHERE {condition}", self.target))
+            .collect();
+        let query = format!("{} LIMIT {rows}", queries.join(" UNION ALL "));
         match self.is_partitioned {
-            true => format!("(tableoid, ctid) IN (SELECT tableoid, ctid {from})"),
-            false => format!("ctid = ANY (ARRAY(SELECT ctid {from}))"),
+            true => format!("(tableoid, ctid) IN ({query})"),
+            false => format!("ctid = ANY (ARRAY({query}))"),
         }
     }
 }

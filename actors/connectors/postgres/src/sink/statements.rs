@@ -8,7 +8,7 @@ use tokio_postgres::{SimpleQueryMessage, error::SqlState};
 
 use super::{
     impossible,
-    plan::{ColumnPlan, TablePlan, literal},
+    plan::{ColumnPlan, TablePlan},
 };
 use crate::connection::{Session, failure};
 
@@ -51,10 +51,18 @@ struct Expected<'p> {
 pub(super) struct StatementBatch<'p> {
     sql: String,
     expected: Vec<Expected<'p>>,
+    /// After a failure that a [`super::deferral::Deferral`] may avoid: the number of its table.
+    pub(super) deferrable: Option<u32>,
 }
 
 impl<'p> StatementBatch<'p> {
-    fn push(&mut self, plan: &'p TablePlan, what: &'static str, rows: Option<u64>, statement: &str) {
+    pub(super) fn push(
+        &mut self,
+        plan: &'p TablePlan,
+        what: &'static str,
+        rows: Option<u64>,
+        statement: &str,
+    ) {
         self.sql.push(';');
         self.sql.push_str(statement);
         self.expected.push(Expected { plan, what, rows });
@@ -89,12 +97,18 @@ impl<'p> StatementBatch<'p> {
         self.insert(plan, row)
     }
 
-    fn delete(&mut self, plan: &'p TablePlan, row: &Row, rows: Option<u64>) -> Result<(), Failure> {
+    fn delete(
+        &mut self,
+        plan: &'p TablePlan,
+        row: &Row,
+        hint: Option<&str>,
+        rows: Option<u64>,
+    ) -> Result<(), Failure> {
         self.push(
             plan,
             "delete",
             rows,
-            &format!("DELETE FROM {} WHERE {}", plan.target, plan.finding(row)?),
+            &format!("DELETE FROM {} WHERE {}", plan.target, plan.finding(row, hint)?),
         );
         Ok(())
     }
@@ -103,6 +117,7 @@ impl<'p> StatementBatch<'p> {
         &mut self,
         plan: &'p TablePlan,
         (before, after): (&Row, &Row),
+        hint: Option<&str>,
         rows: Option<u64>,
     ) -> Result<(), Failure> {
         let changes = |c: &&ColumnPlan| {
@@ -111,17 +126,16 @@ impl<'p> StatementBatch<'p> {
         let changed: Vec<&ColumnPlan> = plan.columns.iter().filter(changes).collect();
         // GENERATED ALWAYS AS IDENTITY takes a value only in an INSERT.
         if changed.iter().any(|column| column.to.is_identity) && !after.is_partial() {
-            self.delete(plan, before, rows)?;
+            self.delete(plan, before, hint, rows)?;
             return self.insert(plan, after);
         }
-        let set = changed.iter().map(|c| {
-            Ok(format!(
-                "{} = {}",
-                c.name,
-                literal(plan.text(c, after)?.as_deref())
-            ))
-        });
-        let (set, condition) = (set.collect::<Result<Vec<_>, Failure>>()?, plan.finding(before)?);
+        let set = changed
+            .iter()
+            .map(|c| Ok(format!("{} = {}", c.name, plan.written(c, after)?)));
+        let (set, condition) = (
+            set.collect::<Result<Vec<_>, Failure>>()?,
+            plan.finding(before, hint)?,
+        );
         let statement = match set.is_empty() {
             true => format!("SELECT 1 FROM {} WHERE {condition}", plan.target),
             false => format!("UPDATE {} SET {} WHERE {condition}", plan.target, set.join(", ")),
@@ -130,21 +144,30 @@ impl<'p> StatementBatch<'p> {
         Ok(())
     }
 
-    /// Adds a change of one row.
-    pub(super) fn change(&mut self, plan: &'p TablePlan, op: &RowOp) -> Result<(), Failure> {
+    /// Adds a change of one row. `hint` is that of [`TablePlan::finding`].
+    pub(super) fn change(
+        &mut self,
+        plan: &'p TablePlan,
+        op: &RowOp,
+        hint: Option<&str>,
+    ) -> Result<(), Failure> {
         match (op.mode, &op.before, &op.after) {
             (_, None, None) => Err(impossible(format!("{}: a change without a row", plan.name))),
             (ApplyMode::Strict, None, Some(after)) => self.insert(plan, after),
-            (ApplyMode::Strict, Some(before), Some(after)) => self.update(plan, (before, after), Some(1)),
-            (ApplyMode::Strict, Some(before), None) => self.delete(plan, before, Some(1)),
-            (ApplyMode::Safe, ..) if plan.key.is_none() => {
+            (ApplyMode::Strict, Some(before), Some(after)) => {
+                self.update(plan, (before, after), hint, Some(1))
+            }
+            (ApplyMode::Strict, Some(before), None) => self.delete(plan, before, hint, Some(1)),
+            (ApplyMode::Safe | ApplyMode::IfPresent, ..) if plan.key.is_none() => {
                 Err(impossible(format!("{}: safe mode without a key", plan.name)))
             }
-            (ApplyMode::Safe, Some(before), Some(after)) if after.is_partial() => {
-                self.update(plan, (before, after), None)
+            (ApplyMode::Safe | ApplyMode::IfPresent, Some(before), Some(after)) if after.is_partial() => {
+                self.update(plan, (before, after), hint, None)
             }
-            (ApplyMode::Safe, before, after) => {
-                before.iter().try_for_each(|row| self.delete(plan, row, None))?;
+            (ApplyMode::Safe | ApplyMode::IfPresent, before, after) => {
+                before
+                    .iter()
+                    .try_for_each(|row| self.delete(plan, row, hint, None))?;
                 after.iter().try_for_each(|row| self.replace(plan, row))
             }
         }
@@ -160,7 +183,7 @@ impl<'p> StatementBatch<'p> {
 
     /// Sends what was collected, and fails with the first statement that does not end as expected.
     pub(super) async fn send(&mut self, session: &Session) -> Result<(), Failure> {
-        let Self { sql, expected } = std::mem::take(self);
+        let Self { sql, expected, .. } = std::mem::take(self);
         if expected.is_empty() {
             return Ok(());
         }
@@ -175,6 +198,14 @@ impl<'p> StatementBatch<'p> {
             }
         }
         let Err(error) = ended else { return Ok(()) };
+        let failed = expected.get(found.len());
+        if let Some((statement, refusal)) = failed.zip(error.as_db_error())
+            && [SqlState::UNIQUE_VIOLATION, SqlState::EXCLUSION_VIOLATION].contains(refusal.code())
+            && let Some(deferral) = &statement.plan.deferral
+            && deferral.covers(refusal.constraint().unwrap_or_default())
+        {
+            self.deferrable = Some(statement.plan.number);
+        }
         let refused = match error
             .as_db_error()
             .filter(|e| *e.code() == SqlState::UNIQUE_VIOLATION)
@@ -182,7 +213,7 @@ impl<'p> StatementBatch<'p> {
             Some(duplicate) => Failure::new(codes::apply::ROW_EXISTS, duplicate.message()),
             None => failure(error, session.side),
         };
-        Err(match expected.get(found.len()) {
+        Err(match failed {
             Some(statement) => refused.context(format_args!("{}: {}", statement.plan.name, statement.what)),
             None => refused,
         })

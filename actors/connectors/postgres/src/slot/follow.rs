@@ -182,7 +182,7 @@ pub(super) async fn update(
     let mut relations = catalog::relations_by_oid(session, &Vec::from_iter(oids)).await?;
     // A table that was attached as a partition is part of another now.
     relations.retain(|r| !r.is_partition || record.tables.iter().any(|t| t.oid == r.oid && t.is_partition));
-    let tables = catalog::load_relations(session, relations).await?;
+    let tables = Box::pin(slot.load_identified(session, relations)).await?;
     let (mut signatures, views) = match record.is_for_messages {
         true => Default::default(),
         false => (

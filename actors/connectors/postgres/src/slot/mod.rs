@@ -3,6 +3,7 @@
 mod adoption;
 mod columns;
 mod follow;
+mod identity;
 mod membership;
 mod published;
 mod requirements;
@@ -99,7 +100,7 @@ impl Slot {
 
     /// `None`: there is none.
     pub(crate) async fn state(&self, session: &Session) -> Result<Option<SlotState>, Failure> {
-        if session.version < wal::FIRST_WITH_CAPTURE {
+        if !wal::has_positions(session).await? {
             return Ok(None);
         }
         let query = format!(
@@ -134,6 +135,10 @@ impl Slot {
     /// would lack changes, and keep WAL for a project that cannot go on.
     pub(crate) async fn create(&self, session: &Session, options: &SourceOptions) -> Result<(), Failure> {
         let tables = &options.tables;
+        match &options.alters_tables_for {
+            Some(needs) => Box::pin(self.prepare_identities(session, tables, needs)).await?,
+            None => Box::pin(self.stop_altering(session)).await?,
+        }
         let mut published = match PublicationRecord::read(session, self).await? {
             Some(published) if published.has_slot => return self.adjust(session, &published, options).await,
             Some(published) => published,
@@ -178,7 +183,7 @@ impl Slot {
         session.execute(&published.saving(self)).await
     }
 
-    /// Drops both, if they are there.
+    /// Drops both, if they are there, and restores the replica identities that were set for them.
     pub(crate) async fn remove(&self, session: &Session) -> Result<(), Failure> {
         if session.version < wal::FIRST_WITH_CAPTURE || session.is_greenplum() {
             return Ok(());
@@ -194,7 +199,8 @@ impl Slot {
                 "SET TRANSACTION READ WRITE; DROP PUBLICATION IF EXISTS {}",
                 self.name
             ))
-            .await
+            .await?;
+        Box::pin(self.restore_identities(session)).await
     }
 
     /// # Errors

@@ -25,18 +25,25 @@ pub(crate) async fn server_problem(session: &Session) -> Result<Option<Failure>,
         problem("the server is a standby; name the primary in the data source")
     } else if level != "logical" {
         problem(&format!(
-            "wal_level is {level}; run ALTER SYSTEM SET wal_level = logical; and restart the server"
+            "wal_level is {level}; run ALTER SYSTEM SET wal_level = logical; and restart the server (on RDS and Aurora set rds.logical_replication = 1 instead, on Cloud SQL cloudsql.logical_decoding = on)"
+        ))
+    } else if session
+        .texts(&format!("SELECT {}", crate::wal::may_read_positions()))
+        .await?
+        != ["t"]
+    {
+        problem(&format!(
+            "the account may not read WAL positions; grant it EXECUTE on {}",
+            crate::wal::FUNCTIONS.join(", ")
         ))
     } else {
         Ok(None)
     }
 }
 
-/// The leaves of a table whose replica identity does not suffice. Other unique keys than the row key need the old values, too:
-/// changes are ordered by them.
+/// The leaves of a table whose replica identity does not suffice.
 pub(crate) fn unidentified(table: &Table, needs_old_rows: bool) -> impl Iterator<Item = &Relation> {
-    let needs_full = needs_old_rows || table.has_other_keys();
-    table.leaves.iter().filter(move |leaf| match needs_full {
+    table.leaves.iter().filter(move |leaf| match needs_old_rows {
         true => leaf.identity != ReplicaIdentity::Full,
         false => !table.is_identified(leaf),
     })
@@ -49,10 +56,7 @@ pub(crate) fn identity_statement(leaf: &Relation) -> String {
 
 /// Why a table cannot be published whatever its replica identity.
 pub(crate) fn unpublishable(table: &Table) -> Option<String> {
-    let is_virtual = table
-        .columns
-        .iter()
-        .any(|column| column.generated == Some(oms_core::GeneratedKind::Virtual));
+    let is_virtual = table.has_virtual_columns();
     let needs_full = unidentified(table, false).next().is_some();
     table.leaves.iter().find_map(|leaf| {
 let name = sql::table(&leaf.name);

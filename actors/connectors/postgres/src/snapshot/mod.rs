@@ -63,6 +63,7 @@ impl PostgresSnapshotReader {
         self.stop_reading().await?;
         if !self.tables.contains_key(&schema.name) {
             let loaded = catalog::load(&self.session, std::slice::from_ref(&schema.name)).await?;
+            let loaded = self.session.values.convert(loaded)?;
             self.tables.extend(
                 loaded
                     .into_iter()
@@ -70,7 +71,8 @@ impl PostgresSnapshotReader {
             );
         }
         let missing = || Failure::new(codes::src::TABLE_MISSING, schema.name.to_string());
-        let query = TableQuery::new(self.tables.get(&schema.name).ok_or_else(missing)?, schema)?;
+        let table = self.tables.get(&schema.name).ok_or_else(missing)?;
+        let query = TableQuery::new(table, schema, &self.session.values)?;
         if query.search_path != self.search_path {
             self.session
                 .execute(&format!("SET search_path = pg_catalog{}", query.search_path))

@@ -1,20 +1,21 @@
 //! The queries for the rows of one table.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ChunkRange, Failure, KeyOrder, Row, RowCondition, TableName, TableSchema, Value, codes};
 
 use crate::{
     catalog::{Attribute, Table},
     sql,
-    types::{TypeKind, to_text},
+    types::{Substitution, TypeKind, to_text},
+    value_policy::ValuePolicy,
 };
 
 /// A query, and how its columns are read.
 pub(super) struct SelectStatement {
     pub(super) table: TableName,
     pub(super) sql: String,
-    pub(super) kinds: Vec<TypeKind>,
+    pub(super) kinds: Vec<(TypeKind, Substitution)>,
 }
 
 /// Builds queries for the columns and the key that a [`TableSchema`] names.
@@ -23,6 +24,8 @@ pub(super) struct TableQuery {
     from: String,
     columns: Vec<Attribute>,
     key: Vec<Attribute>,
+    /// By `attnum`, of the columns whose values may be replaced.
+    substitutions: BTreeMap<i16, Substitution>,
     /// Schemas with the operators of the key's types, each behind a comma. Without them `>` on `citext` would compare as `text`
     /// while ORDER BY does not, and chunks would miss rows.
     pub(super) search_path: String,
@@ -72,7 +75,7 @@ fn literal(column: &Attribute, value: Value<'_>) -> Option<String> {
 impl TableQuery {
     /// # Errors
     /// `OMS-SCHEMA-0005` when the table no longer has such columns.
-    pub(super) fn new(table: &Table, schema: &TableSchema) -> Result<Self, Failure> {
+    pub(super) fn new(table: &Table, schema: &TableSchema, policy: &ValuePolicy) -> Result<Self, Failure> {
         let columns = schema.columns.iter().map(|wanted| {
             let found = table
                 .columns
@@ -97,7 +100,14 @@ impl TableQuery {
             .into_iter()
             .map(|schema| format!(", {}", sql::identifier(schema)))
             .collect();
+        let substitutions = columns
+            .iter()
+            .enumerate()
+            .map(|(at, column)| (column.number, policy.substitution(schema, at, &column.ty.kind)))
+            .filter(|(_, substitution)| substitution.is_active())
+            .collect();
         Ok(Self {
+            substitutions,
             table: schema.name.clone(),
             from: table.own_rows(),
             columns,
@@ -107,11 +117,29 @@ impl TableQuery {
     }
 
     fn select(&self, columns: &[Attribute], rest: &str) -> SelectStatement {
-        let names = list(columns.iter().map(|column| sql::identifier(&column.name)));
+        let names = list(columns.iter().map(|column| {
+            let name = sql::identifier(&column.name);
+            match column.ty.kind {
+                TypeKind::LargeObject => {
+                    let contents = sql::large_object(&format!("{}.{name}", sql::table(&self.table)));
+                    format!("{contents} AS {name}")
+                }
+                _ => name,
+            }
+        }));
+        let substitution = |column: &Attribute| {
+            self.substitutions
+                .get(&column.number)
+                .copied()
+                .unwrap_or_default()
+        };
         SelectStatement {
             table: self.table.clone(),
             sql: format!("SELECT {names} FROM {}{rest}", self.from),
-            kinds: columns.iter().map(|column| column.ty.kind.clone()).collect(),
+            kinds: columns
+                .iter()
+                .map(|column| (column.ty.kind.clone(), substitution(column)))
+                .collect(),
         }
     }
 
@@ -143,6 +171,7 @@ impl TableQuery {
             RowCondition::Compare { column, .. } | RowCondition::IsNull(column) => {
                 self.columns.iter().any(|c| {
                     c.name == *column
+                        && !self.substitutions.contains_key(&c.number)
                         && matches!(
                             c.ty.kind,
                             TypeKind::Integer(_)

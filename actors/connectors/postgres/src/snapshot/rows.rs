@@ -9,7 +9,7 @@ use tokio_postgres::CopyOutStream;
 use super::query::SelectStatement;
 use crate::{
     connection::{Session, Side, failure},
-    types::{self, TypeKind},
+    types::{Substitution, TypeKind},
 };
 
 pub(super) struct CopyRows {
@@ -17,7 +17,7 @@ pub(super) struct CopyRows {
     stream: Option<Pin<Box<CopyOutStream>>>,
     side: Side,
     table: TableName,
-    kinds: Vec<TypeKind>,
+    kinds: Vec<(TypeKind, Substitution)>,
     builder: RowBuilder,
     unescaped: Vec<u8>,
     scratch: Vec<u8>,
@@ -67,7 +67,7 @@ impl CopyRows {
     fn row(&mut self, mut line: &[u8]) -> Option<Row> {
         self.builder.begin(self.kinds.len().try_into().ok()?);
         line.ends_with(b"\n").then_some(())?;
-        for kind in &self.kinds {
+        for (kind, substitution) in &self.kinds {
             let first = memchr::memchr3(b'\t', b'\n', b'\\', line)?;
             let is_escaped = line.get(first) == Some(&b'\\');
             let end = if is_escaped {
@@ -79,9 +79,9 @@ impl CopyRows {
                 b"\\N" => self.builder.push(Value::Null),
                 field if is_escaped => {
                     unescape(field, &mut self.unescaped)?;
-                    types::push(&mut self.builder, kind, &self.unescaped, &mut self.scratch);
+                    substitution.push(&mut self.builder, kind, &self.unescaped, &mut self.scratch);
                 }
-                field => types::push(&mut self.builder, kind, field, &mut self.scratch),
+                field => substitution.push(&mut self.builder, kind, field, &mut self.scratch),
             }
             line = line.get(end + 1..)?;
         }

@@ -31,6 +31,7 @@ impl FromPostgresObjects {
         // The precheck may have been skipped, or be older than the column.
         for column in catalog::oid_columns(&session).await? {
             if tables.contains_key(&column.table)
+                && !session.values.is_large_object(&column.table, &column.name)
                 && column.contents(&session).await? == catalog::OidContents::LargeObjects
             {
                 let what = "copy their contents to the destination".to_owned();

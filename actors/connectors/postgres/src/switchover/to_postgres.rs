@@ -29,12 +29,14 @@ pub(crate) struct ToPostgresObjects {
 
 impl ToPostgresObjects {
     async fn routines(&self) -> Result<Vec<SwitchoverItem>, Failure> {
-        let routines = self
+        let mut routines = self
             .source
             .as_source()?
             .catalog()
             .routines(&source_databases(&self.scope))
             .await?;
+        let staying = self.family.conversion_triggers(&self.scope).await?;
+        routines.retain(|r| r.kind != "trigger" || !staying.contains(&TableName::new(&r.database, &r.name)));
         Ok(untranslated(&self.scope, routines))
     }
 
@@ -143,7 +145,11 @@ impl ServerObjects for ToPostgresObjects {
     }
 
     async fn activate(&self) -> Result<ObjectsReport, Failure> {
-        Ok(nothing_to_activate())
+        let dropped = self.family.drop_conversion_triggers(&self.scope).await?;
+        if dropped.is_empty() {
+            return Ok(nothing_to_activate());
+        }
+        report("omsnode's triggers at the source were dropped", dropped)
     }
 
     async fn keep(&self) -> Result<KeptObjects, Failure> {

@@ -6,6 +6,7 @@ mod array;
 mod geometry;
 mod parse;
 mod print;
+mod substitution;
 mod widening;
 
 use oms_core::ColumnType;
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use parse::push;
 pub(crate) use print::to_text;
+pub(crate) use substitution::Substitution;
 pub(crate) use widening::{can_read_as, has_width, widens};
 
 pub(crate) const CHARSET: &str = "utf8mb4";
@@ -63,6 +65,8 @@ pub(crate) enum TypeKind {
     Point,
     /// `geometry` and `geography`.
     PostGis,
+    /// An `oid` of `values.large_objects`. Its text is that of the object's contents as a `bytea`.
+    LargeObject,
 }
 
 /// How the elements of an array are represented in JSON.
@@ -197,7 +201,7 @@ impl TypeKind {
                 charset,
                 collation,
             },
-            Self::Bytes => ColumnType::Blob { tier: 4 },
+            Self::Bytes | Self::LargeObject => ColumnType::Blob { tier: 4 },
             Self::Bit(bits) => ColumnType::Bit { bits },
             Self::Jsonb | Self::Array(_) => ColumnType::Json,
             Self::Point => ColumnType::Geometry {
@@ -213,7 +217,13 @@ impl TypeKind {
     pub(crate) fn identifies(&self) -> bool {
         !matches!(
             self,
-            Self::Float | Self::Double | Self::Jsonb | Self::Array(_) | Self::Point | Self::PostGis
+            Self::Float
+                | Self::Double
+                | Self::Jsonb
+                | Self::Array(_)
+                | Self::Point
+                | Self::PostGis
+                | Self::LargeObject
         )
     }
 }

@@ -13,7 +13,7 @@ pub(crate) fn push(row: &mut RowBuilder, kind: &TypeKind, text: &[u8], scratch: 
     row.push(value(kind, text, scratch).unwrap_or(Value::Text(text)));
 }
 
-fn value<'v>(kind: &TypeKind, text: &'v [u8], scratch: &'v mut Vec<u8>) -> Option<Value<'v>> {
+pub(super) fn value<'v>(kind: &TypeKind, text: &'v [u8], scratch: &'v mut Vec<u8>) -> Option<Value<'v>> {
     Some(match kind {
         TypeKind::Text(_) | TypeKind::Uuid | TypeKind::Enum(_) => Value::Text(text),
         TypeKind::Padded(_) => {
@@ -38,7 +38,9 @@ fn value<'v>(kind: &TypeKind, text: &'v [u8], scratch: &'v mut Vec<u8>) -> Optio
         }
         TypeKind::Timestamp(_) => date_time(text)?,
         TypeKind::TimestampTz(_) => date_time(text.strip_suffix(b"+00")?)?,
-        TypeKind::Bytes => {
+        // A number, which was captured before the column was named.
+        TypeKind::LargeObject if !text.starts_with(b"\\x") => return None,
+        TypeKind::Bytes | TypeKind::LargeObject => {
             bytea(text, scratch)?;
             Value::Bytes(scratch)
         }

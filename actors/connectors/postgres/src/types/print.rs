@@ -59,7 +59,9 @@ pub(crate) fn to_text(kind: &TypeKind, value: Value<'_>) -> Result<Option<String
                 _ => text.to_owned(),
             }
         }
-        (Value::Bytes(bytes), TypeKind::Bytes) => format!("\\x{}", hex::encode(bytes)),
+        (Value::Bytes(bytes), TypeKind::Bytes | TypeKind::LargeObject) => {
+            format!("\\x{}", hex::encode(bytes))
+        }
         (Value::Geometry(bytes), TypeKind::Point) => {
             geometry::to_point(bytes).ok_or("the geometry is no point")?
         }

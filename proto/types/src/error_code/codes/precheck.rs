@@ -9,7 +9,7 @@ area! {
         "Fix the blockers at the top of the report, then assess again.";
     VALUES_UNFIT = "OMS-PRECHECK-0003", StopAndAsk, "values will not fit",
         "The source has rows that the destination's columns or unique keys would refuse.",
-        "Correct the rows at the source, leave them or the column out, or give the destination's column another type or collation. --show-literals names the first row.";
+        "Correct the rows at the source, leave them or the column out, or give the destination's column another type or collation. From PostgreSQL, `values.rules` can convert them. --show-literals names the first row.";
     STATEMENT_REFUSED = "OMS-PRECHECK-0004", StopAndAsk, "the destination refuses statements of the application",
         "The source takes them, and the destination lacks their syntax, a function or an object.",
         "Rewrite them in the application before the switchover. Those that only a person or a tool has run may be ignored.";

@@ -75,7 +75,7 @@ area! {
         "Do what the message says, or leave out the step `incremental`.";
     REPLICA_IDENTITY = "OMS-SRC-0025", StopAndAsk, "a table lacks the replica identity that it needs",
         "PostgreSQL logs too little of the table's old rows. Once a table without a replica identity is published, the application's own UPDATE and DELETE fail, so it is not published.",
-        "Run the ALTER TABLE statements of the message at the source, then resume.";
+        "Run the ALTER TABLE statements of the message at the source, or set `incremental.set_replica_identity`; then resume.";
     COLUMNS_CHANGED = "OMS-SRC-0026", Retry, "columns were added or dropped at the source",
         "The log shows other columns than the table had when its definition was read.",
         "Nothing: the component reads the definition again. If the destination lacks an added column, it adds it (`incremental.ddl: columns`), or stops and names it.";
@@ -106,4 +106,13 @@ area! {
     LOG_DIVERGED = "OMS-SRC-0035", StopAndAsk, "the source went back in time",
         "The source no longer has the history that was captured: it was restored, lost commits in a crash, or its log or topic was created again. The destination may have rows that the source lost.",
         "Save the rows that only the destination has, if you need them, then `omsnode project recopy PROJECT --all`. Where that is refused, such as for a queue: `omsnode project restart-capture PROJECT`. Resuming helps only if the original source is back.";
+    TABLE_BUSY = "OMS-SRC-0036", Retry, "a table could not be locked to change its replica identity",
+        "Under `incremental.set_replica_identity`, ALTER TABLE needs an exclusive lock for a moment. Other transactions held the table for longer than omsnode lets the application wait.",
+        "Nothing: it is tried again. If it lasts, end the long transactions that use the table; pg_locks shows them.";
+    VALUE_RULE_NOT_APPLICABLE = "OMS-SRC-0038", StopAndAsk, "a column cannot be converted as `values` says",
+        "The spec names the column in `values.rules` or `values.large_objects`, but its type, its key or the size of a large object rules that out.",
+        "Change the setting with `omsnode project set`, or the column or object at the source, then resume. A key column can have `convert_to: text`.";
+    LARGE_OBJECTS_NOT_NAMED = "OMS-SRC-0039", StopAndAsk, "a table would move without its large objects",
+        "A new or changed table has a column of type `oid` that refers to large objects or has no values yet, and `values.large_objects` does not name it.",
+        "Pause the project, name all such columns in `omsnode project set PROJECT values.large_objects=…`, resume, and once the lag is gone run `omsnode project rebuild PROJECT --table DB.TABLE`. A rebuild without that setting moves only the numbers.";
 }

@@ -260,6 +260,15 @@ impl TableRebuilder for MysqlTableRebuilder {
         let mut warnings = Self::free_check_names(&mut server, tables, &planned, session).await?;
         for object in planned {
             create(object, session).await?;
+            for index in &plan {
+                if index.kind() == ObjectKind::Index
+                    && index.state() == ObjectState::Ready
+                    && !index.at_switchover
+                    && source_of(index) == source_of(object)
+                {
+                    create(index, session).await?;
+                }
+            }
             let lost: Vec<String> = losses(object)
                 .map(|c| format!("{}: {}", c.part, c.what))
                 .collect();

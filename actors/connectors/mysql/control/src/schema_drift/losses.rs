@@ -19,8 +19,11 @@ impl Loss {
         let kind = match subject {
             _ if !note.lossy || is_chosen => return None,
             "column" if is_left_out && what.starts_with("default") => "default",
+            "column" if what.starts_with("default that also replaces NULL") => "default",
             "column" if is_left_out && what.starts_with("generated column") => "generated",
             "column" if what.starts_with("collation; values are compared") => "case-insensitive",
+            "column" if what.starts_with("collation; comparisons ignore accents") => "accents",
+            "key" if what.starts_with("deferrable key") => "deferrable",
             "key" if what.starts_with("unique") || (is_left_out && note.from.starts_with("UNIQUE")) => {
                 "unique"
             }
@@ -31,6 +34,7 @@ impl Loss {
             "policy" => "policy",
             "rule" => "rule",
             "view" if is_left_out => "view",
+            "view" if what.starts_with("result") => "view-result",
             "view" => "view-security",
             _ => return None,
         };
@@ -49,7 +53,7 @@ impl Loss {
                         .as_ref()
                         .is_some_and(|d| *d != oms_schema::DefaultValue::Null)
             }),
-            "generated" => column.is_some(),
+            "generated" => column.is_some_and(|c| c.generated.is_some()),
             "case-insensitive" => {
                 column.is_some_and(|c| c.collation.as_ref().is_some_and(|c| c.ends_with("_ci")))
             }

@@ -1,6 +1,7 @@
 //! Brings the destination's views, keys, checks and defaults up to the source's at a switchover, and lists what stays different.
 //! The argument is in `node/docs/design/switchover.md`.
 
+mod default_triggers;
 mod findings;
 mod losses;
 mod tables;
@@ -155,6 +156,7 @@ async fn compare_into(
     let (plan, _) = source.plan(endpoint, &comparison.spec, &selection).await?;
     let of_source = open.traits().await?;
     Box::pin(comparison.tables(&plan, &of_source, &selection)).await?;
+    Box::pin(comparison.default_triggers(&plan, endpoint)).await?;
     for (from, to) in &views.dropped {
         comparison.dropped_view(from, to).await?;
     }

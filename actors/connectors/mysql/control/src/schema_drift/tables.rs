@@ -20,6 +20,7 @@ use super::{
     losses::{Loss, words},
     recorded_definition,
 };
+use crate::switchover::conversion_triggers::restores_default;
 
 fn source_of(record: &ObjectRecord) -> TableName {
     TableName::new(&record.source.database, &record.source.table)
@@ -248,6 +249,9 @@ impl Comparison<'_> {
             }
             let existing = self.existing_table(&to).await?;
             for (loss, why) in losses {
+                if loss.kind == "default" && restores_default(&self.scope.earlier, &to, &loss.part, &why) {
+                    continue;
+                }
                 // The key of that name is there, and differs in how it treats NULL.
                 let is_weakened = why.contains("NULLS NOT DISTINCT");
                 if is_weakened || !existing.as_ref().is_ok_and(|table| loss.is_made_up_for(table)) {

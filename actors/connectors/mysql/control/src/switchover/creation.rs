@@ -17,7 +17,7 @@ use super::{
     SwitchoverServers,
     account_creation::AccountMover,
     accounts::{self, AccountList},
-    behaviour, counters,
+    behaviour, conversion_triggers, counters,
     inventory::{self, PlannedRoutine},
     listing,
     scratch::{self, Rehearsed, Scratch},
@@ -61,6 +61,10 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     counters::advance_sequences(ends, &mut source, &mut destination, &mut items).await?;
     let (moved, listed) = Box::pin(move_objects(ends, Stage::Final, &mut source, &mut destination)).await?;
     items.extend(moved);
+    if ends.has_reverse() {
+        let staying = Box::pin(conversion_triggers::find(&ends.scope, &mut source)).await?;
+        items.extend(staying.into_iter().map(conversion_triggers::item));
+    }
     items.extend(listing::hidden_item(ends).await?);
     settle_former(ends, &mut items);
     let is_left = |i: &&SwitchoverItem| !i.automatic && !items::is_done_by_user(ends.items(), &i.name);

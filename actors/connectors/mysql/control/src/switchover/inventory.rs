@@ -11,7 +11,7 @@ use oms_proto::{
 };
 use oms_schema::NameMapping;
 
-use super::{SwitchoverServers, behaviour};
+use super::{SwitchoverServers, behaviour, conversion_triggers};
 use crate::{
     routines::{
         RenderedRoutine, RoutineTarget, SCRATCH, absent_name, constructs::Construct, is_same, render,
@@ -134,12 +134,16 @@ pub(super) async fn programs(
 ) -> Result<Vec<PlannedRoutine>, Failure> {
     let renames = renames(ends, destination);
     let target = target(ends, &renames, source, destination).await?;
+    let staying = Box::pin(conversion_triggers::find(&ends.scope, source)).await?;
     let mut all = Vec::new();
     for database in renames.databases.keys() {
         let triggers = source.catalog().triggers(database).await?;
         let moves = |name: &str| {
             let mut named = triggers.iter().filter(|t| t.name == name);
             named.any(|t| target.table(database, &t.table.table).is_some())
+                && !staying
+                    .iter()
+                    .any(|t| t.name == name && t.database.eq_ignore_ascii_case(database))
         };
         for listed in source.catalog().programs(database).await? {
             if listed.name != SCRATCH && (listed.kind != "trigger" || moves(&listed.name)) {
@@ -260,7 +264,7 @@ fn restore(ends: &SwitchoverServers, unchanged: &RoutineTarget, all: &mut Vec<Pl
                     (now.program, now.rendered) = (original, rendered);
                 }
             }
-            None if item.automatic => {}
+            None if item.automatic && !conversion_triggers::is_saved(&saved) => {}
             None => all.push(PlannedRoutine {
                 name: format!("{}/{}.{}", original.kind, original.database, original.name),
                 database: original.database.clone(),

@@ -12,7 +12,7 @@ use oms_proto::{
 use super::{
     SwitchoverServers, accounts,
     activation::{self, alter_event, runs_events, set_event},
-    counters,
+    conversion_triggers, counters,
     creation::{Stage, create_programs},
     inventory::{self, PlannedRoutine},
     listing, saved,
@@ -122,7 +122,16 @@ pub(super) async fn create(
     objects: &KeptObjects,
 ) -> Result<ObjectsReport, Failure> {
     // A trigger that is missing from an incomplete list was not dropped, and must stay at the old database.
-    let incomplete = (!objects.has_all_routines).then(|| without_earlier(ends));
+    let incomplete = (!objects.has_all_routines).then(|| {
+        let mut reduced = without_earlier(ends);
+        // These were never at the source.
+        reduced.scope.earlier.clone_from(&ends.earlier);
+        reduced
+            .scope
+            .earlier
+            .retain(|i| i.program.as_ref().is_some_and(conversion_triggers::is_saved));
+        reduced
+    });
     let ends = incomplete.as_ref().unwrap_or(ends);
     let mut all = Vec::new();
     let least = kept::least_numbers(&ends.scope, objects);

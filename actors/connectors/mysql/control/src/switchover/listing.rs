@@ -13,7 +13,7 @@ use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
 
 use super::{
-    SwitchoverServers, activation,
+    SwitchoverServers, activation, conversion_triggers,
     creation::{Stage, move_objects},
     inventory, triggers,
 };
@@ -116,6 +116,15 @@ pub(super) async fn preview(
                     saved.definer
                 ),
             });
+            replaced.push(name);
+        }
+    }
+    if reverse {
+        for trigger in Box::pin(conversion_triggers::find(&ends.scope, &mut source)).await? {
+            let name = TableName::new(&trigger.database, &trigger.name);
+            source_changes.push(format!(
+                "omsnode's trigger {name} is out of use until the next switchover"
+            ));
             replaced.push(name);
         }
     }

@@ -6,13 +6,14 @@ mod account_privileges;
 mod accounts;
 mod activation;
 mod behaviour;
+pub(crate) mod conversion_triggers;
 pub(crate) mod counters;
 mod creation;
 mod inventory;
 mod kept;
 mod listing;
 mod saved;
-mod scratch;
+pub(crate) mod scratch;
 mod triggers;
 
 use std::ops::Deref;

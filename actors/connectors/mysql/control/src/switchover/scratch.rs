@@ -19,7 +19,7 @@ const UNLOCK: &str = "SELECT RELEASE_LOCK('omsnode_probe')";
 const NO_DATABASE: u16 = 1049;
 
 /// What the destination has said of a program.
-pub(super) enum Rehearsed {
+pub(crate) enum Rehearsed {
     Accepted,
     Refused(String),
     /// omsnode's account may not create or drop the scratch object, or its database does not exist.
@@ -27,7 +27,7 @@ pub(super) enum Rehearsed {
 }
 
 /// Removes its object also when it is dropped. After a crash, the next rehearsal does.
-pub(super) struct Scratch {
+pub(crate) struct Scratch {
     endpoint: Endpoint,
     /// Holds [`LOCK`]; opened on first use.
     session: Option<ServerSession>,
@@ -57,7 +57,7 @@ pub(super) fn removal(planned: &PlannedRoutine) -> String {
 }
 
 impl Scratch {
-    pub(super) fn new(destination: &Endpoint) -> Self {
+    pub(crate) fn new(destination: &Endpoint) -> Self {
         Self {
             endpoint: destination.clone(),
             session: None,
@@ -75,7 +75,7 @@ impl Scratch {
     }
 
     /// Lets the next rehearsal begin.
-    pub(super) async fn close(&mut self) -> Result<(), Failure> {
+    pub(crate) async fn close(&mut self) -> Result<(), Failure> {
         if let Some(mut session) = self.session.take() {
             session.execute(UNLOCK).await?.ok();
         }
@@ -162,6 +162,33 @@ impl Scratch {
         let statements = [rendered.session.clone(), vec![rendered.rehearsal.clone()]].concat();
         let answer = self.session().await?.execute_all(&statements).await?;
         self.end(answer.is_ok() || kind == "trigger").await?;
+        Ok(match answer {
+            Ok(()) => Rehearsed::Accepted,
+            Err(refusal) => Rehearsed::Refused(refusal.to_string()),
+        })
+    }
+
+    /// Creates the scratch table of a database by `table` and a trigger on it by `trigger`, and drops both.
+    pub(crate) async fn rehearse_trigger(
+        &mut self,
+        database: &str,
+        table: &str,
+        trigger: &str,
+    ) -> Result<Rehearsed, Failure> {
+        let removal = format!("DROP TABLE IF EXISTS {}", TableName::new(database, SCRATCH));
+        if let Err(refusal) = self.clear(&removal).await? {
+            return Ok(Rehearsed::NotChecked(refusal));
+        }
+        self.begin(&removal);
+        let enter = format!("USE {}", oms_sql::quote_identifier(database));
+        let statements = [enter, table.to_owned()];
+        let created = self.session().await?.execute_all(&statements).await?;
+        if let Err(refusal) = created {
+            self.end(false).await?;
+            return Ok(Rehearsed::NotChecked(refusal));
+        }
+        let answer = self.session().await?.execute(trigger).await?;
+        self.end(true).await?;
         Ok(match answer {
             Ok(()) => Rehearsed::Accepted,
             Err(refusal) => Rehearsed::Refused(refusal.to_string()),

@@ -206,6 +206,8 @@ fn partial_images_need_their_key() {
     let safe = [op(ApplyMode::Safe, Some(no_u(1)), Some(no_u(1)))];
     assert_eq!(told(&safe, &plans(false)).unwrap(), "u1");
     assert_eq!(told(&safe, &plans(true)), Err(code));
+    let if_present = [op(ApplyMode::IfPresent, Some(no_u(1)), Some(no_u(1)))];
+    assert_eq!(told(&if_present, &plans(true)).unwrap(), "u1");
     let wrong = RowBuilder::build([Value::Int(1)].into_iter()).unwrap();
     let shape = codes::schema::DEFINITION_DIFFERS.as_str();
     assert_eq!(told(&[strict(None, Some(wrong))], &plans(false)), Err(shape));

@@ -1,0 +1,254 @@
+//! Completes rows with values that are read from the source again, where the log leaves out unchanged ones.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use oms_core::{Applier, Failure, LaneState, Position, Row, RowOp, SnapshotReader, Source, TablePair, codes};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout},
+};
+
+use super::missing_values::{IncompleteChange, ReselectScope, RowId, incomplete_changes, key_of};
+
+/// Bytes of rows that a lane holds from the source, and again of completed rows. A single row may be larger.
+const MOST_BYTES: usize = 16 << 20;
+/// Changes whose rows are read together.
+const MOST_CHANGES: usize = 256;
+/// How long a lane waits for the source's position, and the least time between two such requests.
+const POSITION_REQUEST: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(10));
+
+/// The connection to the source, and how far its reads may have seen.
+#[derive(Default)]
+struct ReadState {
+    reader: Option<Box<dyn SnapshotReader>>,
+    /// A position of the source that is later than every read, also those of earlier runs.
+    bound: Option<Position>,
+    /// When that was last asked for.
+    requested: Option<Instant>,
+}
+
+/// Reads rows for all lanes of a run, on one connection that is opened when it is first needed.
+pub(super) struct Reselector {
+    source: Arc<dyn Source>,
+    tables: Arc<Vec<TablePair>>,
+    scope: ReselectScope,
+    state: Mutex<ReadState>,
+    /// The destination may have values from a position that is not applied yet. An earlier run may have left some.
+    is_ahead: AtomicBool,
+}
+
+impl Reselector {
+    pub(super) fn new(source: Arc<dyn Source>, tables: Arc<Vec<TablePair>>, scope: ReselectScope) -> Self {
+        Self {
+            source,
+            tables,
+            scope,
+            state: Mutex::default(),
+            is_ahead: AtomicBool::new(true),
+        }
+    }
+
+    /// An applier that completes changes before this one writes them.
+    pub(super) fn wrap(self: Arc<Self>, applier: Box<dyn Applier>) -> Box<dyn Applier> {
+        Box::new(ReselectingApplier {
+            applier,
+            reselector: self,
+            step: MOST_CHANGES,
+        })
+    }
+
+    fn incomplete(&self, ops: &[RowOp]) -> Vec<IncompleteChange> {
+        incomplete_changes(
+            ops,
+            &self.tables,
+            self.scope,
+            self.is_ahead.load(Ordering::SeqCst),
+        )
+    }
+
+    /// Notes that everything up to the position is committed. While the source does not answer, changes of keys are completed
+    /// as before.
+    async fn note_applied(&self, applied: &Position) {
+        if self.scope != ReselectScope::Tables || !self.is_ahead.load(Ordering::SeqCst) {
+            return;
+        }
+        // Held by a read, which would outdate the answer.
+        let Ok(mut state) = self.state.try_lock() else {
+            return;
+        };
+        let (patience, pause) = POSITION_REQUEST;
+        if state.bound.is_none() && state.requested.is_none_or(|at| at.elapsed() >= pause) {
+            state.requested = Some(Instant::now());
+            let answer = timeout(patience, self.source.current_position()).await;
+            state.bound = answer.ok().and_then(Result::ok);
+        }
+        if state.bound.as_ref().is_some_and(|bound| applied >= bound) {
+            self.is_ahead.store(false, Ordering::SeqCst);
+        }
+    }
+
+    /// The rows that the source has now. `None` if there are several, and they exceed [`MOST_BYTES`].
+    async fn read(&self, changes: &[IncompleteChange]) -> Result<Option<HashMap<RowId, Row>>, Failure> {
+        let mut wanted: BTreeMap<u32, HashSet<Row>> = BTreeMap::new();
+        for change in changes.iter().filter(|change| change.needs_source) {
+            wanted
+                .entry(change.row.0)
+                .or_default()
+                .insert(change.row.1.clone());
+        }
+        let (mut rows, mut bytes) = (HashMap::new(), 0);
+        if wanted.is_empty() {
+            return Ok(Some(rows));
+        }
+        let mut state = self.state.lock().await;
+        state.bound = None;
+        self.is_ahead.store(true, Ordering::SeqCst);
+        // Put back only after a complete read.
+        let mut reader = match state.reader.take() {
+            Some(reader) => reader,
+            None => self.source.open_snapshot().await?,
+        };
+        for (number, keys) in wanted {
+            let Some(pair) = self.tables.get(number as usize) else {
+                continue;
+            };
+            let key = pair.source.row_key_columns().unwrap_or_default();
+            let keys = Vec::from_iter(keys);
+            match reader.read_keys(pair.source.clone(), &keys).await {
+                // The row may well exist, and would be missing or keep another row's value.
+                Err(failure) if is_redefined(&failure) && self.scope == ReselectScope::Tables => {
+                    let name = &pair.source.name;
+                    let words = format!(
+                        "{name} was redefined before its unchanged large values were read ({}); copy it again: \
+                         `omsnode project recopy PROJECT --table {name}`",
+                        failure.detail()
+                    );
+                    return Err(Failure::new(codes::apply::PARTIAL_IMAGE, words).of_table(name));
+                }
+                // A message names the values that it lacks.
+                Err(failure) if is_redefined(&failure) => {
+                    tracing::warn!(table = %pair.source.name, "unchanged values cannot be read: {failure}");
+                    continue;
+                }
+                other => other?,
+            }
+            while let Some(batch) = reader.next_batch(1 << 20).await? {
+                for row in batch.rows {
+                    bytes += row.size();
+                    if let Some(key) = key_of(&key, &row) {
+                        rows.insert((number, key), row);
+                    }
+                }
+                if bytes > MOST_BYTES && changes.len() > 1 {
+                    return Ok(None);
+                }
+            }
+        }
+        state.reader = Some(reader);
+        Ok(Some(rows))
+    }
+}
+
+fn is_redefined(failure: &Failure) -> bool {
+    [codes::src::TABLE_MISSING, codes::schema::DEFINITION_DIFFERS].contains(&failure.code())
+}
+
+struct ReselectingApplier {
+    applier: Box<dyn Applier>,
+    reselector: Arc<Reselector>,
+    /// Changes whose rows are read together; fewer after large rows.
+    step: usize,
+}
+
+impl ReselectingApplier {
+    async fn write_completed(&mut self, ops: &[RowOp], changes: &[IncompleteChange]) -> Result<(), Failure> {
+        let (mut part, mut bytes, mut next) = (Vec::<RowOp>::new(), 0, 0);
+        let mut rest = changes;
+        while !rest.is_empty() {
+            let (now, later) = rest.split_at(self.step.min(rest.len()));
+            let Some(rows) = self.reselector.read(now).await? else {
+                self.step = (now.len() / 4).max(1);
+                continue;
+            };
+            if rows.values().map(Row::size).sum::<usize>() < MOST_BYTES / 4 {
+                self.step = (self.step * 2).min(MOST_CHANGES);
+            }
+            for change in now {
+                if bytes > MOST_BYTES {
+                    self.applier.write(&part).await?;
+                    part.clear();
+                    bytes = 0;
+                }
+                let completed = change.complete(ops, rows.get(&change.row))?;
+                bytes += completed.after.as_ref().map_or(0, Row::size);
+                part.extend_from_slice(ops.get(next..change.at).unwrap_or_default());
+                part.push(completed);
+                next = change.at + 1;
+            }
+            rest = later;
+        }
+        part.extend_from_slice(ops.get(next..).unwrap_or_default());
+        self.applier.write(&part).await
+    }
+}
+
+#[async_trait]
+impl Applier for ReselectingApplier {
+    async fn begin(&mut self) -> Result<(), Failure> {
+        self.applier.begin().await
+    }
+
+    async fn begin_streamed(&mut self) -> Result<(), Failure> {
+        self.applier.begin_streamed().await
+    }
+
+    async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        let changes = self.reselector.incomplete(ops);
+        if changes.is_empty() {
+            return self.applier.begin_writing(ops).await;
+        }
+        self.applier.begin().await?;
+        self.write_completed(ops, &changes).await
+    }
+
+    async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {
+        if !self.reselector.incomplete(ops).is_empty() {
+            return Ok(false);
+        }
+        let is_committed = self.applier.try_at_once(ops, state).await?;
+        if is_committed {
+            self.reselector.note_applied(&state.watermark.position).await;
+        }
+        Ok(is_committed)
+    }
+
+    async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        let changes = self.reselector.incomplete(ops);
+        if changes.is_empty() {
+            return self.applier.write(ops).await;
+        }
+        self.write_completed(ops, &changes).await
+    }
+
+    async fn tell_time(&mut self, source_time_us: i64) -> Result<(), Failure> {
+        self.applier.tell_time(source_time_us).await
+    }
+
+    async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
+        self.applier.commit(state).await?;
+        self.reselector.note_applied(&state.watermark.position).await;
+        Ok(())
+    }
+
+    async fn rollback(&mut self) -> Result<(), Failure> {
+        self.applier.rollback().await
+    }
+}

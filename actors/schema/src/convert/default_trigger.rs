@@ -1,0 +1,159 @@
+//! Keeps the defaults of TEXT, BLOB and JSON columns at OceanBase, which allows them none, by triggers from the switchover on.
+//!
+//! A long VARCHAR could have a default, but would not hold all values. A trigger cannot tell a column that was left out from NULL.
+//! OceanBase refuses an INSERT without a NOT NULL column before any trigger runs, so such a column is created nullable, and a second
+//! trigger refuses NULL in updates.
+
+use std::mem::discriminant;
+
+use oms_core::{ObjectKind, ObjectName};
+
+use super::{
+    DestinationStatement, expression, report::ConversionReport, table::ConversionContext,
+    time_zone::trigger_name,
+};
+use crate::{
+    ColumnDefinition, DataType, DefaultValue, Flavor, IndexPart, IndexPartKey, TableDefinition, TableName,
+    syntax,
+};
+
+/// What a default may use. A trigger with a function that the server lacks is created, and then fails every INSERT.
+const KNOWN: [&str; 12] = [
+    "(",
+    ")",
+    ",",
+    "concat",
+    "json_array",
+    "json_object",
+    "json_quote",
+    "lower",
+    "repeat",
+    "unhex",
+    "upper",
+    "uuid",
+];
+
+/// The value that a trigger gives a converted column for the source's default; `None`: no trigger does.
+fn value(work: &ConversionContext<'_>, column: &ColumnDefinition) -> Option<String> {
+    let (options, destination) = (work.options, work.destination);
+    let applies = options.keeps_behaviour
+        && options.switches_over
+        && destination.flavor == Flavor::OceanBase
+        && !destination.supports.literal_default_on_large
+        && !destination.supports.expression_default_on_large
+        && matches!(column.ty, DataType::Text(_) | DataType::Blob(_) | DataType::Json);
+    if !applies || is_redefined(work, column) || is_in_primary_key(work, column) {
+        return None;
+    }
+    match work.table.column(&column.name)?.default.as_ref()? {
+        DefaultValue::Text(text) => Some(syntax::text(text)),
+        DefaultValue::Number(literal) | DefaultValue::Bits(literal) => Some(literal.clone()),
+        DefaultValue::Expression(text) => {
+            let is_known = syntax::operations(text)
+                .iter()
+                .all(|name| KNOWN.contains(&name.as_str()));
+            let reads_column = syntax::words(text)
+                .iter()
+                .any(|word| work.table.column(word).is_some());
+            let is_null = text.eq_ignore_ascii_case("null");
+            expression::adapt(text, destination).filter(|_| is_known && !reads_column && !is_null)
+        }
+        DefaultValue::Null | DefaultValue::Now(_) => None,
+    }
+}
+
+/// Whether the destination has the column already, as NOT NULL or with another kind of type.
+fn is_redefined(work: &ConversionContext<'_>, column: &ColumnDefinition) -> bool {
+    let existing = work
+        .existing
+        .and_then(|table| table.columns.get(table.column_index(&column.name)?));
+    let wanted = column.ty.to_column_type(
+        column.charset.as_deref().unwrap_or(&work.charset.charset),
+        column.collation.as_deref().unwrap_or(&work.charset.collation),
+    );
+    existing.is_some_and(|existing| {
+        !existing.nullable || wanted.is_none_or(|ty| discriminant(&ty) != discriminant(&existing.ty))
+    })
+}
+
+fn is_in_primary_key(work: &ConversionContext<'_>, column: &ColumnDefinition) -> bool {
+    let is_column = |part: &IndexPart| matches!(&part.key, IndexPartKey::Column(name) if name.eq_ignore_ascii_case(&column.name));
+    work.table
+        .primary_key()
+        .is_some_and(|key| key.parts.iter().any(is_column))
+}
+
+/// Whether a trigger takes over the default of a column whose type is converted. If so, the column becomes nullable and that is reported.
+pub(super) fn takes_over(
+    work: &ConversionContext<'_>,
+    column: &mut ColumnDefinition,
+    label: &str,
+    report: &mut ConversionReport,
+) -> bool {
+    let Some(value) = value(work, column) else {
+        return false;
+    };
+    let to = "a trigger from the switchover on";
+    match std::mem::replace(&mut column.nullable, true) {
+        true => report.weakened(label, "default that also replaces NULL in an INSERT", value, to),
+        false => report.changed(
+            label,
+            "default; the column is nullable, and NULL in an INSERT gives the default",
+            value,
+            to,
+        ),
+    }
+    true
+}
+
+fn refusal(column: &str) -> String {
+    format!(
+        "IF NEW.{} IS NULL THEN SIGNAL SQLSTATE '23000' SET MYSQL_ERRNO = 1048, MESSAGE_TEXT = {}; END IF;",
+        syntax::identifier(column),
+        syntax::text(&format!("Column '{column}' cannot be null"))
+    )
+}
+
+/// The statements that the switchover runs. `converted` is the destination's table.
+pub(super) fn statements(
+    work: &ConversionContext<'_>,
+    name: &TableName,
+    converted: &TableDefinition,
+) -> Vec<DestinationStatement> {
+    let (mut defaults, mut refusals) = (Vec::new(), Vec::new());
+    for column in &converted.columns {
+        let Some(value) = value(work, column) else {
+            continue;
+        };
+        let new = format!("NEW.{}", syntax::identifier(&column.name));
+        defaults.push(format!("IF {new} IS NULL THEN SET {new} = {value}; END IF;"));
+        if work.table.column(&column.name).is_some_and(|c| !c.nullable) {
+            refusals.push(refusal(&column.name));
+        }
+    }
+    let mut list = Vec::new();
+    for (event, body) in [("UPDATE", refusals), ("INSERT", defaults)] {
+        if body.is_empty() {
+            continue;
+        }
+        let trigger = trigger_name(&name.table, "default", event);
+        let object = ObjectName {
+            kind: ObjectKind::Trigger,
+            database: name.database.clone(),
+            table: name.table.clone(),
+            part: trigger.clone(),
+        };
+        let create = format!(
+            "CREATE TRIGGER {} BEFORE {event} ON {name} FOR EACH ROW BEGIN {} END",
+            TableName::new(&name.database, &trigger),
+            body.join(" ")
+        );
+        // OceanBase wants a default database, even with all names in full.
+        let database = format!("USE {}", syntax::identifier(&name.database));
+        list.extend([database, create].map(|sql| DestinationStatement {
+            object: object.clone(),
+            sql,
+        }));
+    }
+    list
+}

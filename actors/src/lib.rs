@@ -26,16 +26,16 @@ mod components;
 pub use behavior::{Behavior, RunCompletion};
 pub use clock::{Clock, SystemClock};
 pub use components::{
+    DatabaseTimings, PrimaryWatch, SwitchoverDatabases, assess, precheck_items, refuse_cycles,
+    reverse_missing, shared_topics, sub_step, untracked_plan,
+};
+pub use components::{
     DdlDecision, DdlEntry, DdlPosition, DdlReplicationSettings, EntryState, EntryStep, FailedChange,
     FollowedSelection, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, IncrSync,
     IncrSyncSettings, LogConsumer, LogReaders, LogRegistration, LogRegistry, LogStart, LogStream, LoopCount,
     NewDatabases, NewTables, NoOtherNodes, OpenLog, OtherNodes, SafeModeTables, SchemaHistoryReader,
     SettleTarget, SharedStore, SkippedChange, Store, StoreSettings, StoreSite, UserInterventions,
     load_pairs_each, log_consumer,
-};
-pub use components::{
-    PrimaryWatch, SwitchoverDatabases, assess, precheck_items, refuse_cycles, reverse_missing, shared_topics,
-    sub_step, untracked_plan,
 };
 pub use context::Context;
 pub use destination::{PendingEnds, ProjectDestination};
@@ -44,7 +44,7 @@ pub use live::Live;
 pub use log::{ComponentLog, LogLevel, LogLine};
 pub use metadata::{Metadata, MetadataStore};
 pub use observation::{
-    ComponentObservation, ErrorStreakSummary, Progress, ProgressCell, RetriedError, RunState,
+    BEHIND_MS, ComponentObservation, ErrorStreakSummary, Progress, ProgressCell, RetriedError, RunState,
 };
-pub use reporter::{ReportedFact, Reporter, SyncBlocker};
+pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};

@@ -2,10 +2,13 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use oms_core::{ApplyCheckpoint, ErrorCode, Failure, Position};
+use oms_core::{ApplyCheckpoint, ErrorCode, ErrorFields, Failure, Position};
 use oms_proto::v1::TableCounts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+/// The lag above which a destination counts as behind its source.
+pub const BEHIND_MS: u64 = 30_000;
 
 /// Progress of a component since it started.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -22,6 +25,12 @@ pub struct Progress {
     pub total_objects: u64,
     /// How far behind the source.
     pub lag_ms: Option<u64>,
+    /// Incremental synchronization: the source's time of what it has applied last; 0 when unknown.
+    pub source_time_ms: i64,
+    /// Incremental synchronization: when the lag last rose above [`BEHIND_MS`], or fell below; 0 if never.
+    pub lag_crossed_at_ms: i64,
+    /// While it retries, when those errors began; otherwise the time of the last one, or 0.
+    pub retried_at_ms: i64,
     /// A Store: for how long what it has not read yet is kept at the source, where that tells.
     pub kept_ms: Option<u64>,
     /// A Store: bytes of log that the source keeps for it, where that tells.
@@ -62,6 +71,8 @@ pub struct RetriedError {
     pub code: ErrorCode,
     /// Its text, without the code.
     pub message: String,
+    /// Its fields.
+    pub fields: Box<ErrorFields>,
 }
 
 impl From<&Failure> for RetriedError {
@@ -69,6 +80,7 @@ impl From<&Failure> for RetriedError {
         Self {
             code: failure.code(),
             message: failure.text(),
+            fields: Box::new(failure.fields()),
         }
     }
 }
@@ -141,9 +153,15 @@ pub enum RunState {
     /// It was stopped.
     Stopped,
     /// It ended with this error.
-    Failed(ErrorCode, String),
+    Failed(ErrorCode, String, Box<ErrorFields>),
     /// It has done all its work.
     Completed,
+}
+
+impl From<&Failure> for RunState {
+    fn from(failure: &Failure) -> Self {
+        Self::Failed(failure.code(), failure.text(), Box::new(failure.fields()))
+    }
 }
 
 /// A streak of consecutive errors without progress between them.

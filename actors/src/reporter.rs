@@ -60,6 +60,8 @@ pub enum SyncBlocker {
         number: u64,
         /// The source table of the change.
         table: TableName,
+        /// That table has no key.
+        keyless: bool,
         /// For people.
         description: String,
     },
@@ -67,9 +69,27 @@ pub enum SyncBlocker {
     Ddl {
         /// Where it is.
         at: DdlPosition,
+        /// What it affects.
+        tables: DdlTables,
         /// For people.
         description: String,
     },
+    /// A statement that cannot be replicated, and waits for a decision.
+    WaitingDdl {
+        /// Where it is.
+        at: DdlPosition,
+        /// What it affects.
+        tables: DdlTables,
+    },
+}
+
+/// The tables and views that a DDL statement affects; none if it cannot be parsed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DdlTables {
+    /// Those that exist after it.
+    pub changed: Vec<TableName>,
+    /// Those that it drops or renames. An empty table name stands for a whole database.
+    pub dropped: Vec<TableName>,
 }
 
 /// Records facts durably in the metadata, under the component's epoch.

@@ -116,7 +116,7 @@ async fn transient_errors_are_retried_and_counted() {
 async fn a_crash_restarts_in_place_and_too_many_are_reported() {
     let (_host, mut states) = start(scripted(|_| None, u32::MAX)).await;
     assert_eq!(states.recv().await, Some(RunState::Running));
-    let Some(RunState::Failed(code, words)) = states.recv().await else {
+    let Some(RunState::Failed(code, words, _)) = states.recv().await else {
         panic!("not failed")
     };
     assert_eq!(code, codes::apply::CRASHED);
@@ -275,7 +275,7 @@ async fn a_definite_error_is_reported_at_once() {
     let (_host, mut states) = start(behavior.clone()).await;
     assert_eq!(states.recv().await, Some(RunState::Running));
     assert!(
-        matches!(states.recv().await, Some(RunState::Failed(code, _)) if code == codes::src::LOG_DISABLED)
+        matches!(states.recv().await, Some(RunState::Failed(code, ..)) if code == codes::src::LOG_DISABLED)
     );
     assert_eq!(behavior.runs.load(Ordering::SeqCst), 1);
 }
@@ -288,7 +288,7 @@ async fn retries_end_with_the_window() {
     ))
     .await;
     assert_eq!(states.recv().await, Some(RunState::Running));
-    let Some(RunState::Failed(code, words)) = states.recv().await else {
+    let Some(RunState::Failed(code, words, _)) = states.recv().await else {
         panic!("not failed")
     };
     assert_eq!(code, codes::dst::UNREACHABLE);

@@ -230,7 +230,8 @@ where
     I: IntoIterator<Item = T>,
     T: Into<OsString> + Clone,
 {
-    let cli = match Cli::try_parse_from(arguments) {
+    let arguments: Vec<OsString> = arguments.into_iter().map(Into::into).collect();
+    let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
         Err(error) => {
             // A closed output leaves nothing to be said.
@@ -262,11 +263,27 @@ where
     let exit = exit.unwrap_or_else(|error| {
         let exit = error.exit();
         if !matches!(error, CliError::Output(_)) || exit != Exit::Ok {
-            out.error(&error);
+            match named_project(&arguments) {
+                Some(project) => out.project_error(&error, &project),
+                None => out.error(&error),
+            }
         }
         exit
     });
     exit.into()
+}
+
+/// The project that a `project` command names.
+fn named_project(arguments: &[OsString]) -> Option<String> {
+    let all = Cli::command().try_get_matches_from(arguments).ok()?;
+    let mut matches = all.subcommand_matches("project")?;
+    while let Some((command, inner)) = matches.subcommand() {
+        if command == "template" {
+            return None;
+        }
+        matches = inner;
+    }
+    matches.try_get_one::<String>("name").ok()?.cloned()
 }
 
 fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {

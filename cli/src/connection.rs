@@ -2,64 +2,22 @@
 
 use std::path::PathBuf;
 
-use clap::{
-    Args,
-    builder::{PossibleValuesParser, TypedValueParser as _},
+use clap::builder::{PossibleValuesParser, TypedValueParser as _};
+use oms_proto::{
+    CONNECTION_SETTINGS,
+    v1::{Connection, DataSourceKind, TlsMode},
 };
-use oms_proto::v1::{Connection, DataSourceKind, SaslMechanism, TlsMode};
 
 use crate::{
     client::Context,
+    connection_flags::ConnectionFlags,
     connection_url::{ConnectionUrl, split_host},
     error::CliError,
-    kafka_login::KafkaLoginArgs,
     password::PasswordArgs,
-    source_settings::SourceSettingArgs,
 };
 
 /// A connection as options, which complete a URL where there is one.
-#[derive(Args, Debug, Default)]
-pub(crate) struct ConnectionArgs {
-    /// What the database is
-    #[arg(long, value_parser = kind_parser(), requires = "host")]
-    kind: Option<DataSourceKind>,
-    /// Host name or address, with or without :PORT
-    #[arg(long, requires = "kind")]
-    host: Option<String>,
-    /// Port [default: 3306, for oceanbase 2881, for postgres 5432, for tidb 4000, for hbase that of ZooKeeper servers without one:
-    /// 2181, for kafka that of brokers without one: 9092, for rocketmq that of name servers without one: 9876]
-    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
-    port: Option<u16>,
-    /// Account; for OceanBase with tenant and cluster: user@tenant#cluster [default: root, for postgres postgres, for kafka and
-    /// rocketmq nobody]; of rocketmq the access key, whose secret key is the password
-    #[arg(long)]
-    user: Option<String>,
-    /// How kafka is told the password [default with a user: scram_sha_512]
-    #[arg(long, value_parser = sasl_parser())]
-    sasl: Option<SaslMechanism>,
-    /// Encryption of connections [default: prefer, for hbase disable, for kafka and rocketmq disable]
-    #[arg(long, value_parser = tls_parser())]
-    tls: Option<TlsMode>,
-    /// File of PEM certificates that sign the server's [default: the usual roots]
-    #[arg(long, value_name = "FILE")]
-    tls_ca: Option<PathBuf>,
-    /// Limits the selection of objects to this database; of postgres the database to connect to
-    #[arg(long)]
-    database: Option<String>,
-    /// Version of brokers without transactions, which get each change at least once [default: 0.11 or later]
-    #[arg(long, value_name = "VERSION", value_parser = ["0.9", "0.10"], help_heading = "Kafka")]
-    broker_version: Option<String>,
-    #[command(flatten)]
-    pub(crate) kafka: KafkaLoginArgs,
-    /// Of mysql and mariadb: replicas that may be promoted, separated by commas. The data source follows the writable one
-    #[arg(long, value_name = "HOST[:PORT],...")]
-    failover_hosts: Option<String>,
-    /// Of mysql and mariadb: a replica from which full import and verification read
-    #[arg(long, value_name = "HOST[:PORT]")]
-    standby_host: Option<String>,
-    #[command(flatten)]
-    settings: SourceSettingArgs,
-}
+pub(crate) type ConnectionArgs = ConnectionFlags<false>;
 
 impl ConnectionArgs {
     /// The connection that the URL or the options name, and its password.
@@ -82,7 +40,11 @@ impl ConnectionArgs {
 
     /// The connection, and the password if the URL has one. Options win over the URL.
     pub(crate) fn connection(self, url: Option<&str>) -> Result<(Connection, Option<String>), CliError> {
-        let url = match (url, self.kind, self.host) {
+        let mut values = self.values()?;
+        let kind = values
+            .get("kind")
+            .and_then(|name| DataSourceKind::from_name(name));
+        let url = match (url, kind, values.remove("host")) {
             (Some(url), None, None) => ConnectionUrl::parse(url).map_err(CliError::Usage)?,
             (None, Some(kind), Some(host)) => ConnectionUrl {
                 kind,
@@ -98,28 +60,33 @@ impl ConnectionArgs {
                 ));
             }
         };
-        let usual = url.kind.conventions();
-        if !usual.sasl && self.sasl.is_some() {
+        // Scripts rely on the exit code of a usage error here; the server refuses the other settings that a kind lacks.
+        if !url.kind.conventions().sasl && values.contains_key("sasl") {
             let kind = url.kind.name();
             return Err(CliError::Usage(format!("--sasl: {kind} takes no SASL mechanism")));
         }
-        let (host, port) = split_host(url.kind, &url.host, self.port).map_err(CliError::Usage)?;
-        let mut connection = Connection {
-            kind: url.kind as i32,
-            host,
-            port: u32::from(port.unwrap_or(usual.port)),
-            user: self.user.or(url.user).unwrap_or_else(|| usual.user.to_owned()),
-            tls: self.tls.or(url.tls).unwrap_or(usual.tls) as i32,
-            sasl: self.sasl.unwrap_or_default() as i32,
-            tls_ca_pem: self.tls_ca.map(certificates).transpose()?.unwrap_or_default(),
-            database: self.database.or(url.database).unwrap_or_default(),
-            broker_version: self.broker_version.unwrap_or_default(),
-            failover_hosts: self.failover_hosts.unwrap_or_default(),
-            standby_host: self.standby_host.unwrap_or_default(),
-            ..Connection::default()
-        };
-        self.kafka.complete(&mut connection)?;
-        self.settings.complete(&mut connection);
+        let port = values.get("port").and_then(|text| text.parse().ok());
+        let (host, port) = split_host(url.kind, &url.host, port).map_err(CliError::Usage)?;
+        for (name, text) in [
+            ("kind", Some(url.kind.name().to_owned())),
+            ("host", Some(host)),
+            ("port", port.map(|port| port.to_string())),
+            ("user", url.user),
+            ("tls", url.tls.map(|mode| mode.name().to_owned())),
+            ("database", url.database),
+        ] {
+            if let Some(text) = text {
+                values.entry(name).or_insert(text);
+            }
+        }
+        let mut connection = Connection::default();
+        for setting in CONNECTION_SETTINGS {
+            let text = values.remove(setting.name);
+            setting.set(
+                &mut connection,
+                &text.unwrap_or_else(|| setting.default_for(url.kind)),
+            );
+        }
         Ok((connection, url.password))
     }
 }
@@ -127,11 +94,6 @@ impl ConnectionArgs {
 pub(crate) fn kind_parser() -> impl clap::builder::TypedValueParser<Value = DataSourceKind> {
     PossibleValuesParser::new(DataSourceKind::NAMES)
         .map(|name| DataSourceKind::from_name(&name).unwrap_or_default())
-}
-
-pub(crate) fn sasl_parser() -> impl clap::builder::TypedValueParser<Value = SaslMechanism> {
-    PossibleValuesParser::new(SaslMechanism::NAMES)
-        .map(|name| SaslMechanism::from_name(&name).unwrap_or_default())
 }
 
 pub(crate) fn tls_parser() -> impl clap::builder::TypedValueParser<Value = TlsMode> {

@@ -117,8 +117,30 @@ impl CliError {
         .filter(|code| !code.is_empty())
     }
 
-    /// What to do about it.
-    pub(crate) fn action(&self) -> Option<String> {
+    /// The daemon's error behind it.
+    pub(crate) fn info(&self) -> Option<&ErrorInfo> {
+        match self {
+            Self::Api(error) | Self::ProjectFailed { error, .. } => Some(error),
+            #[cfg(feature = "daemon")]
+            Self::MigrationEnd { error, .. } => Some(error),
+            _ => None,
+        }
+    }
+
+    /// The text for people, and the detail that it leaves out. A refusal of the API is one sentence already.
+    pub(crate) fn sentence(&self) -> (String, String) {
+        match self {
+            Self::ProjectFailed { name, error } => (
+                format!("project {name:?} failed: {}", error.summary()),
+                error.report().detail,
+            ),
+            Self::Api(error) if error.fields.is_some() => (error.summary(), error.report().detail),
+            _ => (self.to_string(), String::new()),
+        }
+    }
+
+    /// What to do about it. `project` is the one that the command names, or empty.
+    pub(crate) fn action(&self, project: &str) -> Option<String> {
         match self {
             Self::Unreachable { .. } => Some(
                 "Start one with `omsnode start`, or name another with --server HOST:PORT or OMSNODE_SERVER."
@@ -128,6 +150,8 @@ impl CliError {
             Self::MigrationEnd { end, .. } => Some(format!(
                 "Check the {end}'s URL and password, and that the server runs. Then run the command again."
             )),
+            Self::ProjectFailed { name, error } => advice_of_cause(error, name),
+            Self::Api(error) => error.advice(project).map(|advice| advice.en),
             _ => self
                 .code()
                 .and_then(ErrorCode::find)
@@ -146,6 +170,22 @@ impl CliError {
             _ => Exit::Failure,
         }
     }
+}
+
+/// The advice for a project's failure. Where a wrapped cause has advice, the wrapping code's is left to `omsnode explain`.
+fn advice_of_cause(error: &ErrorInfo, project: &str) -> Option<String> {
+    let whole = error.advice(project)?.en;
+    let wrapper = ErrorInfo {
+        message: String::new(),
+        ..error.clone()
+    };
+    let own = wrapper.advice(project)?.en;
+    let rest = whole.strip_suffix(own.as_str()).map(str::trim_end);
+    Some(
+        rest.filter(|rest| !rest.is_empty())
+            .unwrap_or(whole.as_str())
+            .to_owned(),
+    )
 }
 
 /// The innermost cause of an error: what the operating system or the protocol said.

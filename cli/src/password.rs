@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal as _, Read as _};
 
 use clap::Args;
+use oms_proto::ConnectionSetting;
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
 use crate::{client::Context, error::CliError};
@@ -73,13 +74,46 @@ impl PasswordArgs {
         if let Some(password) = self.explicit(context).await? {
             return Ok(password);
         }
-        match std::env::var("OMSNODE_PASSWORD") {
-            Ok(password) => Ok(password),
-            Err(std::env::VarError::NotUnicode(_)) => {
-                Err(CliError::Usage("OMSNODE_PASSWORD is not UTF-8 text".to_owned()))
-            }
-            Err(std::env::VarError::NotPresent) => prompt(context).await,
+        match variable("OMSNODE_PASSWORD")? {
+            Some(password) => Ok(password),
+            None => prompt(context).await,
         }
+    }
+
+    /// The password that a user gets. OMSNODE_PASSWORD often holds a database's, so only scripts fall back on it, with a warning.
+    pub(crate) async fn new_for_user(&self, context: &Context) -> Result<String, CliError> {
+        if let Some(password) = self.explicit(context).await? {
+            return Ok(password);
+        }
+        if let Some(password) = variable("OMSNODE_NEW_PASSWORD")? {
+            return Ok(password);
+        }
+        if io::stdin().is_terminal() {
+            let password = ask("New password: ", context).await?;
+            if ask("New password again: ", context).await? != password {
+                return Err(CliError::Usage(
+                    "the passwords differ; nothing was changed".to_owned(),
+                ));
+            }
+            return Ok(password);
+        }
+        let Some(password) = variable("OMSNODE_PASSWORD")? else {
+            return Err(CliError::Usage(
+                "no password: use --password-stdin, --password-env VAR or OMSNODE_NEW_PASSWORD".to_owned(),
+            ));
+        };
+        context.out.warning(
+            "the user's password is taken from OMSNODE_PASSWORD, which data sources use too; set OMSNODE_NEW_PASSWORD instead",
+        )?;
+        Ok(password)
+    }
+}
+
+fn variable(name: &str) -> Result<Option<String>, CliError> {
+    match std::env::var(name) {
+        Ok(value) => Ok(Some(value)),
+        Err(std::env::VarError::NotPresent) => Ok(None),
+        Err(std::env::VarError::NotUnicode(_)) => Err(CliError::Usage(format!("{name} is not UTF-8 text"))),
     }
 }
 
@@ -110,16 +144,23 @@ pub(crate) async fn password_of_end(end: &str, context: &Context) -> Result<Stri
     }
 }
 
-/// The password at a schema registry, from the named variable, else from its usual one or the terminal.
-pub(crate) async fn registry_password(variable: Option<&str>, context: &Context) -> Result<String, CliError> {
-    let name = variable.unwrap_or("OMSNODE_REGISTRY_PASSWORD");
+/// A secret setting, from the named variable, else from `OMSNODE_` and its name or from the terminal.
+pub(crate) async fn secret_of(
+    setting: &ConnectionSetting,
+    variable: Option<&str>,
+    context: &Context,
+) -> Result<String, CliError> {
+    let usual = format!("OMSNODE_{}", setting.name.to_uppercase());
+    let name = variable.unwrap_or(&usual);
+    let [label, _] = setting.label;
     match std::env::var(name) {
-        Ok(password) => Ok(password),
+        Ok(secret) => Ok(secret),
         Err(std::env::VarError::NotPresent) if variable.is_none() && io::stdin().is_terminal() => {
-            ask("Password at the registry: ", context).await
+            ask(&format!("{label}: "), context).await
         }
         Err(error) => Err(CliError::Usage(format!(
-            "no password for the registry: {name}: {error}"
+            "no {}: {name}: {error}",
+            label.to_lowercase()
         ))),
     }
 }

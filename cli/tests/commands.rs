@@ -106,6 +106,7 @@ fn full() -> Script {
                 code: "OMS-SCHEMA-0001".into(),
                 message: "no such type".into(),
                 failed_at_ms: 1,
+                fields: None,
             }),
             ..Default::default()
         }],

@@ -50,6 +50,7 @@ fn failed() -> ProjectSnapshot {
         code: "OMS-DST-0006".into(),
         message: "refused".into(),
         failed_at_ms: 1,
+        fields: None,
     });
     s
 }
@@ -139,8 +140,9 @@ fn a_failure_is_explained() {
     let ran = daemon.run(&["project", "resume", "shop", "--watch"]);
     assert_eq!(ran.code, 1);
     assert!(
-        ran.err
-            .starts_with("error[OMS-DST-0006]: project \"shop\" failed: refused"),
+        ran.err.starts_with(
+            "error[OMS-DST-0006]: project \"shop\" failed: the destination refused a statement: refused"
+        ),
         "{ran:?}"
     );
     assert!(ran.err.contains("omsnode explain OMS-DST-0006"), "{ran:?}");

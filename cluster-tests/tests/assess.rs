@@ -133,6 +133,8 @@ async fn urls_are_assessed_before_anything_exists() {
         );
     }
     let page = std::fs::read_to_string(page).unwrap();
+    let loads = ["<script", "<link", "<img"].iter().any(|tag| page.contains(tag));
+    assert!(page.contains("default-src 'none'") && !loads, "{page}");
     assert!(page.contains("&lt;b&gt;") && !page.contains("<b>"), "{page}");
     assert!(!format!("{report:?}{page}").contains("hunter"), "{report:#?}");
 
@@ -250,6 +252,69 @@ async fn a_project_replays_only_reads_under_its_new_names() {
     let (_, report) = assess(node, &["--project", "test"]);
     expect(&report, Blocker, "STATEMENTS", "RETURNING");
     let mut client = node.projects().await.unwrap();
+
+    // Routines are checked by their rehearsal. A view hides a function that writes, and one that shows the time limit.
+    sql.run_all(&[
+        "GRANT ALL ON *.* TO 'oms'@'%'",
+        "CREATE FUNCTION shop.rate(k INT) RETURNS INT DETERMINISTIC RETURN k",
+        "CREATE PROCEDURE shop.tidy(k INT) DELETE FROM t WHERE id = k",
+        "CREATE PROCEDURE shop.prune() DELETE FROM t WHERE id = 0 RETURNING id",
+        "CREATE DATABASE aside",
+        "CREATE TABLE aside.written (n INT)",
+        "CREATE FUNCTION aside.bump() RETURNS INT DETERMINISTIC BEGIN INSERT INTO aside.written VALUES (1); RETURN 1; END",
+        "CREATE FUNCTION aside.allowed() RETURNS INT DETERMINISTIC RETURN @@max_statement_time",
+        "CREATE VIEW aside.bumping AS SELECT aside.bump() AS n",
+        "CREATE VIEW aside.limited AS SELECT aside.allowed() AS n",
+    ])
+    .await
+    .unwrap();
+    let views = [
+        "CREATE DATABASE aside",
+        "CREATE VIEW aside.bumping AS SELECT 1 AS n",
+        "CREATE VIEW aside.limited AS SELECT 5 AS n",
+    ];
+    there.run_all(&views).await.unwrap();
+    let logged = [
+        "USE shop",
+        "CALL tidy(1)",
+        "CALL prune()",
+        "CALL aside.unknown()",
+        "SELECT rate(id) FROM t",
+        "DELETE FROM t WHERE id = rate(1) RETURNING id",
+        "SELECT n FROM aside.bumping",
+        "SELECT n FROM aside.limited",
+    ];
+    let request = AssessProjectRequest {
+        project: "test".to_owned(),
+        query_log: logged
+            .map(|text| format!("\t\t 9 Query\t{text}\n"))
+            .concat()
+            .into_bytes(),
+        replay: true,
+        ..Default::default()
+    };
+    let report = client.assess_project(request).await.unwrap().into_inner();
+    assert_eq!(report.blockers, 2, "{report:#?}");
+    expect(&report, Blocker, "STATEMENTS", "CALL prune");
+    expect(&report, Blocker, "STATEMENTS", "RETURNING");
+    expect(&report, NotChecked, "STATEMENTS", "aside.unknown");
+    for fine in ["CALL tidy", "SELECT rate"] {
+        assert!(
+            about(&report, NotChecked, "STATEMENTS", fine).is_none(),
+            "{report:#?}"
+        );
+        expect(&report, NotChecked, "REPLAY", fine);
+    }
+    let refused = expect(&report, NotChecked, "REPLAY", "aside.bumping");
+    assert!(refused.subjects[0].detail.contains("1792"), "{report:#?}");
+    assert_eq!(
+        sql.query_count("SELECT COUNT(*) FROM aside.written")
+            .await
+            .unwrap(),
+        0
+    );
+    assert!(!format!("{report:?}").contains("aside.limited"), "{report:#?}");
+
     let refused = client.assess_project(AssessProjectRequest::default()).await;
     assert_eq!(oms_proto::error_of(&refused.unwrap_err()).code, "OMS-API-0001");
 }

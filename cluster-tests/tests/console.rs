@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use oms_testbed::{OmsNode, Server, ServerKind, ServerOptions};
+use oms_testbed::{OmsNode, Scenario, Server, ServerKind, ServerOptions};
 use reqwest::{RequestBuilder, Response};
 
 use crate::{
@@ -80,6 +80,57 @@ async fn a_whole_migration_is_done_in_the_browser() {
         node.log()
     );
     browse("migration", &url, &environment);
+    browse("functions", &url, &environment);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_hundred_projects_are_operated_in_the_browser() {
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let mut source = scenario.source.client().await.unwrap();
+    let statements = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.items (id INT PRIMARY KEY)",
+    ];
+    source.run_all(&statements).await.unwrap();
+    let mut projects = scenario.node.projects().await.unwrap();
+    for number in 1..=200 {
+        let mut spec = scenario.spec(&["shop"]);
+        spec.name = format!("tenant-{number}");
+        spec.databases[0].rename_to = format!("tenant_{number}");
+        spec.labels = vec![format!("wave-{}", number % 4)];
+        let request = oms_proto::v1::CreateProjectRequest { spec: Some(spec) };
+        projects.create_project(request).await.unwrap();
+    }
+    browse("overview", &format!("http://{}/", scenario.node.address()), &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stops_are_left_by_buttons_alone() {
+    let scenario = oms_testbed::Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let binary = OmsNode::binary().unwrap().display().to_string();
+    let mut environment = vec![("CONSOLE_BINARY".to_owned(), binary)];
+    for (side, server) in [
+        ("SOURCE", &scenario.source),
+        ("DESTINATION", &scenario.destination),
+    ] {
+        let port = server.port().to_string();
+        let parts = [
+            ("HOST", server.host()),
+            ("PORT", &port),
+            ("ROOT", server.user()),
+            ("PASSWORD", server.password()),
+        ];
+        environment.extend(parts.map(|(part, value)| (format!("{side}_{part}"), value.to_owned())));
+    }
+    browse(
+        "stops",
+        &format!("http://{}/", scenario.node.address()),
+        &environment,
+    );
 }
 
 /// A call as a page of `origin` makes it. `fields` are the texts of the request's fields from the first on.

@@ -1,6 +1,7 @@
 //! The reverse project of a switchover, from a polled OceanBase, while the application goes on changing.
 
-use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
+use oms_proto::v1::HealthState;
+use oms_testbed::{LOAD_TABLES, Load, LoadOptions, ProjectClient, Scenario, ServerKind};
 
 use crate::{
     stop_advice::{ends, launch, sql},
@@ -88,6 +89,10 @@ async fn bad_values_are_recorded_and_later_rows_arrive(s: &Scenario) {
         ends(0, s, "alert list").contains("oms_table_incomplete")
     })
     .await;
+    let forward = ProjectClient { name: "p".to_owned() };
+    let health = forward.get(&s.node).await.unwrap().health.unwrap();
+    assert_eq!(health.state(), HealthState::NeedsYou, "{health:?}");
+    assert_ne!(health.caused_by, "");
     assert!(reverse(s, "wait").unwrap_err().contains("OMS-APPLY-0019"));
     assert!(
         reverse(s, "switchover start --yes")

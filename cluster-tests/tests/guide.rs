@@ -217,6 +217,9 @@ async fn migrate_goes_on_after_an_interruption_and_never_repeats_a_verdict() {
     let wrong =
         "omsnode migrate mysql://migrator:wrong@10.0.0.5:3306/shop mysql://migrator:secret@10.0.0.9:2881";
     assert!(ended(shell(&scenario, directory.path(), wrong), 1).contains(&format!("source{CHECK_URL}")));
+    let wrong =
+        "omsnode migrate mysql://migrator:secret@10.0.0.5:3306/shop mysql://migrator:wrong@10.0.0.9:2881";
+    assert!(ended(shell(&scenario, directory.path(), wrong), 1).contains("OMS-DST-0002"));
 
     // The account has no privileges on another name. Nothing is written, so the arguments may change afterwards.
     let said = ended(migrate("/other"), 1);

@@ -1,6 +1,7 @@
 //! End-to-end tests: real nodes between real servers.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod actions;
 mod assess;
 mod bad_days;
 mod bad_decisions;
@@ -25,6 +26,7 @@ mod cluster_upgrade;
 mod commit_order;
 mod conflicts;
 mod console;
+mod console_calls;
 mod consumers;
 mod content;
 mod corpus;

@@ -10,8 +10,8 @@ use std::{
 };
 
 use oms_proto::v1::{
-    Component, CreateProjectRequest, ListComponentsRequest, ListProjectsRequest, PrecheckStatus, Project,
-    ProjectSpec, StepKind, StepState, SwitchStepKind, SwitchStepState, SwitchoverState,
+    Component, CreateProjectRequest, HealthState, ListComponentsRequest, ListProjectsRequest, PrecheckStatus,
+    Project, ProjectSpec, StepKind, StepState, SwitchStepKind, SwitchStepState, SwitchoverState,
 };
 use oms_testbed::{Client, OmsNode, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 use tokio::task::JoinHandle;
@@ -608,6 +608,14 @@ async fn undecodable_rows_are_copied_back(scenario: &mut Scenario, reverse: &Pro
     scenario.node.restart().await.unwrap();
     let (code, message) = reverse.wait_failed(&scenario.node).await.unwrap();
     assert_eq!(code, "OMS-SCHEMA-0010", "{message}");
+    let failed = reverse.get(&scenario.node).await.unwrap();
+    let forward = ProjectClient {
+        name: failed.reverse_of,
+    };
+    let health = forward.get(&scenario.node).await.unwrap().health.unwrap();
+    assert_eq!(health.state(), HealthState::Failed, "{health:?}");
+    assert_eq!(health.caused_by, failed.id);
+    assert_eq!(health.failure.unwrap().code, code);
 
     sql(&scenario.source, &[alter]).await;
     scenario.node.client(&recopy).unwrap();

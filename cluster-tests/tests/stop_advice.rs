@@ -31,16 +31,21 @@ pub(crate) fn stop(scenario: &Scenario, code: &str) -> String {
     said
 }
 
+/// The fields of the project's error.
+fn failure_fields(scenario: &Scenario) -> serde_json::Value {
+    let shown = ends(0, scenario, "--output json project show p");
+    serde_json::from_str::<serde_json::Value>(&shown).unwrap()["error"]["fields"].take()
+}
+
 /// The first command that the advice of a failure names, for the project `p` and a table of the database `d`.
 fn advised(said: &str, table: &str) -> String {
     let (_, advice) = said.rsplit_once(ADVICE).unwrap();
+    assert!(!advice.contains("PROJECT"), "{advice}");
     let command = advice
         .split('`')
         .find_map(|part| part.strip_prefix("omsnode "))
         .unwrap();
-    let command = command
-        .replace("PROJECT", "p")
-        .replace("DB.TABLE", &format!("d.{table}"));
+    let command = command.replace("DB.TABLE", &format!("d.{table}"));
     let until = if command.contains("--until") {
         ""
     } else {
@@ -83,7 +88,15 @@ async fn a_missing_or_duplicate_row_is_shown_verified_and_repaired() {
     )
     .await;
     sql(source, &["UPDATE d.orders SET state = 'paid'"]).await;
-    stop(&scenario, "OMS-APPLY-0001");
+    let said = stop(&scenario, "OMS-APPLY-0001");
+    let fields = failure_fields(&scenario);
+    assert_eq!(
+        [&fields["end"], &fields["database"], &fields["table"]],
+        ["destination", "d", "orders"]
+    );
+    let position = fields["position"].as_str().unwrap();
+    let (_, error) = said.rsplit_once("error[").unwrap();
+    assert_eq!(error.matches(position).count(), 1, "{said}");
     let shown = ends(0, &scenario, "project failed-change p");
     assert!(
         shown.contains("d.orders") && shown.contains("update") && shown.contains("`id` = 2"),
@@ -242,6 +255,9 @@ async fn ddl_is_applied_by_hand_and_then_replicated() {
     let add = "ALTER TABLE d.orders ADD a INT DEFAULT 7, ADD b INT";
     sql(source, &[add, "INSERT INTO d.orders VALUES (5, 'late', 8, 9)"]).await;
     let said = stop(&scenario, "OMS-APPLY-0003");
+    let fields = failure_fields(&scenario);
+    assert_eq!([&fields["end"], &fields["table"]], ["source", "orders"]);
+    assert_ne!(fields["position"], "");
     let refused = ends(1, &scenario, "project resume p --safe-mode");
     assert!(
         refused.contains("OMS-API-0004") && refused.contains("OMS-APPLY-0001"),
@@ -349,7 +365,7 @@ async fn a_logged_statement_and_a_dropped_table_of_a_project_with_rules() {
     assert!(ends(0, &scenario, "project export p").contains("`d`.`o``ld`"));
 }
 
-async fn purge(source: &Server) {
+pub(crate) async fn purge(source: &Server) {
     let mut client = source.client().await.unwrap();
     client.query_drop("FLUSH BINARY LOGS").await.unwrap();
     let began = Instant::now();

@@ -10,7 +10,8 @@ use oms_testbed::{Bank, BankOptions, Client, OmsNode, ProjectClient, Scenario, S
 use tonic::Status;
 
 use crate::wording::{
-    AT_STEP, FOR_REVERSE, FORWARD_ENDED, READ_ONLY_IS, SWITCHED_OVER, SWITCHOVER_DONE, THE_SOURCE,
+    AT_STEP, FOR_REVERSE, FORWARD_ENDED, POLLING_CYCLES, READ_ONLY_IS, SWITCHED_OVER, SWITCHOVER_DONE,
+    THE_SOURCE,
 };
 
 const SHOP: [&str; 2] = ["customers", "orders"];
@@ -177,7 +178,14 @@ async fn switches_over_under_load(destination: ServerKind) {
     let plan = start(&scenario.node, dry_run).await.unwrap();
     assert!(plan.missing.is_empty(), "{:?}", plan.missing);
     assert_eq!(plan.deferred_objects, 2);
-    assert!(plan.write_stop_ms > 0);
+    let counted = plan.estimates.iter().filter(|e| e.ms > 0).map(|e| e.step());
+    assert!(
+        counted.eq([K::Drained, K::Verified, K::ForwardStopped, K::Objects, K::WayBack]),
+        "{plan:#?}"
+    );
+    // Only OceanBase is polled.
+    let is_polled = plan.estimates.iter().any(|e| e.basis.contains(POLLING_CYCLES));
+    assert_eq!(is_polled, destination == ServerKind::SeekDb, "{plan:#?}");
     assert!(last(&scenario.project.get(&scenario.node).await.unwrap()).is_none());
 
     start(&scenario.node, StartSwitchoverRequest::default())

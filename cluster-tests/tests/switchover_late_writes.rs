@@ -52,6 +52,10 @@ async fn confirm_beside(s: &Scenario, name: &str, mut job: Client, update: &str)
     let state = project(name).get(&s.node).await.unwrap().state();
     assert_eq!(state, ProjectState::Finished, "{said}");
     s.assert_equal("d", &["t", "u"]).await.unwrap();
+    let stop = last(s, name).await.positions.unwrap().stop;
+    let shown = switch(s, "show", name, &[]);
+    assert!(!stop.is_empty() && shown.contains(&stop), "{stop}: {shown}");
+    assert!(!said.contains("{\"") && !shown.contains("{\""), "{said}{shown}");
 }
 
 /// Waits until the watch has found a write, and gives the written tables.

@@ -1,12 +1,12 @@
 //! After a switchover, and after switching back, applications find counters, programs and accounts as they left them.
 
 use oms_proto::v1::{
-    PrecheckStatus, ProjectRequest, ProjectSpec, StepKind, StepState, SwitchStepKind, SwitchStepState,
-    Switchover, SwitchoverState,
+    HealthState, PrecheckStatus, ProjectRequest, ProjectSpec, StepKind, StepState, SwitchStepKind,
+    SwitchStepState, Switchover, SwitchoverState,
 };
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 
-use crate::wording::RUN_THERE;
+use crate::{table_states::until, wording::RUN_THERE};
 
 /// Both servers with a log, and with the administrator's sessions.
 struct Ends {
@@ -67,7 +67,18 @@ impl Ends {
                 return switchover;
             }
             if switchover.awaits_items {
-                for item in switchover.items.iter().filter(|i| i.needs_user()) {
+                let mut open = switchover.items.iter().filter(|i| i.needs_user() && !i.deferred);
+                // The first is deferred by its offered action, the others by the command.
+                if let Some(item) = open.next() {
+                    let request = oms_proto::v1::TakeActionRequest {
+                        project: name.to_owned(),
+                        action: format!("defer-item:{}", item.name),
+                        accept_data_loss: false,
+                    };
+                    let mut projects = node.projects().await.unwrap();
+                    Box::pin(projects.take_action(request)).await.unwrap();
+                }
+                for item in open {
                     node.client(&["project", "switchover", "defer", name, &item.name])
                         .unwrap();
                 }
@@ -143,6 +154,18 @@ async fn counters_and_programs_go_to_oceanbase_and_back_under_names_with_capital
         "{switchover:#?}"
     );
     assert_eq!(answer(&mut ends.old, EVENT).await, "DISABLED");
+    let node = &ends.scenario.node;
+    let health = project("shop").get(node).await.unwrap().health.unwrap();
+    assert_eq!(health.state(), HealthState::NeedsYou, "{health:?}");
+    assert!(
+        health.writes_stopped_at_ms > 0 && health.writes_stopped_at_ms == switchover.writes_stopped_at_ms
+    );
+    until("the alert", async || {
+        node.client(&["alert", "list"])
+            .unwrap()
+            .contains("oms_writes_stopped")
+    })
+    .await;
     let switchover = ends.switch("complete", "shop", &["event/Shop.tidy"]).await;
     assert_done(&switchover);
     assert_eq!(

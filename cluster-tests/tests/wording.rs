@@ -26,8 +26,6 @@ phrases! {
     }
     "actors/connector/src/registry.rs" {
         NOT_A_PORT = "not a port",
-        CAPTURE_UNSUPPORTED = "has no such way",
-        STANDBY_UNSUPPORTED = "only mysql and mariadb",
     }
     "actors/connectors/hbase/src/capture/batch.rs" {
         BATCH_RECEIVED = "a batch has come",
@@ -314,7 +312,6 @@ phrases! {
     }
     "node/src/api/data_source.rs" {
         PASSWORD_AGAIN = "give the password again",
-        SETTING_UNSUPPORTED = "does not take it",
         NO_DATA_SOURCE = "does not exist",
     }
     "node/src/api/ocp.rs" {
@@ -333,6 +330,9 @@ phrases! {
     }
     "node/src/api/project/switchover.rs" {
         FOR_REVERSE = "for reverse replication",
+    }
+    "node/src/api/project/write_stop.rs" {
+        POLLING_CYCLES = "ms of polling cycles",
     }
     "node/src/guard.rs" {
         LEASE_EXPIRED = "the lease has run out",
@@ -358,6 +358,9 @@ phrases! {
     }
     "proto/src/nearest.rs" {
         DID_YOU_MEAN = "did you mean",
+    }
+    "proto/src/connection_setting.rs" {
+        SETTING_UNSUPPORTED = "does not take it",
     }
     "raft/meta/src/changes/mod.rs" {
         NO_OBJECT_CHANGE = "no change",

@@ -20,6 +20,24 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.project }} has failed; `omsnode project show` says why."
+      - alert: OmsnodeWritesStopped
+        expr: max by (project) (omsnode_project_writes_stopped_seconds) > 60
+        for: 0s
+        labels: {severity: critical}
+        annotations:
+          summary: "A switchover of {{ $labels.project }} has had writes stopped for {{ $value | humanizeDuration }}."
+      - alert: OmsnodeProjectNeedsYou
+        expr: max by (project) (omsnode_project_health{state="needs_you"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.project }} waits for a person; `omsnode project show` lists the actions."
+      - alert: OmsnodeProjectRetrying
+        expr: max by (project) (omsnode_project_health{state="retrying"}) == 1 unless on (project) (omsnode_component_retrying == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.project }} makes no progress; `omsnode project show` says why."
       - alert: OmsnodeLag
         expr: max by (project) (omsnode_component_lag_seconds{component="incr-sync"}) > 300
         for: 5m
@@ -51,11 +69,11 @@ groups:
         annotations:
           summary: "Writes at the old database of {{ $labels.project }} may go unseen."
       - alert: OmsnodeSourceLogExpiring
-        expr: omsnode_source_retention_headroom_seconds < 3600
+        expr: omsnode_source_retention_used_ratio >= 0.5 unless on (project) omsnode_source_retained_limit_bytes
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Within an hour the source may purge log that {{ $labels.project }} has not read."
+          summary: "{{ $labels.project }} has not read {{ $value | humanizePercentage }} of the log that its source keeps."
       - alert: OmsnodeSlotNearLimit
         expr: omsnode_source_retained_bytes / omsnode_source_retained_limit_bytes > 0.5
         for: 5m

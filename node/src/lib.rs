@@ -6,6 +6,7 @@
 //! that the state assigns to this node. The replicated log is the only channel between them.
 
 mod access;
+mod actions;
 mod agent;
 mod alerts;
 mod api;
@@ -15,6 +16,7 @@ mod daemon;
 mod data_dir;
 mod durable_file;
 mod ending;
+mod failure_report;
 mod guard;
 mod health;
 mod heartbeat;
@@ -33,10 +35,12 @@ mod observer;
 mod ocp;
 mod peer;
 mod primaries;
+mod readiness;
 mod recovery;
 mod registry;
 mod removal;
 mod reporter;
+mod request_body;
 mod secrets;
 mod server;
 mod trust;

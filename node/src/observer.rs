@@ -170,17 +170,19 @@ pub(crate) fn step_progress(o: &ComponentObservation) -> StepProgress {
         kept_ms: p.kept_ms.map(|kept| kept.saturating_sub(stale_ms)),
         retained_limit_bytes: p.retained_limit_bytes,
         change_log_bytes: p.change_log_bytes,
+        source_time_ms: p.source_time_ms,
+        lag_crossed_at_ms: p.lag_crossed_at_ms,
+        retried_at_ms: p.retried_at_ms,
         reading_ms: p.reading_ms,
         writing_ms: p.writing_ms,
         commits: p.commits,
         retained_bytes: p.retained_bytes,
         position: p.position.clone(),
         detail: p.detail.clone(),
-        retrying: p.retrying.as_ref().map(|r| ErrorInfo {
-            code: r.code.to_string(),
-            message: r.message.clone(),
-            ..Default::default()
-        }),
+        retrying: p
+            .retrying
+            .as_ref()
+            .map(|r| ErrorInfo::new(r.code, r.message.clone(), &r.fields, 0)),
         ..Default::default()
     }
 }

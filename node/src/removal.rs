@@ -101,11 +101,12 @@ impl RemovalRunner {
         let known = removal.component.error.as_ref();
         if known.is_none_or(|e| e.code != failure.code().as_str() || e.message != message) {
             removal.context.log.warn(&message);
-            report.error = Some(ErrorInfo {
-                code: failure.code().as_str().to_owned(),
+            report.error = Some(ErrorInfo::new(
+                failure.code(),
                 message,
-                failed_at_ms: self.metadata.now_ms(),
-            });
+                &failure.fields(),
+                self.metadata.now_ms(),
+            ));
             self.send(report).await?;
         }
         Ok(false)

@@ -110,26 +110,53 @@ impl MetaReporter {
 
     /// Records what stops the project. A cluster with older nodes cannot, and offers no decision about it either.
     async fn blocked(&self, blocker: SyncBlocker) -> Result<(), Failure> {
+        let state = self.metadata.state()?;
+        let has_details = state.supports(oms_proto::Feature::TableStates);
+        let names = |tables: &[TableName]| -> Vec<QualifiedName> {
+            let kept = tables.iter().filter(|_| has_details).take(TABLES);
+            kept.map(oms_plan::qualified_name).collect()
+        };
         let blocker = match blocker {
             SyncBlocker::Transaction {
                 number,
                 table,
+                keyless,
                 description,
             } => meta::Blocker {
                 description,
                 transaction: number,
+                keyless: keyless && has_details,
                 table: Some(QualifiedName {
                     database: table.database,
                     table: table.table,
                 }),
                 ..Default::default()
             },
-            SyncBlocker::Ddl { at, description } => meta::Blocker {
+            SyncBlocker::Ddl {
+                at,
+                tables,
+                description,
+            } => meta::Blocker {
                 description,
                 position: at.position.encode(),
                 in_transaction: at.in_transaction,
+                changed: names(&tables.changed),
+                dropped: names(&tables.dropped),
                 ..Default::default()
             },
+            SyncBlocker::WaitingDdl { at, tables } => {
+                let record = state.project(self.id.project().as_str());
+                let known = record.and_then(|record| record.stops.as_ref()?.blocker.as_ref());
+                // A statement that stopped the project before DDL was replicated can still be confirmed as applied.
+                if !has_details || known.is_some_and(|known| known.position == at.position.encode()) {
+                    return Ok(());
+                }
+                meta::Blocker {
+                    changed: names(&tables.changed),
+                    dropped: names(&tables.dropped),
+                    ..Default::default()
+                }
+            }
         };
         let report = ReportBlocker {
             project: self.id.project().to_string(),
@@ -185,10 +212,13 @@ fn verified_table(t: &TableResult) -> VerifiedTable {
         source_only: t.source_only,
         destination_only: t.destination_only,
         mismatched: t.mismatched,
-        error: t.error_code.as_ref().map(|code| ErrorInfo {
-            code: code.clone(),
-            message: t.error.clone().unwrap_or_default(),
-            failed_at_ms: 0,
+        error: t.error_code.as_ref().map(|code| {
+            ErrorInfo {
+                code: code.clone(),
+                message: t.error.clone().unwrap_or_default(),
+                ..Default::default()
+            }
+            .about_table(&t.source.database, &t.source.table)
         }),
     }
 }
@@ -204,12 +234,8 @@ impl Reporter for MetaReporter {
                 RunState::Completed => ComponentState::Completed,
                 RunState::Failed(..) => ComponentState::Failed,
             } as i32;
-            if let RunState::Failed(code, message) = state {
-                r.error = Some(ErrorInfo {
-                    code: code.as_str().to_owned(),
-                    message: message.clone(),
-                    failed_at_ms: now,
-                });
+            if let RunState::Failed(code, message, fields) = state {
+                r.error = Some(ErrorInfo::new(*code, message.clone(), fields, now));
             }
             if !summary.is_empty() {
                 r.facts = Some(ComponentFacts {
@@ -217,7 +243,7 @@ impl Reporter for MetaReporter {
                     ..Default::default()
                 });
             }
-            if let RunState::Failed(code, _) = state
+            if let RunState::Failed(code, ..) = state
                 && expires_verification(self.id.kind(), *code)
             {
                 r.facts.get_or_insert_default().verification_expired = format!("{} ({code})", code.title());

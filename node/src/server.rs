@@ -11,9 +11,9 @@ use tonic::{service::Routes, transport::Server};
 
 use crate::{
     api::{self, Backend},
-    health, http,
+    http,
     metadata::MetaStateMachine,
-    peer,
+    peer, readiness,
     trust::{AcceptedConnection, AccessGate},
 };
 
@@ -38,7 +38,7 @@ pub(crate) fn serve(
             .merge(http::routes(&backend, api))
             .fallback(http::unknown),
     )
-    .add_service(health::service(backend.metadata.clone()))
+    .add_service(readiness::service(backend.metadata.clone()))
     .add_service(raft.service())
     .add_service(peer::service(backend.clone()));
     match reflection {

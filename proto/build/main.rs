@@ -27,7 +27,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let mut config = tonic_prost_build::configure()
         .bytes(".oms.raft.v1")
-        .bytes(".oms.peer.v1");
+        .bytes(".oms.peer.v1")
+        // Errors are passed by value in results and enums.
+        .boxed(".oms.v1.ErrorInfo.fields");
     let mut names = String::new();
     for file in set.file.iter().filter(|f| f.package() == "oms.v1") {
         for message in &file.message_type {

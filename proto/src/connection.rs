@@ -1,6 +1,9 @@
-//! Connection defaults and supported settings of each kind of data source, for clients that lack its connector.
+//! Connection defaults of each kind of data source, for clients that lack its connector.
 
-use crate::v1::{Connection, DataSourceKind, SaslMechanism, TlsMode};
+use crate::{
+    CONNECTION_SETTINGS, ConnectionSetting,
+    v1::{Connection, DataSourceKind, TlsMode},
+};
 
 /// How connections to a kind of data source are usually written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,87 +31,36 @@ pub struct ConnectionConventions {
 impl Connection {
     /// The name of the first setting that only Kafka takes, and only from feature level 7 on.
     pub fn level_7_kafka_setting(&self) -> Option<&'static str> {
-        let settings = [
-            ("sasl", self.sasl() == SaslMechanism::Oauthbearer),
-            ("tls_cert_pem", !self.tls_cert_pem.is_empty()),
-            ("oauth_token_url", !self.oauth_token_url.is_empty()),
-            ("oauth_scope", !self.oauth_scope.is_empty()),
-            ("registry", !self.registry.is_empty()),
-            ("registry_user", !self.registry_user.is_empty()),
-            ("broker_version", !self.broker_version.is_empty()),
-        ];
-        settings
-            .into_iter()
-            .find(|(_, is_set)| *is_set)
-            .map(|(name, _)| name)
-    }
-
-    /// The name of the first setting of a changefeed or of ZooKeeper that is given although this kind does not take it.
-    pub fn misplaced_setting(&self) -> Option<&'static str> {
-        let usual = self.kind().conventions();
-        let settings = [
-            ("zookeeper_path", &self.zookeeper_path, usual.zookeeper),
-            ("changefeed_kafka", &self.changefeed_kafka, usual.changefeed),
-            ("changefeed_topic", &self.changefeed_topic, usual.changefeed),
-            (
-                "changefeed_time_zone",
-                &self.changefeed_time_zone,
-                usual.changefeed,
-            ),
-        ];
-        settings
-            .into_iter()
-            .find(|(_, value, is_taken)| !value.is_empty() && !is_taken)
-            .map(|(name, ..)| name)
+        let found = CONNECTION_SETTINGS
+            .iter()
+            .find(|s| s.kinds == [DataSourceKind::Kafka] && s.level_of(&s.get(self)) == 7);
+        found.map(|setting| setting.name)
     }
 }
 
 impl DataSourceKind {
     /// How connections to this kind are usually written.
     pub fn conventions(self) -> ConnectionConventions {
-        let database = |port| ConnectionConventions {
-            port,
-            user: "root",
-            tls: TlsMode::Prefer,
-            sasl: false,
-            host_list: false,
-            replicas: false,
-            schema: None,
-            changefeed: false,
-            zookeeper: false,
+        let (port, user, tls) = match self {
+            Self::Unspecified | Self::Mysql | Self::Mariadb => (3306, "root", TlsMode::Prefer),
+            Self::Oceanbase => (2881, "root", TlsMode::Prefer),
+            Self::Tidb => (4000, "root", TlsMode::Prefer),
+            Self::Postgres => (5432, "postgres", TlsMode::Prefer),
+            Self::Hbase => (2181, "", TlsMode::Disable),
+            Self::Kafka => (9092, "", TlsMode::Disable),
+            Self::Rocketmq => (9876, "", TlsMode::Disable),
         };
-        let queue = |port, sasl| ConnectionConventions {
+        let has = |name: &str| ConnectionSetting::named(name).is_some_and(|s| s.belongs_to(self));
+        ConnectionConventions {
             port,
-            user: "",
-            tls: TlsMode::Disable,
-            sasl,
-            host_list: true,
-            replicas: false,
-            schema: None,
-            changefeed: false,
-            zookeeper: false,
-        };
-        match self {
-            Self::Unspecified | Self::Mysql | Self::Mariadb => ConnectionConventions {
-                replicas: true,
-                ..database(3306)
-            },
-            Self::Oceanbase => database(2881),
-            Self::Tidb => ConnectionConventions {
-                changefeed: true,
-                ..database(4000)
-            },
-            Self::Hbase => ConnectionConventions {
-                zookeeper: true,
-                ..queue(2181, false)
-            },
-            Self::Postgres => ConnectionConventions {
-                user: "postgres",
-                schema: Some("public"),
-                ..database(5432)
-            },
-            Self::Kafka => queue(9092, true),
-            Self::Rocketmq => queue(9876, false),
+            user,
+            tls,
+            sasl: has("sasl"),
+            host_list: matches!(self, Self::Hbase | Self::Kafka | Self::Rocketmq),
+            replicas: has("failover_hosts"),
+            schema: (self == Self::Postgres).then_some("public"),
+            changefeed: has("changefeed_kafka"),
+            zookeeper: has("zookeeper_path"),
         }
     }
 }

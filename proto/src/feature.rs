@@ -98,6 +98,8 @@ pub enum Feature {
     DestinationTracking,
     /// Restarting capture without a copy, or with all rows sent to a queue again.
     CaptureRestart,
+    /// Alerts can be silenced, and their messages are kept current.
+    AlertUpdates,
     /// Verifications expire.
     VerificationExpiry,
     /// Confirming the write stop while `prepared` runs.
@@ -173,6 +175,7 @@ impl Feature {
             | Self::IndirectTracking
             | Self::DestinationTracking
             | Self::CaptureRestart
+            | Self::AlertUpdates
             | Self::VerificationExpiry
             | Self::EarlyConfirmation
             | Self::SwitchoverSchemas

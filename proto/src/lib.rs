@@ -42,6 +42,9 @@ mod levels {
     include!(concat!(env!("OUT_DIR"), "/levels.rs"));
 }
 mod connection;
+mod connection_setting;
+mod connection_settings;
+mod error_info;
 mod feature;
 mod names;
 mod nearest;
@@ -51,6 +54,9 @@ mod switchover;
 mod timestamp;
 
 pub use connection::ConnectionConventions;
+pub use connection_setting::ConnectionSetting;
+pub use connection_settings::CONNECTION_SETTINGS;
+pub use error_info::with_project;
 pub use feature::Feature;
 pub use nearest::{did_you_mean, nearest};
 pub use spec::SHAREPLEX_ZONE;

@@ -92,6 +92,7 @@ pub fn error_of(status: &Status) -> ErrorInfo {
         code,
         message: status.message().to_owned(),
         failed_at_ms: 0,
+        fields: None,
     }
 }
 

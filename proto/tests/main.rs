@@ -1,5 +1,6 @@
 //! The shape of the API.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod connection_settings;
 mod json_shape;
 mod levels;

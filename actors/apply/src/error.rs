@@ -62,7 +62,15 @@ impl From<ApplyError> for Failure {
             ApplyError::PositionsNotComparable { .. } => codes::apply::POSITION_NOT_COMPARABLE,
             ApplyError::Protocol(_) => codes::apply::INTERNAL,
         };
-        Failure::new(code, error.to_string())
+        let failure = Failure::new(code, error.to_string());
+        match &error {
+            ApplyError::GeneratedNotLogged { table, column } => {
+                failure.about_table(table).about_column(column)
+            }
+            ApplyError::PartialImage { table, .. } => failure.about_table(table),
+            ApplyError::DdlNotFollowed { position, .. } => failure.at_position(position),
+            ApplyError::PositionsNotComparable { .. } | ApplyError::Protocol(_) => failure,
+        }
     }
 }
 

@@ -1,12 +1,16 @@
 //! Checks of how an application will fare at the destination.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::Failure;
 use oms_plan::Findings;
 use oms_proto::v1::ApplicationStatement;
 use oms_schema::NameMapping;
+
+/// What the switchover's rehearsal has found, by the names of its items: the destination accepts the object, or why it does not.
+/// An object that was not tried is absent.
+pub type RehearsedObjects = BTreeMap<String, Result<(), String>>;
 
 /// The input of [`ApplicationCheck::statements`].
 #[derive(Clone, Debug)]
@@ -15,6 +19,8 @@ pub struct Workload<'a> {
     pub statements: &'a [ApplicationStatement],
     /// The selected tables and views, with their names at the destination.
     pub names: &'a NameMapping,
+    /// Has the stored routines that the switchover would create.
+    pub rehearsed: &'a RehearsedObjects,
     /// The destination has yet to get postponed indexes.
     pub awaits_indexes: bool,
     /// For each phase. What is not reached by then is reported as not checked.

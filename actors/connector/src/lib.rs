@@ -25,7 +25,7 @@ mod source;
 mod table_rebuild;
 
 pub use address::Address;
-pub use application::{ApplicationCheck, Workload};
+pub use application::{ApplicationCheck, RehearsedObjects, Workload};
 pub use column_changes::{CapturedTable, ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
 pub use connector::{Connector, ConnectorDescriptor, Database, WriteFreeze};
 pub use credentials::{Credentials, DataSourceLogin};

@@ -1,7 +1,7 @@
 //! The registry of the connectors compiled into a binary: validates data source settings and opens data sources.
 
 use oms_core::{Failure, codes};
-use oms_proto::v1::{self, Connection, DataSourceKind, SaslMechanism};
+use oms_proto::v1::{self, Connection, DataSourceKind};
 
 use crate::{Connector, ConnectorDescriptor, Credentials, DataSource, GrantRequest};
 
@@ -77,17 +77,7 @@ impl ConnectorRegistry {
         }
         let connector = self.connector(connection.kind())?;
         let descriptor = *self.descriptor_of(&connection)?;
-        if connection.sasl() != SaslMechanism::Unspecified && !descriptor.kind.conventions().sasl {
-            return Err(invalid(format!(
-                "sasl: {} takes no SASL mechanism",
-                descriptor.kind.name()
-            )));
-        }
-        if let Some(setting) = connection.level_7_kafka_setting()
-            && !descriptor.kind.conventions().sasl
-        {
-            return Err(invalid(format!("{setting}: only kafka takes it; leave it out")));
-        }
+        connection.check_settings().map_err(invalid)?;
         if connection.tls_cert_pem.is_empty() != credentials.tls_key.expose().is_empty() {
             return Err(invalid(
                 "a client certificate and its key come together: give both --tls-cert and --tls-key"
@@ -96,12 +86,6 @@ impl ConnectorRegistry {
         }
         if connection.registry_user.is_empty() && !credentials.registry_password.expose().is_empty() {
             return Err(invalid("registry_password: needs a registry_user".to_owned()));
-        }
-        if connection.names_replicas() && !descriptor.kind.conventions().replicas {
-            return Err(invalid(format!(
-                "failover_hosts and standby_host: only mysql and mariadb take them, not {}; leave them out",
-                descriptor.kind.name()
-            )));
         }
         Ok(DataSource {
             database: connector.open(&connection, &credentials)?,

@@ -212,6 +212,8 @@ pub enum PreparedTransactions {
 pub struct ForeignWrites {
     /// The tables whose rows were changed.
     pub written: Vec<TableName>,
+    /// Other tables, which have lost rows that could not all be traced to omsnode's commits.
+    pub untraced: Vec<TableName>,
     /// Those that DDL has changed or emptied, or why the account cannot see that. Dropped and renamed ones may be left out.
     pub redefined: Result<Vec<TableName>, Failure>,
     /// The position up to which it has looked.

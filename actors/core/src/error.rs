@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
-use oms_types::{Disposition, ErrorCode};
+use oms_types::{Disposition, ErrorCode, ErrorFields};
 
 use crate::TableName;
 
@@ -16,7 +16,15 @@ pub struct Failure {
     detail: String,
     source: Option<Box<dyn StdError + Send + Sync>>,
     lasting: Duration,
-    table: Option<Box<TableName>>,
+    subject: Option<Box<Subject>>,
+}
+
+/// What a failure is about. Boxed, because every result on the data path has room for a failure.
+#[derive(Debug, Default)]
+struct Subject {
+    /// The table that replication could go on without.
+    table: Option<TableName>,
+    fields: ErrorFields,
 }
 
 impl Failure {
@@ -27,19 +35,65 @@ impl Failure {
             detail: detail.into(),
             source: None,
             lasting: Duration::ZERO,
-            table: None,
+            subject: None,
         }
     }
 
     /// Attributes it to one table, named as at the source: replication could go on without that table.
     pub fn of_table(mut self, table: &TableName) -> Self {
-        self.table = Some(Box::new(table.clone()));
-        self
+        self.subject.get_or_insert_default().table = Some(table.clone());
+        self.about_table(table)
     }
 
     /// The table of [`Failure::of_table`].
     pub fn table(&self) -> Option<&TableName> {
-        self.table.as_deref()
+        self.subject.as_ref()?.table.as_ref()
+    }
+
+    /// Names the table for users, as at the source. Unlike [`Failure::of_table`], it does not let the table be parked.
+    pub fn about_table(mut self, table: &TableName) -> Self {
+        let fields = self.fields_mut();
+        fields.database.clone_from(&table.database);
+        fields.table.clone_from(&table.table);
+        self
+    }
+
+    /// Names the column.
+    pub fn about_column(mut self, column: &str) -> Self {
+        column.clone_into(&mut self.fields_mut().column);
+        self
+    }
+
+    /// Names the position in the source's log, in the source's notation.
+    pub fn at_position(mut self, position: impl fmt::Display) -> Self {
+        self.fields_mut().position = position.to_string();
+        self
+    }
+
+    /// Adds the database server's error. The caller has removed row values from the text.
+    pub fn with_server_error(mut self, code: impl fmt::Display, message: &str) -> Self {
+        let fields = self.fields_mut();
+        fields.server_code = code.to_string();
+        message.clone_into(&mut fields.server_message);
+        self
+    }
+
+    /// Takes the fields of the failure that this one rewords or wraps, in place of its own.
+    pub fn with_fields_of(mut self, other: &Self) -> Self {
+        if let Some(subject) = &other.subject {
+            self.fields_mut().clone_from(&subject.fields);
+        }
+        self
+    }
+
+    /// Its table, column, position and server error, as far as they are known.
+    pub fn fields(&self) -> ErrorFields {
+        let subject = self.subject.as_ref();
+        subject.map(|subject| subject.fields.clone()).unwrap_or_default()
+    }
+
+    fn fields_mut(&mut self) -> &mut ErrorFields {
+        &mut self.subject.get_or_insert_default().fields
     }
 
     /// Says for how long it had lasted already when it was noticed: for example since when nothing had been heard.
@@ -53,9 +107,15 @@ impl Failure {
         self.lasting
     }
 
-    /// Adds the error that caused it.
+    /// Adds the error that caused it. A failure without fields takes those of a cause that is a failure.
     pub fn with_source(mut self, source: impl Into<Box<dyn StdError + Send + Sync>>) -> Self {
-        self.source = Some(source.into());
+        let source: Box<dyn StdError + Send + Sync> = source.into();
+        if self.subject.is_none()
+            && let Some(cause) = source.downcast_ref::<Self>()
+        {
+            self = self.with_fields_of(cause);
+        }
+        self.source = Some(source);
         self
     }
 
@@ -126,6 +186,30 @@ impl StdError for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fields_pass_through_contexts_and_wrappers() {
+        let code = oms_types::codes::api::INTERNAL;
+        let cause = Failure::new(code, "refused")
+            .with_server_error(1406, "too long")
+            .about_column("c")
+            .context("insert")
+            .of_table(&TableName::new("d", "t"))
+            .at_position("0-1-7");
+        let fields = cause.fields();
+        assert_eq!(
+            [
+                &fields.table,
+                &fields.column,
+                &fields.position,
+                &fields.server_code
+            ],
+            ["t", "c", "0-1-7", "1406"]
+        );
+        let wrapper = Failure::new(code, "outer").with_source(cause);
+        assert_eq!(wrapper.fields(), fields);
+        assert_eq!(wrapper.table(), None, "only `of_table` lets a table be parked");
+    }
 
     #[test]
     fn words_are_put_in_front_once() {

@@ -105,5 +105,6 @@ pub use value::{Value, ValueKind};
 pub use value_rules::{ColumnRule, ValueRules};
 
 pub use oms_types::{
-    ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ProjectId, TRACES, codes,
+    ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ErrorFields, ProjectId, TRACES,
+    codes,
 };

@@ -79,6 +79,7 @@ impl TablePair {
                 codes::dst::COLUMN_MISSING,
                 format!("{} has no column {}", destination.name, missing.join(", ")),
             )
+            .about_column(if let [only] = missing[..] { only } else { "" })
             .of_table(&source.name));
         }
         let key = match source.row_key_columns() {

@@ -54,7 +54,7 @@ pub use drift::{DriftOrigin, DriftPart, TableDrift, table_drift};
 pub use error::SchemaError;
 pub use plan::{
     DeferredPart, DeferredParts, MigrationPlan, ObjectError, ObjectOperation, ObjectRecord, ObjectState,
-    OperationRefused, PlanRequest, PlannedObject, RehearsalPlan, SourceObject, plan,
+    OperationRefused, PlanRequest, PlannedObject, RehearsalPlan, SourceObject, ValueTrial, plan,
 };
 pub use statement::{
     AlterClause, AlterTable, ColumnKey, ColumnPosition, ColumnSpec, CreateTable, CreateTableLike, CreateView,

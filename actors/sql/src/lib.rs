@@ -6,9 +6,11 @@
 mod dialect;
 mod fingerprint;
 mod lexer;
+mod query_log;
 mod quote;
 
 pub use dialect::{CommentSyntax, Dialect};
 pub use fingerprint::{fingerprint, leading_tokens};
 pub use lexer::{LexError, Lexer, Token, TokenKind};
+pub use query_log::{LoggedStatement, LoggedStatements};
 pub use quote::{EscapeMode, quote_identifier, unquote};

@@ -125,13 +125,15 @@ impl FailedChangeSearch<'_> {
         let (Some(origin), Some(pair)) = (&op.origin, pair) else {
             return Ok(Some(failure));
         };
-        let id = origin
-            .id
-            .as_ref()
-            .map(|id| format!("GTID {id}, "))
-            .unwrap_or_default();
-        let description = format!("transaction {} ({id}after {})", origin.number, origin.behind);
-        let failure = failure.context(&description).of_table(&pair.source.name);
+        let (place, position) = match &origin.id {
+            Some(id) => ("GTID", id.to_string()),
+            None => ("after", origin.behind.to_string()),
+        };
+        let description = format!("transaction {} ({place} {position})", origin.number);
+        let failure = without_transaction(failure, origin.number)
+            .context(&description)
+            .at_position(position)
+            .of_table(&pair.source.name);
         let Some((dialect, charsets)) = self.key_format else {
             return Ok(Some(failure));
         };
@@ -147,10 +149,22 @@ impl FailedChangeSearch<'_> {
         let blocker = SyncBlocker::Transaction {
             number: origin.number,
             table: pair.source.name.clone(),
+            keyless: pair.key.is_none(),
             description,
         };
         context.reporter.facts(ReportedFact::Blocked(blocker)).await?;
         Ok(Some(failure))
+    }
+}
+
+/// Removes the lane's own mention of the transaction, so that the message names it once.
+fn without_transaction(failure: Failure, number: u64) -> Failure {
+    let mention = format!("{}: transaction {number}, ending at ", failure.code().title());
+    let text = failure.text();
+    let rest = text.strip_prefix(&mention);
+    match rest.and_then(|rest| rest.split_once(": ")) {
+        Some((_, detail)) => Failure::new(failure.code(), detail).with_fields_of(&failure),
+        None => failure,
     }
 }
 

@@ -223,15 +223,23 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
         p.total_rows = tables.iter().map(total).sum();
         p.objects = tables.iter().filter(|t| t.state == TableState::Finished).count() as u64;
         p.total_objects = tables.len() as u64;
+        let was_retrying = p.retrying.is_some();
         p.work = held_back.is_none().then_some(p.rows.wrapping_add(p.objects));
         p.retrying = importer
             .progress()
             .retrying()
-            .map(|(code, message)| RetriedError { code, message });
+            .map(|(code, message, fields)| RetriedError {
+                code,
+                message,
+                fields: Box::new(fields),
+            });
         p.detail = match held_back.filter(|_| !running.is_empty()) {
             Some(reason) => format!("held back: {reason}"),
             None => running.join(", ") + &left_out_words(left_out),
         };
+        if p.retrying.is_some() != was_retrying {
+            p.retried_at_ms = context.clock.now_ms();
+        }
     });
 }
 
@@ -242,15 +250,22 @@ pub(super) fn verdict(report: &ImportReport) -> Result<String, Failure> {
         .iter()
         .filter_map(|t| t.failure.as_ref().map(|f| (&t.table, f)));
     if let Some((table, first)) = failed.next() {
-        let mut words = format!("{table}: {}", first.detail());
+        let name = format!("{table}: ");
+        let mut words = format!(
+            "{name}{}",
+            first.detail().strip_prefix(&name).unwrap_or(first.detail())
+        );
         let rest: Vec<_> = failed.collect();
         for (table, failure) in rest.iter().take(NAMED - 1) {
+            let failure = failure.to_string().replacen(&format!(": {table}: "), ": ", 1);
             words.push_str(&format!("; {table}: {failure}"));
         }
         if rest.len() >= NAMED {
             words.push_str(&format!("; and {} more tables", rest.len() + 1 - NAMED));
         }
-        return Err(Failure::new(first.code(), words).of_table(table));
+        return Err(Failure::new(first.code(), words)
+            .with_fields_of(first)
+            .of_table(table));
     }
     let rows: u64 = report.tables.iter().map(|t| t.rows).sum();
     let conflicts: u64 = report.tables.iter().map(|t| t.conflicts).sum();

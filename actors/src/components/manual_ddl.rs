@@ -54,6 +54,7 @@ impl DdlHandler for ManualDdl {
         let error = ApplyError::not_followed(ddl);
         let blocker = SyncBlocker::Ddl {
             at: DdlPosition::of(ddl),
+            tables: super::ddl_tables::affected_by(ddl),
             description: error.to_string(),
         };
         self.reporter.facts(ReportedFact::Blocked(blocker)).await?;

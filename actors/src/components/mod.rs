@@ -2,6 +2,7 @@
 
 mod assessment;
 mod continuity;
+mod ddl_tables;
 mod definitions;
 mod failed_change;
 mod followed_log;
@@ -64,7 +65,7 @@ pub use store::{LogReaders, Store, StoreSettings};
 pub(crate) use switchover::{
     CapturedLog, ContinuousVerification, LateSchemaChanges, ObjectKeeper, Switchover, VerificationFactory,
 };
-pub use switchover::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
+pub use switchover::{DatabaseTimings, SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
 pub use table_sync::SkippedChange;
 pub(crate) use table_sync::{
     CopySourceFactory, TableStates, TableSyncSettings, copy_component, edited_objects,

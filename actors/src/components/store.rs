@@ -570,7 +570,11 @@ impl Behavior for Store {
             }
             _ => self.idle.close().await,
         }
-        ended
+        let captured = context.progress.read().0.position;
+        ended.map_err(|failure| match failure.is_transient() || captured.is_empty() {
+            true => failure,
+            false => failure.at_position(captured),
+        })
     }
 
     async fn remove(&self, _: &Context) -> Result<(), Failure> {

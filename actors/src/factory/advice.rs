@@ -41,7 +41,7 @@ fn checked(failure: Failure, refused: &[(&str, String)]) -> Failure {
     }
     let (code, text) = (failure.code(), failure.text());
     let detail = text.strip_prefix(&format!("{}: ", code.title())).unwrap_or(&text);
-    let checked = Failure::new(code, format!("{detail} ({})", notes.join("; ")));
+    let checked = Failure::new(code, format!("{detail} ({})", notes.join("; "))).with_fields_of(&failure);
     failure.table().into_iter().fold(checked, Failure::of_table)
 }
 

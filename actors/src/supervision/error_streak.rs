@@ -17,6 +17,8 @@ pub(super) struct ErrorStreak {
     /// The last of them, in full.
     pub(super) last: Option<String>,
     retrying: Option<RetriedError>,
+    /// The wall-clock times of the first and the last of the errors without a recovery between them.
+    times_ms: (i64, i64),
     /// Of the errors without progress between them: when they began, when the newest came, and which it was.
     lasting: Option<(Instant, Instant, ErrorCode)>,
     /// When the present run began, and from where; none between two runs.
@@ -31,6 +33,7 @@ impl ErrorStreak {
             by_code: BTreeMap::new(),
             last: None,
             retrying: None,
+            times_ms: (0, 0),
             lasting: None,
             run: None,
         }
@@ -45,7 +48,9 @@ impl ErrorStreak {
     }
 
     /// The run has ended with an error.
-    pub(super) fn note(&mut self, error: &Failure, progress: &Progress) {
+    pub(super) fn note(&mut self, error: &Failure, progress: &Progress, now_ms: i64) {
+        let first_ms = self.retrying(progress).map_or(now_ms, |_| self.times_ms.0);
+        self.times_ms = (first_ms, now_ms);
         if self.has_recovered(progress) {
             self.lasting = None;
         }
@@ -69,6 +74,12 @@ impl ErrorStreak {
     /// The last error, unless the component works again.
     pub(super) fn retrying(&self, progress: &Progress) -> Option<RetriedError> {
         self.retrying.clone().filter(|_| !self.has_recovered(progress))
+    }
+
+    /// When the present errors began or, if the component works again, when the last one came.
+    pub(super) fn retried_at_ms(&self, progress: &Progress) -> i64 {
+        self.retrying(progress)
+            .map_or(self.times_ms.1, |_| self.times_ms.0)
     }
 
     /// How long errors have lasted, unless the component works again. A single error has not lasted unless it says so: only its

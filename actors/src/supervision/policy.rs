@@ -70,7 +70,7 @@ impl RestartCounter {
             if self.crashes >= policy.crashes {
                 return RestartDecision::GiveUp(
                     code,
-                    format!("{} times in a row: {}", self.crashes, failure.text()),
+                    format!("{}; {} times in a row", failure.text(), self.crashes),
                 );
             }
             policy.backoff.pause(self.crashes - 1).min(LONGEST_AFTER_CRASH)
@@ -82,7 +82,10 @@ impl RestartCounter {
         };
         // From the first error, not from the start of its run, which may have worked for days.
         if self.since.get_or_insert_with(Instant::now).elapsed() >= policy.window {
-            return RestartDecision::GiveUp(code, format!("gave up after {:?}: {failure}", policy.window));
+            return RestartDecision::GiveUp(
+                code,
+                format!("{}; gave up after {:?}", failure.text(), policy.window),
+            );
         }
         RestartDecision::Restart(pause)
     }

@@ -227,11 +227,13 @@ impl Supervisor {
             | (Phase::Stalled(began, failure), _) => {
                 return self.restart(myself, state, began, &failure).await;
             }
-            (Phase::Confirming(Some((_, fenced))), _) => {
-                (RunState::Failed(fenced.code(), fenced.text()), String::new())
-            }
+            (Phase::Confirming(Some((_, fenced))), _) => (RunState::from(&fenced), String::new()),
             (Phase::Confirming(None), Ok(Some(TaskOutcome::Confirmed(false)))) => (
-                RunState::Failed(codes::apply::FENCED, "assigned elsewhere".to_owned()),
+                RunState::Failed(
+                    codes::apply::FENCED,
+                    "assigned elsewhere".to_owned(),
+                    Box::default(),
+                ),
                 String::new(),
             ),
             // An earlier life of this very owner may have claimed late. Only the metadata knows whether there is a newer one.
@@ -248,7 +250,7 @@ impl Supervisor {
             (Phase::Running(began), Err(failure)) => {
                 return self.restart(myself, state, began, &failure).await;
             }
-            (_, Err(failure)) => (RunState::Failed(failure.code(), failure.text()), String::new()),
+            (_, Err(failure)) => (RunState::from(&failure), String::new()),
             (_, Ok(_)) => (RunState::Stopped, String::new()),
         };
         self.finish(myself, state, last, summary).await
@@ -267,11 +269,19 @@ impl Supervisor {
         }
         match state.restarts.decide(&self.policy, began, failure) {
             RestartDecision::GiveUp(code, text) => {
-                self.finish(myself, state, RunState::Failed(code, text), String::new())
-                    .await
+                self.finish(
+                    myself,
+                    state,
+                    RunState::Failed(code, text, Box::new(failure.fields())),
+                    String::new(),
+                )
+                .await
             }
             RestartDecision::Restart(pause) => {
-                state.errors.note(failure, &self.context.progress.read().0);
+                let now_ms = self.context.clock.now_ms();
+                state
+                    .errors
+                    .note(failure, &self.context.progress.read().0, now_ms);
                 self.context
                     .log
                     .warn(format!("{failure}; trying again in {} ms", pause.as_millis()));
@@ -293,11 +303,11 @@ impl Supervisor {
         let log = &self.context.log;
         let mut reports = true;
         match &last {
-            RunState::Failed(code, message) if code.disposition() == Disposition::Fenced => {
+            RunState::Failed(code, message, _) if code.disposition() == Disposition::Fenced => {
                 log.warn(format!("ended as fenced: {code} {message}"));
                 reports = false;
             }
-            RunState::Failed(code, message) => {
+            RunState::Failed(code, message, _) => {
                 state.errors.count_code(*code);
                 log.error(format!("{code} {message}"));
             }
@@ -346,6 +356,10 @@ impl Supervisor {
                 (last.clone(), None)
             }
             _ => {
+                if progress.retrying.is_none() {
+                    progress.retried_at_ms =
+                        progress.retried_at_ms.max(state.errors.retried_at_ms(&progress));
+                }
                 progress.retrying = progress
                     .retrying
                     .take()

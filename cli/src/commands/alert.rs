@@ -1,12 +1,21 @@
 //! `omsnode alert`.
 
+use std::time::Duration;
+
 use clap::Subcommand;
 use oms_proto::v1::{
     Alert, AlertChannel, AlertChannelKind, AlertChannelRequest, ListAlertChannelsRequest, ListAlertsRequest,
-    PutAlertChannelRequest,
+    PutAlertChannelRequest, SilenceAlertRequest,
 };
 
-use crate::{client::Context, error::CliError, exit::Exit, named::one_of, output::TimeFormatter};
+use crate::{
+    client::Context,
+    error::CliError,
+    exit::Exit,
+    named::one_of,
+    output::{TimeFormatter, timestamp},
+    watch::duration,
+};
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum AlertCommand {
@@ -19,6 +28,14 @@ pub(crate) enum AlertCommand {
         /// Only of this project
         #[arg(long)]
         project: Option<String>,
+    },
+    /// Send no messages about a firing alert for a time
+    Silence {
+        /// The alert's id
+        id: u64,
+        /// For how long, at most 30d; 0 ends the silence
+        #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = duration)]
+        length: Duration,
     },
     /// Where alerts are sent
     Channel {
@@ -67,13 +84,17 @@ pub(crate) enum ChannelCommand {
     },
 }
 
-/// The message, and why it has not reached a channel.
-fn words(alert: &Alert) -> String {
+/// The message, its silence, and why it has not reached a channel.
+fn words(alert: &Alert, now_ms: i64) -> String {
+    let mut message = alert.message.clone();
+    if alert.silenced_until_ms > now_ms {
+        message = format!("{message} Silenced until {}.", timestamp(alert.silenced_until_ms));
+    }
     let failed = alert
         .deliveries
         .iter()
         .filter(|delivery| !delivery.error.is_empty());
-    failed.fold(alert.message.clone(), |text, delivery| {
+    failed.fold(message, |text, delivery| {
         format!("{text} Not sent to {}: {}.", delivery.channel, delivery.error)
     })
 }
@@ -103,7 +124,7 @@ pub(crate) async fn run(command: AlertCommand, context: &Context) -> Result<Exit
                     a.event.clone(),
                     a.subject.clone(),
                     human.ago(a.fired_at_ms),
-                    words(a),
+                    words(a, human.now_ms()),
                 ]
             });
             context.out.list(
@@ -112,6 +133,17 @@ pub(crate) async fn run(command: AlertCommand, context: &Context) -> Result<Exit
                 rows,
                 "there are no alerts",
             )?;
+        }
+        AlertCommand::Silence { id, length } => {
+            let seconds = u64::try_from(length.as_millis().div_ceil(1000)).unwrap_or(u64::MAX);
+            let mut client = context.monitoring().await?;
+            let answer = client.silence_alert(SilenceAlertRequest { id, seconds }).await;
+            let alert = answer.map_err(context.failed())?.into_inner();
+            let outcome = match alert.silenced_until_ms {
+                0 => format!("alert {id} is no longer silenced"),
+                until_ms => format!("alert {id} is silenced until {}", timestamp(until_ms)),
+            };
+            context.out.done(&alert, &outcome)?;
         }
         AlertCommand::Channel { command } => channel(command, context).await?,
     }

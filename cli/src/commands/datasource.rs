@@ -1,25 +1,25 @@
 //! `omsnode datasource`.
 
-use std::path::PathBuf;
-
 use clap::Subcommand;
-use oms_proto::v1::{
-    CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind, DeleteDataSourceRequest,
-    GetDataSourceRequest, ListDataSourcesRequest, SaslMechanism, ServerFacts, TestDataSourceRequest, TlsMode,
-    UpdateDataSourceRequest,
+use oms_proto::{
+    CONNECTION_SETTINGS,
+    v1::{
+        CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind, DeleteDataSourceRequest,
+        GetDataSourceRequest, ListDataSourcesRequest, ServerFacts, SettingType, TestDataSourceRequest,
+        UpdateDataSourceRequest,
+    },
 };
 
 use crate::{
     client::Context,
     confirm::confirm,
-    connection::{ConnectionArgs, certificates, kind_parser, sasl_parser, tls_parser},
+    connection::{ConnectionArgs, kind_parser},
+    connection_flags::ConnectionFlags,
     connection_url::split_host,
     error::CliError,
     exit::Exit,
-    kafka_login::KafkaLoginArgs,
     output::{Table, TimeFormatter, duration_ms},
     password::PasswordArgs,
-    source_settings::SourceSettingArgs,
 };
 
 #[derive(Subcommand, Debug)]
@@ -67,35 +67,12 @@ pub(crate) enum DatasourceCommand {
         /// Name or id
         name: String,
     },
-    /// Change address or account. The new connection is tested first
+    /// Change address or account. An empty text removes a setting. The new connection is tested first
     Update {
         /// Name or id
         name: String,
-        #[arg(long)]
-        host: Option<String>,
-        #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
-        port: Option<u16>,
-        /// Replicas that may be promoted, separated by commas; empty text: none
-        #[arg(long, value_name = "HOST[:PORT],...")]
-        failover_hosts: Option<String>,
-        /// A replica from which full import and verification read; empty text: the primary again
-        #[arg(long, value_name = "HOST[:PORT]")]
-        standby_host: Option<String>,
-        #[arg(long)]
-        user: Option<String>,
-        /// How kafka is told the password
-        #[arg(long, value_parser = sasl_parser())]
-        sasl: Option<SaslMechanism>,
-        /// Encryption of connections
-        #[arg(long, value_parser = tls_parser())]
-        tls: Option<TlsMode>,
-        /// File of PEM certificates that sign the server's; empty text: the usual roots again
-        #[arg(long, value_name = "FILE")]
-        tls_ca: Option<String>,
         #[command(flatten)]
-        kafka: KafkaLoginArgs,
-        #[command(flatten)]
-        settings: SourceSettingArgs,
+        settings: ConnectionFlags<true>,
         #[command(flatten)]
         password: PasswordArgs,
         #[arg(long)]
@@ -127,7 +104,7 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             remarks,
             region,
         } => {
-            let secrets = connection.kafka.secrets(context).await?;
+            let mut secrets = connection.secrets(context).await?;
             let (connection, password) = connection
                 .with_password(url.as_deref(), &password, context)
                 .await?;
@@ -137,8 +114,8 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
                 password,
                 remarks: remarks.unwrap_or_default(),
                 region: region.unwrap_or_default(),
-                tls_key_pem: secrets.tls_key_pem.unwrap_or_default(),
-                registry_password: secrets.registry_password.unwrap_or_default(),
+                tls_key_pem: secrets.remove("tls_key_pem").unwrap_or_default(),
+                registry_password: secrets.remove("registry_password").unwrap_or_default(),
             };
             let mut client = context.data_sources().await?;
             let created = client
@@ -167,9 +144,9 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
                     request.name = name;
                 }
                 url => {
-                    let secrets = connection.kafka.secrets(context).await?;
-                    request.tls_key_pem = secrets.tls_key_pem.unwrap_or_default();
-                    request.registry_password = secrets.registry_password.unwrap_or_default();
+                    let mut secrets = connection.secrets(context).await?;
+                    request.tls_key_pem = secrets.remove("tls_key_pem").unwrap_or_default();
+                    request.registry_password = secrets.remove("registry_password").unwrap_or_default();
                     let (connection, password) = connection
                         .with_password(url.as_deref(), &password, context)
                         .await?;
@@ -239,45 +216,33 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
         }
         DatasourceCommand::Update {
             name,
-            host,
-            port,
-            failover_hosts,
-            standby_host,
-            user,
-            sasl,
-            tls,
-            tls_ca,
-            kafka,
             settings,
             password,
             remarks,
         } => {
-            let (host, port) = match host {
-                Some(host) if host.contains(':') => {
-                    let request = GetDataSourceRequest { name: name.clone() };
-                    let stored = context.data_sources().await?.get_data_source(request).await;
-                    let connection = stored.map_err(context.failed())?.into_inner().connection;
-                    let kind = connection.unwrap_or_default().kind();
-                    let (host, port) = split_host(kind, &host, port).map_err(CliError::Usage)?;
-                    (Some(host), port)
-                }
-                host => (host, port),
-            };
-            let request = UpdateDataSourceRequest {
+            let mut values = settings.values()?;
+            if let Some(host) = values.get("host").filter(|host| host.contains(':')).cloned() {
+                let request = GetDataSourceRequest { name: name.clone() };
+                let stored = context.data_sources().await?.get_data_source(request).await;
+                let connection = stored.map_err(context.failed())?.into_inner().connection;
+                let kind = connection.unwrap_or_default().kind();
+                let port = values.get("port").and_then(|text| text.parse().ok());
+                let (host, port) = split_host(kind, &host, port).map_err(CliError::Usage)?;
+                values.insert("host", host);
+                values.extend(port.map(|port| ("port", port.to_string())));
+            }
+            let mut request = UpdateDataSourceRequest {
                 name,
-                version: 0,
-                host,
-                port: port.map(u32::from),
-                failover_hosts,
-                standby_host,
-                user,
                 password: password.explicit(context).await?,
                 remarks,
-                tls: tls.map(|mode| mode as i32),
-                sasl: sasl.map(|mechanism| mechanism as i32),
-                tls_ca_pem: tls_ca.map(PathBuf::from).map(certificates).transpose()?,
-                ..settings.update(kafka.update(context).await?)
+                ..Default::default()
             };
+            values.extend(settings.secrets(context).await?);
+            for setting in CONNECTION_SETTINGS {
+                if let Some(text) = values.get(setting.name) {
+                    setting.set_in_update(&mut request, text);
+                }
+            }
             let unchanged = UpdateDataSourceRequest {
                 name: request.name.clone(),
                 ..Default::default()
@@ -345,29 +310,14 @@ fn properties(d: &DataSource) -> Table {
     table.property("Id", &d.id);
     table.property("Kind", c.kind().name());
     table.property("Address", format!("{}:{}", c.host, c.port));
-    table.property("Failover hosts", &c.failover_hosts);
-    table.property("Standby", &c.standby_host);
-    table.property("User", &c.user);
-    if c.kind().conventions().sasl && !c.user.is_empty() {
-        table.property("SASL", c.sasl().name());
+    for setting in CONNECTION_SETTINGS {
+        let ([label, _], value) = (setting.label, setting.get(&c));
+        if setting.value_type == SettingType::Pem && !value.is_empty() {
+            table.property(label, "own");
+        } else if !["kind", "host", "port"].contains(&setting.name) {
+            table.property(label, value);
+        }
     }
-    table.property("TLS", c.tls().name());
-    table.property("TLS roots", if c.tls_ca_pem.is_empty() { "" } else { "own" });
-    table.property(
-        "TLS certificate",
-        if c.tls_cert_pem.is_empty() { "" } else { "own" },
-    );
-    table.property("Token endpoint", &c.oauth_token_url);
-    table.property("OAuth scope", &c.oauth_scope);
-    table.property("Registry", &c.registry);
-    table.property("Registry user", &c.registry_user);
-    table.property("Broker version", &c.broker_version);
-    table.property("Capture", if c.capture == 0 { "" } else { c.capture().name() });
-    table.property("Changefeed's Kafka", &c.changefeed_kafka);
-    table.property("Changefeed's topic", &c.changefeed_topic);
-    table.property("TiCDC's time zone", &c.changefeed_time_zone);
-    table.property("ZooKeeper path", &c.zookeeper_path);
-    table.property("Database", &c.database);
     table.property("Region", &d.region);
     table.property("Remarks", &d.remarks);
     if let Some(f) = &d.facts {

@@ -21,6 +21,8 @@ use crate::{
 #[derive(Subcommand, Debug)]
 pub(crate) enum UserCommand {
     /// Create a user. From the first one on, which must be root, every call needs an identity
+    ///
+    /// Without a password option, the password comes from OMSNODE_NEW_PASSWORD, else from a question on the terminal.
     Create {
         /// Letters, digits and _.@-
         name: String,
@@ -62,6 +64,8 @@ pub(crate) enum UserCommand {
         remarks: Option<String>,
     },
     /// Set a password, which lifts its lock and ends the user's logins
+    ///
+    /// Without a password option, the password comes from OMSNODE_NEW_PASSWORD, else from a question on the terminal.
     Password {
         /// The user; without this, you
         name: Option<String>,
@@ -125,7 +129,7 @@ pub(crate) async fn run(command: UserCommand, context: &Context) -> Result<Exit,
             };
             let request = CreateUserRequest {
                 user: Some(user),
-                password: password.required(context).await?,
+                password: password.new_for_user(context).await?,
             };
             let user = client
                 .create_user(request)
@@ -227,7 +231,7 @@ pub(crate) async fn run(command: UserCommand, context: &Context) -> Result<Exit,
             };
             let request = SetPasswordRequest {
                 name: name.unwrap_or_default(),
-                password: password.required(context).await?,
+                password: password.new_for_user(context).await?,
                 old_password,
             };
             let user = client

@@ -77,6 +77,12 @@ impl Bars {
         }
     }
 
+    /// Prints a line above the bars.
+    pub(crate) fn print(&self, line: &str) {
+        // A terminal that is gone takes no bars either.
+        let _ = self.group.println(printable(line));
+    }
+
     /// Replaces the headline.
     pub(crate) fn headline(&mut self, text: &str) {
         self.headline.set_message(printable(text));

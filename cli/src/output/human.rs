@@ -30,6 +30,11 @@ impl TimeFormatter {
         self.now_ms.saturating_sub(by)
     }
 
+    /// The present, in milliseconds since 1970.
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.now_ms
+    }
+
     /// `5m 12s ago`; `-` if it has not happened.
     pub(crate) fn ago(&self, at_ms: i64) -> String {
         if at_ms == 0 {

@@ -4,7 +4,9 @@
 //! error. Colour is used on a terminal only. Text that comes from servers is freed of control
 //! characters before it reaches a terminal.
 
+pub(crate) mod actions;
 mod bars;
+pub(crate) mod health;
 mod human;
 mod table;
 
@@ -147,13 +149,21 @@ impl Output {
 
     /// Says why a command failed, with the code and what to do.
     pub(crate) fn error(&self, error: &CliError) {
+        self.project_error(error, "");
+    }
+
+    /// Like [`Output::error`], with the name of the command's project in the advice.
+    pub(crate) fn project_error(&self, error: &CliError, project: &str) {
         let text = if self.is_json() {
             let mut body = serde_json::Map::new();
             if let Some(code) = error.code() {
                 body.insert("code".to_owned(), code.into());
             }
             body.insert("message".to_owned(), error.to_string().into());
-            if let Some(action) = error.action() {
+            if let Some(fields) = error.info().and_then(|info| info.fields.as_deref()) {
+                body.insert("fields".to_owned(), serde_json::json!(fields));
+            }
+            if let Some(action) = error.action(project) {
                 body.insert("action".to_owned(), action.into());
             }
             serde_json::json!({ "error": body }).to_string()
@@ -163,18 +173,16 @@ impl Output {
             } else {
                 ("", "", "")
             };
+            let (sentence, detail) = error.sentence();
             let mut text = match error.code() {
-                Some(code) => format!(
-                    "{red}error[{code}]{plain}{bold}: {}{plain}",
-                    printable(&error.to_string())
-                ),
-                None => format!(
-                    "{red}error{plain}{bold}: {}{plain}",
-                    printable(&error.to_string())
-                ),
+                Some(code) => format!("{red}error[{code}]{plain}{bold}: {}{plain}", printable(&sentence)),
+                None => format!("{red}error{plain}{bold}: {}{plain}", printable(&sentence)),
             };
-            if let Some(action) = error.action() {
-                text += &format!("\n  what to do: {action}");
+            if !detail.is_empty() {
+                text += &format!("\n  detail: {}", printable(&detail));
+            }
+            if let Some(action) = error.action(project) {
+                text += &format!("\n  what to do: {}", printable(&action));
             }
             if let CliError::ProjectFailed { error, .. } = error
                 && !error.code.is_empty()

@@ -19,9 +19,13 @@ impl CellTint {
     /// The tint of a state's, status' or log level's name.
     pub(crate) fn of(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
-            "running" | "monitoring" | "finished" | "completed" | "converted" | "passed" => Some(Self::Good),
-            "suspend" | "warning" | "warn" | "skipped" | "stopped" | "releasing" => Some(Self::Warn),
-            "failed" | "error" | "not_obtained" | "not_supported" => Some(Self::Bad),
+            "running" | "monitoring" | "finished" | "completed" | "converted" | "passed" | "healthy" => {
+                Some(Self::Good)
+            }
+            "suspend" | "warning" | "warn" | "skipped" | "stopped" | "releasing" | "behind" | "retrying" => {
+                Some(Self::Warn)
+            }
+            "failed" | "error" | "not_obtained" | "not_supported" | "needs_you" => Some(Self::Bad),
             _ => None,
         }
     }

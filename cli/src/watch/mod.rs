@@ -15,7 +15,7 @@ use tokio_stream::StreamExt as _;
 use crate::{client::Context, error::CliError, exit::Exit};
 
 pub(crate) use fresh::follow_resumed;
-pub(crate) use progress::{component_text, retrying_text, step_name};
+pub(crate) use progress::{component_text, step_name};
 pub(crate) use until::Until;
 
 use until::{WatchOutcome, verdict};

@@ -35,7 +35,7 @@ pub(crate) fn component_text(c: &Component) -> String {
 }
 
 /// The error of a step whose component keeps trying again.
-pub(crate) fn retrying_text(p: &StepProgress) -> Option<String> {
+fn retrying_text(p: &StepProgress) -> Option<String> {
     p.retrying
         .as_ref()
         .map(|e| format!("retrying after {} {}", e.code, e.message))
@@ -135,7 +135,10 @@ pub(crate) fn step_text(step: &Step, progress: Option<&StepProgress>, now_ms: i6
         }
         StepState::Failed => {
             if let Some(e) = &step.error {
-                add(&format!("{} {}", e.code, e.message));
+                // The watch ends with the whole error.
+                let title =
+                    oms_types::ErrorCode::find(&e.code).map_or(e.message.as_str(), |code| code.title());
+                add(&format!("{} {title}", e.code));
             }
         }
         _ => add(&step.summary),

@@ -1,7 +1,7 @@
 //! The stop conditions of a watch (`--until`) and its outcome.
 
 use oms_proto::v1::{
-    ErrorInfo, ObjectChange, ObjectChangeState, Project, ProjectState, Step, StepKind, StepState,
+    ErrorInfo, HealthState, ObjectChange, ObjectChangeState, Project, ProjectState, Step, StepKind, StepState,
 };
 use oms_types::codes;
 
@@ -73,7 +73,7 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
             if matches!(
                 step(StepKind::IncrTransfer),
                 Some(StepState::Monitoring | StepState::Finished)
-            ) =>
+            ) && !has_fallen_behind(project) =>
         {
             Some(WatchOutcome::Reached(
                 "incremental synchronization has caught up".to_owned(),
@@ -90,6 +90,19 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
         Until::Monitoring | Until::Finished if state == ProjectState::Finished => Some(ended(until, project)),
         Until::Monitoring | Until::Finished => None,
     }
+}
+
+/// Whether a project that has caught up once no longer keeps up.
+fn has_fallen_behind(project: &Project) -> bool {
+    let own = project
+        .health
+        .as_ref()
+        .filter(|health| health.caused_by.is_empty());
+    own.is_some_and(|health| match health.state() {
+        HealthState::Retrying => true,
+        HealthState::Behind => health.lag_ms.is_some(),
+        _ => false,
+    })
 }
 
 fn addition_failed(change: &ObjectChange) -> WatchOutcome {
@@ -132,9 +145,10 @@ fn verified(project: &Project) -> WatchOutcome {
     match &project.verification {
         Some(result) if !result.consistent => WatchOutcome::Differs,
         Some(result) => WatchOutcome::Reached(format!(
-            "{} in {} are equal on both sides",
+            "{} in {} {} equal on both sides",
             crate::output::amount(result.rows, "row"),
-            crate::output::amount(result.tables, "table")
+            crate::output::amount(result.tables, "table"),
+            if result.rows == 1 { "is" } else { "are" }
         )),
         None => WatchOutcome::Reached("the verification has ended".to_owned()),
     }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use oms_proto::v1::{Project, ProjectSnapshot, StepState};
+use oms_proto::v1::{HealthState, Project, ProjectSnapshot, StepState};
 
 use super::progress::{bar, step_name, step_text, steps};
 use crate::{
     error::CliError,
-    output::{Bars, Output, timestamp},
+    output::{Bars, Output, health, timestamp},
 };
 
 /// Renders the snapshots of a watched project.
@@ -16,6 +16,8 @@ pub(crate) struct WatchView<'a> {
     interval: Duration,
     bars: Option<Bars>,
     last_states: Vec<(String, String)>,
+    last_health: Option<(HealthState, bool)>,
+    last_advice: Vec<String>,
     last_progress_ms: i64,
     lost: bool,
 }
@@ -28,6 +30,8 @@ impl<'a> WatchView<'a> {
             interval,
             bars,
             last_states: Vec::new(),
+            last_health: None,
+            last_advice: Vec::new(),
             last_progress_ms: 0,
             lost: false,
         }
@@ -42,15 +46,39 @@ impl<'a> WatchView<'a> {
         let Some(project) = &snapshot.project else {
             return Ok(());
         };
+        let advice = self.new_advice(project);
         if let Some(bars) = &mut self.bars {
             let drawn: Vec<_> = steps(snapshot)
                 .map(|(step, progress)| bar(step, progress, snapshot.at_ms))
                 .collect();
-            let headline = format!("{}  {}", name(project), project.state().name());
+            let mut headline = format!("{}  {}", name(project), project.state().name());
+            if let Some(judged) = &project.health {
+                headline = format!("{headline}  {}", health::line(judged, snapshot.at_ms));
+            }
+            for line in &advice {
+                bars.print(line);
+            }
             bars.show(&headline, &drawn, self.out.has_colour());
             return Ok(());
         }
-        self.lines(project, snapshot)
+        self.lines(project, snapshot)?;
+        advice.iter().try_for_each(|line| self.out.note(line))
+    }
+
+    /// The failure and the actions of a project that waits for a person, when they have changed. A watch ends with the
+    /// project's own failure, and the line of a step has the error that it retries.
+    fn new_advice(&mut self, project: &Project) -> Vec<String> {
+        let waiting = project.health.as_ref().filter(|judged| match judged.state() {
+            HealthState::NeedsYou => true,
+            HealthState::Failed => !judged.caused_by.is_empty(),
+            _ => false,
+        });
+        let advice = waiting.map(health::advice).unwrap_or_default();
+        if advice == self.last_advice {
+            return Vec::new();
+        }
+        self.last_advice.clone_from(&advice);
+        advice
     }
 
     fn lines(&mut self, project: &Project, snapshot: &ProjectSnapshot) -> Result<(), CliError> {
@@ -81,6 +109,20 @@ impl<'a> WatchView<'a> {
                     step_text(step, progress, snapshot.at_ms)
                 ));
             }
+        }
+        if let Some(judged) = &project.health {
+            let are_stopped = judged.writes_stopped_at_ms != 0;
+            let present = Some((judged.state(), are_stopped));
+            let is_quiet =
+                matches!(judged.state(), HealthState::Healthy | HealthState::Inactive) && !are_stopped;
+            if present != self.last_health || (due && !is_quiet) {
+                lines.push(format!(
+                    "{at}  {:13} {}",
+                    "health",
+                    health::line(judged, snapshot.at_ms)
+                ));
+            }
+            self.last_health = present;
         }
         if due {
             self.last_progress_ms = snapshot.at_ms;

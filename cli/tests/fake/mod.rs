@@ -187,6 +187,12 @@ impl data_source_service_server::DataSourceService for Fake {
     async fn get_grants(&self, _: Request<GetGrantsRequest>) -> Result<Response<GetGrantsResponse>, Status> {
         Err(Status::unimplemented("only the console calls this"))
     }
+    async fn list_connection_settings(
+        &self,
+        _: Request<ListConnectionSettingsRequest>,
+    ) -> Result<Response<ListConnectionSettingsResponse>, Status> {
+        Err(Status::unimplemented("only the console calls this"))
+    }
     async fn create_data_source(
         &self,
         r: Request<CreateDataSourceRequest>,
@@ -335,6 +341,9 @@ impl project_service_server::ProjectService for Fake {
     async fn resume_project(&self, r: Request<ResumeProjectRequest>) -> Result<Response<Project>, Status> {
         self.change("resume", &r.into_inner().project, ProjectState::Running)
     }
+    async fn take_action(&self, _: Request<TakeActionRequest>) -> Result<Response<Project>, Status> {
+        Err(Status::unimplemented("only the console calls this"))
+    }
     async fn release_project(&self, r: Request<ReleaseProjectRequest>) -> Result<Response<Project>, Status> {
         self.change("release", &r.into_inner().project, ProjectState::Releasing)
     }
@@ -377,6 +386,12 @@ impl project_service_server::ProjectService for Fake {
         &self,
         _: Request<ProjectRequest>,
     ) -> Result<Response<oms_proto::v1::ListSkippedChangesResponse>, Status> {
+        Err(Status::unimplemented("tested against real servers"))
+    }
+    async fn list_tables(
+        &self,
+        _: Request<ProjectRequest>,
+    ) -> Result<Response<oms_proto::v1::ListTablesResponse>, Status> {
         Err(Status::unimplemented("tested against real servers"))
     }
     async fn list_conflicts(
@@ -481,6 +496,12 @@ impl project_service_server::ProjectService for Fake {
     ) -> Result<Response<Project>, Status> {
         let r = r.into_inner();
         self.change(r.decision().name(), &r.project, ProjectState::Running)
+    }
+    async fn describe_settings(
+        &self,
+        _: Request<DescribeSettingsRequest>,
+    ) -> Result<Response<DescribeSettingsResponse>, Status> {
+        Err(Status::unimplemented("only the console calls this"))
     }
     async fn set_project(
         &self,

@@ -61,10 +61,10 @@ async fn the_source_does_not_log_as_it_must() {
     // Nothing was begun at the destination.
     let mut there = scenario.destination.client().await.unwrap();
     let databases = there.query_strings("SHOW DATABASES").await.unwrap();
-    assert!(
-        !databases.iter().any(|d| d[0] == "load" || d[0] == "omsnode_meta"),
-        "{databases:?}"
-    );
+    assert!(!databases.iter().any(|d| d[0] == "load"), "{databases:?}");
+    // The rehearsal leaves its database empty.
+    let own = "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'omsnode_meta'";
+    assert_eq!(there.query_count(own).await.unwrap(), 0);
 
     root.query_drop("SET GLOBAL binlog_row_image = 'FULL'")
         .await

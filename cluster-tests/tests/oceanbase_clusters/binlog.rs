@@ -16,7 +16,7 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use super::{assert_item, prechecked, project, proxy::Proxy, service::Service, shell, verified};
 use crate::{
     operations::{sql, until},
-    wording::{BINLOG_SERVICE_HAS, CAPTURE_UNSUPPORTED},
+    wording::{BINLOG_SERVICE_HAS, SETTING_UNSUPPORTED},
 };
 
 const MARKERS: &str = "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON omsnode_meta.* TO oms";
@@ -273,7 +273,7 @@ async fn the_way_to_capture_is_probed_once_and_stays() {
     shell.refused("datasource update src --capture binlog", "OMS-SRC-0033");
     shell.refused(
         "datasource update dst --capture binlog",
-        &format!("mariadb {CAPTURE_UNSUPPORTED}"),
+        &format!("mariadb {SETTING_UNSUPPORTED}"),
     );
     shell.ok(&format!(
         "datasource create unmarked oceanbase://oms@127.0.0.1:{port}"

@@ -22,6 +22,11 @@ const RELEASE_421: Rewrites = &[
 ];
 const RELEASE_432: Rewrites = &[("ADD FULLTEXT", "ADD NO SUCH")];
 const WITHOUT_A_FUNCTION: Rewrites = &[("regexp_like(", "no_such_function(")];
+const WITH_OTHER_VALUES: Rewrites = &[
+    ("'838:59:59'", "'837:59:59'"),
+    ("'9999-12-31'", "'9999-13-31'"),
+    ("DEFAULT 'open'", "DEFAULT 'shut'"),
+];
 
 async fn definition(server: &Server, table: &str) -> String {
     let mut client = server.client().await.unwrap();
@@ -154,6 +159,29 @@ async fn each_release_of_oceanbase_gets_what_it_accepts() {
         &["OMS-SCHEMA-0011", "`shaped`", "`late`.`codes`"],
     );
     assert!(item.skippable);
+
+    let typed = [
+        "DROP TABLE shop.codes",
+        "CREATE TABLE shop.typed (id BIGINT UNSIGNED PRIMARY KEY, took TIME, due DATE, state VARCHAR(9) DEFAULT 'open', \
+         price DECIMAL(65,30), ratio DOUBLE, at TIMESTAMP(6) NULL DEFAULT CURRENT_TIMESTAMP(6), body TEXT, doc JSON)",
+    ];
+    sql(source, &typed).await;
+    let spec = copy(&scenario, "kept", "oms", tenant.port());
+    let item = prechecked(node, spec, KEY, Side::Destination).await;
+    assert_item(&item, PrecheckStatus::Passed, &[]);
+    let proxy = Proxy::before(tenant, WITH_OTHER_VALUES, None).await;
+    let spec = copy(&scenario, "edge", "oms", proxy.port);
+    let item = prechecked(node, spec, KEY, Side::Destination).await;
+    let named = [
+        "OMS-SCHEMA-0012",
+        "`edge`.`typed`.`took`",
+        "`due`",
+        "`state`",
+        "shut",
+    ];
+    assert_item(&item, PrecheckStatus::Failed, &named);
+    assert!(!item.message.contains("`price`"), "{item:#?}");
+    verified(&project("kept"), node).await;
     assert_no_scratch_table(tenant).await;
 }
 

@@ -174,6 +174,35 @@ async fn lag_retries_failures_and_load_raise_alerts_that_resolve() {
     for event in events {
         webhook.hears(event, "firing").await;
     }
+    let retrying = until("the health of a lost destination", async || {
+        Some(shell.json("project show test")["health"].clone()).filter(|health| health["state"] == "retrying")
+    })
+    .await;
+    assert!(retrying["lag_ms"].as_u64().unwrap() > 8_000, "{retrying}");
+    assert!(retrying["since_ms"].as_i64().unwrap() > 0, "{retrying}");
+    assert!(
+        retrying["failure"]["code"]
+            .as_str()
+            .unwrap()
+            .starts_with("OMS-DST-")
+    );
+    assert_eq!(shell.list("project list --health retrying", "projects").len(), 1);
+    assert_eq!(shell.json("project list --health healthy")["total"], 0);
+
+    let delay = || {
+        let mut alerts = shell.list("alert list", "alerts").into_iter();
+        alerts
+            .find(|alert| alert["event"] == "oms_migration_delay")
+            .unwrap()
+    };
+    let first = delay();
+    let silenced = shell.json(&format!("alert silence {} --for 1h", first["id"]));
+    assert!(silenced["silenced_until_ms"].as_i64().unwrap() > first["fired_at_ms"].as_i64().unwrap());
+    shell.refused("alert silence 999", "OMS-API-0002");
+    until("the alert's present lag", async || {
+        (delay()["message"] != first["message"]).then_some(())
+    })
+    .await;
     assert_eq!(shell.json("project diagnose test")["bottleneck"], "destination");
     scenario.destination.restart().await.unwrap();
     shell.ok("parameter set alerts.node_load_seconds= node.memory_percent=100 node.cpu_percent=100 node.disk_percent=100");
@@ -185,6 +214,18 @@ async fn lag_retries_failures_and_load_raise_alerts_that_resolve() {
     let failed = webhook.hears("oms_migration_failed", "firing").await;
     let (code, _) = scenario.project.wait_failed(&scenario.node).await.unwrap();
     assert!(failed["message"].as_str().unwrap().contains(&code), "{failed}");
+    let health = shell.json("project show test")["health"].clone();
+    assert!(
+        health["state"] == "failed" && health["lag_ms"].is_u64(),
+        "{health}"
+    );
+    assert_eq!(health["failure"]["code"], code.as_str());
+    let metrics = get(&scenario.node.address(), "/metrics", None).await.1;
+    assert!(
+        metrics.contains(r#"omsnode_project_health{project="test",state="failed"} 1"#),
+        "{metrics}"
+    );
+    assert!(!shell.refused("project wait test", &code).contains("OMS-API-0004"));
     shell.ok("project set test alert_level=ignore");
     webhook.hears("oms_migration_failed", "resolved").await;
 

@@ -1,6 +1,7 @@
 //! A script that was written for OMS moves a database.
 
-use oms_testbed::Server;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use oms_testbed::{OmsNode, Server};
 use serde_json::{Value, json};
 
 use super::{
@@ -8,10 +9,15 @@ use super::{
     shell::{PASSWORD, Shell},
     shop, sql, until,
 };
+use crate::wording::DID_YOU_MEAN;
 
 struct Script {
     address: String,
     user: &'static str,
+}
+
+fn account(name: &str, server: &Server, password: &str) -> Value {
+    json!({ "name": name, "type": "MYSQL_PUBLIC", "region": "default", "ip": "127.0.0.1", "port": server.port(), "userName": server.oms_user(), "password": password })
 }
 
 impl Script {
@@ -42,9 +48,16 @@ impl Script {
         answer["data"].clone()
     }
 
-    async fn data_source(&self, name: &str, server: &Server) -> Value {
-        let body = json!({ "name": name, "type": "MYSQL_PUBLIC", "region": "default", "ip": "127.0.0.1", "port": server.port(), "userName": server.oms_user(), "password": server.password() });
-        self.data("CreateMySqlDataSource", body).await
+    async fn data_source(&self, name: &str, server: &Server, password: &str) -> Value {
+        self.data("CreateMySqlDataSource", account(name, server, password))
+            .await
+    }
+
+    /// The answer to an action that must fail.
+    async fn refused(&self, action: &str, body: Value) -> Value {
+        let (status, answer) = self.call(action, body).await;
+        assert!(status == 200 && answer["success"] == false, "{action}: {answer}");
+        answer
     }
 
     async fn reaches(&self, id: &Value, status: &str) {
@@ -60,7 +73,14 @@ async fn a_script_moves_a_database_under_the_same_roles() {
     let scenario = shop().await;
     Shell::at(&scenario.node).ok("user create ann --role root");
     let shell = Shell::logged_in(&scenario.node, "ann");
-    shell.ok("user create viewer --role root_viewer");
+    let warned = shell.run("user create viewer --role root_viewer");
+    assert!(warned.status.success() && String::from_utf8_lossy(&warned.stderr).contains("OMSNODE_PASSWORD"));
+    let own = Shell::logged_in(&scenario.node, "ann").with("OMSNODE_NEW_PASSWORD", "another one");
+    let silent = own.run("user create bob --role user");
+    assert!(silent.status.success() && !String::from_utf8_lossy(&silent.stderr).contains("OMSNODE_PASSWORD"));
+    Shell::at(&scenario.node)
+        .with("OMSNODE_PASSWORD", "another one")
+        .ok("login bob");
     let [ann, viewer, stranger] = ["ann", "viewer", "stranger"].map(|user| Script {
         address: scenario.node.address(),
         user,
@@ -68,9 +88,16 @@ async fn a_script_moves_a_database_under_the_same_roles() {
     assert_eq!(stranger.call("ListProjects", json!({})).await.0, 401);
 
     let (source, sink) = (
-        ann.data_source("from", &scenario.source).await,
-        ann.data_source("to", &scenario.destination).await,
+        ann.data_source(
+            "from",
+            &scenario.source,
+            &STANDARD.encode(scenario.source.password()),
+        )
+        .await,
+        ann.data_source("to", &scenario.destination, scenario.destination.password())
+            .await,
     );
+    Box::pin(creates_and_deletes_data_sources(&ann, &scenario.source)).await;
     let (_, listed) = viewer
         .call(
             "ListDataSource",
@@ -90,7 +117,15 @@ async fn a_script_moves_a_database_under_the_same_roles() {
         "commonTransferConfig": { "tableCategory": "ALL" }, "incrTransferConfig": { "recordTypeWhiteList": ["INSERT", "UPDATE", "DELETE"] },
     });
     assert_eq!(viewer.call("CreateProject", request.clone()).await.0, 403);
-    let id = ann.data("CreateProject", request).await;
+    let mut mistyped = request.clone();
+    mistyped["transferMapping"]["databases"][0]["name"] = "shpo".into();
+    let message = ann.refused("CreateProject", mistyped).await["message"].to_string();
+    assert!(message.contains(&format!("{DID_YOU_MEAN} `shop`")), "{message}");
+    let id = ann.data("CreateProject", request.clone()).await;
+    assert_eq!(
+        ann.refused("DeleteDataSource", json!({ "id": source })).await["code"],
+        "OMS-API-0007"
+    );
     let named = || json!({ "id": id });
     ann.data("StartProject", named()).await;
     until("verification", async || {
@@ -127,6 +162,10 @@ async fn a_script_moves_a_database_under_the_same_roles() {
     })
     .await;
 
+    let metric =
+        json!({ "projectId": id, "stepName": "FULL_VERIFIER", "metricType": "FULL_VERIFY_DEST_READ_IOPS" });
+    viewer.data("DescribeProjectStepMetric", metric).await;
+
     let components = viewer.data("DescribeProjectComponents", named()).await;
     for (action, list, config) in [
         (
@@ -145,6 +184,10 @@ async fn a_script_moves_a_database_under_the_same_roles() {
             json!({ "limitator.reviewer.rounds.max": 1 }),
         ),
     ] {
+        for empty in [json!({}), json!({ "source": {}, "sink": null })] {
+            let body = json!({ "key": components[list][0]["name"], "config": empty });
+            assert!(ann.data(action, body).await.is_null());
+        }
         let ticket = ann
             .data(
                 action,
@@ -228,9 +271,116 @@ async fn a_script_moves_a_database_under_the_same_roles() {
             .iter()
             .any(|entry| entry["call"] == "DeleteProject")
     );
+
+    // The destination is now a backup of the source, and a project catches up from its time.
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    sql(
+        &scenario.source,
+        &["INSERT INTO shop.items VALUES (101, 'later')"],
+    )
+    .await;
+    let mut request = request;
+    request["name"] = "later".into();
+    request["enableStructTransfer"] = false.into();
+    request["enableFullTransfer"] = false.into();
+    request["incrTransferConfig"]["startTimestamp"] = now.to_string().into();
+    let later = json!({ "id": ann.data("CreateProject", request).await });
+    ann.data("StartProject", later.clone()).await;
+    assert_eq!(
+        ann.data("DescribeProject", later).await["incrTransferConfig"]["startTimestamp"],
+        now
+    );
+    until("the change since the backup", async || {
+        scenario.assert_equal("shop", &["items"]).await.ok()
+    })
+    .await;
+
     // A page in a browser cannot act with a password that the browser remembers.
     let from_page = http()
         .post(format!("http://{}/api/v2?Action=ListProjects", ann.address))
         .header("origin", "http://example.com");
     assert_eq!(ann.send(from_page).await.0, 403);
+}
+
+async fn creates_and_deletes_data_sources(script: &Script, server: &Server) {
+    // A plain password that is also the Base64 of "secret".
+    let password = "c2VjcmV0";
+    sql(
+        server,
+        &[
+            "CREATE USER plain@'127.0.0.1' IDENTIFIED BY 'c2VjcmV0'",
+            "GRANT SELECT ON shop.* TO plain@'127.0.0.1'",
+        ],
+    )
+    .await;
+    let mut plain = account("plain", server, password);
+    plain["userName"] = "plain".into();
+    let id = script.data("CreateMySqlDataSource", plain).await;
+    script.data("DeleteDataSource", json!({ "id": id })).await;
+    assert_eq!(
+        script.refused("DeleteDataSource", json!({ "id": id })).await["code"],
+        "OMS-API-0002"
+    );
+    script
+        .refused(
+            "CreateMySqlDataSource",
+            account("wrong", server, &STANDARD.encode("wrong")),
+        )
+        .await;
+
+    let primary = account("pair", server, &STANDARD.encode(server.password()));
+    let other = json!({ "master": primary, "slave": account("pair", server, "other") });
+    assert_eq!(
+        script.refused("CreateMySQLMasterSlaveDataSource", other).await["code"],
+        "OMS-API-0001"
+    );
+    let ids = script
+        .data(
+            "CreateMySQLMasterSlaveDataSource",
+            json!({ "master": primary, "slave": primary }),
+        )
+        .await;
+    assert!(ids[0].is_string() && ids[0] == ids[1], "{ids}");
+    script.data("DeleteDataSource", json!({ "id": ids[0] })).await;
+
+    let mut tidb = account("tidb", server, "");
+    tidb["kafkaId"] = "brokers".into();
+    for (action, body, field) in [
+        ("CreateKafkaDataSource", json!({ "name": "brokers" }), "endpoint"),
+        ("CreateTiDBDataSource", tidb, "kafkaTopic"),
+    ] {
+        let message = script.refused(action, body).await["message"].to_string();
+        assert!(message.contains(field), "{message}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_large_bodies_take_bounded_memory() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = OmsNode::start(&dir.path().join("node")).await.unwrap();
+    let body = |item: &str| {
+        format!(
+            r#"{{"tables":[{}{item}]}}"#,
+            format!("{item},").repeat(15_000_000 / (item.len() + 1))
+        )
+    };
+    let table = r#"{"name":"orders_000001","mappedName":"orders_000001","id":null,"whereClause":null,"filterColumns":null}"#;
+    let (valid, dense) = (body(table), body("0"));
+    let url = format!("http://{}/api/v2?Action=ListProjects", node.address());
+    node.reset_peak_memory().unwrap();
+    let before = node.peak_memory().unwrap();
+    let calls = [(&valid, Value::Null), (&dense, json!("OMS-API-0001"))]
+        .into_iter()
+        .cycle()
+        .take(10)
+        .map(|(body, code)| {
+            let sending = http().post(&url).body(body.clone()).send();
+            async move {
+                let answer: Value = sending.await.unwrap().json().await.unwrap();
+                assert_eq!(answer["code"], code, "{answer}");
+            }
+        });
+    futures::future::join_all(calls).await;
+    let grown = node.peak_memory().unwrap().saturating_sub(before);
+    assert!(grown < 300 << 20, "{} MiB", grown >> 20);
 }

@@ -290,6 +290,12 @@ async fn a_value_that_does_not_fit_stops_with_table_key_and_column() {
         .await;
     bed.assert_stops("OMS-DST-0008", &["`t`", "815", "column at:"])
         .await;
+    let error = bed.project.get(&bed.node).await.unwrap().error.unwrap();
+    let fields = error.fields.unwrap();
+    assert_eq!(
+        [&fields.end, &fields.table, &fields.column],
+        ["destination", "t", "at"]
+    );
     set(&format!(
         r#"values.rules=[{rules},{{"type":"timestamptz","action":"clamp"}}]"#
     ));

@@ -10,12 +10,21 @@ const SCHEMA: &str = "
     CREATE UNIQUE INDEX one_open ON invoice (customer) WHERE hashint4(id) > 100;
     CREATE TABLE doc (id int PRIMARY KEY, tenant text);
     CREATE VIEW newest AS SELECT id FROM customer ORDER BY hashint4(id) DESC LIMIT 1;
+    CREATE VIEW ported AS SELECT id FROM customer ORDER BY hashint4(id) LIMIT 1;
+    CREATE VIEW untouched AS SELECT id FROM customer ORDER BY hashint4(id) LIMIT 1;
+    CREATE VIEW shifted AS SELECT id FROM customer;
+    CREATE VIEW hashed AS SELECT id FROM customer;
+    CREATE TABLE line (id int PRIMARY KEY, invoice int CONSTRAINT of_invoice REFERENCES invoice DEFERRABLE INITIALLY DEFERRED,
+        doc int CONSTRAINT of_doc REFERENCES doc DEFERRABLE);
     INSERT INTO customer VALUES (1, 1);
     INSERT INTO invoice VALUES (1, 1);";
 
 const CHANGES: &str = "
     ALTER TABLE invoice DROP CONSTRAINT invoice_customer_fkey, ADD FOREIGN KEY (customer) REFERENCES customer ON DELETE SET NULL;
     ALTER TABLE customer ALTER rank SET DEFAULT 5, DROP CONSTRAINT ranked, ADD UNIQUE (code);
+    CREATE OR REPLACE VIEW shifted AS SELECT id FROM customer WHERE id > 1;
+    CREATE OR REPLACE VIEW hashed AS SELECT id FROM customer WHERE hashint4(id) > 1;
+    CREATE OR REPLACE VIEW ported AS SELECT id FROM customer ORDER BY hashint4(id) LIMIT 2;
     CREATE POLICY own ON doc USING (true);
     CREATE RULE kept AS ON DELETE TO doc DO INSTEAD NOTHING;
     ALTER TABLE doc ENABLE ROW LEVEL SECURITY;";
@@ -29,6 +38,10 @@ async fn changed_constraints_are_applied_and_losses_are_named() {
     );
     bed.at_destination(&all).await;
     bed.migrate("incremental: {ddl: columns}").await;
+    for view in ["ported", "untouched"] {
+        bed.at_destination(&format!("CREATE VIEW shop.{view} AS SELECT 7 AS id"))
+            .await;
+    }
     bed.run(CHANGES).await;
     bed.at_destination("ALTER TABLE shop.invoice ADD CONSTRAINT mine CHECK (id < 1000)")
         .await;
@@ -54,13 +67,22 @@ async fn changed_constraints_are_applied_and_losses_are_named() {
         .collect();
     open.sort_unstable();
     let lost = [
+        "deferred-foreign-keys",
         "policy/public.doc.own",
         "row-security/public.doc",
         "rule/public.doc.kept",
         "unique/public.invoice.one_open",
+        "view/public.hashed",
         "view/public.newest",
+        "view/public.ported",
     ];
     assert!(held.awaits_items && open == lost, "{held:#?}");
+    let grouped = held.items.iter().find(|i| i.name == lost[0]).unwrap();
+    for key in ["line.of_invoice", "line.of_doc"] {
+        assert!(grouped.error.contains(key), "{grouped:#?}");
+    }
+    let views = "SELECT (SELECT COUNT(*) FROM shop.shifted), id FROM shop.ported";
+    assert_eq!(bed.at_destination(views).await, [["0", "7"]]);
 
     assert_eq!(
         bed.at_destination("SELECT DEFAULT(c.rank) FROM shop.customer c")

@@ -4,7 +4,7 @@ use oms_proto::v1::{StepKind, StepState, VerifyProjectRequest, VerifyScope};
 use oms_testbed::{Scenario, Server, ServerKind};
 
 use super::replica_set::{ReplicaSet, address, catch_up, load, more, run, until};
-use crate::wording::{ERRANT_TRANSACTIONS, NOT_A_REPLICA, STANDBY_UNSUPPORTED};
+use crate::wording::{ERRANT_TRANSACTIONS, NOT_A_REPLICA, SETTING_UNSUPPORTED};
 
 async fn notes(server: &Server) -> String {
     let query = "SELECT COALESCE(GROUP_CONCAT(id, '=', v ORDER BY id), '') FROM side.notes";
@@ -163,7 +163,7 @@ async fn refuses_a_standby_with_other_rows(kind: ServerKind) {
         .client(&other.split(' ').collect::<Vec<_>>())
         .unwrap_err()
         .to_string();
-    assert!(refusal.contains(STANDBY_UNSUPPORTED), "{refusal}");
+    assert!(refusal.contains(SETTING_UNSUPPORTED), "{refusal}");
 }
 
 #[tokio::test]

@@ -22,9 +22,10 @@ pub(super) struct Column {
     pub(super) is_key: bool,
 }
 
-/// A table of the database `shop`, without its virtual columns.
+/// A table without its virtual columns.
 #[derive(Clone, Debug)]
 pub(super) struct Table {
+    pub(super) database: &'static str,
     pub(super) name: String,
     pub(super) columns: Vec<Column>,
 }
@@ -119,6 +120,7 @@ impl Cluster {
             is_key: row[2] == "PRI",
         };
         let table = Arc::new(Table {
+            database: "shop",
             name: name.to_owned(),
             columns: client
                 .query_strings(&query)
@@ -184,6 +186,31 @@ impl Cluster {
                 .unwrap()
                 .extend(changes.into_values().map(event));
         }
+    }
+
+    /// Sends what a transaction of a sink looks like: a row of the fence, and the delete of a row from a table. It changes nothing.
+    pub(super) async fn send_marked_delete(&self, component: &str, table: &str, row: Row) {
+        let fence = Arc::new(Table {
+            database: "omsnode_meta",
+            name: "fence_v1".to_owned(),
+            columns: vec![Column {
+                name: "component".to_owned(),
+                data_type: "varbinary".to_owned(),
+                is_key: true,
+            }],
+        });
+        let marker = vec![Some(component.as_bytes().to_vec())];
+        let mut oracle = self.state.oracle.lock().await;
+        let tso = oracle.next();
+        let changes = [(fence, None, Some(marker)), (self.table(table), Some(row), None)];
+        self.events
+            .lock()
+            .unwrap()
+            .extend(changes.map(|(table, before, after)| Event {
+                tso,
+                table,
+                change: Change::Row { before, after },
+            }));
     }
 
     /// Runs a statement that is no change of a table.

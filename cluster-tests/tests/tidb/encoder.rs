@@ -79,7 +79,7 @@ fn batch(events: impl IntoIterator<Item = (Value, Option<Value>)>) -> Message {
 }
 
 fn open_event(event: &Event, old_values: bool) -> (Value, Option<Value>) {
-    let mut key = json!({"ts": event.tso, "scm": "shop", "tbl": event.table.name, "t": 1});
+    let mut key = json!({"ts": event.tso, "scm": event.table.database, "tbl": event.table.name, "t": 1});
     let (before, after) = match &event.change {
         Change::Ddl(statement) => {
             key["t"] = 2.into();
@@ -145,7 +145,8 @@ fn canal(fields: Value) -> Message {
 
 fn canal_event(event: &Event) -> Message {
     let table = &*event.table;
-    let mut fields = json!({"database": "shop", "table": table.name, "_tidb": {"commitTs": event.tso}});
+    let mut fields =
+        json!({"database": table.database, "table": table.name, "_tidb": {"commitTs": event.tso}});
     let (before, after) = match &event.change {
         Change::Ddl(statement) => {
             (fields["isDdl"], fields["type"], fields["sql"]) =

@@ -173,6 +173,26 @@ async fn switch_over_and_write(bed: &Bed) {
     assert!(given.unwrap() >= CEILING);
     back.wait_caught_up(&bed.node).await.unwrap();
     assert_equal(&bed.tidb, &bed.destination, &TABLES).await;
+
+    // Of two writes at TiDB, the one without the reverse project's marker raises the alert.
+    let component = format!("{}.incr-sync", back.get(&bed.node).await.unwrap().id);
+    let order = vec![Some(b"1".to_vec()), None];
+    bed.tidb.send_marked_delete(&component, "orders", order).await;
+    for statement in [
+        "UPDATE accounts SET balance = 1",
+        "UPDATE accounts SET balance = 0",
+    ] {
+        bed.tidb.commit(&[statement]).await;
+    }
+    until("the alert", async || {
+        let alerts = bed.omsnode("alert list --output json").unwrap();
+        (alerts.contains("oms_old_database_written") && alerts.contains("`shop`.`accounts`")).then_some(())
+    })
+    .await;
+    let mut switchovers = bed.project.get(&bed.node).await.unwrap().switchovers;
+    let watch = switchovers.pop().unwrap().source_watch.unwrap();
+    assert!(watch.written.len() == 1 && watch.gap.is_none(), "{watch:#?}");
+    bed.omsnode("project switchover clear test").unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,14 +1,16 @@
 import { Role, type User } from "@api/access_pb";
-import { lazy, Suspense, useEffect, type ReactNode } from "react";
+import { lazy, Suspense, useEffect, useState, type ReactNode } from "react";
+import { Button } from "react-aria-components";
 import { Link, Redirect, Route, Switch, useLocation } from "wouter";
 import { access } from "./api/clients";
 import { useIsAnonymous, useMay } from "./api/identity";
 import icon from "./icon.svg";
 import { Alerts } from "./pages/Alerts";
+import { ApiKeys } from "./pages/ApiKeys";
 import { Audit } from "./pages/Audit";
 import { ClusterPage } from "./pages/cluster/ClusterPage";
 import { DataSources } from "./pages/data-sources/DataSources";
-import { Overview } from "./pages/Overview";
+import { Overview } from "./pages/overview/Overview";
 import { Parameters } from "./pages/Parameters";
 import { Tickets } from "./pages/Tickets";
 import { SetPassword, Users } from "./pages/Users";
@@ -17,10 +19,12 @@ import { label } from "./text/labels";
 import { t } from "./text/translate";
 import { Action } from "./ui/Action";
 import { Empty, Page } from "./ui/Layout";
+import { Notifications } from "./ui/Notifications";
 import { PreferenceButtons } from "./ui/PreferenceButtons";
 
 const NewProject = lazy(() => import("./pages/new-project/NewProject"));
 const ProjectPage = lazy(() => import("./pages/project/ProjectPage"));
+const Templates = lazy(() => import("./pages/Templates"));
 
 /** Loading the page anew drops all that the user has seen. */
 async function logOut(): Promise<void> {
@@ -33,33 +37,44 @@ async function logOut(): Promise<void> {
 export function Shell({ user, lostAt }: { user: User; lostAt?: number }): ReactNode {
   const [path] = useLocation();
   useEffect(() => void window.scrollTo(0, 0), [path]);
+  const [isMenuOpen, setMenuOpen] = useState(false);
   const oversees = useMay("oversee");
   const isAnonymous = useIsAnonymous();
   const links: [string, string, boolean][] = [
     ["/", t("Overview"), true],
     ["/data-sources", t("Data sources"), true],
+    ["/templates", t("Templates"), true],
     ["/cluster", t("Cluster"), true],
     ["/alerts", t("Alerts"), true],
     ["/tickets", t("Tickets"), true],
     ["/users", t("Users"), oversees],
+    ["/api-keys", t("API keys"), !isAnonymous],
     ["/audit", t("Audit"), oversees],
     ["/parameters", t("Parameters"), true],
   ];
   return (
     <div className="shell">
-      <header>
+      <header data-open={isMenuOpen}>
         <a className="skip" href="#content">
           {t("Skip to the content")}
         </a>
         <div className="brand">
           <img src={icon} alt="" width={26} height={26} />
           omsnode
+          <Button className="menu" aria-expanded={isMenuOpen} onPress={() => setMenuOpen(!isMenuOpen)}>
+            {t("Menu")}
+          </Button>
         </div>
         <nav aria-label={t("Pages")}>
           {links.map(
             ([to, name, isShown]) =>
               isShown && (
-                <Link key={to} href={to} aria-current={path === to ? "page" : undefined}>
+                <Link
+                  key={to}
+                  href={to}
+                  aria-current={path === to ? "page" : undefined}
+                  onClick={() => setMenuOpen(false)}
+                >
                   {name}
                 </Link>
               ),
@@ -105,6 +120,8 @@ export function Shell({ user, lostAt }: { user: User; lostAt?: number }): ReactN
             <Route path="/projects/:id/:view?">
               {({ id, view }) => <ProjectPage key={id} id={id} view={view ?? ""} />}
             </Route>
+            <Route path="/templates" component={Templates} />
+            <Route path="/api-keys" component={ApiKeys} />
             <Route path="/cluster" component={ClusterPage} />
             <Route path="/alerts" component={Alerts} />
             <Route path="/tickets" component={Tickets} />
@@ -119,6 +136,7 @@ export function Shell({ user, lostAt }: { user: User; lostAt?: number }): ReactN
           </Switch>
         </Suspense>
       </main>
+      <Notifications />
     </div>
   );
 }

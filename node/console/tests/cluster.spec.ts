@@ -29,7 +29,7 @@ test("a failover and the loss of the node are seen", async ({ page, context }) =
   await inspect(page, "tickets");
 
   await open(page, "Overview");
-  await expect(row(page, "Running").first()).toBeVisible();
+  await expect(row(page, "Incremental synchronization").first()).toBeVisible();
   process.kill(Number(env.OWNER_PID), "SIGKILL");
   await expect(page.getByText("The connection to this node is lost.")).toBeVisible();
   await inspect(page, "lost");

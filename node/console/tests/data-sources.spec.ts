@@ -37,7 +37,9 @@ test("the forms of TiDB and HBase send what these take", async ({ page }) => {
 
   await fill(dialog, { Kind: "TiDB" });
   await expect(field("Port")).toHaveValue("4000");
-  await expect(field("Kafka that TiCDC writes to")).toHaveValue("");
+  await expect(field("Changefeed's Kafka")).toHaveValue("");
+  await expect(field("Changefeed's topic")).toHaveCount(0);
+  await expect(field("Standby")).toHaveCount(0);
   await fill(dialog, { Host: "127.0.0.1", Port: env.PORT, User: "oms", Password: env.PASSWORD });
   await button(dialog, "Test connection").click();
   await expect(dialog).toContainText("not tidb");
@@ -46,7 +48,7 @@ test("the forms of TiDB and HBase send what these take", async ({ page }) => {
   await expect(field("Port")).toHaveValue("2181");
   await expect(field("Password")).toHaveCount(0);
   await expect(field("TLS")).toHaveCount(0);
-  await fill(dialog, { "ZooKeeper quorum": "127.0.0.1", Port: env.PORT, "Path in ZooKeeper": "/hbase-unsecure" });
+  await fill(dialog, { Host: "127.0.0.1", Port: env.PORT, "ZooKeeper path": "/hbase-unsecure" });
   const sent = page.waitForRequest(/TestDataSource/);
   await button(dialog, "Test connection").click();
   expect((await sent).postDataBuffer()?.toString("latin1")).toContain("/hbase-unsecure");

@@ -8,9 +8,9 @@ test("a project to Kafka is made", async ({ page }) => {
     Kind: "Kafka",
     Host: env.BROKERS,
     TLS: "Required, with a checked certificate",
-    "CA certificates in PEM (optional)": env.CA,
-    "Client certificate in PEM (optional)": env.CERTIFICATE,
-    "Private key in PEM": env.KEY,
+    "TLS roots": env.CA,
+    "TLS certificate": env.CERTIFICATE,
+    "TLS key": env.KEY,
   });
   await fill(page, { "Project name": "events", Source: "src (MariaDB)", Destination: "brokers (Kafka)" });
   await expect(page.getByLabel("Verification: compare")).not.toBeChecked();
@@ -26,7 +26,8 @@ test("a project to Kafka is made", async ({ page }) => {
   await expect(region(page, "The project as YAML")).toContainText("compression: lz4");
   await inspect(page, "new-review-kafka");
   await button(page, "Create and start").click();
-  await expect(row(page, "Incremental synchronization")).toContainText("Caught up");
+  await expect(row(page, "Full migration")).toContainText("Finished");
+  await expect(page.getByText("Healthy", { exact: true })).toBeVisible();
   await expect(row(page, "Full migration")).toContainText("100");
   await open(page, "Settings");
   await expect(region(page, "The project as YAML")).toContainText("destination: brokers");

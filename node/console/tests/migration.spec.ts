@@ -139,6 +139,10 @@ test("a project is made, and is verified", async ({ page }) => {
   await expect(page.getByLabel("DDL of the source").locator("option:checked")).toHaveText("Replicate");
   await expect(page.getByLabel("After an error of one table").locator("option:checked")).toHaveText(/^Park/);
   await fill(page, { "After an error of one table": "Stop", "Throttle in rows/s": "500", "Alert level": "High" });
+  const more = region(page, "More options");
+  await more.locator("summary", { hasText: "Incremental synchronization" }).click();
+  await act(row(more, "incremental.retention_hours"), "Edit", { "Log retention in hours": "36" });
+  await expect(row(more, "incremental.retention_hours")).toContainText("36");
   await inspect(page, "new-options");
   await page.getByRole("link", { name: "Continue" }).click();
   await page.reload();
@@ -150,9 +154,15 @@ test("a project is made, and is verified", async ({ page }) => {
 
   const assessment = region(page, "Assessment");
   await fill(assessment, { "Expected copy rate in MB/s": "25" });
+  await assessment.getByLabel("Slow or general log").setInputFiles({
+    name: "general.log",
+    mimeType: "text/plain",
+    buffer: Buffer.from("\t\t 9 Init DB\tshop\n\t\t 9 Query\tCALL from_the_log()\n"),
+  });
   await button(assessment, "Assess").click();
   await expect(row(assessment, "LOG_RETENTION")).toContainText("25000 kB/s", { timeout: 120_000 });
   await expect(row(assessment, "DB_TABLE_EMPTY")).toContainText("`shop`.`orders`");
+  await expect(assessment).toContainText("CALL from_the_log()");
   const download = page.waitForEvent("download");
   await button(assessment, "Download the report").click();
   expect(readFileSync(await (await download).path(), "utf8")).toContain("LOG_RETENTION");
@@ -183,11 +193,11 @@ test("a project is made, and is verified", async ({ page }) => {
   expect(fromYaml.databases[0].tables).toHaveLength(3);
 
   await expect(failure(page)).toContainText("OMS-IMPORT-0001");
-  await button(failure(page), "Resume").click();
-  await expect(page.getByRole("dialog")).toContainText("`shop`.`orders`");
+  await button(failure(page), "Keep the rows").click();
+  await expect(page.getByRole("dialog")).toContainText("Tables without a key are emptied");
   await button(page.getByRole("dialog"), "Close").click();
   expect(sql("DESTINATION", "SELECT note FROM shop.orders")).toBe("foreign");
-  await act(failure(page), "Resume", { confirm });
+  await act(failure(page), "Keep the rows", { confirm });
 
   await expect(row(page, "shop.orders")).toContainText(/Finished\s*3,000/);
   sql("SOURCE", "UPDATE shop.orders SET note = 'second' WHERE id <= 77");
@@ -196,8 +206,8 @@ test("a project is made, and is verified", async ({ page }) => {
   await open(page, "Summary");
   await expect(page.getByText("Equal", { exact: true })).toBeVisible();
   await expect(page.locator("canvas")).toHaveCount(2);
-  await fill(page, { Range: "1 hr" });
-  await expect(page).toHaveURL(/hours=1/);
+  await fill(page, { Range: "15 min" });
+  await expect(page).toHaveURL(/hours=0.25/);
   await expect(page.locator("canvas")).toHaveCount(2);
   await inspect(page, "project-summary");
   expect(sql("DESTINATION", "SELECT count(*) FROM shop.no")).toBe("10");
@@ -211,12 +221,28 @@ test("a project is made, and is verified", async ({ page }) => {
     await expect(main(page)).toContainText(shows, { ignoreCase: true });
     await inspect(page, `project-${view.toLowerCase()}`);
   }
-  await act(
-    main(page),
-    "Change a setting",
-    { Setting: "full.max_rows_per_second", Value: "" },
-    "full.max_rows_per_second",
-  );
+  const setting = (key: string) => row(region(page, "Options"), key);
+  const yaml = region(page, "The project as YAML");
+  const dialog = page.getByRole("dialog");
+  await expect(yaml).toContainText("retention_hours: 36");
+  await act(setting("full.max_rows_per_second"), "Edit", { "Limit in rows/s": "" }, "full.max_rows_per_second");
+  await expect(yaml).not.toContainText("max_rows_per_second");
+  await act(setting("verify.recheck_rounds"), "Edit", { "Re-checks": "19" }, "verify.recheck_rounds");
+  await act(setting("verify.concurrency"), "Edit", { Speed: "Fast" }, "with the next verification");
+  await expect(yaml).toContainText(/verify:\s+concurrency: fast\s+recheck_rounds: 19/);
+  await button(setting("incremental.scan_keyless_tables"), "Edit").click();
+  await dialog.getByLabel("Scan tables without a key").check();
+  await button(dialog, "Edit").click();
+  await expect(dialog).toContainText("restarts from its checkpoint");
+  await button(dialog, "Close").click();
+  await expect(setting("incremental.scan_keyless_tables")).toContainText("Turned on");
+  await button(setting("incremental.lanes"), "Edit").click();
+  await fill(dialog, { Lanes: "500" });
+  await button(dialog, "Edit").click();
+  await expect(dialog.getByRole("alert")).toContainText("OMS-API-0001");
+  await button(dialog, "Close").click();
+  await expect(setting("full.on_existing_rows")).toContainText("Before the start");
+  await expect(button(setting("full.on_existing_rows"), "Edit")).toHaveCount(0);
 });
 
 test("a difference is shown and repaired", async ({ page }) => {
@@ -238,10 +264,10 @@ test("a failure shows its cause and its way out", async ({ page }) => {
   sql("SOURCE", "INSERT INTO shop.orders VALUES (9000, 'new')");
   await expect(row(region(page, "Projects"), NAME)).toContainText("OMS-APPLY-0002");
   await expect(row(region(page, "Projects"), NAME)).toContainText("Expired");
-  await expect(region(page, "Open alerts")).toContainText("Firing");
+  await expect(region(page, "Open alerts")).toContainText(NAME);
   await inspect(page, "overview");
   await region(page, "Projects").getByRole("link", { name: NAME }).click();
-  await expect(failure(page)).toContainText(/What to do:.*9000/);
+  await expect(failure(page)).toContainText("9000");
   await inspect(page, "project-failed");
   await act(failure(page), "Resume in safe mode", { confirm });
   await arrives("SELECT note FROM shop.orders WHERE id = 9000", "new");
@@ -272,7 +298,7 @@ test("the cluster is operated", async ({ page }) => {
   await expect(row(page, "login.session_hours")).toContainText("37");
   await inspect(page, "parameters");
   await open(page, "Audit");
-  await expect(row(page, "RecopyTables").first()).toContainText("ann");
+  await expect(row(page, "RecopyTables").first()).toContainText(new RegExp(`ann.*project="${NAME}"`));
   await inspect(page, "audit");
   await button(page, "中文").click();
   await open(page, "概览");
@@ -322,7 +348,6 @@ test("the applications switch over", async ({ page }) => {
   await inspect(page, "switchover-plan");
   await act(main(page), "Start switchover", {
     "Why is no reverse synchronization needed?": "rows are filtered",
-    confirm,
   });
   await expect(row(page, "Stop writes at the source")).toContainText("Needs you");
   await inspect(page, "switchover-checklist");
@@ -334,6 +359,7 @@ test("the applications switch over", async ({ page }) => {
   await act(main(page), "Writes have stopped", { confirm });
   // seekdb has no events.
   await expect(row(page, "Create the remaining objects")).toContainText("Needs you");
+  await expect(page.locator(".write-stop").getByRole("timer")).toHaveText(/^\d+:\d\d$/);
   await act(main(page), "I have done all of these", { confirm });
   await expect(main(page)).toContainText("The switchover is done");
   await expect(main(page)).toContainText(/Write stop\s*\d/);

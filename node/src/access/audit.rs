@@ -12,7 +12,7 @@ use crate::metadata::Metadata;
 /// How long a call waits for its entry to be stored.
 const STORING: Duration = Duration::from_secs(2);
 /// Fields whose values are left out. Statements may hold passwords and rows.
-const HIDDEN: [&str; 11] = [
+const HIDDEN: [&str; 12] = [
     "password",
     "old_password",
     "secret",
@@ -24,6 +24,7 @@ const HIDDEN: [&str; 11] = [
     "oauth_token_url",
     "registry_password",
     "statements",
+    "query_log",
 ];
 /// Bytes of a request's description after which no further field is added.
 const ENOUGH: usize = 1_000;
@@ -93,18 +94,13 @@ impl<'m> CallAudit<'m> {
 
 /// The fields of the request in a gRPC body that are set, without secrets; `None` for a dry run.
 pub(super) fn describe(service: &str, method: &str, body: &[u8]) -> Option<String> {
-    static POOL: OnceLock<DescriptorPool> = OnceLock::new();
-    let pool = POOL.get_or_init(|| DescriptorPool::decode(oms_proto::DESCRIPTORS).unwrap_or_default());
-    let method = pool
-        .get_service_by_name(service)
-        .and_then(|service| service.methods().find(|known| known.name() == method));
     // A flag and a length, then the message.
     let message = body
         .split_first_chunk::<5>()
         .and_then(|([_, length @ ..], rest)| rest.get(..u32::from_be_bytes(*length) as usize));
-    let Some(request) = method
+    let Some(request) = input_of(service, method)
         .zip(message)
-        .and_then(|(method, message)| DynamicMessage::decode(method.input(), message).ok())
+        .and_then(|(input, message)| DynamicMessage::decode(input, message).ok())
     else {
         return Some("(cannot be decoded)".to_owned());
     };
@@ -114,6 +110,15 @@ pub(super) fn describe(service: &str, method: &str, body: &[u8]) -> Option<Strin
     let mut text = String::new();
     fields(&request, "", &mut text);
     Some(text.trim_start().to_owned())
+}
+
+/// The type of a call's request.
+pub(super) fn input_of(service: &str, method: &str) -> Option<prost_reflect::MessageDescriptor> {
+    static POOL: OnceLock<DescriptorPool> = OnceLock::new();
+    let pool = POOL.get_or_init(|| DescriptorPool::decode(oms_proto::DESCRIPTORS).unwrap_or_default());
+    let service = pool.get_service_by_name(service)?;
+    let found = service.methods().find(|known| known.name() == method);
+    found.map(|method| method.input())
 }
 
 fn fields(message: &DynamicMessage, prefix: &str, text: &mut String) {

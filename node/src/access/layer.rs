@@ -18,6 +18,7 @@ use super::{
 };
 use crate::{
     api::{Backend, MAX_MESSAGE, status},
+    request_body,
     trust::ConnectionOrigin,
 };
 
@@ -97,22 +98,27 @@ async fn admit(
                 .await?
         }
     };
-    let (body, described) = match effect {
-        CallEffect::Changes => {
-            let bytes = to_bytes(body, MAX_MESSAGE + 5).await;
-            let bytes = bytes.map_err(|e| {
+    let (bytes, _slot) = match head.extensions.get::<Principal>() {
+        // The request that this call serves holds a slot already, and must not wait for a second one.
+        Some(_) => {
+            let bytes = to_bytes(body, MAX_MESSAGE + 5).await.map_err(|e| {
                 Failure::new(
                     codes::api::INVALID_ARGUMENT,
                     format!("the request cannot be read: {e}"),
                 )
             })?;
-            (
-                Body::from(bytes.clone()),
-                audit::describe(service, method, &bytes),
-            )
+            (bytes, None)
         }
-        CallEffect::Reads | CallEffect::ReadsLocally => (body, None),
+        None => request_body::read(body, MAX_MESSAGE + 5).await?,
     };
+    if let Some(input) = audit::input_of(service, method) {
+        request_body::check_grpc(&input, &bytes)?;
+    }
+    let described = match effect {
+        CallEffect::Changes => audit::describe(service, method, &bytes),
+        CallEffect::Reads | CallEffect::ReadsLocally => None,
+    };
+    let body = Body::from(bytes);
     let entry = described.map(|request| CallAudit::of(&backend.metadata, &principal, method, request));
     let role = principal.user.role();
     let response = if who.roles().contains(&role) {

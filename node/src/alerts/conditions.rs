@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_core::{ComponentKind, ErrorCode};
 use oms_meta::{AlertThresholds, ClusterView, Liveness, MetaState, Parameter};
 use oms_proto::{
-    meta::{ComponentRecord, Desired, ProjectRecord},
+    meta::{ComponentRecord, Desired},
     v1::{
-        Alert, AlertLevel, Component, ComponentState, NodeLoad, NodeState, Project, ProjectState, StepKind,
-        StepProgress, StepState, TableState, TicketKind,
+        Alert, AlertLevel, ComponentState, NodeLoad, NodeState, Project, ProjectState, StepProgress,
+        TicketKind,
     },
 };
+
+use crate::health::{self, Cause, Finding, ProgressByComponent};
 
 /// Log that a source may keep for a paused project without an alert.
 const PAUSED_LOG_BYTES: u64 = 1 << 30;
@@ -42,9 +43,35 @@ struct Subject<'a> {
     level: AlertLevel,
 }
 
+impl Subject<'_> {
+    /// A component of this project.
+    fn component(&self, kind: &str) -> Self {
+        Self {
+            id: format!("{}.{kind}", self.id),
+            name: format!("{}.{kind}", self.name),
+            project: self.project,
+            level: self.level,
+        }
+    }
+
+    /// The same at the level high, for what harms the application whatever the project's level.
+    fn urgent(&self) -> Self {
+        Self {
+            id: self.id.clone(),
+            name: self.name.clone(),
+            project: self.project,
+            level: AlertLevel::High,
+        }
+    }
+}
+
 impl AlertConditions {
-    /// `components`: those that run, as their nodes show them.
-    pub(super) fn of(state: &MetaState, view: &ClusterView, components: &[Component], now_ms: i64) -> Self {
+    pub(super) fn of(
+        state: &MetaState,
+        view: &ClusterView,
+        progress: &ProgressByComponent,
+        now_ms: i64,
+    ) -> Self {
         let mut all = Self::default();
         all.of_nodes(state, view, now_ms);
         for (record, project) in state
@@ -70,26 +97,24 @@ impl AlertConditions {
                 project: &project.id,
                 level,
             };
-            all.of_project(&subject, project, spec.publishes(), thresholds);
-            all.of_old_database(&subject, project, thresholds);
+            let findings = health::findings(state, record, progress, now_ms);
+            for finding in &findings {
+                all.of_finding(&subject, finding, spec.publishes(), thresholds);
+            }
+            all.of_stopped_writes(state, &subject, project, &findings);
+            if project.verification.is_none() {
+                // A repair voids the result. Only a verification that finds both ends equal resolves the alert.
+                all.unseen
+                    .insert(format!("oms_verification_differences/{}", subject.id));
+            }
             for component in record
                 .components
                 .iter()
                 .filter(|c| matches!(c.state(), ComponentState::Running | ComponentState::Assigned))
             {
-                let subject = Subject {
-                    id: format!("{}.{}", subject.id, component.kind),
-                    name: format!("{}.{}", subject.name, component.kind),
-                    ..subject
-                };
-                match components
-                    .iter()
-                    .find(|shown| shown.id == subject.id)
-                    .and_then(|shown| shown.progress.as_ref())
-                {
-                    Some(progress) => {
-                        all.of_component(state, (&subject, thresholds), (record, component), progress)
-                    }
+                let subject = subject.component(&component.kind);
+                match progress.get(&subject.id) {
+                    Some(p) => all.of_component(state, (&subject, thresholds), (project, component), p),
                     None => drop(all.unseen.insert(subject.id)),
                 }
             }
@@ -191,153 +216,131 @@ impl AlertConditions {
         }
     }
 
-    fn of_tables(&mut self, subject: &Subject<'_>, project: &Project) {
-        if matches!(project.state(), ProjectState::Releasing | ProjectState::Released) {
-            return;
-        }
-        let in_state = |state: TableState| -> Vec<String> {
-            let tables = project
-                .table_states
-                .iter()
-                .filter(|status| status.state() == state);
-            let causes = tables.filter_map(|status| status.table.as_ref().zip(status.error.as_ref()));
-            causes
-                .map(|(name, error)| format!("{}.{} ({})", name.database, name.table, error.code))
-                .collect()
-        };
-        let new = project
-            .new_tables
-            .iter()
-            .map(|name| format!("{}.{}", name.database, name.table));
-        let conditions = [
-            (
-                "oms_table_parked",
-                "Tables are parked and not replicated",
-                in_state(TableState::Parked),
-                "`omsnode project show` has the causes",
-            ),
-            (
-                "oms_table_incomplete",
-                "Changes of these tables were skipped",
-                in_state(TableState::Incomplete),
-                "`omsnode project skipped-changes` has their keys",
-            ),
-            (
-                "oms_table_not_replicated",
-                "New tables are not replicated",
-                new.collect(),
-                "`omsnode project objects add` adds them",
-            ),
-        ];
-        for (event, what, tables, advice) in conditions {
-            if !tables.is_empty() {
-                let message = format!("{what}: {}. {advice}.", oms_core::listed(&tables));
-                self.add(event, subject, (0, None), message);
-            }
-        }
-    }
-
-    /// What the watch of a switchover has found. Lost writes are urgent at any level of the project.
-    fn of_old_database(&mut self, subject: &Subject<'_>, project: &Project, thresholds: AlertThresholds) {
-        let Some(watch) = project.switchovers.last().and_then(|s| s.source_watch.as_ref()) else {
-            return;
-        };
-        let tables: Vec<String> = watch
-            .written
-            .iter()
-            .map(|written| written.table.clone())
-            .collect();
-        if !tables.is_empty() {
-            let urgent = Subject {
-                id: subject.id.clone(),
-                name: subject.name.clone(),
-                project: subject.project,
-                level: AlertLevel::High,
-            };
-            let message = format!(
-                "Others have written the old database after the switchover, and that is not replicated: {}. Stop the writer, and run `omsnode project switchover clear`.",
-                oms_core::listed(&tables)
-            );
-            self.add("oms_old_database_written", &urgent, (0, None), message);
-        }
-        let (error, timing) = match (&watch.gap, &watch.failure) {
-            (Some(gap), _) => (gap, (0, None)),
-            (None, Some(failure)) => (failure, (thresholds.failed_ms, Some(failure.failed_at_ms))),
-            (None, None) => return,
-        };
-        let message = format!(
-            "Writes at the old database may go unseen after {}. `omsnode project show` has the details.",
-            titled(&error.code)
-        );
-        self.add("oms_old_database_unwatched", subject, timing, message);
-    }
-
-    fn of_project(
+    /// The alert of a finding of the project's health. No message has an error's text, which may hold a row's key.
+    fn of_finding(
         &mut self,
         subject: &Subject<'_>,
-        project: &Project,
+        finding: &Finding,
         publishes: bool,
         thresholds: AlertThresholds,
     ) {
-        if project.state() == ProjectState::Failed {
-            let (event, error) = (
-                if publishes {
-                    "oms_sync_failed"
+        const AT_ONCE: (u64, Option<i64>) = (0, None);
+        const DETAILS: &str = "`omsnode project show` has the details.";
+        let lasting = (
+            thresholds.failed_ms,
+            Some(finding.since_ms).filter(|at_ms| *at_ms > 0),
+        );
+        let summary = finding.summary.en.as_str();
+        let (failed, delay) = if publishes {
+            ("oms_sync_failed", "oms_sync_delay")
+        } else {
+            ("oms_migration_failed", "oms_migration_delay")
+        };
+        match &finding.cause {
+            Cause::Failed => {
+                let message = format!("The project has failed with {}. {DETAILS}", finding.titled_code());
+                self.add(failed, subject, lasting, message);
+            }
+            Cause::SwitchoverWaits => {
+                let message = format!("{summary} `omsnode project switchover show` has the details.");
+                self.add("oms_switchover_waiting", subject, lasting, message);
+            }
+            Cause::OldDatabaseWritten => {
+                let message =
+                    format!("{summary} Stop the writer, and run `omsnode project switchover clear`.");
+                self.add("oms_old_database_written", &subject.urgent(), AT_ONCE, message);
+            }
+            Cause::OldDatabaseGap | Cause::OldDatabaseUnwatched => {
+                let timing = if finding.cause == Cause::OldDatabaseGap {
+                    AT_ONCE
                 } else {
-                    "oms_migration_failed"
-                },
-                project.error.clone().unwrap_or_default(),
-            );
-            // Its text may hold a row's key, and channels are outside.
-            let message = format!(
-                "The project has failed with {}. `omsnode project show` has the details.",
-                titled(&error.code)
-            );
-            self.add(
-                event,
+                    lasting
+                };
+                let message = format!("{summary} The cause is {}. {DETAILS}", finding.titled_code());
+                self.add("oms_old_database_unwatched", subject, timing, message);
+            }
+            Cause::TablesParked => {
+                let message = format!("{summary} `omsnode project show` has the causes.");
+                self.add("oms_table_parked", subject, AT_ONCE, message);
+            }
+            Cause::TablesIncomplete => {
+                let message = format!("{summary} `omsnode project skipped-changes` has their keys.");
+                self.add("oms_table_incomplete", subject, AT_ONCE, message);
+            }
+            Cause::TablesNotReplicated => {
+                let message = format!("{summary} `omsnode project objects add` adds them.");
+                self.add("oms_table_not_replicated", subject, AT_ONCE, message);
+            }
+            Cause::Differences => self.add(
+                "oms_verification_differences",
                 subject,
-                (
-                    thresholds.failed_ms,
-                    Some(error.failed_at_ms).filter(|at| *at > 0),
-                ),
-                message,
-            );
+                AT_ONCE,
+                summary.to_owned(),
+            ),
+            Cause::Retrying(kind) => {
+                let message = format!("It keeps retrying after {}.", finding.titled_code());
+                self.add(
+                    "oms_component_retrying",
+                    &subject.component(kind),
+                    lasting,
+                    message,
+                );
+            }
+            Cause::Behind { lag_ms, caught_up } if *caught_up && *lag_ms > thresholds.delay_ms => {
+                let message = format!("{summary} `omsnode project diagnose` says why.");
+                self.add(delay, &subject.component("incr-sync"), AT_ONCE, message);
+            }
+            Cause::LagUnknown => {
+                self.unseen.insert(format!("{delay}/{}.incr-sync", subject.id));
+            }
+            Cause::AdditionFailed => {
+                let message = format!("{summary} The cause is {}. {DETAILS}", finding.titled_code());
+                self.add("oms_addition_failed", subject, lasting, message);
+            }
+            // A release has its ticket, and a node its own alert.
+            Cause::ReleaseRetries | Cause::Unobserved | Cause::Behind { .. } => {}
         }
-        self.of_tables(subject, project);
-        if let Some(found) = project.verification.filter(|found| !found.consistent) {
-            let message = format!(
-                "Verification {} found differences: rows only at the source {}, only at the destination {}, different {}; tables that failed {}.",
-                found.run, found.source_only, found.destination_only, found.mismatched, found.failed_tables
-            );
-            self.add("oms_verification_differences", subject, (0, None), message);
-        } else if project.verification.is_none()
-            && project
-                .steps
-                .iter()
-                .any(|step| step.kind() == StepKind::FullVerifier && step.state() == StepState::Running)
-        {
-            // A run that has not ended clears nothing.
-            self.unseen
-                .insert(format!("oms_verification_differences/{}", subject.id));
-        }
+    }
+
+    /// Applications are down, so this fires at the level high, and at once if the switchover cannot go on by itself.
+    fn of_stopped_writes(
+        &mut self,
+        state: &MetaState,
+        subject: &Subject<'_>,
+        project: &Project,
+        findings: &[Finding],
+    ) {
+        let Some(since_ms) = health::writes_stopped_at_ms(project) else {
+            return;
+        };
+        let obstacle = findings
+            .iter()
+            .find(|finding| matches!(finding.cause, Cause::Failed | Cause::SwitchoverWaits));
+        let (after_ms, why) = match obstacle {
+            Some(finding) => (0, finding.summary.en.as_str()),
+            None => (
+                state
+                    .alert_thresholds(AlertLevel::High)
+                    .map_or(0, |high| high.failed_ms),
+                "The switchover is running.",
+            ),
+        };
+        let message = format!("Writes are stopped. {why} `omsnode project switchover show` has the details.");
+        self.add(
+            "oms_writes_stopped",
+            &subject.urgent(),
+            (after_ms, Some(since_ms)),
+            message,
+        );
     }
 
     fn of_component(
         &mut self,
         state: &MetaState,
         (subject, thresholds): (&Subject<'_>, AlertThresholds),
-        (record, component): (&ProjectRecord, &ComponentRecord),
+        (project, component): (&Project, &ComponentRecord),
         p: &StepProgress,
     ) {
-        let Some(project) = &record.public else { return };
-        if let Some(error) = &p.retrying {
-            self.add(
-                "oms_component_retrying",
-                subject,
-                (thresholds.failed_ms, None),
-                format!("It keeps retrying after {}.", titled(&error.code)),
-            );
-        }
         if component.desired() != Desired::Run && component.state() == ComponentState::Running {
             let message = format!(
                 "The project is {}, and this component has not stopped on node {}.",
@@ -351,59 +354,12 @@ impl AlertConditions {
                 message,
             );
         }
-        if component.kind == ComponentKind::IncrSync.as_str()
-            && project
-                .steps
-                .iter()
-                .any(|step| step.state() == StepState::Monitoring)
-        {
-            let event = if project.spec.as_ref().is_some_and(|spec| spec.publishes()) {
-                "oms_sync_delay"
-            } else {
-                "oms_migration_delay"
-            };
-            match p.lag_ms {
-                Some(lag_ms) if lag_ms > thresholds.delay_ms => {
-                    self.add(
-                        event,
-                        subject,
-                        (0, None),
-                        format!(
-                            "It is {} s behind the source. `omsnode project diagnose` says why.",
-                            lag_ms / 1_000
-                        ),
-                    );
-                }
-                Some(_) => {}
-                None => drop(self.unseen.insert(format!("{event}/{}", subject.id))),
-            }
-        }
-        // The shares of the time, and of the bytes, for which the source keeps its log.
-        let behind_ms = p.lag_ms.unwrap_or_default();
-        let shares = [
-            p.kept_ms.map(|kept| (behind_ms, behind_ms.saturating_add(kept))),
-            p.retained_bytes.zip(p.retained_limit_bytes),
-        ];
-        let used = shares
-            .into_iter()
-            .flatten()
-            .map(|(used, all)| used.saturating_mul(100).checked_div(all).unwrap_or(100))
-            .max();
+        let used = health::retention_used_percent(p);
         if let Some(percent) = used.filter(|percent| *percent >= state.parameter(Parameter::LogUsedPercent)) {
             let message = format!(
                 "{percent} % of the source's log retention is used by changes that are still needed. Raise the retention, or let the project catch up."
             );
-            self.add(
-                "oms_source_log_expiring",
-                &Subject {
-                    id: subject.id.clone(),
-                    name: subject.name.clone(),
-                    project: subject.project,
-                    level: AlertLevel::High,
-                },
-                (0, None),
-                message,
-            );
+            self.add("oms_source_log_expiring", &subject.urgent(), (0, None), message);
         }
     }
 
@@ -458,10 +414,6 @@ impl AlertConditions {
     }
 }
 
-fn titled(code: &str) -> String {
-    ErrorCode::find(code).map_or_else(|| code.to_owned(), |known| format!("{code} ({})", known.title()))
-}
-
 /// The resources of which it uses more than the parameters allow, in words.
 fn over_limits(state: &MetaState, load: NodeLoad) -> String {
     let disk = load
@@ -486,8 +438,11 @@ fn over_limits(state: &MetaState, load: NodeLoad) -> String {
 mod tests {
     use oms_meta::NodeView;
     use oms_proto::{
-        meta::{NodeRecord, State},
-        v1::{ErrorInfo, KafkaOptions, ProjectSpec, Step},
+        meta::{NodeRecord, ProjectRecord, State},
+        v1::{
+            ErrorInfo, KafkaOptions, ProjectSpec, Step, StepKind, StepState, SwitchStep, SwitchStepKind,
+            SwitchStepState, Switchover, SwitchoverState,
+        },
     };
     use prost::Message as _;
 
@@ -542,14 +497,10 @@ mod tests {
         .unwrap();
         assert!(
             level == AlertLevel::Ignore
-                || AlertConditions::of(&state, &ClusterView::default(), &[], 0)
+                || AlertConditions::of(&state, &ClusterView::default(), &ProgressByComponent::new(), 0)
                     .is_unseen("oms_migration_delay/p_1.incr-sync")
         );
-        let shown = [Component {
-            id: "p_1.incr-sync".into(),
-            progress: Some(progress),
-            ..Default::default()
-        }];
+        let shown = ProgressByComponent::from([("p_1.incr-sync".to_owned(), progress)]);
         AlertConditions::of(&state, &ClusterView::default(), &shown, 0)
             .found
             .into_iter()
@@ -600,6 +551,26 @@ mod tests {
                 (Some(6), Some(10))),
             ["oms_source_log_expiring"]
         );
+    }
+
+    #[test]
+    fn a_waiting_switchover_raises_an_alert_for_its_stopped_writes() {
+        let waits = |writes_stopped_at_ms| {
+            events(AlertLevel::Low, false, |p, _, _| {
+                p.switchovers.push(Switchover {
+                    state: SwitchoverState::Running as i32,
+                    writes_stopped_at_ms,
+                    steps: vec![SwitchStep {
+                        kind: SwitchStepKind::Objects as i32,
+                        state: SwitchStepState::NeedsUser as i32,
+                        ..Default::default()
+                    }],
+                    ..Default::default()
+                });
+            })
+        };
+        assert_eq!(waits(0), ["oms_switchover_waiting"]);
+        assert_eq!(waits(1), ["oms_switchover_waiting", "oms_writes_stopped"]);
     }
 
     #[test]
@@ -661,7 +632,12 @@ mod tests {
             (3, seen(Liveness::Lost { for_ms: 1 }, 99)),
         ]
         .into();
-        let all = AlertConditions::of(&state, &ClusterView { me: 1, nodes }, &[], 0);
+        let all = AlertConditions::of(
+            &state,
+            &ClusterView { me: 1, nodes },
+            &ProgressByComponent::new(),
+            0,
+        );
         assert_eq!(
             all.found.iter().map(|c| c.key.as_str()).collect::<Vec<_>>(),
             ["oms_host_threshold/node 2", "oms_host_down/node 3"]

@@ -64,6 +64,7 @@ fn due(state: &MetaState, channel: &AlertChannel, now_ms: i64) -> Vec<(Alert, i6
             .find(|delivery| delivery.channel == channel.name);
         let told = last.filter(|last| last.error.is_empty() && last.state == alert.state);
         let is_due = match (alert.state(), told) {
+            (AlertState::Firing, _) if now_ms < alert.silenced_until_ms => false,
             (AlertState::Firing, told) => {
                 told.is_none_or(|told| now_ms >= told.at_ms.saturating_add_unsigned(repeat_ms))
             }
@@ -131,7 +132,7 @@ async fn send(backend: Backend, record: AlertChannelRecord, alerts: Vec<(Alert, 
 #[cfg(test)]
 mod tests {
     use oms_meta::command;
-    use oms_proto::meta::AlertRecord;
+    use oms_proto::{meta::AlertRecord, v1::SilenceAlertRequest};
 
     use super::*;
 
@@ -177,6 +178,11 @@ mod tests {
         assert_eq!(after(noted(&[1], &[], ""), 3), "");
         assert_eq!(after(None, 180_002), "");
         assert_eq!(after(None, 180_003), "firing");
+        let silence = |seconds| Some(Change::SilenceAlert(SilenceAlertRequest { id: 1, seconds }));
+        assert_eq!(after(silence(60), 180_003), "");
+        assert_eq!(after(None, 240_003), "firing");
+        assert_eq!(after(silence(0), 180_003), "firing");
+        assert_eq!(after(silence(u64::MAX), 180_003), "firing");
         assert_eq!(after(Some(Change::ResolveAlert(1)), 180_004), "resolved");
         assert_eq!(after(noted(&[], &[1], ""), 180_005), "");
         assert_eq!(after(None, 999_000), "");

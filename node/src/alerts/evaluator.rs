@@ -2,25 +2,26 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures::future::join_all;
 use oms_meta::{MetaState, operation};
 use oms_proto::{
     Feature,
-    meta::{AlertRecord, change_operations::Change},
-    v1::ComponentState,
+    meta::{AlertRecord, ProjectRecord, UpdateAlerts, change_operations::Change},
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{conditions::AlertConditions, retained_logs::RetainedLogs};
-use crate::api::Backend;
+use crate::{api::Backend, health};
 
 const EVERY: Duration = Duration::from_secs(2);
+/// Between two updates of the messages of firing alerts: each is a write to the metadata.
+const UPDATE_EVERY: Duration = Duration::from_secs(10);
 
 /// Runs until cancelled. A new leader keeps the alerts that fire, and times the other conditions anew.
 pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
     let mut since: BTreeMap<String, i64> = BTreeMap::new();
     let mut retained_logs = RetainedLogs::default();
+    let mut updated = Instant::now();
     let evaluating = async {
         loop {
             tokio::time::sleep(EVERY).await;
@@ -36,7 +37,14 @@ pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
             let retained = retained_logs.measure(&backend, &state).await;
             let mut conditions = conditions(&backend, &state).await;
             conditions.of_retained_logs(&state, &retained);
-            for change in changes(&state, conditions, &mut since, backend.metadata.now_ms()) {
+            let mut update = None;
+            if updated.elapsed() >= UPDATE_EVERY {
+                updated = Instant::now();
+                update = message_update(&state, &conditions);
+            }
+            let mut due = changes(&state, conditions, &mut since, backend.metadata.now_ms());
+            due.extend(update);
+            for change in due {
                 if let Err(failure) = backend.metadata.propose(operation(change)).await {
                     tracing::debug!("alerts are not up to date: {failure}");
                     break;
@@ -48,23 +56,32 @@ pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
 }
 
 async fn conditions(backend: &Backend, state: &MetaState) -> AlertConditions {
-    let all = state
-        .projects()
-        .flat_map(|record| record.components.iter().map(move |component| (record, component)));
-    let running = all.filter(|(_, component)| component.state() == ComponentState::Running);
-    let components: Vec<_> =
-        join_all(running.map(|(record, component)| backend.observer.component(record, component)))
-            .await
-            .into_iter()
-            .flatten()
-            .collect();
+    let records: Vec<&ProjectRecord> = state.projects().collect();
+    let progress = health::observe(&backend.observer, &records).await;
     let mut view = backend
         .liveness
         .view(state.nodes().map(|node| node.id), Instant::now());
     if let Some(own) = view.nodes.get_mut(&view.me) {
         own.load = Some(backend.monitor.load());
     }
-    AlertConditions::of(state, &view, &components, backend.metadata.now_ms())
+    AlertConditions::of(state, &view, &progress, backend.metadata.now_ms())
+}
+
+/// Brings the messages of firing alerts up to date, if any differs.
+fn message_update(state: &MetaState, conditions: &AlertConditions) -> Option<Change> {
+    // One key may be found more than once; the first is the one that fired.
+    let mut by_key: BTreeMap<&str, &str> = BTreeMap::new();
+    for found in &conditions.found {
+        by_key
+            .entry(found.key.as_str())
+            .or_insert(found.alert.message.as_str());
+    }
+    let messages: Vec<_> = by_key
+        .into_iter()
+        .filter_map(|(key, message)| state.alert_update(key, message))
+        .collect();
+    let is_wanted = !messages.is_empty() && state.supports(Feature::AlertUpdates);
+    is_wanted.then_some(Change::UpdateAlerts(UpdateAlerts { messages }))
 }
 
 /// `since` has the time at which each condition was first seen.

@@ -2,7 +2,10 @@
 
 use oms_connector::DataSource;
 use oms_core::{Failure, ObjectType, codes};
-use oms_proto::v1::{CatalogEntry, ListCatalogResponse};
+use oms_proto::{
+    did_you_mean,
+    v1::{CatalogEntry, ListCatalogResponse},
+};
 
 /// The databases of a source, or with a name the tables and views of one.
 pub(super) async fn list(source: &DataSource, database: &str) -> Result<ListCatalogResponse, Failure> {
@@ -17,10 +20,11 @@ pub(super) async fn list(source: &DataSource, database: &str) -> Result<ListCata
         return Ok(listed);
     }
     let objects = catalog.objects(&[database.to_owned()]).await?.remove(database);
-    let objects = objects.ok_or_else(|| {
-        let words = format!("database {database:?} does not exist, or the account does not see it");
-        Failure::new(codes::api::NOT_FOUND, words)
-    })?;
+    let Some(objects) = objects else {
+        let hint = suggest_databases(source, &[database.to_owned()]).await;
+        let words = format!("database {database:?} does not exist, or the account does not see it{hint}");
+        return Err(Failure::new(codes::api::NOT_FOUND, words));
+    };
     listed
         .objects
         .extend(objects.into_iter().map(|object| CatalogEntry {
@@ -31,4 +35,15 @@ pub(super) async fn list(source: &DataSource, database: &str) -> Result<ListCata
         }));
     listed.objects.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(listed)
+}
+
+/// Suggestions to append to a message about databases that the source lacks; empty if no name is near.
+pub(super) async fn suggest_databases(source: &DataSource, missing: &[String]) -> String {
+    if missing.is_empty() {
+        return String::new();
+    }
+    // The caller's error stands without a suggestion.
+    let present = source.user_databases().await.unwrap_or_default();
+    let hint = |name: &String| did_you_mean(name, present.iter().map(String::as_str));
+    missing.iter().take(3).map(hint).collect()
 }

@@ -6,12 +6,13 @@ use oms_connector::Credentials;
 use oms_core::{Failure, Secret, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{
-    Feature, did_you_mean,
+    CONNECTION_SETTINGS, ConnectionSetting, Feature, did_you_mean,
     meta::{CreateDataSource, DataSourceRecord, DeleteDataSource, UpdateDataSource},
     v1::{
         Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
         DeleteDataSourceRequest, DeleteDataSourceResponse, GetDataSourceRequest, GetGrantsRequest,
-        GetGrantsResponse, ListCatalogRequest, ListCatalogResponse, ListDataSourcesRequest,
+        GetGrantsResponse, KindSettings, ListCatalogRequest, ListCatalogResponse,
+        ListConnectionSettingsRequest, ListConnectionSettingsResponse, ListDataSourcesRequest,
         ListDataSourcesResponse, ServerFacts, TestDataSourceRequest, TestDataSourceResponse,
         UpdateDataSourceRequest, data_source_service_server::DataSourceService,
     },
@@ -60,13 +61,9 @@ impl DataSourceApi {
         connection: &Connection,
         mut credentials: Credentials,
     ) -> Result<ServerFacts, Failure> {
-        if let Some(setting) = connection.misplaced_setting() {
-            let words = format!(
-                "{setting}: {} does not take it; leave it out",
-                connection.kind().name()
-            );
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
-        }
+        connection
+            .check_settings()
+            .map_err(|words| Failure::new(codes::api::INVALID_ARGUMENT, words))?;
         if !connection.changefeed_kafka.is_empty() {
             // Only one that the caller sees: its login is used on the caller's behalf.
             credentials.changefeed = changefeed_login(&*self.0.visible().await?, &self.0.vault, connection)?;
@@ -130,47 +127,17 @@ impl DataSourceApi {
         let old = self.0.data_source(&state, &request.name)?;
         let mut data_source = old.record;
         let mut connection = data_source.connection.clone().unwrap_or_default();
-        let replace = |slot: &mut String, new: Option<String>| {
-            if let Some(new) = new {
-                *slot = new;
-            }
-        };
-        replace(&mut connection.host, request.host);
-        replace(&mut connection.failover_hosts, request.failover_hosts);
-        replace(&mut connection.standby_host, request.standby_host);
-        replace(&mut connection.zookeeper_path, request.zookeeper_path);
-        if request.changefeed_kafka.as_ref().is_some_and(String::is_empty) {
-            connection.changefeed_topic.clear();
-            connection.changefeed_time_zone.clear();
+        connection.apply(&request);
+        if let Some(remarks) = request.remarks {
+            data_source.remarks = remarks;
         }
-        replace(&mut connection.changefeed_kafka, request.changefeed_kafka);
-        replace(&mut connection.changefeed_topic, request.changefeed_topic);
-        replace(&mut connection.changefeed_time_zone, request.changefeed_time_zone);
-        replace(&mut connection.user, request.user);
-        replace(&mut connection.tls_ca_pem, request.tls_ca_pem);
-        replace(&mut connection.tls_cert_pem, request.tls_cert_pem);
-        replace(&mut connection.oauth_token_url, request.oauth_token_url);
-        replace(&mut connection.oauth_scope, request.oauth_scope);
-        replace(&mut connection.registry, request.registry);
-        replace(&mut connection.registry_user, request.registry_user);
-        replace(&mut data_source.remarks, request.remarks);
-        if let Some(port) = request.port {
-            connection.port = port;
-        }
-        if let Some(tls) = request.tls {
-            connection.tls = tls;
-        }
-        if let Some(sasl) = request.sasl {
-            connection.sasl = sasl;
-        }
-        if let Some(capture) = request.capture {
-            connection.capture = capture;
-        }
+        let has_password =
+            ConnectionSetting::named("password").is_none_or(|s| s.belongs_to(connection.kind()));
         let (has_key, has_login) = (
             !connection.tls_cert_pem.is_empty(),
             !connection.registry_user.is_empty(),
         );
-        let keeps_secret = request.password.is_none()
+        let keeps_secret = (has_password && request.password.is_none())
             || (has_key && request.tls_key_pem.is_none())
             || (has_login && request.registry_password.is_none());
         let secret = |new: Option<String>, old: Secret, is_used: bool| {
@@ -243,6 +210,16 @@ pub(crate) fn find(state: &MetaState, name: &str) -> Result<DataSource, Failure>
                 format!("data source {name:?} does not exist{hint}"),
             )
         })
+}
+
+fn kind_settings(kind: DataSourceKind) -> KindSettings {
+    let settings = CONNECTION_SETTINGS
+        .iter()
+        .filter(|setting| setting.belongs_to(kind));
+    KindSettings {
+        kind: kind.name().to_owned(),
+        settings: settings.map(|setting| setting.descriptor(kind)).collect(),
+    }
 }
 
 fn credentials(password: String, tls_key: String, registry_password: String) -> Credentials {
@@ -337,6 +314,18 @@ impl DataSourceService for DataSourceApi {
         request: Request<GetGrantsRequest>,
     ) -> Result<Response<GetGrantsResponse>, Status> {
         answer(grants::statements(request.into_inner()))
+    }
+
+    async fn list_connection_settings(
+        &self,
+        _: Request<ListConnectionSettingsRequest>,
+    ) -> Result<Response<ListConnectionSettingsResponse>, Status> {
+        let kinds = DataSourceKind::NAMES
+            .iter()
+            .filter_map(|name| DataSourceKind::from_name(name))
+            .map(kind_settings)
+            .collect();
+        Ok(Response::new(ListConnectionSettingsResponse { kinds }))
     }
 
     async fn get_data_source(

@@ -44,6 +44,7 @@ use oms_proto::{
 };
 use operations::OperationsApi;
 use project::ProjectApi;
+pub(crate) use project::admits;
 use token::TokenApi;
 use tonic::{Request, Status, service::Routes};
 

@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{
         Alert, AlertChannel, AlertChannelRequest, AlertLevel, AlertState, DeleteAlertChannelResponse,
         Diagnosis, GetHistoryRequest, History, ListAlertChannelsRequest, ListAlertChannelsResponse,
-        ListAlertsRequest, ListAlertsResponse, ProjectRequest, PutAlertChannelRequest,
+        ListAlertsRequest, ListAlertsResponse, ProjectRequest, PutAlertChannelRequest, SilenceAlertRequest,
         monitoring_service_server::MonitoringService,
     },
 };
@@ -41,6 +41,29 @@ impl MonitoringApi {
         Ok(ListAlertsResponse {
             alerts: alerts.cloned().collect(),
         })
+    }
+
+    /// An alert that the caller sees.
+    async fn alert(&self, id: u64) -> Result<Alert, Failure> {
+        let (caller, state) = (Principal::current()?, self.0.visible().await?);
+        let found = state
+            .alerts()
+            .find(|alert| alert.id == id && sees(&caller, &state, &alert.project));
+        found.cloned().ok_or_else(|| {
+            Failure::new(
+                codes::api::NOT_FOUND,
+                format!("alert {id} does not exist; `omsnode alert list` shows those that fire"),
+            )
+        })
+    }
+
+    async fn silence(&self, r: SilenceAlertRequest) -> Result<Alert, Failure> {
+        let id = self.alert(r.id).await?.id;
+        self.0
+            .metadata
+            .propose(operation(Change::SilenceAlert(r)))
+            .await?;
+        self.alert(id).await
     }
 
     async fn channel(&self, name: &str) -> Result<AlertChannelRecord, Failure> {
@@ -103,6 +126,10 @@ impl MonitoringService for MonitoringApi {
         request: Request<ListAlertsRequest>,
     ) -> Result<Response<ListAlertsResponse>, Status> {
         answer(self.alerts(request.into_inner()).await)
+    }
+
+    async fn silence_alert(&self, request: Request<SilenceAlertRequest>) -> Result<Response<Alert>, Status> {
+        answer(self.silence(request.into_inner()).await)
     }
 
     async fn put_alert_channel(

@@ -1,6 +1,6 @@
 //! The gRPC operations service: the audit log, tickets and cluster parameters.
 
-use oms_core::{ErrorCode, Failure, codes};
+use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState, VisibilityScope, operation};
 use oms_proto::{
     meta::{ChangeProject, ProjectChange, change_operations::Change},
@@ -191,18 +191,7 @@ impl OperationsService for OperationsApi {
         &self,
         request: Request<GetErrorExplanationRequest>,
     ) -> Result<Response<ErrorExplanation>, Status> {
-        let code = request.into_inner().code;
-        let explanation = ErrorCode::find(&code).map(|code| ErrorExplanation {
-            title: code.title().to_owned(),
-            cause: code.cause().to_owned(),
-            action: code.action().to_owned(),
-        });
-        answer(explanation.ok_or_else(|| {
-            Failure::new(
-                codes::api::NOT_FOUND,
-                format!("{code:?} is no error code of this release"),
-            )
-        }))
+        answer(crate::failure_report::explain(request.into_inner()))
     }
 
     async fn create_label(

@@ -1,5 +1,6 @@
 //! The gRPC project service. Lifecycle calls are handled here, the others in the submodules.
 
+mod admission;
 mod assess;
 mod assessment_page;
 mod changes;
@@ -7,15 +8,22 @@ mod conflicts;
 mod create;
 mod ddl;
 mod failed_change;
+mod positions;
 mod preview;
 mod preview_messages;
+mod query_log;
 mod recopy;
 mod repair_scope;
 mod results;
 mod setting;
+mod setting_form;
+mod setting_labels;
 mod several;
 mod switchover;
+mod tables;
+mod take_action;
 mod watch;
+mod write_stop;
 
 use std::pin::Pin;
 
@@ -44,6 +52,7 @@ use oms_proto::{
 };
 use tonic::{Request, Response, Status};
 
+pub(crate) use self::admission::admits;
 use super::{Backend, status};
 
 type Streaming<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -68,6 +77,7 @@ fn public(record: &ProjectRecord) -> Result<Project, Failure> {
     record
         .public
         .clone()
+        .map(positions::readable)
         .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the project's record is empty"))
 }
 
@@ -89,7 +99,15 @@ fn refuse_unsupported(
 
 impl ProjectApi {
     async fn get(&self, name: &str) -> Result<Project, Failure> {
-        public(find(&*self.0.visible().await?, name)?)
+        let state = self.0.visible().await?;
+        self.with_health(&state, find(&state, name)?).await
+    }
+
+    /// A project as the API shows it.
+    async fn with_health(&self, state: &MetaState, record: &ProjectRecord) -> Result<Project, Failure> {
+        let mut projects = vec![public(record)?];
+        Box::pin(crate::health::attach(&self.0, state, &mut projects)).await;
+        Ok(projects.pop().unwrap_or_default())
     }
 
     async fn change(&self, name: &str, change: ChangeProject) -> Result<Response<Project>, Status> {
@@ -136,7 +154,7 @@ impl ProjectService for ProjectApi {
         request: Request<ValidateProjectRequest>,
     ) -> Result<Response<ValidateProjectResponse>, Status> {
         let r = request.into_inner();
-        let validated = self.validate(&r.spec.unwrap_or_default(), r.offline).await;
+        let validated = Box::pin(self.validate(&r.spec.unwrap_or_default(), r.offline)).await;
         validated.map(Response::new).map_err(status)
     }
 
@@ -227,6 +245,13 @@ impl ProjectService for ProjectApi {
         self.change(&r.project, change).await
     }
 
+    async fn take_action(
+        &self,
+        request: Request<oms_proto::v1::TakeActionRequest>,
+    ) -> Result<Response<Project>, Status> {
+        self.take(request.into_inner()).await
+    }
+
     async fn release_project(
         &self,
         request: Request<ReleaseProjectRequest>,
@@ -264,6 +289,16 @@ impl ProjectService for ProjectApi {
         self.change(&r.project, change).await
     }
 
+    async fn list_tables(
+        &self,
+        request: Request<ProjectRequest>,
+    ) -> Result<Response<oms_proto::v1::ListTablesResponse>, Status> {
+        let state = self.0.visible().await.map_err(status)?;
+        let record = find(&state, &request.into_inner().project).map_err(status)?;
+        let tables = tables::listed(&record.selection);
+        Ok(Response::new(oms_proto::v1::ListTablesResponse { tables }))
+    }
+
     async fn list_conflicts(
         &self,
         request: Request<ListConflictsRequest>,
@@ -297,7 +332,7 @@ impl ProjectService for ProjectApi {
     }
 
     async fn add_objects(&self, request: Request<AddObjectsRequest>) -> Result<Response<Project>, Status> {
-        let added = ProjectApi::add_objects(self, request.into_inner()).await;
+        let added = Box::pin(ProjectApi::add_objects(self, request.into_inner())).await;
         added.map(Response::new).map_err(status)
     }
 
@@ -347,6 +382,14 @@ impl ProjectService for ProjectApi {
     ) -> Result<Response<SetProjectResponse>, Status> {
         let set = self.set(request.into_inner()).await;
         set.map(Response::new).map_err(status)
+    }
+
+    async fn describe_settings(
+        &self,
+        request: Request<oms_proto::v1::DescribeSettingsRequest>,
+    ) -> Result<Response<oms_proto::v1::DescribeSettingsResponse>, Status> {
+        let described = Box::pin(self.describe_keys(request.into_inner())).await;
+        described.map(Response::new).map_err(status)
     }
 
     async fn copy_project(&self, request: Request<CopyProjectRequest>) -> Result<Response<Project>, Status> {

@@ -12,7 +12,7 @@ use oms_core::{Failure, codes};
 use super::refusal;
 use crate::{
     api::{Backend, seen_by},
-    health, monitoring,
+    monitoring, readiness,
     trust::ConnectionOrigin,
 };
 
@@ -56,14 +56,14 @@ fn verdict(is_well: bool, otherwise: &'static str) -> (StatusCode, &'static str)
 
 async fn livez(State(backend): State<Backend>) -> (StatusCode, &'static str) {
     verdict(
-        health::is_live(&backend.metadata),
+        readiness::is_live(&backend.metadata),
         "consensus has stopped on this node\n",
     )
 }
 
 async fn readyz(State(backend): State<Backend>) -> (StatusCode, &'static str) {
     verdict(
-        health::is_ready(&backend.metadata).await,
+        readiness::is_ready(&backend.metadata).await,
         "this node reaches no leader with a majority\n",
     )
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use oms_actors::RunState;
 use oms_meta::MetaState;
-use oms_proto::v1::{AlertState, NodeState, ProjectState};
+use oms_proto::v1::{AlertState, HealthState, NodeState, Project, ProjectState};
 use prometheus::{CounterVec, GaugeVec, Opts, Registry, TextEncoder};
 
-use crate::{api::Backend, observer::step_progress};
+use crate::{api::Backend, health, observer::step_progress};
 
 /// A metric's name without the prefix `omsnode_`, its labels and its help. Those that end in `_total` are counters.
 pub type MetricDescription = (&'static str, &'static [&'static str], &'static str);
@@ -30,6 +30,21 @@ const METRICS: &[MetricDescription] = &[
         "project_state",
         &["project", "state"],
         "1 for the state that the project is in, else 0. The same on all nodes.",
+    ),
+    (
+        "project_health",
+        &["project", "state"],
+        "1 for the project's health, else 0. Every node reports all projects.",
+    ),
+    (
+        "project_lag_seconds",
+        &["project"],
+        "How far the destination is behind the source, also while the project is paused or failed. Every node reports all projects.",
+    ),
+    (
+        "project_writes_stopped_seconds",
+        &["project"],
+        "For how long a switchover has had writes stopped; 0 while they are not. The same on all nodes.",
     ),
     (
         "project_error",
@@ -97,6 +112,11 @@ const METRICS: &[MetricDescription] = &[
         "For how long the source keeps what a Store on this node has not read yet.",
     ),
     (
+        "source_retention_used_ratio",
+        &["project"],
+        "Share of the source's log retention, by time or by bytes, that a Store on this node still needs.",
+    ),
+    (
         "source_retained_bytes",
         &["project"],
         "Log that the source keeps for a replication slot.",
@@ -155,6 +175,7 @@ pub(crate) async fn metrics(backend: &Backend, state: &MetaState) -> Result<Stri
     let mut values = Values::default();
     of_node(backend, state, &mut values);
     of_projects(state, &mut values);
+    of_health(backend, state, &mut values).await;
     of_components(backend, state, &mut values).await;
     let registry = Registry::new();
     registry.register(Box::new(backend.monitor.calls.clone()))?;
@@ -265,6 +286,36 @@ fn of_projects(state: &MetaState, values: &mut Values) {
     }
 }
 
+async fn of_health(backend: &Backend, state: &MetaState, values: &mut Values) {
+    let mut projects: Vec<Project> = state
+        .projects()
+        .filter_map(|record| record.public.clone())
+        .collect();
+    health::attach(backend, state, &mut projects).await;
+    let now_ms = backend.metadata.now_ms();
+    for project in &projects {
+        let Some((spec, health)) = project.spec.as_ref().zip(project.health.as_ref()) else {
+            continue;
+        };
+        let name = spec.name.as_str();
+        for known in HealthState::NAMES {
+            values.put(
+                "project_health",
+                &[name, known],
+                (*known == health.state().name()).into(),
+            );
+        }
+        if let Some(ms) = health.lag_ms {
+            values.put("project_lag_seconds", &[name], ms as f64 / 1e3);
+        }
+        let stopped_ms = match health.writes_stopped_at_ms {
+            0 => 0,
+            at_ms => now_ms.saturating_sub(at_ms).max(1),
+        };
+        values.put("project_writes_stopped_seconds", &[name], stopped_ms as f64 / 1e3);
+    }
+}
+
 async fn of_components(backend: &Backend, state: &MetaState, values: &mut Values) {
     for (id, epoch) in backend.host.list() {
         let project = id.project().as_str();
@@ -298,6 +349,11 @@ async fn of_components(backend: &Backend, state: &MetaState, values: &mut Values
         for (name, value, unit) in [
             ("change_log_bytes", p.change_log_bytes, 1.0),
             ("source_retention_headroom_seconds", p.kept_ms, 1e3),
+            (
+                "source_retention_used_ratio",
+                health::retention_used_percent(&p),
+                100.0,
+            ),
             ("source_retained_bytes", p.retained_bytes, 1.0),
             ("source_retained_limit_bytes", p.retained_limit_bytes, 1.0),
         ] {

@@ -6,11 +6,13 @@
 mod component;
 mod epoch;
 mod error_code;
+mod error_fields;
 mod id;
 
 pub use component::{ComponentKind, StepKind};
 pub use epoch::{ClaimNumber, Epoch};
 pub use error_code::{Disposition, ErrorCode, catalogue, codes};
+pub use error_fields::ErrorFields;
 pub use id::{ComponentId, DataSourceId, IdError, NodeId, ProjectId};
 
 /// The target of the spans that are exported as traces. They have the level TRACE, so logs leave them out.

@@ -3,8 +3,8 @@
 use oms_proto::{
     Feature,
     meta::{
-        DataSourceRecord, ProjectRecord, ReportSwitchover, StartSwitchover, UpsertObjects, command::Body,
-        report_switchover::Outcome as ReportOutcome,
+        DataSourceRecord, ProjectRecord, ReportSwitchover, StartSwitchover, UpsertObjects,
+        change_operations::Change, command::Body, report_switchover::Outcome as ReportOutcome,
     },
     v1::{Connection, ObjectKind, ProjectSpec, StepKind, SwitchoverDecision, SwitchoverItem, TableSelection},
 };
@@ -188,7 +188,19 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::ReportSwitchover(c) if c.items.iter().any(|i| !i.creation_mark.is_empty()) => {
             Feature::EarlyObjects.level()
         }
+        Body::ReportBlocker(c)
+            if c.blocker
+                .as_ref()
+                .is_some_and(|b| b.keyless || !b.changed.is_empty() || !b.dropped.is_empty()) =>
+        {
+            Feature::TableStates.level()
+        }
         Body::ReportBlocker(_) => Feature::ResumeOptions.level(),
+        Body::ChangeOperations(c)
+            if matches!(c.change, Some(Change::SilenceAlert(_) | Change::UpdateAlerts(_))) =>
+        {
+            Feature::AlertUpdates.level()
+        }
         Body::ChangeOperations(_) => Feature::Operations.level(),
         Body::StartSwitchover(c) if c.compares_schemas => Feature::SwitchoverSchemas.level(),
         Body::ReportSwitchover(c) if reports_schemas(c) => Feature::SwitchoverSchemas.level(),

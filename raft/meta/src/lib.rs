@@ -16,6 +16,7 @@ mod cycle;
 mod data_source;
 mod definitions;
 mod destination;
+mod dry_run;
 mod expiry;
 mod leadership;
 mod level;

@@ -103,7 +103,7 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
             now,
         );
     } else if c.ddl_applied {
-        let Some(blocker) = blocker.filter(|b| !b.position.is_empty()) else {
+        let Some(mut blocker) = blocker.filter(|b| !b.position.is_empty()) else {
             let words =
                 "no DDL statement stops the project with OMS-APPLY-0003; resume without confirming one";
             return refuse(codes::api::WRONG_STATE, words);
@@ -114,6 +114,7 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
             blocker.description.clone(),
             now,
         );
+        (blocker.changed, blocker.dropped) = (Vec::new(), Vec::new());
         push_bounded(&mut record.stops.get_or_insert_default().applied_ddl, blocker);
     }
     if let Some(stops) = &mut record.stops {

@@ -29,6 +29,7 @@ fn error() -> v1::ErrorInfo {
         code: "OMS-SRC-0001".into(),
         message: "m".into(),
         failed_at_ms: 11,
+        fields: None,
     }
 }
 
@@ -253,6 +254,7 @@ fn project() -> ProjectRecord {
             table_states: Vec::new(),
             unlisted_table_states: 0,
             new_tables: Vec::new(),
+            health: None,
             safe_mode_until: String::new(),
             interventions: Vec::new(),
             id: "p_1".into(),
@@ -402,6 +404,7 @@ fn switchover() -> v1::Switchover {
                 code: "OMS-SWITCH-0002".into(),
                 message: "m".into(),
                 failed_at_ms: 3,
+                fields: None,
             }),
             summary: "s".into(),
             attempt: 4,
@@ -827,6 +830,9 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     table: Some(name("a", "b")),
                     position: "x".into(),
                     in_transaction: true,
+                    changed: Vec::new(),
+                    dropped: Vec::new(),
+                    keyless: false,
                 }),
             }),
         ),
@@ -1169,6 +1175,7 @@ fn later_shapes_read_as_they_were_written() {
         code: "OMS-SWITCH-0002".into(),
         message: "m".into(),
         failed_at_ms: 3,
+        fields: None,
     };
     let samples = [
         (

@@ -319,6 +319,7 @@ fn a_failure_names_the_step_and_resume_retries_it() {
         code: "OMS-APPLY-0001".into(),
         message: "x".into(),
         failed_at_ms: 1,
+        fields: None,
     });
     propose(&mut state, Body::ReportComponent(r)).unwrap();
     for body in reconcile(&state) {
@@ -528,6 +529,7 @@ fn a_removal_that_fails_says_why_until_it_works_or_is_given_up() {
             code: "OMS-DST-0001".into(),
             message: "gone".into(),
             failed_at_ms: 1,
+            fields: None,
         });
         propose(&mut state, Body::ReportComponent(failed.clone())).unwrap();
         let component = state.component("p_1", oms_types::ComponentKind::IncrSync);

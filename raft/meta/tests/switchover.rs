@@ -126,6 +126,7 @@ fn error(code: &str) -> ErrorInfo {
         code: code.into(),
         message: "m".into(),
         failed_at_ms: 1,
+        fields: None,
     }
 }
 

@@ -141,7 +141,7 @@ impl ImportPass {
                 Err(CopyFailure::Table(failure)) => {
                     connections.drop_all();
                     self.progress.enter(table, TableState::Failed);
-                    let failure = failure.context(&pair.source.name);
+                    let failure = failure.context(&pair.source.name).about_table(&pair.source.name);
                     tracing::warn!(code = %failure.code(), "the import of a table failed: {failure}");
                     self.work.fail(table, failure);
                 }
@@ -157,6 +157,6 @@ impl ImportPass {
     /// Refuses a destination table that holds rows before its first chunk.
     pub(super) fn not_empty(&self, pair: &TablePair, more: &str) -> Failure {
         let text = format!("{} holds rows{more}", pair.destination.name);
-        Failure::new(codes::import::DESTINATION_NOT_EMPTY, text)
+        Failure::new(codes::import::DESTINATION_NOT_EMPTY, text).about_table(&pair.source.name)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicU8, AtomicU64, Ordering},
 };
 
-use oms_core::{ErrorCode, Failure, TableName, TablePair};
+use oms_core::{ErrorCode, ErrorFields, Failure, TableName, TablePair};
 
 /// The import state of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct TableProgress {
 #[derive(Debug)]
 pub struct ImportProgress {
     tables: Vec<Gauges>,
-    retrying: Mutex<Option<(ErrorCode, String)>>,
+    retrying: Mutex<Option<(ErrorCode, String, ErrorFields)>>,
     /// Calls that wait for the source.
     pub reading: InFlightCalls,
     /// Calls that wait for the destination.
@@ -115,8 +115,8 @@ impl ImportProgress {
             .collect()
     }
 
-    /// The code and text of the error after which the import tries again, until rows arrive.
-    pub fn retrying(&self) -> Option<(ErrorCode, String)> {
+    /// The code, text and fields of the error after which the import tries again, until rows arrive.
+    pub fn retrying(&self) -> Option<(ErrorCode, String, ErrorFields)> {
         self.retrying
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -124,7 +124,8 @@ impl ImportProgress {
     }
 
     pub(super) fn retry(&self, failure: Option<&Failure>) {
-        *self.retrying.lock().unwrap_or_else(PoisonError::into_inner) = failure.map(|f| (f.code(), f.text()));
+        *self.retrying.lock().unwrap_or_else(PoisonError::into_inner) =
+            failure.map(|f| (f.code(), f.text(), f.fields()));
     }
 
     pub(super) fn set(&self, table: usize, rows: u64, bytes: u64) {

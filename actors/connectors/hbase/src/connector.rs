@@ -6,7 +6,7 @@ use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, serve
 use oms_core::{Capabilities, Failure, codes};
 use oms_proto::{
     Feature,
-    v1::{Connection, DataSourceKind, TlsMode},
+    v1::{Connection, DataSourceKind},
 };
 
 use crate::{cluster::Endpoint, database::HbaseDatabase};
@@ -37,9 +37,6 @@ impl Connector for HbaseConnector {
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
-        if !matches!(connection.tls(), TlsMode::Unspecified | TlsMode::Disable) {
-            return invalid("tls: connections to hbase are not encrypted; say disable");
-        }
         if !credentials.password.expose().is_empty() {
             return invalid("password: hbase is told only the user's name");
         }

@@ -94,6 +94,7 @@ async fn passwords_and_encryption() {
         .await
         .unwrap_err();
     assert_eq!(wrong.code(), codes::src::ACCESS_DENIED);
+    assert_eq!(wrong.fields().server_code, "1045");
     assert!(!wrong.to_string().contains("wrong-secret"), "{wrong}");
     assert_eq!(
         code(&at("locked", "p", TlsMode::Disable)).await,

@@ -22,11 +22,48 @@ use crate::{
     tenant,
 };
 
-/// Rows of a table in which a delete is searched among omsnode's commits, which takes about 35 counts.
-const MOST_SEARCHED: u64 = 1_000_000;
-/// Deleted rows of a table that are traced to their commits in one poll, and the time after which no further commit is searched.
-const MOST_TRACED: usize = 200;
-const TRACE_LIMIT: Duration = Duration::from_secs(3);
+/// Deleted rows whose keys are listed at a time.
+const MOST_TRACED: usize = 500;
+/// The time in which the deletes of a table or partition must be traced. A commit takes about 35 point queries.
+const TRACE_LIMIT: Duration = Duration::from_secs(10);
+
+/// Who has changed some rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Writer {
+    /// omsnode, or nobody.
+    Own,
+    Other,
+    Unknown,
+}
+
+/// A column of the key by which deleted rows are looked up.
+struct KeyColumn {
+    quoted: String,
+    /// Follows its name, and makes a number of a value whose text would not find it again.
+    conversion: &'static str,
+}
+
+impl KeyColumn {
+    fn new(name: &str, column_type: &str) -> Self {
+        let conversion = match column_type.split(['(', ' ']).next() {
+            Some("enum" | "set" | "bit") => " + 0",
+            Some("float") => " + 0e0",
+            _ => "",
+        };
+        Self {
+            quoted: quoted(name),
+            conversion,
+        }
+    }
+}
+
+fn joined(key: &[KeyColumn], term: fn(&KeyColumn) -> String, separator: &str) -> String {
+    key.iter().map(term).collect::<Vec<_>>().join(separator)
+}
+
+fn text(row: &Row, at: usize) -> Option<String> {
+    row.get_opt::<String, _>(at).and_then(Result::ok)
+}
 
 /// As [`oms_connector::SourceDatabase::written_by_others`].
 pub(crate) async fn written(
@@ -52,12 +89,13 @@ pub(crate) async fn written(
         codes::src::LOG_PURGED,
         codes::src::TABLE_MISSING,
     ];
-    let mut written = Vec::new();
+    let (mut written, mut untraced) = (Vec::new(), Vec::new());
     for table in tables {
-        match search.is_written(table, from, to).await {
-            Ok(true) => written.push(table.clone()),
+        match Box::pin(search.writer(table, from, to)).await {
+            Ok(Writer::Other) => written.push(table.clone()),
+            Ok(Writer::Unknown) => untraced.push(table.clone()),
             Err(failure) if !rewritten.contains(&failure.code()) => return Err(failure),
-            Ok(false) | Err(_) => {}
+            Ok(Writer::Own) | Err(_) => {}
         }
     }
     let lower_case = info.lower_case_table_names == 1;
@@ -74,6 +112,7 @@ pub(crate) async fn written(
     };
     Ok(ForeignWrites {
         written,
+        untraced,
         redefined,
         until: end.into(),
     })
@@ -112,8 +151,8 @@ impl WriterSearch {
         found.map_err(|e| scn::explained(failure(e, Side::Source), at))
     }
 
-    /// `filter` is empty, or a WHERE clause on the rows `n`.
-    async fn count(&mut self, table: &TableName, filter: &str, at: u64) -> Result<u64, Failure> {
+    /// `table` is a quoted name, perhaps with a PARTITION clause. `filter` is empty, or a WHERE clause on the rows `n`.
+    async fn count(&mut self, table: &str, filter: &str, at: u64) -> Result<u64, Failure> {
         let query = format!("SELECT {WHOLE_WITH_HIDDEN}COUNT(*) FROM {table} AS OF SNAPSHOT {at} n {filter}");
         Ok(self.numbers(query, at).await?.into_iter().sum())
     }
@@ -132,7 +171,7 @@ impl WriterSearch {
         }
     }
 
-    async fn is_written(&mut self, table: &TableName, from: u64, to: u64) -> Result<bool, Failure> {
+    async fn writer(&mut self, table: &TableName, from: u64, to: u64) -> Result<Writer, Failure> {
         // A snapshot query cannot select `ora_rowscn`.
         let query = format!(
             "SELECT /*+ FULL(n) */ DISTINCT n.ora_rowscn FROM {table} n WHERE n.ora_rowscn > {from} AND n.ora_rowscn <= {to}"
@@ -143,15 +182,15 @@ impl WriterSearch {
                 None => self.has_own_commit(commit.saturating_sub(1), commit).await?,
             };
             self.own.insert(commit, is_own);
-            if !is_own && self.is_changed_at(table, commit).await? {
-                return Ok(true);
+            if !is_own && self.is_changed_at(&table.to_string(), commit).await? {
+                return Ok(Writer::Other);
             }
         }
-        Box::pin(self.has_lost_rows(table, from, to)).await
+        Box::pin(self.deleter(table, from, to)).await
     }
 
     /// A compaction may give rows its SCN without changing them.
-    async fn is_changed_at(&mut self, table: &TableName, commit: u64) -> Result<bool, Failure> {
+    async fn is_changed_at(&mut self, table: &str, commit: u64) -> Result<bool, Failure> {
         let before = commit.saturating_sub(1);
         if self.count(table, "", before).await? != self.count(table, "", commit).await? {
             return Ok(true);
@@ -163,103 +202,149 @@ impl WriterSearch {
         Ok(!self.numbers(query, before).await?.is_empty())
     }
 
-    /// A deleted row leaves no SCN, so its commit is searched by counting rows.
-    async fn has_lost_rows(&mut self, table: &TableName, from: u64, to: u64) -> Result<bool, Failure> {
-        let rows = self.count(table, "", from).await?;
-        let untouched = format!("WHERE n.ora_rowscn <= {from}");
-        if self.count(table, &untouched, to).await? == rows {
-            return Ok(false);
+    /// Who has deleted rows. A deleted row leaves no SCN, so its commit is searched by counting rows.
+    async fn deleter(&mut self, table: &TableName, from: u64, to: u64) -> Result<Writer, Failure> {
+        let (whole, untouched) = (table.to_string(), format!("WHERE n.ora_rowscn <= {from}"));
+        let rows = self.count(&whole, "", from).await?;
+        if self.count(&whole, &untouched, to).await? == rows {
+            return Ok(Writer::Own);
         }
-        // The size of the whole table needs no key.
-        if self.count(table, "", to).await? < rows
-            && (rows <= MOST_SEARCHED || !self.has_own_commit(from, to).await?)
-            && self
-                .is_shrunk_by_others(table, "", (from, to), Duration::ZERO)
-                .await?
-        {
-            return Ok(true);
+        let mut key = self.primary_key(table, to).await?;
+        let mut parts = Vec::new();
+        if key.is_empty() {
+            key.push(KeyColumn::new(HIDDEN, ""));
+            // Each partition numbers its rows by itself.
+            parts = self.partitions(table, to).await?;
         }
-        // The reverse project's inserts hide a delete from that size, but not from a count of the keys that are gone.
-        match self.deleted_keys(table, from, to).await? {
-            Some(filter) => {
-                self.is_shrunk_by_others(table, &filter, (from, to), TRACE_LIMIT)
-                    .await
+        if parts.is_empty() {
+            parts.push(whole);
+        }
+        for part in parts {
+            match Box::pin(self.trace_deletes(&part, &key, (from, to))).await? {
+                Writer::Own => {}
+                found => return Ok(found),
             }
-            None => Ok(false),
         }
+        Ok(Writer::Own)
     }
 
-    /// A filter for the keys that the table has at `from` and lacks at `to`; `None` if there is none.
-    async fn deleted_keys(
-        &mut self,
-        table: &TableName,
-        from: u64,
-        to: u64,
-    ) -> Result<Option<String>, Failure> {
-        let parts = self.rows(format!("SHOW INDEX FROM {table}"), to).await?;
-        let text = |part: &Row, at: usize| part.get_opt::<String, _>(at).and_then(Result::ok);
-        let mut key: Vec<String> = parts
+    async fn primary_key(&mut self, table: &TableName, at: u64) -> Result<Vec<KeyColumn>, Failure> {
+        let parts = self.rows(format!("SHOW INDEX FROM {table}"), at).await?;
+        let columns = self.rows(format!("SHOW COLUMNS FROM {table}"), at).await?;
+        let types: HashMap<String, String> = columns
+            .iter()
+            .filter_map(|column| text(column, 0).zip(text(column, 1)))
+            .collect();
+        Ok(parts
             .iter()
             .filter(|part| text(part, 2).as_deref() == Some("PRIMARY"))
             .filter_map(|part| text(part, 4))
-            .map(|column| quoted(&column))
-            .collect();
-        if key.is_empty() {
-            key.push(quoted(HIDDEN));
-        }
-        let each = |term: fn(&str) -> String, separator: &str| {
-            key.iter()
-                .map(String::as_str)
-                .map(term)
-                .collect::<Vec<_>>()
-                .join(separator)
-        };
+            .map(|name| KeyColumn::new(&name, types.get(&name).map_or("", String::as_str)))
+            .collect())
+    }
+
+    /// The table's name with the PARTITION clause of each of its smallest partitions.
+    async fn partitions(&mut self, table: &TableName, at: u64) -> Result<Vec<String>, Failure> {
+        let [database, name] = [&table.database, &table.table].map(|n| Value::from(n.as_str()).as_sql(false));
+        let query = format!(
+            "SELECT IFNULL(subpartition_name, partition_name) FROM information_schema.partitions \
+             WHERE table_schema = {database} AND table_name = {name} AND partition_name IS NOT NULL"
+        );
+        let rows = self.rows(query, at).await?;
+        let names = rows.iter().filter_map(|row| text(row, 0));
+        Ok(names
+            .map(|name| format!("{table} PARTITION ({})", quoted(&name)))
+            .collect())
+    }
+
+    /// Up to [`MOST_TRACED`] of the keys that the table has at `from` and lacks at `to`, as SQL.
+    async fn deleted_keys(
+        &mut self,
+        table: &str,
+        key: &[KeyColumn],
+        (from, to): (u64, u64),
+    ) -> Result<Vec<String>, Failure> {
         let query = format!(
             "SELECT {WHOLE_WITH_HIDDEN}{} FROM {table} AS OF SNAPSHOT {from} o LEFT JOIN {table} AS OF SNAPSHOT {to} n ON {} \
              WHERE {} LIMIT {MOST_TRACED}",
-            each(|column| format!("o.{column}"), ", "),
-            each(|column| format!("n.{column} = o.{column}"), " AND "),
-            each(|column| format!("n.{column} IS NULL"), " AND "),
+            joined(key, |c| format!("o.{}{}", c.quoted, c.conversion), ", "),
+            joined(key, |c| format!("n.{0} = o.{0}", c.quoted), " AND "),
+            joined(key, |c| format!("n.{} IS NULL", c.quoted), " AND "),
         );
-        let columns = each(|column| format!("n.{column}"), ", ");
-        let deleted: Vec<String> = self.rows(query, from).await?.iter().map(tuple).collect();
-        Ok((!deleted.is_empty()).then(|| format!("WHERE ({columns}) IN ({})", deleted.join(", "))))
+        Ok(self.rows(query, from).await?.iter().map(tuple).collect())
     }
 
-    /// Bisects the interval for each commit after which fewer rows pass the filter, until one is not omsnode's. It searches one
-    /// commit, and more within `limit`. The proof is two counts, so a filter that selects the wrong rows raises no alert.
-    async fn is_shrunk_by_others(
+    /// Searches the commit of every delete in the interval, until one is not omsnode's. The proof of that is two counts without a
+    /// commit of omsnode between them, so a filter that selects the wrong rows raises no alert.
+    async fn trace_deletes(
         &mut self,
-        table: &TableName,
-        filter: &str,
-        (mut from, end): (u64, u64),
-        limit: Duration,
-    ) -> Result<bool, Failure> {
-        let (began, remaining) = (Instant::now(), self.count(table, filter, end).await?);
-        loop {
-            let rows = self.count(table, filter, from).await?;
-            if rows <= remaining {
-                return Ok(false);
+        table: &str,
+        key: &[KeyColumn],
+        interval: (u64, u64),
+    ) -> Result<Writer, Failure> {
+        let columns = joined(key, |c| format!("n.{}{}", c.quoted, c.conversion), ", ");
+        let (mut intervals, mut deadline) = (vec![interval], None);
+        while let Some((mut from, end)) = intervals.pop() {
+            let deleted = self.deleted_keys(table, key, (from, end)).await?;
+            // From here on, so that a large table without deletes is not late.
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + TRACE_LIMIT);
+            if Instant::now() >= deadline {
+                return Ok(Writer::Unknown);
             }
-            let mut to = end;
-            if self.has_own_commit(from, to).await? {
-                while to - from > 1 {
-                    let middle = from + (to - from) / 2;
-                    match self.count(table, filter, middle).await? < rows {
-                        true => to = middle,
-                        false => from = middle,
-                    }
+            if deleted.is_empty() {
+                continue;
+            }
+            let filter = format!("WHERE ({columns}) IN ({})", deleted.join(", "));
+            let remaining = self.count(table, &filter, end).await?;
+            let mut present = self.count(table, &filter, from).await?;
+            if present < remaining + deleted.len() as u64 {
+                return Ok(Writer::Unknown);
+            }
+            // Keys beyond the list went with the commits that are found, or between them.
+            let has_more = deleted.len() >= MOST_TRACED;
+            while present > remaining {
+                if Instant::now() >= deadline {
+                    return Ok(Writer::Unknown);
+                }
+                let (before, commit) = self.bisect(table, &filter, present, (from, end)).await?;
+                let after = self.count(table, &filter, commit).await?;
+                if !self.has_own_commit(before, commit).await? {
+                    // A partition that is dropped meanwhile leaves the earlier snapshots too, so the earlier count comes last.
+                    return Ok(match self.count(table, &filter, before).await? > after {
+                        true => Writer::Other,
+                        false => Writer::Unknown,
+                    });
+                }
+                if has_more && from < before {
+                    intervals.push((from, before));
+                }
+                (from, present) = (commit, after);
+            }
+            if has_more && from < end {
+                intervals.push((from, end));
+            }
+        }
+        Ok(Writer::Own)
+    }
+
+    /// Narrows the interval to one SCN at which fewer rows than `present` pass the filter. One in which omsnode has not committed
+    /// stays as it is.
+    async fn bisect(
+        &mut self,
+        table: &str,
+        filter: &str,
+        present: u64,
+        (mut from, mut to): (u64, u64),
+    ) -> Result<(u64, u64), Failure> {
+        if self.has_own_commit(from, to).await? {
+            while to - from > 1 {
+                let middle = from + (to - from) / 2;
+                match self.count(table, filter, middle).await? < present {
+                    true => to = middle,
+                    false => from = middle,
                 }
             }
-            if !self.has_own_commit(from, to).await? {
-                // A partition that is dropped meanwhile leaves the earlier snapshots too, so the earlier count comes last.
-                let after = self.count(table, filter, to).await?;
-                return Ok(self.count(table, filter, from).await? > after);
-            }
-            if began.elapsed() >= limit {
-                return Ok(false);
-            }
-            from = to;
         }
+        Ok((from, to))
     }
 }

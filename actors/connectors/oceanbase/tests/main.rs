@@ -6,6 +6,7 @@ mod conflict_cases;
 mod definer;
 mod memstore;
 mod moments;
+mod other_writers;
 mod rounds;
 #[path = "../../mysql/tests/sink_bed/mod.rs"]
 mod sink_bed;

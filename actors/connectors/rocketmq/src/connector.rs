@@ -4,13 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, Queue, server_list};
-use oms_core::{
-    Capabilities, Failure, MessageSection, MessageSink, PrecheckItem, Secret, TableNameMapping, codes,
-};
+use oms_core::{Capabilities, Failure, MessageSection, MessageSink, PrecheckItem, Secret, TableNameMapping};
 use oms_plan::{creates_topics, in_common, resolved_rocketmq};
 use oms_proto::{
     Feature,
-    v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts, TlsMode},
+    v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts},
 };
 
 use crate::{Account, RocketmqSettings, RocketmqSink, precheck};
@@ -39,7 +37,6 @@ impl Connector for RocketmqConnector {
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         let password = &credentials.password;
-        check(connection)?;
         Ok(Arc::new(Cluster(settings(connection, password)?)))
     }
 }
@@ -93,18 +90,6 @@ impl Queue for Cluster {
         let creates = creates_topics(spec, &in_common(&options));
         precheck::items(&self.client(&options), &options, tables, creates).await
     }
-}
-
-/// What only the connection of a RocketMQ cluster can have wrong.
-fn check(connection: &Connection) -> Result<(), Failure> {
-    let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
-    if !matches!(connection.tls(), TlsMode::Unspecified | TlsMode::Disable) {
-        return invalid("tls: connections to rocketmq are not encrypted; say disable");
-    }
-    if !connection.database.is_empty() {
-        return invalid("database: rocketmq has none");
-    }
-    Ok(())
 }
 
 /// The settings of a RocketMQ cluster's connection.

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_connector::{
-    Catalog, DataSource, Database, DdlPorts, DestinationDatabase, LinkProbe, OpenTransactions,
+    Catalog, DataSource, Database, DdlPorts, DestinationDatabase, ForeignWrites, LinkProbe, OpenTransactions,
     PreparedTransactions, Route, Routine, SchemaReader, SourceDatabase, SourceOptions,
 };
 use oms_core::{
-    CatalogObject, ClaimToken, Failure, PrecheckItem, PrecheckPlan, PrecheckSide, Source, SqlDialect,
-    TableName, TableSchema, codes,
+    CatalogObject, ClaimToken, Failure, Position, PrecheckItem, PrecheckPlan, PrecheckSide, ProjectId,
+    Source, SqlDialect, TableName, TableSchema, codes,
 };
 use oms_mysql::{MysqlSql, connection::Endpoint, precheck::run_source};
 use oms_mysql_control::MysqlFamilyDestination;
@@ -17,7 +17,12 @@ use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
 use oms_schema::ConvertOptions;
 
-use crate::{changefeed::Changefeed, precheck, route::TidbRoute, source::TidbSource};
+use crate::{
+    changefeed::{self, Changefeed},
+    other_writers, precheck,
+    route::TidbRoute,
+    source::TidbSource,
+};
 
 /// A cluster and its changefeed. What needs only SQL is done by the MySQL family's code.
 pub(crate) struct TidbDatabase {
@@ -133,6 +138,17 @@ impl SourceDatabase for TidbDatabase {
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
         // TiDB has no XA.
         Ok(PreparedTransactions::None)
+    }
+
+    async fn written_by_others(
+        &self,
+        project: &ProjectId,
+        tables: &[TableName],
+        since: &Position,
+    ) -> Result<Option<ForeignWrites>, Failure> {
+        let changefeed = self.changefeed.as_ref().ok_or_else(changefeed::missing)?;
+        let found = other_writers::written(&self.endpoint, changefeed, project, tables, since);
+        Box::pin(found).await.map(Some)
     }
 
     async fn open_transactions(&self, tables: &[TableName]) -> Result<OpenTransactions, Failure> {

@@ -11,6 +11,7 @@ mod dialect;
 mod entry;
 mod message;
 mod named_position;
+mod other_writers;
 mod precheck;
 mod reader;
 mod route;

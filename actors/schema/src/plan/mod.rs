@@ -6,6 +6,7 @@ mod order;
 mod record;
 mod rehearsal;
 mod state;
+mod value_trial;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +16,7 @@ pub use build::plan;
 pub use record::{ObjectError, ObjectRecord, OperationRefused};
 pub use rehearsal::{DeferredPart, DeferredParts, RehearsalPlan};
 pub use state::{ObjectOperation, ObjectState};
+pub use value_trial::ValueTrial;
 
 use crate::{ConvertOptions, DestinationTraits, SourceTraits, TableDefinition};
 

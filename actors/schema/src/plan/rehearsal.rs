@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{ObjectKind, TableName};
 
-use super::{MigrationPlan, ObjectState};
+use super::{MigrationPlan, ObjectState, ValueTrial};
 use crate::{ColumnDefinition, Construct, IndexKind, IndexPartKey, TableDefinition, syntax::identifier};
 
 /// What is to be tried for a plan. Tables have their names at the destination.
@@ -14,6 +14,8 @@ pub struct RehearsalPlan {
     pub constructs: BTreeMap<Construct, BTreeSet<TableName>>,
     /// The tables that have deferred parts.
     pub deferred: BTreeMap<TableName, DeferredParts>,
+    /// The column types and defaults.
+    pub values: Vec<ValueTrial>,
 }
 
 /// The checks and indexes of a table that are created after its rows, and that name a function or a parser.
@@ -39,7 +41,10 @@ pub struct DeferredPart {
 impl RehearsalPlan {
     /// Collects what a plan needs.
     pub fn of(plan: &MigrationPlan) -> Self {
-        let mut found = Self::default();
+        let mut found = Self {
+            values: ValueTrial::of(plan),
+            ..Self::default()
+        };
         let mut tables = BTreeMap::new();
         // Tables precede their parts.
         for object in &plan.objects {
@@ -97,7 +102,7 @@ impl RehearsalPlan {
 
     /// Whether there is nothing to try.
     pub fn is_empty(&self) -> bool {
-        self.constructs.is_empty() && self.deferred.is_empty()
+        self.constructs.is_empty() && self.deferred.is_empty() && self.values.is_empty()
     }
 
     fn add(&mut self, table: &TableName, constructs: impl IntoIterator<Item = Construct>) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::{ObjectKind, ObjectName};
 use oms_schema::{
     Construct, ConvertOptions, Flavor, IndexPolicy, MigrationPlan, ObjectState, PlanRequest, RehearsalPlan,
-    SourceObject, plan,
+    SourceObject, ValueTrial, plan,
 };
 
 use crate::conversion::{case::TAIL, support};
@@ -64,10 +64,63 @@ fn with_all(lacking: Option<Construct>) -> MigrationPlan {
 }
 
 #[test]
-fn a_plain_table_needs_no_rehearsal() {
+fn a_plain_table_is_rehearsed_only_at_oceanbase() {
     let parts = "`id` int NOT NULL, `n` int DEFAULT '1', PRIMARY KEY (`id`), KEY `k` (`n`)";
     let needed = RehearsalPlan::of(&planned(format!("CREATE TABLE `t` ({parts}{TAIL}"), None));
-    assert!(needed.is_empty(), "{needed:#?}");
+    assert!(
+        needed.constructs.is_empty() && needed.deferred.is_empty(),
+        "{needed:#?}"
+    );
+    let labels: Vec<String> = needed.values.iter().map(ValueTrial::label).collect();
+    assert_eq!(labels, ["int", "int DEFAULT '1'"]);
+    assert_eq!(needed.values[0].columns, ["`d`.`t`.`id`", "`d`.`t`.`n`"]);
+    for trial in &needed.values {
+        assert!(trial.varies_in(Flavor::OceanBase) && !trial.varies_in(Flavor::MariaDb));
+    }
+}
+
+/// The trials for a table of this one column.
+fn trials(column: &str) -> Vec<ValueTrial> {
+    ValueTrial::of(&planned(format!("CREATE TABLE `t` (`c` {column}{TAIL}"), None))
+}
+
+#[test]
+fn each_type_is_tried_with_its_extreme_values() {
+    for (ty, expected) in [
+        ("tinyint", "-128 127"),
+        ("bigint unsigned", "18446744073709551615"),
+        ("decimal(4,2)", "-99.99 99.99"),
+        ("decimal(2,2) unsigned", "0.99"),
+        ("float", "-3.40282e38 3.40282e38 1.17549e-38"),
+        ("bit(64)", "18446744073709551615"),
+        ("date", "'0001-01-01' '9999-12-31' '0000-00-00'"),
+        ("time(2)", "'-838:59:59.00' '838:59:59.00'"),
+        ("varchar(9) CHARACTER SET utf8mb4", "REPEAT('\u{1f600}', 9)"),
+        ("tinytext CHARACTER SET latin1", "REPEAT('z', 63)"),
+        ("binary(3)", "REPEAT(x'FF', 3)"),
+        ("set('a','b','c')", "7"),
+    ] {
+        assert_eq!(trials(ty)[0].literals().join(" "), expected, "{ty}");
+    }
+    assert!(trials("geometry").is_empty());
+}
+
+#[test]
+fn a_value_or_default_that_is_read_back_otherwise_is_described() {
+    let (float, number) = (trials("float"), trials("tinyint DEFAULT '5'"));
+    assert_eq!(
+        float[0].change(&["-3.40282E+38", "3.40282e38", "1.17549e-38"]),
+        None
+    );
+    assert!(float[0].change(&["-3.40282e38", "3.40282e38", "0"]).is_some());
+    assert_eq!(number[0].change(&["-128", "127", ""]), None);
+    assert_eq!(number[0].change(&["-128"]).unwrap(), "127 is read back as \"\"");
+    assert_eq!(number[1].literals(), ["DEFAULT", "'5'"]);
+    assert_eq!(number[1].change(&["5", "5"]), None);
+    assert_eq!(number[1].change(&["0", "5"]).unwrap(), "it gives \"0\"");
+    let computed = trials("int DEFAULT ((1 + 1))");
+    assert!(computed[1].varies_in(Flavor::MariaDb));
+    assert_eq!(computed[1].change(&["2", ""]), None);
 }
 
 #[test]

@@ -9,7 +9,7 @@ mod values;
 
 use std::{collections::BTreeSet, time::Duration};
 
-use oms_connector::{DataSource, Route, Workload};
+use oms_connector::{DataSource, RehearsedObjects, Route, Workload};
 use oms_core::{Failure, TableName, TableNameMapping, TableSchema, codes};
 use oms_meta::{MetaState, has_step};
 use oms_plan::{
@@ -159,14 +159,15 @@ impl Assessor<'_> {
         if let Err(failure) = Box::pin(self.retention(&report, &mut findings)).await {
             findings.failed(servers::RETENTION, "the retention of the source's log", &failure);
         }
-        if let Err(failure) = Box::pin(self.switchover(has_tables, &mut findings)).await {
+        let mut rehearsed = RehearsedObjects::new();
+        if let Err(failure) = Box::pin(self.switchover(has_tables, &mut rehearsed, &mut findings)).await {
             findings.failed(
                 switchover::KEY,
                 "the switchover, and its changes to the source",
                 &failure,
             );
         }
-        Box::pin(self.application(lag, &mut findings)).await;
+        Box::pin(self.application(lag, &rehearsed, &mut findings)).await;
         report.findings = findings.into_sorted();
         let all = report.findings.iter();
         report.blockers = all.filter(|f| f.severity() == FindingSeverity::Blocker).count() as u64;
@@ -229,7 +230,7 @@ impl Assessor<'_> {
         Ok(self.route.plan_schema(&self.spec, &self.selection).await?.objects)
     }
 
-    async fn application(&self, lag: Duration, findings: &mut Findings) {
+    async fn application(&self, lag: Duration, rehearsed: &RehearsedObjects, findings: &mut Findings) {
         const KEY: &str = "STATEMENTS";
         let Some(check) = self.route.application() else {
             let title = "the application's statements: the two ends do not speak the same SQL";
@@ -249,6 +250,7 @@ impl Assessor<'_> {
         let workload = Workload {
             statements: &self.request.statements,
             names: &names,
+            rehearsed,
             awaits_indexes: self.record.objects.iter().any(is_awaited_index),
             budget: self.budget,
             replay_lag: self.request.replay.then(|| lag + LAG_MARGIN),

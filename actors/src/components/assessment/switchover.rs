@@ -1,6 +1,6 @@
 //! Reports what a project and its switchover change at the source, and what the switchover leaves to the user.
 
-use oms_connector::SourceOptions;
+use oms_connector::{RehearsedObjects, SourceOptions};
 use oms_core::{Failure, ProjectId};
 use oms_meta::has_step;
 use oms_plan::{Findings, Operation, route_obstacle};
@@ -20,7 +20,12 @@ const AT_SWITCHOVER: &str = "changes that a switchover makes to the source";
 
 impl Assessor<'_> {
     /// `has_tables`: the destination has all tables already.
-    pub(super) async fn switchover(&self, has_tables: bool, findings: &mut Findings) -> Result<(), Failure> {
+    pub(super) async fn switchover(
+        &self,
+        has_tables: bool,
+        rehearsed: &mut RehearsedObjects,
+        findings: &mut Findings,
+    ) -> Result<(), Failure> {
         self.changes_by_project(findings)?;
         let ends = (self.source.capabilities(), self.destination.capabilities());
         if let Some(obstacle) = route_obstacle(Operation::Switchover, &self.spec, ends) {
@@ -70,6 +75,7 @@ impl Assessor<'_> {
                             &item.error
                         };
                         findings.entry(Warning, KEY, LEFT).subject(&item.name, detail);
+                        rehearsed.insert(item.name.clone(), Err(detail.clone()));
                         continue;
                     }
                     if item.what.starts_with("not checked") {
@@ -83,6 +89,8 @@ impl Assessor<'_> {
                                 "Assess again after the schema migration, with the grants of this report.",
                             )
                             .subject(&item.name, "");
+                    } else {
+                        rehearsed.insert(item.name.clone(), Ok(()));
                     }
                     findings
                         .entry(

@@ -351,3 +351,6 @@ impl Scanner {
         Some(format!("; the first has {}", conditions.join(" AND ")))
     }
 }
+
+#[cfg(test)]
+mod tests;

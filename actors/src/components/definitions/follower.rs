@@ -394,7 +394,8 @@ impl DdlReplicator {
                 entry.position,
                 shortened(&entry.statement)
             ),
-        );
+        )
+        .at_position(&entry.position);
         match self.keep(&entry).await {
             Ok(()) => failure,
             Err(other) => other,

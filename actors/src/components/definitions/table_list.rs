@@ -10,11 +10,11 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
-use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark};
+use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark, codes};
 use tokio::sync::Mutex;
 
 use super::DdlReplicator;
-use crate::{ReportedFact, Reporter};
+use crate::{DdlPosition, ReportedFact, Reporter, SyncBlocker, components::ddl_tables::affected_by};
 
 /// Replicates DDL and reports added and removed tables before the checkpoint passes the statement: a verification or a
 /// switchover that starts when the project has caught up must see the tables of that position.
@@ -85,7 +85,17 @@ impl DdlHandler for TableList {
 
     async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
         self.in_ddl.store(true, Ordering::Relaxed);
-        let after = self.follower.on_ddl(ddl, watermark).await?;
+        let after = match self.follower.on_ddl(ddl, watermark).await {
+            Err(failure) if failure.code() == codes::apply::DDL_UNDECIDED => {
+                let blocker = SyncBlocker::WaitingDdl {
+                    at: DdlPosition::of(ddl),
+                    tables: affected_by(ddl),
+                };
+                self.reporter.facts(ReportedFact::Blocked(blocker)).await?;
+                return Err(failure);
+            }
+            after => after?,
+        };
         self.in_ddl.store(false, Ordering::Relaxed);
         if after == AfterDdl::Redefined {
             self.report().await?;

@@ -398,7 +398,12 @@ impl IncrSync {
                 p.rows = done.rows;
                 p.bytes = done.bytes;
                 p.objects = done.transactions;
+                let is_behind = |lag_ms: Option<u64>| lag_ms.is_some_and(|lag| lag > crate::BEHIND_MS);
+                if is_behind(lag_ms) != is_behind(p.lag_ms) {
+                    p.lag_crossed_at_ms = context.clock.now_ms();
+                }
                 p.lag_ms = lag_ms;
+                p.source_time_ms = now.source_time_us.map_or(p.source_time_ms, |t| t / 1_000);
                 p.writing_ms += now.busy_lanes.max(now.streaming.into()) as u64 * TICK.as_millis() as u64;
                 p.position = watermark.position.to_string();
                 p.detail = format!(

@@ -79,39 +79,55 @@ impl Precheck {
 
     /// Whether what either direction writes can be told at both ends.
     async fn loops(&self, context: &Context) -> Result<Vec<v1::PrecheckItem>, Failure> {
-        let ends = [
-            (
-                &self.source,
-                PrecheckSide::Source,
-                self.selection.iter().map(|o| &o.source).collect::<Vec<_>>(),
-            ),
-            (
-                &self.destination,
-                PrecheckSide::Destination,
-                self.selection.iter().map(|o| &o.destination).collect(),
-            ),
-        ];
         let is_alone = follows_switchover(&*self.metadata.latest().await?, context.id.project().as_str());
-        let mut items = Vec::new();
-        for (end, side, names) in ends {
-            let tables: Vec<TableName> = match is_alone {
-                true => Vec::new(),
-                false => names.into_iter().flatten().map(table_name).collect(),
+        let at_source = Box::pin(self.loop_test(context, PrecheckSide::Source, is_alone));
+        let at_destination = Box::pin(self.loop_test(context, PrecheckSide::Destination, is_alone));
+        // At once while writes may be stopped, but not at one server: both claim the same rows of the fence.
+        let (first, second) = match is_alone && Box::pin(self.has_two_servers()).await {
+            true => tokio::join!(at_source, at_destination),
+            false => (at_source.await, at_destination.await),
+        };
+        Ok(vec![first?, second?])
+    }
+
+    async fn has_two_servers(&self) -> bool {
+        let identities = tokio::join!(self.source.identity(), self.destination.identity());
+        matches!(identities, (Ok(Some(source)), Ok(Some(destination))) if source != destination)
+    }
+
+    async fn loop_test(
+        &self,
+        context: &Context,
+        side: PrecheckSide,
+        is_alone: bool,
+    ) -> Result<v1::PrecheckItem, Failure> {
+        let is_source = side == PrecheckSide::Source;
+        let end = if is_source {
+            &self.source
+        } else {
+            &self.destination
+        };
+        let mut tables: Vec<TableName> = Vec::new();
+        let objects = if is_alone { &[][..] } else { &self.selection[..] };
+        for object in objects {
+            let name = if is_source {
+                &object.source
+            } else {
+                &object.destination
             };
-            let mut retries = PrecheckRetries::default();
-            let item = loop {
-                let writer = ClaimToken {
-                    component: context.id.clone(),
-                    epoch: context.epoch,
-                };
-                let item = end.as_source()?.loop_test(writer, side, &tables).await;
-                if !retries.should_repeat(std::slice::from_ref(&item)).await {
-                    break item;
-                }
-            };
-            items.push(shown(&item, &[]));
+            tables.extend(name.as_ref().map(table_name));
         }
-        Ok(items)
+        let mut retries = PrecheckRetries::default();
+        loop {
+            let writer = ClaimToken {
+                component: context.id.clone(),
+                epoch: context.epoch,
+            };
+            let item = end.as_source()?.loop_test(writer, side, &tables).await;
+            if !retries.should_repeat(std::slice::from_ref(&item)).await {
+                return Ok(shown(&item, &[]));
+            }
+        }
     }
 }
 

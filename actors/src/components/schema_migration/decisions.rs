@@ -82,6 +82,7 @@ pub(super) fn stop_at_losses(
                 code: codes::schema::CONVERSION_LOSES.as_str().to_owned(),
                 message: named.join("; "),
                 failed_at_ms: now_ms,
+                fields: None,
             })
         });
     }
@@ -107,6 +108,7 @@ pub(super) fn begun(object: &SchemaObject, now_ms: i64) -> SchemaObject {
             code: codes::schema::OBJECT_FAILED.as_str().to_owned(),
             message: "its statement was begun, and how it ended was not recorded".to_owned(),
             failed_at_ms: now_ms,
+            fields: None,
         }),
         ..object.clone()
     }

@@ -261,11 +261,12 @@ impl SchemaMigration {
                     Err(CreateError::Exists(f) | CreateError::Other(f)) => {
                         context.log.error(format!("{}: {f}", label(object)));
                         object.set_state(ObjectState::Failed);
-                        object.error = Some(ErrorInfo {
-                            code: f.code().as_str().to_owned(),
-                            message: f.text(),
-                            failed_at_ms: context.clock.now_ms(),
-                        });
+                        object.error = Some(ErrorInfo::new(
+                            f.code(),
+                            f.text(),
+                            &f.fields(),
+                            context.clock.now_ms(),
+                        ));
                     }
                 }
                 changed.push(object.clone());

@@ -4,6 +4,7 @@
 //! the next owner resumes where this one ended.
 
 mod captured_log;
+mod end_names;
 mod ends;
 mod kept_objects;
 mod logs;
@@ -15,6 +16,7 @@ mod reverse_check;
 mod schema;
 mod source_ddl;
 mod source_watch;
+mod timings;
 mod verification;
 
 use std::{sync::atomic::AtomicU32, time::Duration};
@@ -26,7 +28,7 @@ use oms_meta::{MetaCommand, SwitchoverOrder, SwitchoverWork, switchover_order};
 use oms_plan::position;
 use oms_proto::{
     meta::{ReportSwitchover, report_switchover::Outcome as ReportOutcome},
-    v1::{ErrorInfo, SourceWrites, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
+    v1::{ErrorInfo, ProjectState, SourceWrites, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
 };
 
 use crate::{Behavior, Context, Metadata, ProjectDestination, RunCompletion, components::plural::counted};
@@ -40,6 +42,7 @@ use reverse_check::ReverseCheck;
 pub(crate) use schema::LateSchemaChanges;
 use source_watch::SourceWatcher;
 pub(crate) use source_watch::unwatched_writes;
+pub use timings::DatabaseTimings;
 pub(crate) use verification::{ContinuousVerification, VerificationFactory};
 
 /// Between two looks at what is to be done, where nothing changes.
@@ -104,7 +107,7 @@ impl Switchover {
             .transpose()
     }
 
-    /// Does a piece of work; `None`: there is nothing to say of it yet.
+    /// Does a piece of work, unless the destination has lost data; `None`: there is nothing to say of it yet.
     async fn carry_out(
         &self,
         context: &Context,
@@ -113,10 +116,46 @@ impl Switchover {
     ) -> Result<Option<Report>, Failure> {
         let started = order.step.name().replace('_', "-");
         context.progress.update(|p| p.detail = started);
-        if !matches!(order.work, SwitchoverWork::Undo { .. }) {
-            let record = &ends.scope.record;
-            Box::pin(ProjectDestination::new(&ends.destination, record)?.check_switchover(record)).await?;
+        let record = &ends.scope.record;
+        let check = Box::pin(async {
+            let destination = ProjectDestination::new(&ends.destination, record)?;
+            destination.check_switchover(record).await
+        });
+        let work = Box::pin(self.work(context, ends, order));
+        match &order.work {
+            SwitchoverWork::Undo { .. } => work.await,
+            // These only read, so they need not wait for the check while writes are stopped.
+            SwitchoverWork::LookAtLog { .. }
+            | SwitchoverWork::StopWrites {
+                set_read_only: false, ..
+            } => tokio::try_join!(check, work).map(|((), report)| report),
+            // The destination is checked before the reverse project is created, and before it is reported.
+            SwitchoverWork::WayBack => {
+                let state = self.metadata.latest().await?;
+                match record
+                    .public
+                    .as_ref()
+                    .and_then(|own| reverse::starting(&state, own))
+                {
+                    None => check.await?,
+                    Some(ProjectState::Running) => return Ok(None),
+                    Some(_) => {}
+                }
+                work.await
+            }
+            _ => {
+                check.await?;
+                work.await
+            }
         }
+    }
+
+    async fn work(
+        &self,
+        context: &Context,
+        ends: &SwitchoverDatabases,
+        order: &SwitchoverOrder,
+    ) -> Result<Option<Report>, Failure> {
         let is_emergency = ends.scope.switchover().is_some_and(|s| s.emergency);
         let report = match &order.work {
             SwitchoverWork::Precheck => {
@@ -162,12 +201,14 @@ impl Switchover {
                 if order.step == SwitchStepKind::ForwardStopped {
                     Box::pin(refuse_prepared(context, &ends.source)).await?;
                 }
-                let report = self.look(context, ends, &stop).await?;
+                let look = Box::pin(self.look(context, ends, &stop));
                 if order.step != SwitchStepKind::Objects {
-                    return Ok(Some(report));
+                    return look.await.map(Some);
                 }
                 // Nothing writes there on our behalf any more, and applications not yet: what comes after it is theirs.
-                let destination_end = match ends.destination_end().await {
+                let (report, end) = tokio::join!(look, Box::pin(ends.destination_end()));
+                let report = report?;
+                let destination_end = match end {
                     Ok(end) => end.encode(),
                     Err(failure) => {
                         let words = "the destination's log cannot be read; its changes cannot come back";
@@ -264,11 +305,12 @@ impl Switchover {
     }
 
     fn error(&self, code: oms_core::ErrorCode, message: String) -> ErrorInfo {
-        ErrorInfo {
-            code: code.as_str().to_owned(),
+        ErrorInfo::new(
+            code,
             message,
-            failed_at_ms: self.metadata.now_ms(),
-        }
+            &oms_core::ErrorFields::default(),
+            self.metadata.now_ms(),
+        )
     }
 
     /// Reports; false when the switchover has moved on meanwhile.
@@ -323,7 +365,11 @@ impl Switchover {
             Err(failure) if failure.is_transient() || undoes => return Err(failure),
             Err(failure) => {
                 context.log.error(failure.to_string());
-                ReportOutcome::Failed(self.error(failure.code(), failure.text())).into()
+                ReportOutcome::Failed(
+                    self.error(failure.code(), failure.text())
+                        .with_fields(&failure.fields()),
+                )
+                .into()
             }
         };
         let taken = self.report(context, &order, report).await?;

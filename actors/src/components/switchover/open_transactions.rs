@@ -85,14 +85,11 @@ impl Switchover {
             if open.is_empty() {
                 break;
             }
-            if began.elapsed() >= LIMIT_OF_OTHERS && open.iter().all(|t| t.other_database.is_some()) {
+            if !are_awaited(&open, began.elapsed())? {
                 let words = "not waiting for transactions that seem to work in other databases; the server does not show their tables";
                 self.note(context, order, format!("{words}: {}", named(&open)))
                     .await?;
                 break;
-            }
-            if began.elapsed() >= LIMIT {
-                return Err(Failure::new(codes::switchover::OPEN_TRANSACTIONS, named(&open)));
             }
             if !std::mem::replace(&mut is_named, true) {
                 self.note(
@@ -167,6 +164,17 @@ impl Switchover {
     }
 }
 
+/// Whether the switchover goes on waiting for transactions that are still open after this time.
+fn are_awaited(open: &[OpenTransaction], waited: Duration) -> Result<bool, Failure> {
+    if waited >= LIMIT_OF_OTHERS && open.iter().all(|t| t.other_database.is_some()) {
+        return Ok(false);
+    }
+    if waited >= LIMIT {
+        return Err(Failure::new(codes::switchover::OPEN_TRANSACTIONS, named(open)));
+    }
+    Ok(true)
+}
+
 fn is_among(one: &OpenTransaction, all: &[OpenTransaction]) -> bool {
     all.iter().any(|t| t.id == one.id && t.session == one.session)
 }
@@ -215,5 +223,24 @@ mod tests {
             "session 7 of app from 10.0.0.1:4, open for 3 s; session 7"
         );
         assert!(named(&vec![hidden; 12]).ends_with("session 7; and 2 more"));
+    }
+
+    #[test]
+    fn a_transaction_that_stays_open_fails_the_step_by_name() {
+        let ours = OpenTransaction {
+            session: "7".into(),
+            ..Default::default()
+        };
+        let elsewhere = OpenTransaction {
+            other_database: Some("other".into()),
+            ..ours.clone()
+        };
+        let open = [elsewhere, ours];
+        assert!(are_awaited(&open[..1], POLL).unwrap());
+        assert!(!are_awaited(&open[..1], LIMIT).unwrap());
+        assert!(are_awaited(&open, LIMIT - POLL).unwrap());
+        let failure = are_awaited(&open, LIMIT).unwrap_err();
+        assert_eq!(failure.code().as_str(), "OMS-SWITCH-0013");
+        assert!(failure.detail().contains("session 7"), "{failure}");
     }
 }

@@ -21,7 +21,7 @@ use oms_proto::{
     },
 };
 
-use super::{Report, SwitchoverDatabases, reverse_check::ReverseCheck};
+use super::{Report, SwitchoverDatabases, end_names::swapped, reverse_check::ReverseCheck};
 use crate::{Context, Metadata, precheck_items};
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
@@ -96,7 +96,8 @@ async fn failed_checks(
                 Side::Destination => "the source",
                 Side::Both | Side::Unspecified => "both ends",
             };
-            format!("{} at {place}: {}. {}", i.key, i.message, i.action)
+            let (message, action) = (swapped(&i.message), swapped(&i.action));
+            format!("{} at {place}: {message}. {action}", i.key)
         })
         .collect()
 }
@@ -122,7 +123,9 @@ pub(super) async fn loop_test(
     Ok(failed.then(|| {
         format!(
             "{} at the destination: {}. {}",
-            item.key, item.message, item.action
+            item.key,
+            swapped(&item.message),
+            swapped(&item.action)
         )
     }))
 }
@@ -348,6 +351,13 @@ impl ReverseStep<'_> {
 pub(super) fn writes_before(state: &MetaState, project: &Project) -> Option<SourceWrites> {
     let forward = state.project(&project.reverse_of)?;
     switched_over(forward.public.as_ref()?)?.source_writes
+}
+
+/// The state of the project's reverse project, if that is created or running and has not caught up yet.
+pub(super) fn starting(state: &MetaState, project: &Project) -> Option<ProjectState> {
+    let back = state.way_back(project)?.public.as_ref()?;
+    let is_starting = matches!(back.state(), ProjectState::Init | ProjectState::Running) && !is_passed(back);
+    is_starting.then(|| back.state())
 }
 
 /// Whether it follows: its precheck has passed, the loop test with it, and it has caught up.

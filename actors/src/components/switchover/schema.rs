@@ -54,15 +54,17 @@ impl SwitchoverDatabases {
     }
 
     /// For a dry run: what a switchover would change at the destination, and the items that would need the user or inform them.
-    pub async fn planned_changes(&self) -> Result<(Vec<String>, Vec<SwitchoverItem>), Failure> {
+    /// The number is that of the triggers and events, which are created while writes are stopped.
+    pub async fn planned_changes(&self) -> Result<(Vec<String>, Vec<SwitchoverItem>, u64), Failure> {
         let drift = self.schema_drift(DriftAction::List).await?;
         let mut all = self.server_objects()?.list().await?.items;
+        let programs = all.iter().filter(|item| item.program.is_some()).count() as u64;
         all.retain(SwitchoverItem::needs_user);
         all.extend(drift.items);
         if let Some(words) = self.unwatched_writes() {
             all.push(items::done("old-database".to_owned(), words));
         }
-        Ok((drift.changes, all))
+        Ok((drift.changes, all, programs))
     }
 
     /// What the watch after this switchover will not see.

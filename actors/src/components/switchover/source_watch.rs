@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use oms_connector::{DataSource, SourceOptions};
 use oms_core::{
     Backoff, Capabilities, CapturedTables, Failure, LoopFilter, LoopPrevention, Position, Source, TableName,
-    codes,
+    codes, listed,
 };
 use oms_meta::{MetaCommand, MetaState, running_watch};
 use oms_plan::{all_mappings, position, server_id};
@@ -46,14 +46,13 @@ pub(crate) fn unwatched_writes(old: &Capabilities) -> Option<String> {
     let unseen = match old.loop_prevention {
         LoopPrevention::LogMarker => return None,
         LoopPrevention::Journal => format!(
-            "the alert about writes at the old database can miss rows that reverse replication overwrites, and deletes among many of \
-             its own: {product} is polled"
+            "the alert about writes at the old database can miss a row that exists only between two scans, or that reverse replication \
+             overwrites before the next: {product} is polled"
         ),
-        LoopPrevention::None => {
-            format!(
-                "writes at the old database will raise no alert: {product} does not show who has written a row"
-            )
-        }
+        LoopPrevention::None => format!(
+            "the alert about writes at the old database needs the changefeed to keep running. It misses what {product} does not send \
+             there, such as physical imports, and a write with the very commit time of one of reverse replication"
+        ),
     };
     Some(format!(
         "{unseen}. Revoke the applications' write privileges there after the switchover, and verify the reverse project"
@@ -179,11 +178,8 @@ impl SourceWatcher<'_> {
     }
 
     fn error(&self, failure: &Failure, consequence: &str) -> ErrorInfo {
-        ErrorInfo {
-            code: failure.code().as_str().to_owned(),
-            message: format!("{}{consequence}", failure.text()),
-            failed_at_ms: self.metadata.now_ms(),
-        }
+        let message = format!("{}{consequence}", failure.text());
+        ErrorInfo::new(failure.code(), message, &failure.fields(), self.metadata.now_ms())
     }
 
     pub(super) fn database(&self) -> Result<DataSource, Failure> {
@@ -273,9 +269,9 @@ impl SourceWatcher<'_> {
                     capture.acknowledge(&at).await?;
                     capture.confirm(&at);
                 }
-                let listed = self.tables()?;
-                is_redefined |= listed != names;
-                names = listed;
+                let present = self.tables()?;
+                is_redefined |= present != names;
+                names = present;
             }
             if std::mem::take(&mut is_redefined) {
                 scan = WriteScan::new(&*source, present_tables(&*source, &names).await?, &at)?;
@@ -300,6 +296,17 @@ impl SourceWatcher<'_> {
                 self.context
                     .log
                     .warn(format!("DDL at the old database is not watched: {failure}"));
+            }
+            // Before the position, so that it is not lost with this owner.
+            if !found.untraced.is_empty() {
+                let names: Vec<String> = found.untraced.iter().map(TableName::to_string).collect();
+                let words = format!("{}, between {from} and {}", listed(&names), found.until);
+                let failure = Failure::new(codes::switchover::DELETES_UNTRACED, words);
+                let gap = SourceWatch {
+                    gap: Some(self.error(&failure, "")),
+                    ..Default::default()
+                };
+                self.report(gap).await?;
             }
             let until = found.until;
             let by_rows = found.written.iter().map(|table| (table, false));

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::{KeptForeignKey, RebuiltTable};
-use oms_core::{Failure, Position, RecordReader, RecordWriter, TableName, TableNameMapping};
+use oms_core::{ErrorFields, Failure, Position, RecordReader, RecordWriter, TableName, TableNameMapping};
 use serde::{Deserialize, Serialize};
 
 use crate::components::definitions::{compressed_parts, joined, pairs};
@@ -39,6 +39,8 @@ pub(super) struct ParkCause {
     pub(super) code: String,
     /// Without row values.
     pub(super) message: String,
+    #[serde(default, skip_serializing_if = "ErrorFields::is_empty")]
+    pub(super) fields: Box<ErrorFields>,
     /// Set if it is parked only because this parent is.
     pub(super) parent: Option<TableName>,
 }
@@ -48,6 +50,7 @@ impl From<&Failure> for ParkCause {
         Self {
             code: failure.code().as_str().to_owned(),
             message: failure.text(),
+            fields: Box::new(failure.fields()),
             parent: None,
         }
     }
@@ -429,6 +432,7 @@ mod tests {
             TablePhase::Parked(ParkCause {
                 code: String::new(),
                 message: String::new(),
+                fields: Box::default(),
                 parent: parent.map(name),
             })
         };

@@ -223,10 +223,15 @@ fn status(name: &TableName, state: TableState, why: Result<&str, &ParkCause>, si
         }),
         state: state as i32,
         reason: shortened(why.unwrap_or_default()),
-        error: why.err().map(|cause| ErrorInfo {
-            code: cause.code.clone(),
-            message: shortened(&cause.message),
-            failed_at_ms: since_ms,
+        error: why.err().map(|cause| {
+            ErrorInfo {
+                code: cause.code.clone(),
+                message: shortened(&cause.message),
+                failed_at_ms: since_ms,
+                fields: None,
+            }
+            .with_fields(&cause.fields)
+            .about_table(&name.database, &name.table)
         }),
         since_ms,
     }

@@ -1,15 +1,16 @@
 //! `omsnode assess`.
 
-mod query_log;
 mod report;
 
-use std::{path::PathBuf, time::Duration};
+use std::{fs::File, io::BufReader, path::PathBuf, time::Duration};
 
 use clap::Args;
-use oms_proto::v1::{AssessProjectRequest, DatabaseSelection, ErrorInfo, ProjectSpec, Steps};
+use oms_proto::v1::{
+    ApplicationStatement, AssessProjectRequest, DatabaseSelection, ErrorInfo, ProjectSpec, Steps,
+};
+use oms_sql::LoggedStatements;
 use oms_types::codes;
 
-use self::query_log::LoggedStatements;
 use super::project::read_spec;
 use crate::{client::Context, error::CliError, exit::Exit, output::amount, watch::duration};
 
@@ -67,12 +68,23 @@ impl AssessArgs {
     /// The request without what is assessed.
     fn request(&self) -> Result<AssessProjectRequest, CliError> {
         let mut logged = LoggedStatements::default();
-        for file in &self.log {
-            logged.read_file(file)?;
+        for path in &self.log {
+            let name = path.display().to_string();
+            let read = File::open(path).and_then(|file| logged.read(BufReader::new(file)));
+            if read.map_err(CliError::io(&name))? == 0 {
+                return Err(CliError::Usage(format!(
+                    "{name}: no statement was found; --log takes an uncompressed slow or general log of MySQL or MariaDB"
+                )));
+            }
         }
         let (statements, omitted_executions) = logged.finish();
+        let statements = statements.into_iter().map(|logged| ApplicationStatement {
+            database: logged.database,
+            text: logged.text,
+            executions: logged.executions,
+        });
         Ok(AssessProjectRequest {
-            statements,
+            statements: statements.collect(),
             omitted_executions,
             replay: self.replay,
             with_literals: self.show_literals,
@@ -165,5 +177,6 @@ async fn ask(
             amount(assessment.blockers, "blocker")
         ),
         failed_at_ms: 0,
+        fields: None,
     }))
 }

@@ -6,7 +6,7 @@ use oms_proto::v1::{
     ProjectSpec, ProjectState, ReleaseProjectRequest, StepKind, StepState, SwitchoverState,
     UpdateDataSourceRequest,
 };
-use oms_types::codes;
+use oms_types::{ErrorCode, codes};
 
 use super::{
     MigrateArgs,
@@ -203,7 +203,13 @@ pub(super) async fn register(
         .and_then(|d| d.connection);
     let name = end.name.to_owned();
     let naming_the_end = |status| match context.failed()(status) {
-        CliError::Api(error) => CliError::MigrationEnd { end: end.name, error },
+        CliError::Api(mut error) => {
+            // The daemon tests a data source without knowing its role, and answers with the source's codes.
+            if let Some(code) = ErrorCode::find(&error.code).filter(|_| end.name == "destination") {
+                error.code = code.at_destination().to_string();
+            }
+            CliError::MigrationEnd { end: end.name, error }
+        }
         other => other,
     };
     let server = |c: &Connection| {

@@ -2,8 +2,9 @@
 
 use clap::Args;
 use oms_proto::v1::{
-    GetProjectRequest, InterventionKind, ListComponentsRequest, ListProjectsRequest, PrecheckItem,
-    PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind, StepProgress, StepState, TableState,
+    ErrorInfo, GetProjectRequest, HealthState, InterventionKind, ListComponentsRequest, ListProjectsRequest,
+    PrecheckItem, PrecheckStatus, Project, ProjectRequest, ProjectState, StepKind, StepProgress, StepState,
+    TableState,
 };
 
 use super::{lifecycle::name_of, state_parser, tune::full_of};
@@ -11,8 +12,9 @@ use crate::{
     client::Context,
     error::CliError,
     exit::Exit,
-    output::{Table, TimeFormatter, amount, count, timestamp},
-    watch::{retrying_text, step_name},
+    named::one_of,
+    output::{Table, TimeFormatter, amount, count, health, timestamp},
+    watch::step_name,
 };
 
 /// Which projects are listed, and how.
@@ -24,13 +26,16 @@ pub(crate) struct ListArgs {
     /// Only projects in this state
     #[arg(long, value_parser = state_parser(), ignore_case = true)]
     state: Option<ProjectState>,
+    /// Only projects of this health
+    #[arg(long, value_parser = one_of(HealthState::NAMES, HealthState::from_name), ignore_case = true)]
+    health: Option<HealthState>,
     /// Only names that contain this text
     #[arg(long)]
     name: Option<String>,
     /// Also sub-projects, which move objects that were added, and reverse projects beside their projects
     #[arg(long)]
     sub_projects: bool,
-    /// The last changed first, instead of the last created
+    /// The last changed first, instead of the most urgent
     #[arg(long)]
     by_change: bool,
     /// So many at a time
@@ -51,6 +56,7 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
         by_change: arguments.by_change,
         page_size: arguments.page_size,
         page: arguments.page,
+        health: arguments.health.unwrap_or_default() as i32,
     };
     let list = client
         .list_projects(request)
@@ -59,6 +65,8 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
         .into_inner();
     if context.out.is_json() {
         context.out.json(&list)?;
+    } else if list.projects.is_empty() && arguments.health.is_some() {
+        context.out.note("no project has this health")?;
     } else if list.projects.is_empty() {
         context
             .out
@@ -68,18 +76,35 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
         let mut table = Table::new(&[
             "NAME",
             "STATE",
+            "HEALTH",
+            "SINCE",
+            "LAG",
+            "VERDICT",
             "STEP",
+            "PROGRESS",
             "SOURCE",
             "DESTINATION",
             "LABELS",
             "CREATED",
         ]);
-        for project in &list.projects {
+        let mut projects: Vec<&Project> = list.projects.iter().collect();
+        if !arguments.by_change {
+            projects.sort_by_key(|project| project.health.as_ref().map(|health| health.rank));
+        }
+        for project in projects {
             let spec = project.spec.clone().unwrap_or_default();
+            let judged = project.health.as_ref();
             table.row([
                 spec.name,
                 project.state().name().to_owned(),
+                judged
+                    .map(|h| health::state(h, human.now_ms()))
+                    .unwrap_or_default(),
+                human.ago(judged.map_or(0, |h| h.since_ms)),
+                judged.map(health::lag).unwrap_or_default(),
+                judged.map_or("", health::verdict).to_owned(),
                 present_steps(project),
+                judged.map(health::completion).unwrap_or_default(),
                 spec.source,
                 spec.destination,
                 spec.labels.join(","),
@@ -134,13 +159,13 @@ pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliErr
     if !project.steps.is_empty() {
         let mut steps = Table::new(&["STEP", "STATE", "STARTED", "TOOK", "RESULT"]);
         for step in &project.steps {
-            let result = match &step.error {
-                Some(error) => format!("{} {}", error.code, error.message),
-                None => progress
-                    .iter()
-                    .filter(|p| p.kind == step.kind)
-                    .find_map(retrying_text)
-                    .unwrap_or_else(|| step.summary.clone()),
+            let retrying = progress
+                .iter()
+                .find(|p| p.kind == step.kind && p.retrying.is_some());
+            let result = match (&step.error, retrying.and_then(|p| p.retrying.as_ref())) {
+                (Some(error), _) => error_text(&project, error),
+                (None, Some(error)) => format!("retrying after {}", error_text(&project, error)),
+                (None, None) => step.summary.clone(),
             };
             steps.row([
                 step_name(step.kind()).to_owned(),
@@ -153,17 +178,65 @@ pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliErr
         context.out.line("")?;
         context.out.table(&steps)?;
     }
-    if let Some(error) = project
-        .error
-        .as_ref()
-        .or(progress.iter().find_map(|p| p.retrying.as_ref()))
-    {
-        context.out.note(&format!(
-            "\nomsnode explain {}  says what to do about the error",
-            error.code
-        ))?;
+    let advice = project.health.as_ref().map(health::advice).unwrap_or_default();
+    if !advice.is_empty() {
+        context.out.line("")?;
+    }
+    for line in &advice {
+        context.out.line(line)?;
+    }
+    let failure = project.health.as_ref().and_then(|health| health.failure.as_ref());
+    let code = failure.map(|failure| &failure.code);
+    if let Some(code) = code.or(project.error.as_ref().map(|error| &error.code)) {
+        context
+            .out
+            .note(&format!("\nomsnode explain {code}  says more about the error"))?;
     }
     Ok(Exit::Ok)
+}
+
+/// Whether the project's health reports an error of this code as its own.
+fn is_reported(project: &Project, error: &ErrorInfo) -> bool {
+    let own = project
+        .health
+        .as_ref()
+        .filter(|health| health.caused_by.is_empty());
+    own.and_then(|health| health.failure.as_ref())
+        .is_some_and(|failure| failure.code == error.code)
+}
+
+/// An error's code, with its text unless the health reports that.
+fn error_text(project: &Project, error: &ErrorInfo) -> String {
+    if is_reported(project, error) {
+        error.code.clone()
+    } else {
+        format!("{} {}", error.code, error.message)
+    }
+}
+
+/// Passes on how `project watch` ended. A failure of the project is followed by its actions.
+pub(super) async fn offer_actions(
+    context: &Context,
+    name: &str,
+    ended: Result<Exit, CliError>,
+) -> Result<Exit, CliError> {
+    let error = match ended {
+        Err(error @ CliError::ProjectFailed { .. }) if !context.out.is_json() => error,
+        other => return other,
+    };
+    context.out.error(&error);
+    let request = GetProjectRequest {
+        project: name.to_owned(),
+    };
+    // The failure is what must be reported, also when the actions cannot be had.
+    if let Ok(mut client) = context.projects().await
+        && let Ok(answer) = client.get_project(request).await
+    {
+        for line in health::offered(&answer.into_inner().health.unwrap_or_default()) {
+            context.out.note(&line)?;
+        }
+    }
+    Ok(error.exit())
 }
 
 /// The progress of the project's components, which only their nodes know.
@@ -199,6 +272,9 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
     table.property("Name", name_of(project));
     table.property("Id", &project.id);
     table.property("State", project.state().name());
+    if let Some(judged) = &project.health {
+        health::describe(judged, human, &mut table);
+    }
     if !project.parent.is_empty() {
         table.property("Adds objects to", &project.parent);
     }
@@ -293,7 +369,11 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
         let why = status
             .error
             .as_ref()
-            .map_or(status.reason.clone(), |e| format!("{} {}", e.code, e.message));
+            .map_or(status.reason.clone(), |e| match project.table_states.len() {
+                1 => error_text(project, e),
+                // The health reports one table's error only.
+                _ => format!("{} {}", e.code, e.message),
+            });
         let since = timestamp(status.since_ms);
         table.property(
             label,
@@ -312,7 +392,11 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
     if project.unlisted_table_states > 0 {
         table.property("Not streaming", format!("{} more", project.unlisted_table_states));
     }
-    if let Some(error) = &project.error {
+    if let Some(error) = project
+        .error
+        .as_ref()
+        .filter(|error| !is_reported(project, error))
+    {
         table.property("Error", format!("{} {}", error.code, error.message));
     }
     for left in &project.left_behind {
@@ -339,13 +423,16 @@ pub(super) async fn prechecks(context: &Context, name: String) -> Result<Exit, C
     Ok(Exit::Ok)
 }
 
-/// Passes on how a watch ended. Where the precheck has failed, its failed items are shown first, each with what to do.
+/// Passes on how a watch ended. Where the precheck has failed, its failed items are shown first, each with what to do, and
+/// the error only names them.
 pub(crate) async fn explain_prechecks(
     context: &Context,
     id: &str,
-    ended: Result<Exit, CliError>,
+    mut ended: Result<Exit, CliError>,
 ) -> Result<Exit, CliError> {
-    if matches!(ended, Err(CliError::ProjectFailed { .. })) && !context.out.is_json() {
+    if let Err(CliError::ProjectFailed { name, error }) = &mut ended
+        && !context.out.is_json()
+    {
         let request = ProjectRequest {
             project: id.to_owned(),
         };
@@ -354,11 +441,23 @@ pub(crate) async fn explain_prechecks(
             && let Ok(list) = client.list_precheck_items(request).await
         {
             let items = list.into_inner().items;
+            let mut named = Vec::new();
             for item in items.iter().filter(|i| i.status() == PrecheckStatus::Failed) {
                 let (key, side) = (&item.key, item.side().name());
+                let action = oms_proto::with_project(&item.action, name);
                 context
                     .out
-                    .note(&format!("{key} ({side}): {}\n{}", item.message, item.action))?;
+                    .note(&format!("{key} ({side}): {}\n{action}", item.message))?;
+                let skip = if item.skippable {
+                    " (can be skipped by name)"
+                } else {
+                    ""
+                };
+                named.push(format!("{key} at {side}{skip}"));
+            }
+            named.dedup();
+            if !named.is_empty() && error.code == oms_types::codes::precheck::FAILED.as_str() {
+                error.message = named.join("; ");
             }
         }
     }

@@ -347,9 +347,10 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
             follow,
             timeout,
         } => {
-            timeout
+            let ended = timeout
                 .limit(&name, watch::follow(context, &name, 0, &follow))
-                .await
+                .await;
+            Box::pin(inspect::offer_actions(context, &name, ended)).await
         }
         C::Wait {
             name,

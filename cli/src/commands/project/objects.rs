@@ -425,6 +425,7 @@ async fn edited(context: &Context, wanted: &ObjectArgs) -> Result<Vec<String>, C
                 wanted.name
             ),
             failed_at_ms: 0,
+            fields: None,
         }));
     };
     let before = detail(object);

@@ -309,6 +309,7 @@ async fn find(context: &Context, name: &str) -> Result<Template, CliError> {
             code: codes::api::NOT_FOUND.as_str().to_owned(),
             message: format!("template {name:?} does not exist; `omsnode project template list` shows all"),
             failed_at_ms: 0,
+            fields: None,
         })
     })
 }

@@ -117,6 +117,7 @@ async fn result_while_failed(context: &Context, id: &str) -> Result<Exit, CliErr
                         state.name()
                     ),
                     failed_at_ms: 0,
+                    fields: None,
                 })));
             }
         }

@@ -86,5 +86,6 @@ async fn listen(
         code: codes::api::UNAVAILABLE.as_str().to_owned(),
         message: "the daemon ended the wait before the destination had caught up".to_owned(),
         failed_at_ms: 0,
+        fields: None,
     }))
 }

@@ -1,4 +1,5 @@
 import { AccessService } from "@api/access_pb";
+import { AdminService } from "@api/admin_pb";
 import { NodeService, TokenService } from "@api/cluster_pb";
 import { ComponentService } from "@api/component_pb";
 import { DataSourceService } from "@api/datasource_pb";
@@ -12,6 +13,7 @@ import { createGrpcWebTransport } from "@connectrpc/connect-web";
 const transport = createGrpcWebTransport({ baseUrl: location.origin });
 
 export const access = createClient(AccessService, transport);
+export const admin = createClient(AdminService, transport);
 export const components = createClient(ComponentService, transport);
 export const dataSources = createClient(DataSourceService, transport);
 export const monitoring = createClient(MonitoringService, transport);

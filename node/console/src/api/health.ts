@@ -1,9 +1,8 @@
-/** What a project's snapshot says about how it is doing. */
+/** Reads the figures of a project's snapshot. Its health is the node's to judge: see `Project.health`. */
 import {
   ProjectState,
   StepKind,
   StepState,
-  type ErrorInfo,
   type Project,
   type ProjectSnapshot,
   type StepProgress,
@@ -27,37 +26,9 @@ function working(snapshot: ProjectSnapshot): StepProgress[] {
     .flatMap((step) => progressOf(snapshot, step.kind) ?? []);
 }
 
-export function lagMs(snapshot: ProjectSnapshot): bigint | undefined {
-  return working(snapshot).find((progress) => progress.kind === StepKind.INCR_TRANSFER)?.lagMs;
-}
-
 export function rowsPerSecond(snapshot: ProjectSnapshot): bigint | undefined {
   const writing = working(snapshot).filter((progress) =>
     [StepKind.FULL_TRANSFER, StepKind.INCR_TRANSFER].includes(progress.kind),
   );
   return writing.length ? writing.reduce((sum, progress) => sum + progress.rowsPerSecond, 0n) : undefined;
-}
-
-/** What has stopped the project, or what a component keeps retrying. */
-export function lastError(snapshot: ProjectSnapshot): ErrorInfo | undefined {
-  return snapshot.project?.error ?? snapshot.progress.find((progress) => progress.retrying)?.retrying;
-}
-
-function rank(snapshot: ProjectSnapshot): number {
-  const project = snapshot.project;
-  if (project?.state === ProjectState.RELEASED) return 6;
-  const signs = [
-    project?.state === ProjectState.FAILED,
-    lastError(snapshot),
-    project?.verification?.consistent === false,
-    project?.state === ProjectState.SUSPEND,
-    isRunning(project),
-    true,
-  ];
-  return signs.findIndex(Boolean);
-}
-
-/** Lags count in steps of five seconds, so that rows do not change places all the time. */
-export function worstFirst(a: ProjectSnapshot, b: ProjectSnapshot): number {
-  return rank(a) - rank(b) || Number((lagMs(b) ?? 0n) / 5000n - (lagMs(a) ?? 0n) / 5000n);
 }

@@ -6,6 +6,7 @@ import { monitoring } from "../api/clients";
 import { useMay } from "../api/identity";
 import { usePolled } from "../api/queries";
 import { time } from "../text/format";
+import { alertTitle } from "../text/results";
 import { t } from "../text/translate";
 import { Check } from "../ui/Fields";
 import { Card, Page } from "../ui/Layout";
@@ -13,6 +14,7 @@ import { Loaded } from "../ui/Loaded";
 import { Status } from "../ui/Status";
 import { Table } from "../ui/Table";
 import { Channels } from "./Channels";
+import { Silence, SilencedUntil } from "./Silence";
 
 export function AlertTable({ alerts }: { alerts: Alert[] }): ReactNode {
   return (
@@ -31,7 +33,8 @@ export function AlertTable({ alerts }: { alerts: Alert[] }): ReactNode {
           t("Message"),
           (alert) => (
             <>
-              {alert.message}
+              {alertTitle(alert) + alert.message}
+              <SilencedUntil alert={alert} />
               {alert.deliveries
                 .filter((sent) => sent.error)
                 .map((sent) => (
@@ -41,6 +44,7 @@ export function AlertTable({ alerts }: { alerts: Alert[] }): ReactNode {
           ),
         ],
         [t("Time"), (alert) => time(alert.firedAtMs), "nowrap"],
+        [t("Actions"), (alert) => <Silence alert={alert} />, "tools"],
       ]}
     />
   );

@@ -1,5 +1,5 @@
 import type { ReactNode } from "react";
-import { operations } from "../api/clients";
+import { operations, projects } from "../api/clients";
 import { usePolled } from "../api/queries";
 import { count, time } from "../text/format";
 import { t } from "../text/translate";
@@ -12,6 +12,12 @@ const LIMIT = 1000;
 
 export function Audit(): ReactNode {
   const audit = usePolled(["audit"], () => operations.listAuditEntries({ limit: LIMIT }), 10_000);
+  const known = usePolled(["project names"], () => projects.listProjects({ withSubProjects: true }), 30_000);
+  const names = new Map(known.data?.projects.map(({ id, spec }) => [id, spec?.name]));
+  const named = (request: string): string =>
+    request.replace(/(?<= |^)(projects?)="([^"]+)"/g, (field, key: string, id: string) =>
+      names.has(id) ? `${key}=${JSON.stringify(names.get(id))}` : field,
+    );
   return (
     <Page title={t("Audit")}>
       <Card title={t("The last {0} changes", count(LIMIT))}>
@@ -20,7 +26,9 @@ export function Audit(): ReactNode {
             <Table
               searchable
               rows={data.entries}
-              id={(entry) => [entry.id, entry.user, entry.call, entry.request, entry.result].join(" ")}
+              id={(entry) =>
+                [entry.id, entry.user, entry.call, entry.request, named(entry.request), entry.result].join(" ")
+              }
               empty={t("Nothing has been changed yet.")}
               columns={[
                 [t("Time"), (entry) => time(entry.atMs), "nowrap"],
@@ -40,7 +48,7 @@ export function Audit(): ReactNode {
                     <>
                       {entry.call}
                       <small>
-                        <code>{entry.request}</code>
+                        <code title={entry.request}>{named(entry.request)}</code>
                       </small>
                     </>
                   ),

@@ -1,12 +1,14 @@
+import { SettingDescriptorSchema, SettingType } from "@api/settings_pb";
+import { create } from "@bufbuild/protobuf";
 import type { ReactNode } from "react";
 import { operations } from "../api/clients";
 import { usePolled } from "../api/queries";
 import { count } from "../text/format";
 import { t } from "../text/translate";
 import { Action } from "../ui/Action";
-import { Field } from "../ui/Fields";
 import { Card, Page } from "../ui/Layout";
 import { Loaded } from "../ui/Loaded";
+import { SingleSettingField } from "../ui/SettingField";
 import { Table } from "../ui/Table";
 
 export function Parameters(): ReactNode {
@@ -40,23 +42,27 @@ export function Parameters(): ReactNode {
                 [t("Default"), (parameter) => count(parameter.defaultValue), "number"],
                 [
                   t("Actions"),
-                  ({ name, value, least, most }) => (
+                  ({ name, value, defaultValue, least, most, description }) => (
                     <Action
                       needs="administer"
                       label={t("Edit")}
                       run={(typed) =>
                         operations.setParameters({
-                          values: [{ name, value: typed("value") ? BigInt(typed("value")) : undefined }],
+                          values: [{ name, value: typed(name) ? BigInt(Number(typed(name))) : undefined }],
                         })
                       }
                     >
-                      <Field
-                        name="value"
-                        label={name}
-                        pattern="[0-9]*"
-                        defaultValue={String(value)}
+                      <SingleSettingField
+                        setting={create(SettingDescriptorSchema, {
+                          key: name,
+                          valueType: SettingType.NUMBER,
+                          help: { en: description, zh: description },
+                          defaultValue: String(defaultValue),
+                          least,
+                          most,
+                        })}
+                        initial={String(value)}
                         hint={t("From {0} to {1}; empty for the default.", count(least), count(most))}
-                        autoFocus
                       />
                     </Action>
                   ),

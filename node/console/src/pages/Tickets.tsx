@@ -51,7 +51,11 @@ export function Tickets(): ReactNode {
                   ({ id, state, subject }) =>
                     state === TicketState.FAILED && (
                       <>
-                        <Action label={t("Retry")} run={() => operations.retryTicket({ id })} />
+                        <Action
+                          label={t("Retry")}
+                          done={t("Ticket #{0} runs again.", id)}
+                          run={() => operations.retryTicket({ id })}
+                        />
                         <Action label={t("Skip")} confirm={subject} run={() => operations.skipTicket({ id })}>
                           <p>{t("The failed steps are given up. A release is forced.")}</p>
                         </Action>

@@ -27,6 +27,14 @@ export function duration(milliseconds: Amount): string {
   return (ms / size).toLocaleString(preferences.language, { style: "unit", unit, maximumFractionDigits: 1 });
 }
 
+/** As on a stopwatch: `9:05`, or `1:09:05`. */
+export function clockTime(milliseconds: number): string {
+  const seconds = Math.max(0, Math.floor(milliseconds / 1000));
+  const [hours, minutes] = [Math.floor(seconds / 3600), Math.floor(seconds / 60) % 60];
+  const padded = (part: number): string => String(part).padStart(2, "0");
+  return `${hours ? `${hours}:${padded(minutes)}` : minutes}:${padded(seconds % 60)}`;
+}
+
 export function time(milliseconds: bigint): string {
   return milliseconds
     ? new Date(Number(milliseconds)).toLocaleString(preferences.language, {
@@ -39,6 +47,11 @@ export function time(milliseconds: bigint): string {
 
 export function objectName(object: { database: string; table: string; part?: string }): string {
   return [object.database, object.table, object.part].filter(Boolean).join(".");
+}
+
+/** Tells objects apart also where their names hold dots. */
+export function objectKey({ database, table }: { database: string; table: string }): string {
+  return JSON.stringify([database, table]);
 }
 
 /** The items of a list that was typed with commas. */

@@ -1,3 +1,4 @@
+import type { LocalizedText } from "@api/health_pb";
 import { preferences } from "../preferences";
 import { zh } from "./zh";
 
@@ -8,4 +9,9 @@ export type Text = keyof typeof zh;
 export function t(text: Text, ...values: (string | number | bigint)[]): string {
   const translated: string = preferences.language === "zh" ? zh[text] : text;
   return translated.replace(/\{(\d)\}/g, (_, at: string) => String(values[Number(at)]));
+}
+
+/** A text of the node in the user's language, or in English if it has no translation. */
+export function localized(text?: LocalizedText): string {
+  return text?.[preferences.language] || (text?.en ?? "");
 }

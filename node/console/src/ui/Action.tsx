@@ -1,5 +1,5 @@
 import { useMutation } from "@tanstack/react-query";
-import { useState, type FormEvent, type ReactNode } from "react";
+import { useEffect, useRef, useState, type FormEvent, type ReactNode } from "react";
 import { Button, Dialog, Form, Heading, Modal, ModalOverlay } from "react-aria-components";
 import { problemOf } from "../api/errors";
 import { useMay, type Right } from "../api/identity";
@@ -7,6 +7,7 @@ import { queries } from "../api/queries";
 import { t } from "../text/translate";
 import { ErrorBox } from "./ErrorBox";
 import { Field, valuesOf, type Values } from "./Fields";
+import { notify } from "./Notifications";
 
 interface Props<T> {
   label: string;
@@ -18,20 +19,52 @@ interface Props<T> {
   confirm?: string;
   /** Shown in the dialog afterwards. */
   result?: (answer: T) => ReactNode;
+  /** The status message after a success without `result`. By default it names the label. */
+  done?: string | ((answer: T) => string);
   /** Fields and explanations. With them the button opens a dialog first. */
   children?: ReactNode;
 }
 
-/** A button that calls the API. A refusal is shown in a dialog, and what was typed stays. */
-export function Action<T>({ label, run, needs = "write", primary, confirm, result, children }: Props<T>): ReactNode {
+/**
+ * A button that calls the API. A status message tells that the call is pending, then that it is done. A refusal is
+ * shown in a dialog, and what was typed stays.
+ */
+export function Action<T>({
+  label,
+  run,
+  needs = "write",
+  primary,
+  confirm,
+  result,
+  done,
+  children,
+}: Props<T>): ReactNode {
   const [isOpen, setOpen] = useState(false);
   const [typed, setTyped] = useState("");
+  const isMounted = useRef(false);
+  useEffect(() => {
+    isMounted.current = true;
+    return () => void (isMounted.current = false);
+  }, []);
   const call = useMutation({
     mutationFn: run,
     gcTime: 0,
-    onSuccess: () => setOpen(result !== undefined),
-    onError: () => setOpen(true),
-    onSettled: () => void queries.invalidateQueries({ queryKey: ["polled"] }),
+    // The label may change with the state that the call brings about.
+    onMutate: () => ({ label, endPending: notify("pending", t("{0}: in progress…", label)) }),
+    onSuccess: (answer, _, pressed) => {
+      setOpen(result !== undefined);
+      if (result && isMounted.current) return;
+      notify("done", typeof done === "function" ? done(answer) : (done ?? t("{0}: done", pressed.label)));
+    },
+    onError: (error) => {
+      setOpen(true);
+      const { code, message } = problemOf(error);
+      if (!isMounted.current) notify("failed", `${label}: ${code} ${message}`);
+    },
+    onSettled: (_answer, _error, _values, pressed) => {
+      pressed?.endPending();
+      void queries.invalidateQueries({ queryKey: ["polled"] });
+    },
   });
   if (!useMay(needs)) return null;
   const isConfirmed = confirm === undefined || typed === confirm;

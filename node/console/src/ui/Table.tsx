@@ -7,7 +7,7 @@ import { Empty } from "./Layout";
 const PAGE = 50;
 
 /** Heading, content, and how it is set. */
-export type Column<T> = [string, (row: T) => ReactNode, ("number" | "tools" | "nowrap" | "wide")?];
+export type Column<T> = [string, (row: T) => ReactNode, ("number" | "tools" | "nowrap" | "wide" | "selection")?];
 
 interface Props<T> {
   rows: T[];
@@ -16,17 +16,21 @@ interface Props<T> {
   columns: Column<T>[];
   empty: ReactNode;
   searchable?: boolean;
+  /** Rows of a page. With `page`, from 0, and `turnTo` the caller keeps the page. */
+  paging?: { size: number; page?: number; turnTo?: (page: number) => void };
 }
 
-export function Table<T>({ rows, id, columns, empty, searchable }: Props<T>): ReactNode {
-  const [wanted, setWanted] = useState(0);
+/** On a narrow screen each row becomes a card, and each cell shows its heading. */
+export function Table<T>({ rows, id, columns, empty, searchable, paging }: Props<T>): ReactNode {
+  const [ownPage, setOwnPage] = useState(0);
+  const { size = PAGE, page: wanted = ownPage, turnTo = setOwnPage } = paging ?? {};
   const [search, setSearch] = useState("");
   if (rows.length === 0) return <Empty>{empty}</Empty>;
   const found = rows
     .map((row, at) => ({ row, key: id(row, at) }))
     .filter(({ key }) => key.toLowerCase().includes(search.toLowerCase()));
-  const page = Math.max(0, Math.min(wanted, Math.ceil(found.length / PAGE) - 1));
-  const end = Math.min(found.length, (page + 1) * PAGE);
+  const page = Math.max(0, Math.min(wanted, Math.ceil(found.length / size) - 1));
+  const end = Math.min(found.length, (page + 1) * size);
   return (
     <>
       {searchable && (rows.length > 10 || search) && (
@@ -38,21 +42,21 @@ export function Table<T>({ rows, id, columns, empty, searchable }: Props<T>): Re
           onChange={(event) => setSearch(event.target.value)}
         />
       )}
-      <table>
+      <table className="stacks">
         <thead>
           <tr>
             {columns.map(([name, , kind]) => (
               <th key={name} className={kind}>
-                {kind === "tools" ? <span className="unseen">{name}</span> : name}
+                {kind === "tools" || kind === "selection" ? <span className="unseen">{name}</span> : name}
               </th>
             ))}
           </tr>
         </thead>
         <tbody>
-          {found.slice(page * PAGE, end).map(({ row, key }) => (
+          {found.slice(page * size, end).map(({ row, key }) => (
             <tr key={key}>
               {columns.map(([name, cell, kind]) => (
-                <td key={name} className={kind}>
+                <td key={name} className={kind} data-heading={name}>
                   {cell(row)}
                 </td>
               ))}
@@ -61,15 +65,15 @@ export function Table<T>({ rows, id, columns, empty, searchable }: Props<T>): Re
         </tbody>
       </table>
       {found.length === 0 && <Empty>{t("Nothing matches.")}</Empty>}
-      {found.length > PAGE && (
+      {found.length > size && (
         <div className="actions">
           <span className="muted">
-            {t("{0} to {1} of {2}", count(page * PAGE + 1), count(end), count(found.length))}
+            {t("{0} to {1} of {2}", count(page * size + 1), count(end), count(found.length))}
           </span>
-          <Button isDisabled={page === 0} onPress={() => setWanted(page - 1)}>
+          <Button isDisabled={page === 0} onPress={() => turnTo(page - 1)}>
             {t("Previous")}
           </Button>
-          <Button isDisabled={end === found.length} onPress={() => setWanted(page + 1)}>
+          <Button isDisabled={end === found.length} onPress={() => turnTo(page + 1)}>
             {t("Next")}
           </Button>
         </div>

@@ -15,12 +15,13 @@ use oms_proto::{
 use super::{
     ProjectApi, assessment_page,
     create::{CompletedSpec, ResolvedSelection, capabilities, check_transforms, new_id},
-    find, public,
+    find, public, query_log,
 };
 use crate::CONNECTORS;
 
 impl ProjectApi {
     pub(super) async fn assessment(&self, mut request: AssessProjectRequest) -> Result<Assessment, Failure> {
+        query_log::read_into(&mut request).await?;
         let state = self.0.visible().await?;
         let (record, lag_ms) = match (request.spec.take(), request.project.is_empty()) {
             (Some(spec), true) => (Box::pin(self.unstored(&state, spec)).await?, 0),

@@ -367,13 +367,20 @@ impl ResolvedSelection {
             true => source.user_databases().await?,
             false => Vec::new(),
         };
-        let existing = source
-            .as_source()?
-            .catalog()
-            .objects(&databases(spec, &present))
-            .await?;
-        let resolved = resolve(spec, &existing)?;
-        Ok(Self { resolved, existing })
+        let mut wanted = databases(spec, &present);
+        let existing = source.as_source()?.catalog().objects(&wanted).await?;
+        match resolve(spec, &existing) {
+            Ok(resolved) => Ok(Self { resolved, existing }),
+            Err(failure) if failure.code() == codes::src::TABLE_MISSING => {
+                wanted.retain(|name| !existing.contains_key(name));
+                let hint = crate::api::catalog::suggest_databases(source, &wanted).await;
+                Err(Failure::new(
+                    failure.code(),
+                    format!("{}{hint}", failure.detail()),
+                ))
+            }
+            Err(failure) => Err(failure),
+        }
     }
 
     /// Names the columns that refer to large objects where the spec leaves that open, and gives the source as the project sees it then.

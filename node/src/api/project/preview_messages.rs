@@ -179,6 +179,7 @@ fn item(
                 code: failure.code().as_str().to_owned(),
                 message: failure.detail().to_owned(),
                 failed_at_ms: 0,
+                fields: None,
             });
             None
         }

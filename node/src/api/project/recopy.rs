@@ -337,7 +337,11 @@ fn needs_all(record: &ProjectRecord, why: &str) -> Failure {
 }
 
 /// Refuses to copy some tables after an error that this cannot fix.
-fn refuse_partial_copy(record: &ProjectRecord, source: &Capabilities, rebuilds: bool) -> Result<(), Failure> {
+pub(super) fn refuse_partial_copy(
+    record: &ProjectRecord,
+    source: &Capabilities,
+    rebuilds: bool,
+) -> Result<(), Failure> {
     let error = public(record)?.error.map(|e| e.code).unwrap_or_default();
     let lost = [
         codes::src::LOG_PURGED,

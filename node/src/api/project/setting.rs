@@ -167,7 +167,7 @@ fn takes(effect: SettingEffect, state: ProjectState) -> String {
 }
 
 /// The spec with one option as the text says it; an empty text is the default.
-fn with(spec: &ProjectSpec, key: &str, text: &str) -> Result<ProjectSpec, String> {
+pub(super) fn with(spec: &ProjectSpec, key: &str, text: &str) -> Result<ProjectSpec, String> {
     let parse = |value: Option<Value>| -> Result<ProjectSpec, String> {
         let mut root = serde_json::to_value(spec).map_err(|e| e.to_string())?;
         put(&mut root, key, value);
@@ -218,7 +218,7 @@ fn put(root: &mut Value, key: &str, value: Option<Value>) {
 }
 
 /// The option's value in words; empty: the default.
-fn shown(root: &Value, key: &str) -> String {
+pub(super) fn shown(root: &Value, key: &str) -> String {
     let found = key
         .split('.')
         .try_fold(root, |at, part| at.get(part))

@@ -8,22 +8,20 @@ use oms_proto::{
     meta::{ChangeProject, DeleteProject, DeleteTemplate, ProjectChange, PutTemplate},
     v1::{
         BatchOperation, BatchProjectsRequest, BatchProjectsResponse, BatchResult, CopyProjectRequest,
-        ErrorInfo, IncrementalOptions, Label, ListLabelsResponse, ListProjectsRequest, ListProjectsResponse,
-        Project, ProjectSpec, ProjectState, PutTemplateRequest, StepKind, StepState, Template,
+        ErrorInfo, HealthState, IncrementalOptions, Label, ListLabelsResponse, ListProjectsRequest,
+        ListProjectsResponse, Project, ProjectSpec, ProjectState, PutTemplateRequest, StepKind, StepState,
+        Template,
     },
 };
 
 use super::{ProjectApi, find, public};
+use crate::health;
 
 /// Projects of a batch.
 const MOST: usize = 1_000;
 
 fn error(failure: &Failure) -> ErrorInfo {
-    ErrorInfo {
-        code: failure.code().as_str().to_owned(),
-        message: failure.text(),
-        failed_at_ms: 0,
-    }
+    ErrorInfo::new(failure.code(), failure.text(), &failure.fields(), 0)
 }
 
 fn spec_of(project: &Project) -> ProjectSpec {
@@ -82,12 +80,17 @@ impl ProjectApi {
             }) && (r.state() == ProjectState::Unspecified || p.state() == r.state())
                 && (r.with_sub_projects || (p.parent.is_empty() && stands_alone(p)))
         };
-        let mut projects: Vec<_> = state
+        let mut projects: Vec<Project> = state
             .projects()
             .filter(|p| r.with_sub_projects || !p.keeps_log)
-            .filter_map(|p| p.public.clone())
+            .filter_map(|p| public(p).ok())
             .filter(matches)
             .collect();
+        let by_health = r.health() != HealthState::Unspecified;
+        if by_health {
+            health::attach(&self.0, &state, &mut projects).await;
+            projects.retain(|p| p.health.as_ref().is_some_and(|health| health.state == r.health));
+        }
         let by_change = r.by_change;
         projects.sort_by_key(|p| {
             std::cmp::Reverse(if by_change {
@@ -105,6 +108,9 @@ impl ProjectApi {
                 .skip(page.saturating_mul(size))
                 .take(size)
                 .collect();
+        }
+        if !by_health {
+            health::attach(&self.0, &state, &mut projects).await;
         }
         Ok(ListProjectsResponse { projects, total })
     }

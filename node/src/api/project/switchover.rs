@@ -7,18 +7,10 @@ use oms_plan::{Operation, can_be_prepared, deferred, spec_of};
 use oms_proto::{
     Feature,
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
-    v1::{
-        ChangeVerification, DecideSwitchoverRequest, Project, StartSwitchoverRequest, StepKind,
-        SwitchStepKind, SwitchoverDecision, SwitchoverEstimate, SwitchoverPlan,
-    },
+    v1::{DecideSwitchoverRequest, Project, StartSwitchoverRequest, SwitchoverDecision, SwitchoverPlan},
 };
 
-use super::{ProjectApi, find, public, refuse_unsupported};
-
-/// What a restart of incremental synchronization takes.
-const RESTART_MS: u64 = 1_000;
-/// What it takes to verify the rows that changed last.
-const LAST_KEYS_MS: u64 = 200;
+use super::{ProjectApi, find, public, refuse_unsupported, write_stop::WriteStop};
 
 impl ProjectApi {
     pub(super) async fn begin_switchover(
@@ -114,21 +106,42 @@ impl ProjectApi {
                     Err(failure) => missing.push(failure.text()),
                 }
             }
-            let (mut destination_changes, mut items) = (Vec::new(), Vec::new());
+            let (mut destination_changes, mut items, mut programs) = (Vec::new(), Vec::new(), 0);
             if can_begin && wanted.compares_schemas {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match Box::pin(ends.planned_changes()).await {
-                    Ok(planned) => (destination_changes, items) = planned,
+                    Ok(planned) => (destination_changes, items, programs) = planned,
                     Err(_) if !missing.is_empty() => {}
                     Err(failure) => missing.push(failure.text()),
                 }
             }
-            let mut plan = self.planned(record, &project, &wanted, missing, untracked).await;
-            plan.switchover.get_or_insert_default().items = items;
+            let mut timings = None;
+            if can_begin {
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
+                // An estimate holds nothing up, and says that it lacks them.
+                timings = Box::pin(ends.timings()).await.ok();
+            }
+            let lag_ms = self.0.observer.applied(&project).await.map(|(_, lag)| lag);
+            let write_stop = WriteStop {
+                record,
+                wanted: &wanted,
+                lag_ms,
+                untracked: untracked.as_ref(),
+                programs,
+                timings,
+            };
+            let estimates = write_stop.estimates();
+            let mut switchover = planned_switchover(&wanted);
+            switchover.items = items;
             return Ok(SwitchoverPlan {
+                switchover: Some(switchover),
+                missing,
+                write_stop_ms: estimates.iter().map(|e| e.ms).sum(),
+                estimates,
+                deferred_objects: deferred(&record.objects) as u64,
+                change_verification: untracked.map(|(known, _)| known),
                 source_changes,
                 destination_changes,
-                ..plan
             });
         }
         self.0
@@ -182,98 +195,6 @@ impl ProjectApi {
             plan.switchover = self.get(&id).await?.switchovers.pop();
         }
         Ok(plan)
-    }
-
-    /// What it would do and how long writes would be stopped. `untracked` comes with the estimated rows of all tables.
-    async fn planned(
-        &self,
-        record: &ProjectRecord,
-        project: &Project,
-        wanted: &StartSwitchover,
-        missing: Vec<String>,
-        untracked: Option<(ChangeVerification, u64)>,
-    ) -> SwitchoverPlan {
-        let deferred_objects = deferred(&record.objects) as u64;
-        let mut estimates = Vec::new();
-        let mut add = |step: SwitchStepKind, ms: u64, basis: String| {
-            estimates.push(SwitchoverEstimate {
-                step: step as i32,
-                ms,
-                basis,
-            });
-        };
-        match self.0.observer.applied(project).await {
-            Some((_, lag)) => add(
-                SwitchStepKind::Drained,
-                lag.saturating_add(RESTART_MS),
-                format!("the lag of now, {lag} ms, and a restart of incremental synchronization"),
-            ),
-            None => add(
-                SwitchStepKind::Drained,
-                RESTART_MS,
-                "a restart of incremental synchronization; its lag is not known now".to_owned(),
-            ),
-        }
-        let verified = project.steps.iter().find(|s| s.kind() == StepKind::FullVerifier);
-        let took = verified
-            .map(|s| s.finished_at_ms.saturating_sub(s.started_at_ms))
-            .and_then(|ms| u64::try_from(ms).ok())
-            .filter(|ms| *ms > 0);
-        match (took, &untracked) {
-            (_, Some((known, _))) if known.untracked_tables == 0 => add(
-                SwitchStepKind::Verified,
-                LAST_KEYS_MS,
-                "the rows that changed last; the others are verified beforehand".to_owned(),
-            ),
-            (Some(ms), Some((known, rows))) => add(
-                SwitchStepKind::Verified,
-                LAST_KEYS_MS.saturating_add(ms.saturating_mul(known.untracked_rows.max(1)) / (*rows).max(1)),
-                "the share of the last verification for the tables that may be compared completely"
-                    .to_owned(),
-            ),
-            (Some(ms), None) => add(
-                SwitchStepKind::Verified,
-                ms,
-                "what the last verification took".to_owned(),
-            ),
-            (None, _) => add(
-                SwitchStepKind::Verified,
-                0,
-                "not known: the project was never verified".to_owned(),
-            ),
-        }
-        let prepares = wanted.prepares && wanted.prepares_constraints;
-        let later: Vec<_> = record
-            .objects
-            .iter()
-            .filter(|o| !(prepares && can_be_prepared(o)))
-            .cloned()
-            .collect();
-        let later = deferred(&later);
-        if later > 0 {
-            add(
-                SwitchStepKind::Objects,
-                0,
-                format!("not known: {later} foreign keys and checks would be created"),
-            );
-        }
-        if wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty()) {
-            add(
-                SwitchStepKind::WayBack,
-                0,
-                "not known: the start of a reverse project, some seconds".to_owned(),
-            );
-        }
-        SwitchoverPlan {
-            switchover: Some(planned_switchover(wanted)),
-            missing,
-            write_stop_ms: estimates.iter().map(|e| e.ms).sum(),
-            estimates,
-            deferred_objects,
-            change_verification: untracked.map(|(known, _)| known),
-            source_changes: Vec::new(),
-            destination_changes: Vec::new(),
-        }
     }
 
     pub(super) async fn decided_switchover(

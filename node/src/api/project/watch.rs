@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::{Stream, TryStreamExt as _, future::join_all, stream};
 use oms_actors::ProjectDestination;
 use oms_connector::SourceOptions;
-use oms_core::{Failure, Position, codes};
+use oms_core::{ErrorCode, Failure, Position, codes};
 use oms_meta::{MetaState, running_watch};
 use oms_proto::v1::{
     CaughtUpProgress, ListProjectsRequest, ObjectChangeState, Project, ProjectSnapshot, ProjectSnapshots,
@@ -43,9 +43,11 @@ impl ProjectApi {
                 let version = record.public.as_ref().map(|p| p.version);
                 let due = tokio::time::Instant::now() >= deadline;
                 if last_version.is_none() || version != last_version || due {
+                    let progress = projects.0.observer.progress(record).await;
+                    let project = projects.with_health(&state, record).await.ok();
                     let snapshot = ProjectSnapshot {
-                        project: record.public.clone(),
-                        progress: projects.0.observer.progress(record).await,
+                        project,
+                        progress,
                         at_ms: projects.0.metadata.now_ms(),
                     };
                     return Some((Ok(snapshot), Some((projects, id, changes, version))));
@@ -121,14 +123,20 @@ impl ProjectApi {
     async fn snapshots(&self, request: &ListProjectsRequest) -> Result<ProjectSnapshots, Failure> {
         let listed = self.listed(request).await?.projects;
         let state = self.0.metadata.state()?;
-        let records = listed.iter().filter_map(|project| state.project(&project.id));
-        let snapshots = records.map(|record| async move {
-            ProjectSnapshot {
-                project: record.public.clone(),
-                progress: self.0.observer.progress(record).await,
-                at_ms: self.0.metadata.now_ms(),
-            }
-        });
+        let mut snapshots = Vec::new();
+        for project in listed {
+            let Some(record) = state.project(&project.id) else {
+                continue;
+            };
+            snapshots.push(async move {
+                let progress = self.0.observer.progress(record).await;
+                ProjectSnapshot {
+                    project: Some(project),
+                    progress,
+                    at_ms: self.0.metadata.now_ms(),
+                }
+            });
+        }
         Ok(ProjectSnapshots {
             snapshots: join_all(snapshots).await,
         })
@@ -272,12 +280,13 @@ fn ensure_not_failed(project: &Project) -> Result<(), Failure> {
     if project.state() != ProjectState::Failed {
         return Ok(());
     }
-    let cause = project
-        .error
-        .as_ref()
-        .map(|e| format!("{} {}", e.code, e.message));
-    Err(Failure::new(
-        codes::api::WRONG_STATE,
-        format!("the project failed: {}", cause.unwrap_or_default()),
-    ))
+    // The failure keeps its code, because the advice comes with that.
+    let error = project.error.clone().unwrap_or_default();
+    Err(match ErrorCode::find(&error.code) {
+        Some(code) => Failure::new(code, format!("the project failed: {}", error.message)),
+        None => Failure::new(
+            codes::api::WRONG_STATE,
+            format!("the project failed: {} {}", error.code, error.message),
+        ),
+    })
 }

@@ -1,17 +1,16 @@
 //! Dispatches OMS API actions, and implements those for projects, data sources and labels.
 
 use oms_proto::v1::{
-    BatchOperation, BatchProjectsRequest, Connection, CreateDataSourceRequest, CreateLabelRequest,
-    CreateProjectRequest, DataSource, DataSourceKind, GetDataSourceRequest, ListDataSourcesRequest,
-    ListLabelsRequest, ListProjectsRequest, ProjectRequest, ProjectState, ReleaseProjectRequest,
-    ResumeProjectRequest,
+    BatchOperation, BatchProjectsRequest, CreateLabelRequest, CreateProjectRequest, DataSource,
+    DeleteDataSourceRequest, GetDataSourceRequest, ListDataSourcesRequest, ListLabelsRequest,
+    ListProjectsRequest, ProjectRequest, ProjectState, ReleaseProjectRequest, ResumeProjectRequest,
 };
 use serde_json::{Value, json};
 use tonic::Status;
 
 use super::{
     api::LocalApiClient,
-    components,
+    components, data_sources,
     fields::{ActionReply, RequestFields, invalid},
     results, spec, views,
 };
@@ -62,10 +61,18 @@ pub(super) async fn act(
         "ListFullVerifyCorrectionsResult" => return results::differences(api, r, true).await,
         "StartProjectsByLabel" => by_label(api, &id()?, BatchOperation::Start, ProjectState::Init).await?,
         "StopProjectsByLabel" => by_label(api, &id()?, BatchOperation::Pause, ProjectState::Running).await?,
-        "CreateMySqlDataSource" | "CreateMysqlDataSource" => {
-            create_data_source(api, r, &["mysql", "mariadb"]).await?
+        "CreateMySqlDataSource" | "CreateMysqlDataSource" | "CreateMySQLDataSource" => {
+            Box::pin(data_sources::mysql(api, r)).await?
         }
-        "CreateOceanBaseDataSource" => create_data_source(api, r, &["oceanbase"]).await?,
+        "CreateMySQLMasterSlaveDataSource" => Box::pin(data_sources::mysql_with_standby(api, r)).await?,
+        "CreateOceanBaseDataSource" => Box::pin(data_sources::oceanbase(api, r)).await?,
+        "CreateKafkaDataSource" => Box::pin(data_sources::kafka(api, r)).await?,
+        "CreateTiDBDataSource" => Box::pin(data_sources::tidb(api, r)).await?,
+        "DeleteDataSource" => api
+            .data_sources()
+            .delete_data_source(DeleteDataSourceRequest { name: id()? })
+            .await
+            .map(nothing)?,
         "ListDataSource" => return list_data_sources(api, r).await,
         "CreateLabel" => {
             let name = r.required("name")?;
@@ -178,52 +185,6 @@ async fn by_label(
             .collect::<Vec<_>>()
     };
     Ok(json!({ "total": results.len(), "succeedProjectIds": ids(true), "failedProjectIds": ids(false) }))
-}
-
-/// OMS has one type for MySQL and MariaDB, so each of `kinds` is tried while the server is of another.
-async fn create_data_source(
-    api: &LocalApiClient,
-    r: RequestFields<'_>,
-    kinds: &[&str],
-) -> Result<Value, Status> {
-    let mut user = r.required("username")?;
-    for (sign, part) in [('@', r.text("tenant")), ('#', r.text("cluster"))] {
-        if !part.is_empty() && !user.contains(sign) {
-            user = format!("{user}{sign}{part}");
-        }
-    }
-    let port = r
-        .number("port")?
-        .try_into()
-        .map_err(|_| invalid("port is too high"))?;
-    let mut refusals = Vec::new();
-    for kind in kinds.iter().filter_map(|name| DataSourceKind::from_name(name)) {
-        let connection = Connection {
-            kind: kind as i32,
-            host: r.required("ip")?,
-            port,
-            user: user.clone(),
-            tls: kind.conventions().tls as i32,
-            database: r.text("schema"),
-            ..Connection::default()
-        };
-        let request = CreateDataSourceRequest {
-            name: r.required("name")?,
-            connection: Some(connection),
-            password: r.text("password"),
-            remarks: r.text("description"),
-            region: r.text("region"),
-            ..Default::default()
-        };
-        match api.data_sources().create_data_source(request).await {
-            Err(status) if status.code() == tonic::Code::InvalidArgument => refusals.push(status),
-            created => return Ok(created?.into_inner().id.into()),
-        }
-    }
-    Err(refusals
-        .into_iter()
-        .next()
-        .unwrap_or_else(|| invalid("no kind of data source fits")))
 }
 
 async fn list_data_sources(api: &LocalApiClient, r: RequestFields<'_>) -> Result<ActionReply, Status> {

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// The component, OMS's metric, and our series.
-const METRICS: [(&str, &str, &str); 11] = [
+const METRICS: [(&str, &str, &str); 12] = [
     ("full-import", "RPS", "rows_per_second"),
     ("full-import", "IOPS", "bytes_per_second"),
     ("full-import", "SOURCE_READ_TIME", "read_ms_per_row"),
@@ -28,6 +28,11 @@ const METRICS: [(&str, &str, &str); 11] = [
     (
         "full-verification",
         "FULL_VERIFY_SOURCE_READ_IOPS",
+        "bytes_per_second",
+    ),
+    (
+        "full-verification",
+        "FULL_VERIFY_DEST_READ_IOPS",
         "bytes_per_second",
     ),
 ];
@@ -208,19 +213,16 @@ pub(super) async fn update(
         .into_inner();
     let known = || OPTIONS.iter().filter(|(of, ..)| *of == action);
     let config = r.get("config");
+    if config.is_empty() {
+        return Ok(Value::Null);
+    }
     let mut settings = Vec::new();
     for group in [config]
         .into_iter()
         .chain(["coordinator", "condition", "source", "sink"].map(|name| config.get(name)))
     {
-        for (key, _) in group
-            .0
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter(|(_, value)| !value.is_object() && !value.is_null())
-        {
-            let Some((.., option)) = known().find(|(_, theirs, _)| theirs == key) else {
+        for (key, _) in group.entries().filter(|(_, value)| !value.is_object()) {
+            let Some((.., option)) = known().find(|(_, theirs, _)| *theirs == key) else {
                 return Err(invalid(format!(
                     "config: omsnode has no {key:?}; {action} takes {}",
                     known()

@@ -5,7 +5,10 @@ use oms_proto::status_of;
 use serde_json::Value;
 use tonic::Status;
 
+use super::json::JsonValue;
+
 const MOST_PER_PAGE: u64 = 150;
+static ABSENT: JsonValue<'static> = JsonValue::Null;
 
 pub(super) fn invalid(words: impl Into<String>) -> Status {
     status_of(codes::api::INVALID_ARGUMENT, words)
@@ -13,25 +16,51 @@ pub(super) fn invalid(words: impl Into<String>) -> Status {
 
 /// A JSON value of a request; null stands for an absent value.
 #[derive(Clone, Copy)]
-pub(super) struct RequestFields<'v>(pub(super) &'v Value);
+pub(super) struct RequestFields<'v>(pub(super) &'v JsonValue<'v>);
 
 impl<'v> RequestFields<'v> {
     /// Keys are found whatever their case, and with blanks around them.
     pub(super) fn get(self, key: &str) -> Self {
+        // Of a repeated key the last one counts.
         let found = self
-            .0
-            .as_object()
-            .into_iter()
-            .flatten()
-            .find(|(name, _)| name.trim().eq_ignore_ascii_case(key));
-        Self(found.map_or(&Value::Null, |(_, value)| value))
+            .entries()
+            .rfind(|(name, _)| name.trim().eq_ignore_ascii_case(key));
+        found.map_or(Self(&ABSENT), |(_, value)| value)
     }
 
-    fn as_text(self) -> String {
+    /// The fields of an object that are not null.
+    pub(super) fn entries(self) -> impl DoubleEndedIterator<Item = (&'v str, RequestFields<'v>)> {
+        let fields: &'v [_] = match self.0 {
+            JsonValue::Object(fields) => fields,
+            _ => &[],
+        };
+        fields.iter().map(|(name, value)| (&**name, RequestFields(value)))
+    }
+
+    pub(super) fn is_object(self) -> bool {
+        matches!(self.0, JsonValue::Object(_))
+    }
+
+    /// Whether it holds no value at any depth.
+    pub(super) fn is_empty(self) -> bool {
         match self.0 {
-            Value::Null => String::new(),
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
+            JsonValue::Null => true,
+            JsonValue::Text(text) => text.is_empty(),
+            JsonValue::List(items) => items.is_empty(),
+            // An empty text in a field is a value: it resets an option.
+            JsonValue::Object(_) => self
+                .entries()
+                .all(|(_, value)| value.is_object() && value.is_empty()),
+        }
+    }
+
+    /// A list or an object becomes a placeholder, so that it is not taken for absent.
+    pub(super) fn as_text(self) -> String {
+        match self.0 {
+            JsonValue::Null => String::new(),
+            JsonValue::Text(text) => text.to_string(),
+            JsonValue::List(_) => "[...]".to_owned(),
+            JsonValue::Object(_) => "{...}".to_owned(),
         }
     }
 
@@ -67,8 +96,8 @@ impl<'v> RequestFields<'v> {
     /// The items of a list; anything else is a list of one.
     pub(super) fn list(self, key: &str) -> Vec<Self> {
         match self.get(key).0 {
-            Value::Null => Vec::new(),
-            Value::Array(items) => items.iter().map(Self).collect(),
+            JsonValue::Null => Vec::new(),
+            JsonValue::List(items) => items.iter().map(Self).collect(),
             one => vec![Self(one)],
         }
     }
@@ -76,7 +105,7 @@ impl<'v> RequestFields<'v> {
     /// A list of texts, or one text with commas.
     pub(super) fn texts(self, key: &str) -> Vec<String> {
         match self.get(key).0 {
-            Value::String(text) => text
+            JsonValue::Text(text) => text
                 .split(',')
                 .map(|item| item.trim().to_owned())
                 .filter(|item| !item.is_empty())

@@ -3,7 +3,9 @@
 mod actions;
 mod api;
 mod components;
+mod data_sources;
 mod fields;
+mod json;
 mod results;
 mod spec;
 mod views;
@@ -12,7 +14,6 @@ use std::{collections::BTreeMap, time::Instant};
 
 use axum::{
     Json, Router,
-    body::to_bytes,
     extract::{Path, Query, Request, State},
     response::{IntoResponse as _, Response},
     routing::{get, post},
@@ -26,10 +27,12 @@ use tonic::{Code, Status};
 use self::{
     api::LocalApiClient,
     fields::{ActionReply, RequestFields},
+    json::JsonValue,
 };
 use super::{browser::is_foreign, challenging};
 use crate::{
     api::{Backend, status},
+    request_body,
     trust::ConnectionOrigin,
 };
 
@@ -50,11 +53,10 @@ async fn action(
     let (begun, (head, body)) = (Instant::now(), request.into_parts());
     let acting = async {
         let api = admit(&backend, services, &head).await?;
-        let bytes = to_bytes(body, MAX_BODY)
-            .await
-            .map_err(|e| fields::invalid(format!("the body cannot be read: {e}")))?;
-        let body: Value = match bytes.trim_ascii() {
-            [] => json!({}),
+        let (bytes, _slot) = request_body::read(body, MAX_BODY).await.map_err(status)?;
+        request_body::check_json(&bytes).map_err(status)?;
+        let body: JsonValue<'_> = match bytes.trim_ascii() {
+            [] => JsonValue::Null,
             text => serde_json::from_slice(text)
                 .map_err(|e| fields::invalid(format!("the body is not JSON: {e}")))?,
         };

@@ -2,7 +2,8 @@
 //! rejected, never ignored.
 
 use oms_core::MessageSection;
-use oms_proto::v1::{DataSource, ProjectSpec};
+use oms_proto::v1::{DataSource, DatabaseSelection, ProjectSpec, TableSelection};
+use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tonic::Status;
 
@@ -76,6 +77,10 @@ fn without_nulls(value: Value) -> Value {
     }
 }
 
+fn typed<T: DeserializeOwned>(value: Value) -> Result<T, Status> {
+    serde_json::from_value(without_nulls(value)).map_err(|e| invalid(e.to_string()))
+}
+
 pub(super) fn of(r: RequestFields<'_>, destination: &DataSource) -> Result<ProjectSpec, Status> {
     let kind = destination
         .connection
@@ -137,10 +142,15 @@ pub(super) fn of(r: RequestFields<'_>, destination: &DataSource) -> Result<Proje
     }
     if incremental {
         spec["incremental"] = changes(r.get("incrTransferConfig"), queue.is_some())?;
+        if import && queue.is_none() {
+            // OMS's samples send both. The copied rows hold every earlier change, so the data is the same.
+            spec["incremental"]["start_at"] = Value::Null;
+        }
     }
+    let mut databases = Vec::new();
     match mapping.text("mode").as_str() {
         "" | "SPECIFIC" => {
-            spec["databases"] = mapping
+            databases = mapping
                 .list("databases")
                 .into_iter()
                 .map(|d| database(d, queue.is_some()))
@@ -156,7 +166,10 @@ pub(super) fn of(r: RequestFields<'_>, destination: &DataSource) -> Result<Proje
             "rocketmq"
         }] = messages(r, section)?;
     }
-    serde_json::from_value(without_nulls(spec)).map_err(|e| invalid(e.to_string()))
+    Ok(ProjectSpec {
+        databases,
+        ..typed(spec)?
+    })
 }
 
 fn changes(config: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
@@ -210,7 +223,8 @@ fn objects(database: RequestFields<'_>) -> Vec<RequestFields<'_>> {
     [database.list("tables"), database.list("views")].concat()
 }
 
-fn database(database: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
+/// Converts table by table: all tables as JSON would take many times the memory.
+fn database(database: RequestFields<'_>, to_queue: bool) -> Result<DatabaseSelection, Status> {
     let table = |table: RequestFields<'_>| {
         let columns = table
             .list("columns")
@@ -219,7 +233,7 @@ fn database(database: RequestFields<'_>, to_queue: bool) -> Result<Value, Status
         let renames = columns
             .filter(|(from, to)| !to.is_empty() && from != to)
             .map(|(from, to)| json!({ "from": from, "to": to }));
-        Ok(json!({
+        typed::<TableSelection>(json!({
             "name": table.required("name")?,
             "rename_to": renamed(table).filter(|_| !to_queue),
             "filter": table.text("whereClause"),
@@ -227,11 +241,12 @@ fn database(database: RequestFields<'_>, to_queue: bool) -> Result<Value, Status
             "rename_columns": renames.collect::<Vec<_>>(),
         }))
     };
-    let tables: Vec<Value> = objects(database)
+    let tables: Vec<TableSelection> = objects(database)
         .into_iter()
         .map(table)
         .collect::<Result<_, Status>>()?;
-    Ok(json!({ "name": database.required("name")?, "rename_to": renamed(database), "tables": tables }))
+    let named = typed(json!({ "name": database.required("name")?, "rename_to": renamed(database) }))?;
+    Ok(DatabaseSelection { tables, ..named })
 }
 
 /// A name in a rule, where it is no pattern.
@@ -243,9 +258,9 @@ fn rules(mapping: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
     let of = |databases: &str, listed: &str| {
         let mut rules = mapping
             .list(listed)
-            .iter()
-            .filter_map(|rule| rule.0.as_str())
-            .map(str::to_owned)
+            .into_iter()
+            .map(RequestFields::as_text)
+            .filter(|rule| !rule.is_empty())
             .collect::<Vec<_>>();
         for database in mapping.list(databases) {
             let has_specific =
@@ -334,7 +349,7 @@ fn messages(r: RequestFields<'_>, section: MessageSection) -> Result<Value, Stat
 mod tests {
     use oms_proto::v1::{Connection, DataSourceKind};
 
-    use super::*;
+    use super::{super::json::JsonValue, *};
 
     fn spec(kind: DataSourceKind, more: Value) -> Result<ProjectSpec, String> {
         let mut request = json!({ "name": "n", "sourceEndpointId": "s", "enableIncrTransfer": "true" });
@@ -350,6 +365,8 @@ mod tests {
             }),
             ..Default::default()
         };
+        let text = request.to_string();
+        let request: JsonValue<'_> = serde_json::from_str(&text).unwrap();
         let spec = of(RequestFields(&request), &destination).map_err(|status| status.message().to_owned())?;
         oms_plan::check_spec(
             &spec,
@@ -381,6 +398,18 @@ mod tests {
              kafka: {format: debezium_smt, partition: one, partition_number: 2, topics: [{tables: '`shop`.`item`', topic: orders.v1, key_columns: [order_id]}]}",
         );
         assert_eq!(spec(DataSourceKind::Kafka, request), Ok(expected));
+    }
+
+    #[test]
+    fn a_start_time_applies_only_without_full_migration() {
+        for (with_rows, start_at) in [(false, 1_700_000_000_000), (true, 0)] {
+            let request = json!({
+                "enableFullTransfer": with_rows, "transferMapping": { "databases": [{ "name": "shop" }] },
+                "incrTransferConfig": { "startTimestamp": 1_700_000_000 },
+            });
+            let converted = spec(DataSourceKind::Oceanbase, request).unwrap();
+            assert_eq!(converted.incremental.unwrap().start_at, start_at);
+        }
     }
 
     #[test]

@@ -4,6 +4,8 @@
 //! entry says what happened, why, and what to do; `omsnode explain CODE` prints it. The
 //! disposition in the entry is the only place that decides between retrying and stopping.
 
+mod chinese;
+
 use std::fmt;
 
 /// What a component does about an error.
@@ -57,6 +59,42 @@ impl ErrorCode {
     /// What a component does about it.
     pub fn disposition(self) -> Disposition {
         self.0.disposition
+    }
+
+    /// The end at which the error occurs, `source` or `destination`, if the code tells.
+    pub fn end(self) -> Option<&'static str> {
+        let of_destination = [
+            codes::apply::ROW_MISSING,
+            codes::apply::ROW_EXISTS,
+            codes::apply::DESTINATION_REWOUND,
+            codes::import::DESTINATION_NOT_EMPTY,
+            codes::import::KEYS_COLLIDE,
+        ];
+        if codes::src::ALL.contains(&self) || self == codes::apply::DDL_NOT_FOLLOWED {
+            Some("source")
+        } else if codes::dst::ALL.contains(&self) || of_destination.contains(&self) {
+            Some("destination")
+        } else {
+            None
+        }
+    }
+
+    /// The destination's code for a connection error that has the source's code. Other codes stay.
+    pub fn at_destination(self) -> Self {
+        use codes::{dst, src};
+        let pairs = [
+            (src::UNREACHABLE, dst::UNREACHABLE),
+            (src::ACCESS_DENIED, dst::ACCESS_DENIED),
+            (src::TLS_REQUIRED, dst::TLS_REQUIRED),
+            (src::WRONG_PROTOCOL, dst::WRONG_PROTOCOL),
+            (src::PRIVILEGE_MISSING, dst::PRIVILEGE_MISSING),
+            (src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
+            (src::TRANSIENT, dst::TRANSIENT),
+            (src::CERTIFICATE_REFUSED, dst::CERTIFICATE_REFUSED),
+            (src::NOT_POSTGRES, dst::NOT_POSTGRES),
+        ];
+        let found = pairs.into_iter().find(|(source, _)| *source == self);
+        found.map_or(self, |(_, destination)| destination)
     }
 
     /// Finds a code by its text, ignoring case.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use oms_proto::{
-    meta::{AlertChannelRecord, AlertRecord, NoteDeliveries},
+    meta::{AlertChannelRecord, AlertMessage, AlertRecord, NoteDeliveries, UpdateAlerts},
     v1::{Alert, AlertChannel, AlertDelivery, AlertState},
 };
 use oms_types::codes;
@@ -14,6 +14,7 @@ use crate::state::{CommandResult, MetaState, refuse};
 /// Resolved alerts. Firing ones are bounded by projects and nodes.
 const MOST: usize = 2_000;
 const MOST_CHANNELS: usize = 32;
+const MAX_SILENCE_SECONDS: u64 = 30 * 86_400;
 
 fn fires(record: &AlertRecord) -> bool {
     record
@@ -35,6 +36,24 @@ impl MetaState {
     pub fn firing_alerts(&self) -> impl Iterator<Item = (&str, u64)> {
         let firing = self.operations.alerts.iter().filter(|record| fires(record));
         firing.filter_map(|record| Some((record.key.as_str(), record.public.as_ref()?.id)))
+    }
+
+    /// The alert with this key, if it fires.
+    pub fn firing_alert(&self, key: &str) -> Option<&Alert> {
+        let mut records = self.operations.alerts.iter().rev();
+        records
+            .find(|record| record.key == key && fires(record))?
+            .public
+            .as_ref()
+    }
+
+    /// The update that gives the firing alert with this key this message; `None` if it has it.
+    pub fn alert_update(&self, key: &str, message: &str) -> Option<AlertMessage> {
+        let (alert, message) = (self.firing_alert(key)?, shortened(message));
+        (alert.message != message).then_some(AlertMessage {
+            id: alert.id,
+            message,
+        })
     }
 
     /// Channels by name.
@@ -126,6 +145,34 @@ impl MetaState {
             |alert| (alert.state, alert.resolved_at_ms) = (AlertState::Resolved as i32, now),
         );
         Ok(id)
+    }
+
+    pub(super) fn silence_alert(&mut self, now: i64, id: u64, seconds: u64) -> CommandResult {
+        if seconds > MAX_SILENCE_SECONDS {
+            return refuse(
+                codes::api::INVALID_ARGUMENT,
+                "an alert is silenced for at most 30 days",
+            );
+        }
+        if !self.firing_alerts().any(|(_, firing)| firing == id) {
+            return refuse(codes::api::WRONG_STATE, format!("alert {id} does not fire"));
+        }
+        let until_ms = match seconds {
+            0 => 0,
+            _ => now.saturating_add_unsigned(seconds * 1_000),
+        };
+        self.change_alerts(|alert| alert.id == id, |alert| alert.silenced_until_ms = until_ms);
+        Ok(id)
+    }
+
+    pub(super) fn update_alerts(&mut self, c: &UpdateAlerts) -> CommandResult {
+        for update in &c.messages {
+            self.change_alerts(
+                |alert| alert.id == update.id && alert.state() == AlertState::Firing,
+                |alert| alert.message = shortened(&update.message),
+            );
+        }
+        Ok(0)
     }
 
     pub(super) fn note_deliveries(&mut self, now: i64, c: &NoteDeliveries) -> CommandResult {

@@ -145,6 +145,8 @@ impl MetaState {
             Some(Change::DeleteAlertChannel(name)) => self.delete_alert_channel(name),
             Some(Change::FireAlert(record)) => self.fire_alert(now, record),
             Some(Change::ResolveAlert(id)) => self.resolve_alert(now, *id),
+            Some(Change::SilenceAlert(request)) => self.silence_alert(now, request.id, request.seconds),
+            Some(Change::UpdateAlerts(c)) => self.update_alerts(c),
             Some(Change::NoteDeliveries(c)) => self.note_deliveries(now, c),
             Some(Change::SkipTicket(id)) => self.skip_ticket(now, *id),
             Some(Change::CreateLabel(name)) => self.create_label(name),

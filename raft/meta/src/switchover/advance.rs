@@ -72,8 +72,9 @@ fn due(record: &ProjectRecord, now: i64) -> Option<Move> {
             )))
         }
         (K::Drained, S::Running) => {
-            let at = settled(record)?;
-            is_quiet(switchover, step).then(|| Move::Done(format!("everything up to {at} is applied")))
+            settled(record)?;
+            is_quiet(switchover, step)
+                .then(|| Move::Done("everything up to the stop of writes is applied".to_owned()))
         }
         (K::Verified, S::Running) => verified(worker(record, ComponentKind::FullVerification)?, now),
         (K::ForwardStopped, S::Running) if !switchover.forward_stopped => {
@@ -122,6 +123,7 @@ fn verified(component: &ComponentRecord, now: i64) -> Option<Move> {
                 code: codes::switchover::DIFFERENT.as_str().to_owned(),
                 message: words,
                 failed_at_ms: now,
+                fields: None,
             })),
         },
         ComponentState::Failed => component.error.clone().map(Move::Fail),

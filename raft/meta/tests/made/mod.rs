@@ -280,6 +280,7 @@ impl Cluster {
                 code: code.into(),
                 message: "x".into(),
                 failed_at_ms: self.now,
+                fields: None,
             }),
             ..Default::default()
         };

@@ -117,9 +117,6 @@ fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failu
     if connection.user.is_empty() && connection.sasl() != SaslMechanism::Unspecified {
         return invalid("sasl: a mechanism needs a user".to_owned());
     }
-    if !connection.database.is_empty() {
-        return invalid("database: kafka has none".to_owned());
-    }
     let is_oauth = connection.sasl() == SaslMechanism::Oauthbearer;
     if is_oauth {
         if connection.oauth_token_url.is_empty() {

@@ -60,7 +60,11 @@ pub fn failure(error: Error, side: Side) -> Failure {
     match error {
         Error::Server(server) => {
             let meaning = server_meaning(&server);
-            Failure::new(meaning.code(side), server_detail(&server))
+            let text = server_text(&server);
+            let detail = format!("error {} ({}): {text}", server.code, server.state);
+            Failure::new(meaning.code(side), detail)
+                .with_server_error(server.code, &text)
+                .about_column(column_in(&text))
         }
         other => {
             let meaning = client_meaning(&other);
@@ -81,18 +85,29 @@ fn quotes_values(code: u16) -> Option<&'static str> {
     })
 }
 
-fn server_detail(e: &ServerError) -> String {
+/// The server's text without row values.
+fn server_text(e: &ServerError) -> String {
     match quotes_values(e.code) {
-        None => format!("error {} ({}): {}", e.code, e.state, e.message),
-        Some(neutral) => {
-            // The quoted value is left out; what follows the last " for " names the key or column.
-            let object = e.message.rsplit_once(" for ").map(|(_, object)| object);
-            match object {
-                Some(object) => format!("error {} ({}): {neutral}, {object}", e.code, e.state),
-                None => format!("error {} ({}): {neutral}", e.code, e.state),
-            }
-        }
+        None => e.message.clone(),
+        // The quoted value is left out; what follows the last " for " names the key or column.
+        Some(neutral) => match e.message.rsplit_once(" for ") {
+            Some((_, object)) => format!("{neutral}, {object}"),
+            None => neutral.to_owned(),
+        },
     }
+}
+
+/// The column that a server's text names; empty if none. MariaDB qualifies some with database and table.
+fn column_in(text: &str) -> &str {
+    let plain = text
+        .split_once("olumn '")
+        .and_then(|(_, rest)| rest.split_once('\''))
+        .map(|(name, _)| name);
+    let qualified = text
+        .split_once("olumn `")
+        .and_then(|(_, rest)| rest.rsplit_once('`'))
+        .and_then(|(names, _)| names.rsplit("`.`").next());
+    plain.or(qualified).unwrap_or_default()
 }
 
 /// Numbers are those of the MySQL and MariaDB error references; OceanBase uses MySQL's where one
@@ -243,6 +258,31 @@ mod tests {
             message: message.into(),
         };
         failure(Error::Server(e), Side::Destination)
+    }
+
+    #[test]
+    fn a_server_error_has_its_fields_without_values() {
+        let cases = [
+            (1406, "Data too long for column 'name' at row 1", "name"),
+            (1048, "Column 'name' cannot be null", "name"),
+            (
+                1366,
+                "Incorrect integer value: 'secret' for column `d`.`t`.`n` at row 1",
+                "n",
+            ),
+            (1062, "Duplicate entry 'column 'secret'' for key 'PRIMARY'", ""),
+        ];
+        for (code, message, column) in cases {
+            let error = Error::Server(ServerError {
+                code,
+                message: message.to_owned(),
+                state: "HY000".to_owned(),
+            });
+            let fields = failure(error, Side::Destination).fields();
+            assert_eq!(fields.server_code, code.to_string());
+            assert_eq!(fields.column, column);
+            assert!(!fields.server_message.contains("secret"), "{fields:?}");
+        }
     }
 
     #[test]

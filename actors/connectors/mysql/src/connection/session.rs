@@ -24,10 +24,24 @@ pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<(), Error> {
     for statement in required_settings(side) {
         conn.query_drop(statement).await?;
     }
-    for statement in optional_settings(flavor, side) {
+    let optional = optional_settings(flavor, side);
+    // MariaDB nearly always takes them all, and a switchover opens about a hundred sessions while writes are stopped.
+    if flavor == Flavor::MariaDb {
+        match conn.query_drop(as_one_statement(&optional)).await {
+            Err(error) if is_missing_setting(&error) => {}
+            done => return done,
+        }
+    }
+    for statement in optional {
         optional_statement(conn, statement).await?;
     }
     Ok(())
+}
+
+fn as_one_statement(settings: &[&str]) -> String {
+    const SET: &str = "SET SESSION ";
+    let assignments: Vec<&str> = settings.iter().map(|s| s.trim_start_matches(SET)).collect();
+    format!("{SET}{}", assignments.join(", "))
 }
 
 /// Settings that every server of the family has.

@@ -280,7 +280,8 @@ pub(crate) async fn execute(
         let failure = explained(plans, failure);
         let is_conflict = [codes::apply::ROW_EXISTS, codes::apply::ROW_MISSING].contains(&failure.code());
         match is_conflict && session.protects_other_rows() {
-            true => Failure::new(failure.code(), format!("{}; {BOTH_ENDS}", failure.detail())),
+            true => Failure::new(failure.code(), format!("{}; {BOTH_ENDS}", failure.detail()))
+                .with_fields_of(&failure),
             false => failure,
         }
     })

@@ -365,7 +365,7 @@ pub(crate) fn explained(plan: &TablePlan, failure: Failure) -> Failure {
         failure.detail(),
         key.description
     );
-    Failure::new(failure.code(), words)
+    Failure::new(failure.code(), words).with_fields_of(&failure)
 }
 
 #[cfg(test)]

@@ -378,22 +378,23 @@ impl Session {
         let state = server.state.clone();
         let override_code = self.shared.dialect.meaning(number, &server.message);
         let failure = match (override_code, number) {
-            (Some(code), _) => Failure::new(
-                code,
-                connection::failure(error, Side::Destination).detail().to_owned(),
-            ),
+            (Some(code), _) => {
+                let told = connection::failure(error, Side::Destination);
+                Failure::new(code, told.detail()).with_fields_of(&told)
+            }
             // The text of a syntax error quotes the statement, which holds rows.
             (None, 1064 | 1149) => Failure::new(
                 codes::dst::STATEMENT_FAILED,
                 format!("error {number} ({state}): syntax not accepted"),
-            ),
+            )
+            .with_server_error(number, ""),
             (None, 1062) => {
                 let told = connection::failure(error, Side::Destination);
-                Failure::new(codes::apply::ROW_EXISTS, told.detail().to_owned())
+                Failure::new(codes::apply::ROW_EXISTS, told.detail()).with_fields_of(&told)
             }
             (None, 1300 | 3548 | 3643 | 3617) => {
                 let told = format!("error {number} ({state}): the server does not accept a value");
-                Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, told)
+                Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, told).with_server_error(number, "")
             }
             (None, 1142 | 1143) => match self.meta().named_in(&server.message).map(str::to_owned) {
                 Some(table) => connection::failure(error, Side::Destination)
@@ -470,7 +471,8 @@ fn altered(number: u16, object: &str) -> SqlError {
         failure: Failure::new(
             codes::dst::VALUE_NOT_REPRESENTABLE,
             format!("the server would have altered a value (warning {number}) {object}"),
-        ),
+        )
+        .with_server_error(number, ""),
     }
 }
 

@@ -62,6 +62,7 @@ pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: UnfitValue) -
         code,
         format!("{}: column {}: {}", plan.name, column.label, reason.0),
     )
+    .about_column(&column.label)
 }
 
 /// [`unfit`], with the row's key as far as it consists of integers and UUIDs: errors are logged, and other keys may be personal.
@@ -82,7 +83,8 @@ pub(super) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason:
         false => Failure::new(
             failure.code(),
             format!("{} (key {})", failure.detail(), key.join(", ")),
-        ),
+        )
+        .with_fields_of(&failure),
     }
 }
 

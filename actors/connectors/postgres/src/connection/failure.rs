@@ -23,7 +23,8 @@ pub(super) fn unreachable(side: Side, detail: impl Into<String>) -> Failure {
 /// The failure of an error of the driver.
 pub(crate) fn failure(error: tokio_postgres::Error, side: Side) -> Failure {
     if let Some(refusal) = error.as_db_error() {
-        return refused(refusal.code().code(), refusal.message(), side);
+        return refused(refusal.code().code(), refusal.message(), side)
+            .about_column(refusal.column().unwrap_or_default());
     }
     let cause = std::error::Error::source(&error);
     if error.is_closed() || cause.is_some_and(|cause| cause.is::<std::io::Error>()) {
@@ -42,7 +43,8 @@ pub(super) fn refused(state: &str, message: &str, side: Side) -> Failure {
         ("28000", _) if message.contains("no encryption") || message.contains("SSL off") => {
             let detail =
                 format!("{message}; allow the connection in pg_hba.conf, or set `tls` in the data source");
-            return Failure::new(at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED), detail);
+            return Failure::new(at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED), detail)
+                .with_server_error(state, message);
         }
         (_, "28") | ("3D000", _) => at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
         ("42501", _) => at(side, src::PRIVILEGE_MISSING, dst::PRIVILEGE_MISSING),
@@ -60,9 +62,9 @@ pub(super) fn refused(state: &str, message: &str, side: Side) -> Failure {
         (_, "22") if state != "22023" => {
             let what = message.split(['"', ':']).next().unwrap_or_default().trim();
             let code = at(side, src::STATEMENT_FAILED, dst::VALUE_NOT_REPRESENTABLE);
-            return Failure::new(code, format!("SQLSTATE {state}: {what}"));
+            return Failure::new(code, format!("SQLSTATE {state}: {what}")).with_server_error(state, what);
         }
         _ => at(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
     };
-    Failure::new(code, format!("SQLSTATE {state}: {message}"))
+    Failure::new(code, format!("SQLSTATE {state}: {message}")).with_server_error(state, message)
 }

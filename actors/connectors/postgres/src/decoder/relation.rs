@@ -115,6 +115,7 @@ impl Relation {
                     codes::apply::DDL_NOT_FOLLOWED,
                     format!("{} has its column `{}` {how}", table.name, column.name),
                 )
+                .about_column(&column.name)
                 .of_table(&table.name)
             };
             let mut former_names = column.former_names.iter().filter(|_| is_former);

@@ -69,13 +69,17 @@ pub(super) fn foreign_keys(
         match foreign_key(selected, types, table, key) {
             Err(why) => notes.lost(&label, why, &key.definition),
             Ok(translated) => {
-                if key.definition.contains(" DEFERRABLE") || key.definition.contains(" MATCH FULL") {
+                if key.definition.contains(" DEFERRABLE") {
                     notes.weakened(
                         &label,
-                        "foreign key",
+                        "deferrable foreign key",
                         &key.definition,
-                        "checked for each row, with MATCH SIMPLE",
+                        "checked for each row",
                     );
+                }
+                // With one column both kinds of match are the same.
+                if key.definition.contains(" MATCH FULL") && key.columns.len() > 1 {
+                    notes.weakened(&label, "MATCH FULL", &key.definition, "MATCH SIMPLE");
                 }
                 keys.push(translated);
             }

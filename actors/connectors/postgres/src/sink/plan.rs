@@ -170,6 +170,7 @@ impl TablePlan {
                     codes::dst::COLUMN_MISSING,
                     format!("{name} has no column {}", wanted.name),
                 )
+                .about_column(&wanted.name)
             })?;
             Ok(ColumnPlan {
                 source: at.source,
@@ -251,6 +252,7 @@ impl TablePlan {
                 codes::dst::VALUE_NOT_REPRESENTABLE
             };
             Failure::new(code, format!("{}: column {}: {why}", self.name, column.to.name))
+                .about_column(&column.to.name)
         })
     }
 

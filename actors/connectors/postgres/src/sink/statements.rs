@@ -210,7 +210,8 @@ impl<'p> StatementBatch<'p> {
             .as_db_error()
             .filter(|e| *e.code() == SqlState::UNIQUE_VIOLATION)
         {
-            Some(duplicate) => Failure::new(codes::apply::ROW_EXISTS, duplicate.message()),
+            Some(duplicate) => Failure::new(codes::apply::ROW_EXISTS, duplicate.message())
+                .with_server_error(duplicate.code().code(), duplicate.message()),
             None => failure(error, session.side),
         };
         Err(match failed {

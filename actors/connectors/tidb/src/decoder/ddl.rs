@@ -4,7 +4,7 @@ use oms_core::TableName;
 use oms_sql::{Dialect, Lexer};
 
 /// Whether a statement whose event names `named` may change the table `ours`. Both names are in lower case. It errs towards yes.
-pub(super) fn concerns(named: &TableName, statement: &str, ours: &TableName) -> bool {
+pub(crate) fn concerns(named: &TableName, statement: &str, ours: &TableName) -> bool {
     if named == ours {
         return true;
     }

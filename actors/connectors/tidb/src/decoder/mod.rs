@@ -1,7 +1,7 @@
 //! Decodes captured records into log events.
 
 mod any_message;
-mod ddl;
+pub(crate) mod ddl;
 mod mysql_ddl;
 #[cfg(test)]
 mod tests;
@@ -179,7 +179,8 @@ fn position(record: &CapturedRecord) -> Result<Position, Failure> {
     record.position.clone().ok_or_else(damaged)
 }
 
-fn split(entry: &[u8]) -> Result<(EntryKind, FieldReader<'_>), Failure> {
+/// The kind of an entry, and its fields.
+pub(crate) fn split(entry: &[u8]) -> Result<(EntryKind, FieldReader<'_>), Failure> {
     let kind = EntryKind::of(entry).ok_or_else(damaged)?;
     Ok((kind, FieldReader(entry.get(1..).unwrap_or_default())))
 }

@@ -118,7 +118,12 @@ impl DdlReplicator {
                 }
             }
         }
-        Err(self.wait(entry, code, reason).await)
+        let objects = self
+            .schema_change(&entry, known, &reason)
+            .map(|(change, _)| change.objects);
+        let failure = self.wait(entry, code, reason).await;
+        let table = objects.iter().filter(|objects| objects.len() == 1).flatten();
+        Err(table.fold(failure, Failure::about_table))
     }
 
     /// Prepares the history for tables that join at `at`. It reads those that it lacks, and the `doubted` ones. Gives the tables

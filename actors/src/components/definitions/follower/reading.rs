@@ -110,7 +110,7 @@ impl EarlyDdl {
             }
             if let Some(obstacle) = states.take_over(&change, refusal).await? {
                 let words = format!("{}; it is not rebuilt: {obstacle}", stop.detail());
-                return Err(Failure::new(stop.code(), words));
+                return Err(Failure::new(stop.code(), words).with_fields_of(&stop));
             }
         }
         Ok(self.named)

@@ -231,6 +231,8 @@ impl DdlHandler for ManualHistory {
             return Ok(AfterDdl::Redefined);
         }
         let damage = self.import_damage(&entry);
+        let affected = self.affected(&self.state.lock(), &ddl);
+        let table = affected.first().filter(|_| affected.len() == 1);
         // Messages cannot be copied again, so there the user is told and decides.
         if let Some(damage) = damage.as_ref().filter(|_| !self.parts.sink.announces()) {
             let words = format!(
@@ -238,10 +240,12 @@ impl DdlHandler for ManualHistory {
                 logged.position,
                 shortened(&logged.statement)
             );
-            return Err(Failure::new(codes::apply::DDL_TOO_EARLY, words));
+            let failure = Failure::new(codes::apply::DDL_TOO_EARLY, words).at_position(&logged.position);
+            return Err(table.into_iter().fold(failure, Failure::about_table));
         }
         self.keep(entry).await?;
         let stop = self.parts.stops.on_ddl(logged, checkpoint).await;
-        stop.map_err(|failure| damage.into_iter().fold(failure, Failure::context))
+        stop.map_err(|failure| table.into_iter().fold(failure, Failure::about_table))
+            .map_err(|failure| damage.into_iter().fold(failure, Failure::context))
     }
 }

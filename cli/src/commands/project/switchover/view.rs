@@ -255,6 +255,20 @@ fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), C
         ]);
     }
     context.out.table(&table)?;
+    if let Some(positions) = &switchover.positions {
+        for (subject, position) in [
+            ("writes at the source stopped at", &positions.stop),
+            (
+                "the destination's own changes begin after",
+                &positions.reverse_from,
+            ),
+            ("the old database is watched up to", &positions.watched),
+        ] {
+            if !position.is_empty() {
+                context.out.line(&format!("{subject} {position}"))?;
+            }
+        }
+    }
     print_untracked(context, switchover.change_verification.as_ref())?;
     if !switchover.items.is_empty() {
         let mut table = Table::new(&["ITEM", "COMPLETED", "WHAT"]);

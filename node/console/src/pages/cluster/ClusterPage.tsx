@@ -5,8 +5,10 @@ import { usePolled } from "../../api/queries";
 import { t } from "../../text/translate";
 import { Card, Figures, Page } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
+import { Backup } from "./Backup";
 import { JoinTokens } from "./JoinTokens";
 import { NodeBox } from "./NodeBox";
+import { PreferredRegions } from "./PreferredRegions";
 
 const EVERY_MS = 1000;
 
@@ -15,13 +17,15 @@ export function ClusterPage(): ReactNode {
   const cluster = usePolled(["cluster"], () => nodes.getCluster({}), EVERY_MS);
   const members = usePolled(["nodes"], () => nodes.listNodes({}), EVERY_MS);
   const placed = usePolled(["components"], () => components.listComponents({}), EVERY_MS);
+  const isRoot = useMay("root");
   return (
-    <Page title={t("Cluster")}>
+    <Page title={t("Cluster")} actions={cluster.data && <PreferredRegions regions={cluster.data.preferredRegions} />}>
       <Loaded from={cluster}>
-        {({ leader, voters, tolerates, answeredBy }) => (
+        {({ leader, voters, tolerates, answeredBy, preferredRegions }) => (
           <Figures
             figures={[
               [t("Leader"), leader ? t("Node {0}", leader) : t("No leader")],
+              [t("Preferred regions"), preferredRegions.join(", ") || t("None")],
               [t("Voters"), voters.length],
               [t("Node failures tolerated"), tolerates],
               [t("Connected to"), t("Node {0}", answeredBy)],
@@ -47,7 +51,8 @@ export function ClusterPage(): ReactNode {
           </div>
         )}
       </Loaded>
-      {useMay("root") && <JoinTokens />}
+      {isRoot && <JoinTokens />}
+      {isRoot && <Backup />}
     </Page>
   );
 }

@@ -6,12 +6,14 @@ import { components, nodes } from "../../api/clients";
 import { bytes, duration, time } from "../../text/format";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
-import { Select } from "../../ui/Fields";
+import { Field, Select } from "../../ui/Fields";
 import { Badge, Status } from "../../ui/Status";
 
 const PLACED = [ComponentState.ASSIGNED, ComponentState.RUNNING, ComponentState.FAILED];
 
 function ComponentBox({ component, targets }: { component: Component; targets: Node[] }): ReactNode {
+  const { id } = component;
+  const isFrozen = component.frozenReason !== "";
   return (
     <li>
       <div>
@@ -25,21 +27,42 @@ function ComponentBox({ component, targets }: { component: Component; targets: N
             </small>
           </>
         )}
-        <small>{component.waiting || component.frozenReason}</small>
+        <small>{component.waiting}</small>
+        {isFrozen && <small>{t("Frozen: {0}", component.frozenReason)}</small>}
       </div>
-      {targets.length > 0 && (
-        <Action
-          needs="administer"
-          label={t("Move")}
-          run={(value) => components.moveComponent({ id: component.id, node: BigInt(value("node")) })}
-        >
-          <Select
-            name="node"
-            label={t("To node")}
-            options={targets.map((node) => [String(node.id), `${node.id} · ${node.region} · ${node.address}`])}
+      <div className="actions">
+        {targets.length > 0 && !isFrozen && (
+          <Action
+            needs="administer"
+            label={t("Move")}
+            run={(value) => components.moveComponent({ id, node: BigInt(value("node")) })}
+          >
+            <Select
+              name="node"
+              label={t("To node")}
+              options={targets.map((node) => [String(node.id), `${node.id} · ${node.region} · ${node.address}`])}
+            />
+          </Action>
+        )}
+        {isFrozen ? (
+          <Action
+            key="unfreeze"
+            needs="administer"
+            label={t("Unfreeze")}
+            run={() => components.unfreezeComponent({ id })}
           />
-        </Action>
-      )}
+        ) : (
+          <Action
+            key="freeze"
+            needs="administer"
+            label={t("Freeze")}
+            run={(value) => components.freezeComponent({ id, reason: value("reason").trim() })}
+          >
+            <p>{t("The component stays on its node until it is unfrozen, also if that node fails.")}</p>
+            <Field name="reason" label={t("Reason")} isRequired autoFocus />
+          </Action>
+        )}
+      </div>
     </li>
   );
 }
@@ -75,6 +98,7 @@ export function NodeBox({ node, all, placed }: { node: Node; all: Node[]; placed
               bytes(load.diskFreeBytes),
             )}
       </small>
+      {node.quota > 0 && <small>{t("Quota of components: {0}", node.quota)}</small>}
       <ul>
         {own?.map((component) => (
           <ComponentBox key={component.id} component={component} targets={targets} />
@@ -91,6 +115,22 @@ export function NodeBox({ node, all, placed }: { node: Node; all: Node[]; placed
           <Action needs="administer" label={t("Cordon")} run={() => nodes.cordonNode({ id })} />
         ) : (
           <Action needs="administer" label={t("Uncordon")} run={() => nodes.uncordonNode({ id })} />
+        )}
+        {!node.witness && (
+          <Action
+            needs="administer"
+            label={t("Set quota")}
+            run={(value) => nodes.setNodeQuota({ id, quota: Number(value("quota")) })}
+          >
+            <Field
+              name="quota"
+              label={t("Components that the node may run")}
+              hint={t("Empty: no limit.")}
+              defaultValue={node.quota ? String(node.quota) : ""}
+              pattern="[0-9]{1,6}"
+              autoFocus
+            />
+          </Action>
         )}
         {all.length > 1 && (
           <Action needs="root" label={t("Remove")} confirm={node.address} run={() => nodes.removeNode({ id })}>

@@ -1,55 +1,19 @@
-import {
-  ConnectionSchema,
-  DataSourceKind,
-  TlsMode,
-  type Connection,
-  type TestDataSourceResponse,
-} from "@api/datasource_pb";
+import { TestDataSourceRequestSchema, type Connection, type TestDataSourceResponse } from "@api/datasource_pb";
+import { SettingChoiceSchema, SettingType, type SettingDescriptor } from "@api/settings_pb";
 import { create } from "@bufbuild/protobuf";
 import { useMutation } from "@tanstack/react-query";
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { dataSources } from "../../api/clients";
+import { connectionOf, filled, kindName, textOf, useConnectionSettings } from "../../api/connectionSettings";
 import { problemOf } from "../../api/errors";
-import { KINDS } from "../../api/kinds";
+import { usePolled } from "../../api/queries";
 import { duration } from "../../text/format";
-import { choices } from "../../text/labels";
 import { t } from "../../text/translate";
 import { ErrorBox } from "../../ui/ErrorBox";
-import { Field, Select, valuesOf, type Values } from "../../ui/Fields";
-import { CaptureField } from "./CaptureField";
-import { ChangefeedFields } from "./ChangefeedFields";
-import { KafkaFields } from "./KafkaFields";
-
-export function connectionOf(value: Values): Connection {
-  return create(ConnectionSchema, {
-    kind: Number(value("kind")),
-    host: value("host").trim(),
-    port: Number(value("port")),
-    user: value("user").trim(),
-    tls: Number(value("tls")),
-    tlsCaPem: value("ca"),
-    database: value("database"),
-    failoverHosts: value("failover").trim(),
-    standbyHost: value("standby").trim(),
-    sasl: Number(value("sasl")),
-    tlsCertPem: value("certificate"),
-    oauthTokenUrl: value("tokenUrl").trim(),
-    oauthScope: value("scope").trim(),
-    registry: value("registry").trim(),
-    registryUser: value("registryUser").trim(),
-    brokerVersion: value("brokerVersion"),
-    capture: Number(value("capture")),
-    changefeedKafka: value("changefeedKafka"),
-    changefeedTopic: value("changefeedTopic").trim(),
-    changefeedTimeZone: value("changefeedTimeZone").trim(),
-    zookeeperPath: value("zookeeperPath").trim(),
-  });
-}
-
-export function secretsOf(value: Values): { password: string; tlsKeyPem: string; registryPassword: string } {
-  return { password: value("password"), tlsKeyPem: value("key"), registryPassword: value("registryPassword") };
-}
+import { valuesOf, type Values } from "../../ui/Fields";
+import { Loaded } from "../../ui/Loaded";
+import { SettingField } from "../../ui/SettingField";
 
 export function Tested({ answer }: { answer: TestDataSourceResponse }): ReactNode {
   return (
@@ -59,106 +23,84 @@ export function Tested({ answer }: { answer: TestDataSourceResponse }): ReactNod
   );
 }
 
-/** For a new connection, or to change a stored one, whose kind and database stay. */
-export function ConnectionFields({ stored }: { stored?: Connection }): ReactNode {
-  const [kind, setKind] = useState(stored?.kind ?? DataSourceKind.MYSQL);
-  const [tls, setTls] = useState(stored?.tls);
+export function TestConnection(): ReactNode {
   const test = useMutation({
     gcTime: 0,
-    mutationFn: (value: Values) => dataSources.testDataSource({ connection: connectionOf(value), ...secretsOf(value) }),
+    mutationFn: (value: Values) =>
+      dataSources.testDataSource({
+        ...filled(TestDataSourceRequestSchema, value),
+        name: "",
+        connection: connectionOf(value),
+      }),
   });
-  const { port, section, needsDatabase, sasl, choosesCapture, changefeed, cells } = KINDS[kind];
-  const mode = cells ? TlsMode.DISABLE : (tls ?? (section ? TlsMode.DISABLE : TlsMode.PREFER));
   return (
     <>
-      {!stored && (
-        <Select
-          name="kind"
-          label={t("Kind")}
-          options={choices(DataSourceKind)}
-          value={kind}
-          onChange={(event) => setKind(Number(event.target.value))}
-        />
-      )}
-      <div className="columns">
-        <Field
-          name="host"
-          label={cells ? t("ZooKeeper quorum") : t("Host")}
-          defaultValue={stored?.host}
-          hint={section || cells ? t("Separated by commas.") : undefined}
-          isRequired
-        />
-        <Field
-          key={port}
-          name="port"
-          label={t("Port")}
-          pattern="[0-9]{1,5}"
-          defaultValue={String(stored?.port ?? port)}
-          isRequired
-        />
-        <Field
-          name="user"
-          label={t("User")}
-          defaultValue={stored?.user}
-          hint={kind === DataSourceKind.OCEANBASE ? "user@tenant#cluster" : undefined}
-          isRequired={!section && !cells}
-        />
-        {cells ? (
-          <Field
-            name="zookeeperPath"
-            label={t("Path in ZooKeeper")}
-            defaultValue={stored?.zookeeperPath}
-            hint={t("Empty: {0}", "/hbase")}
-          />
-        ) : (
-          <Field
-            name="password"
-            type="password"
-            label={t("Password")}
-            autoComplete="new-password"
-            hint={stored && t("Empty: as it is.")}
-          />
-        )}
-      </div>
-      {(kind === DataSourceKind.MYSQL || kind === DataSourceKind.MARIADB) && (
-        <div className="columns">
-          <Field
-            name="failover"
-            label={t("Replicas that may be promoted (optional)")}
-            defaultValue={stored?.failoverHosts}
-            hint={t("Separated by commas.")}
-          />
-          <Field
-            name="standby"
-            label={t("Standby (optional)")}
-            defaultValue={stored?.standbyHost}
-            hint={t("Full import and verification read it.")}
-          />
-        </div>
-      )}
-      {needsDatabase && !stored && <Field name="database" label={t("Database")} isRequired />}
-      {choosesCapture && <CaptureField stored={stored} />}
-      {changefeed && <ChangefeedFields stored={stored} />}
-      {!cells && (
-        <Select
-          name="tls"
-          label="TLS"
-          options={choices(TlsMode)}
-          value={mode}
-          onChange={(event) => setTls(Number(event.target.value))}
-        />
-      )}
-      {(mode === TlsMode.VERIFY || sasl) && (
-        <Field name="ca" lines={4} label={t("CA certificates in PEM (optional)")} defaultValue={stored?.tlsCaPem} />
-      )}
-      {sasl && <KafkaFields stored={stored} encrypted={mode !== TlsMode.DISABLE} />}
-      {!stored && (
-        <Button data-busy={test.isPending} onPress={(event) => test.mutate(valuesOf(event.target.closest("form")))}>
-          {t("Test connection")}
-        </Button>
-      )}
+      <Button data-busy={test.isPending} onPress={(event) => test.mutate(valuesOf(event.target.closest("form")))}>
+        {t("Test connection")}
+      </Button>
       {test.data && <Tested answer={test.data} />}
       {test.error && <ErrorBox problem={problemOf(test.error)} />}
     </>
+  );
+}
+
+interface Props {
+  /** The connection to change. Only its changeable settings are offered. */
+  stored?: Connection;
+  /** For a form that gets the rest of the connection elsewhere: the kind, and the settings to offer. */
+  only?: { kind: string; keys: string[] };
+}
+
+/** The settings that the node declares for the chosen kind. */
+export function ConnectionFields({ stored, only }: Props): ReactNode {
+  const declared = useConnectionSettings();
+  const listed = usePolled(["data sources"], () => dataSources.listDataSources({}));
+  const [typed, setTyped] = useState<Record<string, string>>({});
+  const kind = typed.kind ?? only?.kind ?? (stored ? kindName(stored.kind) : "mysql");
+  const settings = declared.data?.kinds.find((one) => one.kind === kind)?.settings ?? [];
+  const valueOf = ({ key, defaultValue }: SettingDescriptor): string =>
+    key === "kind" ? kind : (typed[key] ?? (stored ? textOf(stored, key) : defaultValue));
+  const applies = ({ dependsOn, dependsOnValues }: SettingDescriptor): boolean => {
+    if (!dependsOn) return true;
+    const other = settings.find(({ key }) => key === dependsOn);
+    if (!other || !applies(other)) return false;
+    return dependsOnValues.length ? dependsOnValues.includes(valueOf(other)) : valueOf(other) !== "";
+  };
+  const set = (key: string, text: string): void => {
+    // Numbers and choices have other defaults in another kind.
+    const texts = settings.filter(({ valueType }) => valueType === SettingType.TEXT).map(({ key }) => key);
+    const kept = Object.entries(typed).filter(([name]) => key !== "kind" || texts.includes(name));
+    setTyped({ ...Object.fromEntries(kept), [key]: text });
+  };
+  const offered = (setting: SettingDescriptor): SettingDescriptor => {
+    // A choice that has a default of its kind is always sent by name.
+    if (setting.choices.length && setting.defaultValue) return { ...setting, required: true };
+    if (!setting.refersTo) return setting;
+    const sources = listed.data?.dataSources.filter((one) => kindName(one.connection?.kind ?? 0) === setting.refersTo);
+    // The stored one stays chosen while the list loads, and where it is named by its id.
+    const names = new Set([valueOf(setting), ...(sources ?? []).map(({ name }) => name)].filter(Boolean));
+    const choices = [...names].map((value) => create(SettingChoiceSchema, { value }));
+    return { ...setting, valueType: SettingType.CHOICE, choices };
+  };
+  const shown = settings
+    .filter(({ key, changeable }) => (only ? only.keys.includes(key) : changeable || !stored))
+    .filter(applies);
+  return (
+    <Loaded from={declared}>
+      {() => (
+        <div className="columns">
+          {stored && <input type="hidden" name="kind" value={kind} />}
+          {shown.map((setting) => (
+            <SettingField
+              key={setting.key}
+              setting={offered(setting)}
+              hint={stored && setting.secret ? t("Empty: as it is.") : undefined}
+              value={valueOf(setting)}
+              onChange={(text) => set(setting.key, text)}
+            />
+          ))}
+        </div>
+      )}
+    </Loaded>
   );
 }

@@ -1,16 +1,17 @@
-import { CaptureMethod, DataSourceKind, type DataSource } from "@api/datasource_pb";
+import { CaptureMethod, CreateDataSourceRequestSchema, DataSourceKind } from "@api/datasource_pb";
 import type { ReactNode } from "react";
 import { dataSources } from "../../api/clients";
-import { kindOf } from "../../api/kinds";
+import { connectionOf, filled, updateOf } from "../../api/connectionSettings";
 import { usePolled } from "../../api/queries";
 import { label } from "../../text/labels";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
-import { Field, type Values } from "../../ui/Fields";
+import { Field } from "../../ui/Fields";
 import { Card, Page } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Table } from "../../ui/Table";
-import { ConnectionFields, connectionOf, secretsOf, Tested } from "./ConnectionFields";
+import { ConnectionFields, TestConnection, Tested } from "./ConnectionFields";
+import { CopyDataSource } from "./CopyDataSource";
 import { Grants } from "./Grants";
 import { Ocps } from "./Ocps";
 
@@ -21,49 +22,17 @@ export function AddDataSource({ primary }: { primary?: boolean }): ReactNode {
       label={t("Add data source")}
       run={(value) =>
         dataSources.createDataSource({
+          ...filled(CreateDataSourceRequestSchema, value),
           name: value("name").trim(),
           connection: connectionOf(value),
-          ...secretsOf(value),
         })
       }
     >
       <Field name="name" label={t("Name")} maxLength={32} isRequired autoFocus />
       <ConnectionFields />
+      <TestConnection />
     </Action>
   );
-}
-
-function update(source: DataSource, value: Values): Promise<unknown> {
-  const { host, port, failoverHosts, standbyHost, user, tls, tlsCaPem, sasl } = connectionOf(value);
-  const { tlsCertPem, oauthTokenUrl, oauthScope, registry, registryUser } = connectionOf(value);
-  const { password, tlsKeyPem, registryPassword } = secretsOf(value);
-  const { capture, changefeedKafka, changefeedTopic, changefeedTimeZone, zookeeperPath } = connectionOf(value);
-  const { choosesCapture, cells } = kindOf(source);
-  const keepsCapture = !choosesCapture || capture === (source.connection?.capture || CaptureMethod.POLLING);
-  return dataSources.updateDataSource({
-    name: source.id,
-    host,
-    port,
-    failoverHosts,
-    standbyHost,
-    user,
-    tls,
-    tlsCaPem,
-    sasl,
-    tlsCertPem,
-    oauthTokenUrl,
-    oauthScope,
-    registry,
-    registryUser,
-    capture: keepsCapture ? undefined : capture,
-    changefeedKafka,
-    changefeedTopic,
-    changefeedTimeZone,
-    zookeeperPath,
-    password: cells ? "" : password || undefined,
-    tlsKeyPem: tlsKeyPem || undefined,
-    registryPassword: registryPassword || undefined,
-  });
 }
 
 export function DataSources(): ReactNode {
@@ -119,9 +88,13 @@ export function DataSources(): ReactNode {
                         run={() => dataSources.testDataSource({ name: source.id })}
                         result={(answer) => <Tested answer={answer} />}
                       />
-                      <Action label={t("Edit")} run={(value) => update(source, value)}>
+                      <Action
+                        label={t("Edit")}
+                        run={async (value) => dataSources.updateDataSource(await updateOf(source, value))}
+                      >
                         <ConnectionFields stored={source.connection} />
                       </Action>
+                      <CopyDataSource source={source} />
                       <Action
                         label={t("Delete")}
                         confirm={source.name}

@@ -1,15 +1,13 @@
-import { TlsMode } from "@api/datasource_pb";
 import type { OcpCluster } from "@api/ocp_pb";
 import { useState, type ReactNode } from "react";
 import { ocps } from "../../api/clients";
+import { connectionOf } from "../../api/connectionSettings";
 import { useOnce } from "../../api/queries";
-import { choices } from "../../text/labels";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
 import { Field, Select, type Values } from "../../ui/Fields";
 import { Loaded } from "../../ui/Loaded";
-import { CaptureField } from "./CaptureField";
-import { connectionOf } from "./ConnectionFields";
+import { ConnectionFields } from "./ConnectionFields";
 
 function described({ name, standby, version, host, port }: OcpCluster): string {
   const details = [version, standby && t("standby"), host && `${host}:${port}`];
@@ -38,7 +36,6 @@ function Tenants({ ocp, cluster }: { ocp: string; cluster: string }): ReactNode 
 function TenantFields({ ocp }: { ocp: string }): ReactNode {
   const listed = useOnce(["ocp clusters", ocp], () => ocps.listOcpClusters({ ocp }));
   const [cluster, setCluster] = useState("");
-  const [tls, setTls] = useState(TlsMode.PREFER);
   return (
     <>
       <Field name="name" label={t("Name")} maxLength={32} isRequired autoFocus />
@@ -55,19 +52,8 @@ function TenantFields({ ocp }: { ocp: string }): ReactNode {
         )}
       </Loaded>
       {cluster && <Tenants key={cluster} ocp={ocp} cluster={cluster} />}
-      <div className="columns">
-        <Field name="user" label={t("User")} hint={t("Without tenant and cluster.")} isRequired />
-        <Field name="password" type="password" label={t("Password")} autoComplete="new-password" />
-        <CaptureField />
-        <Select
-          name="tls"
-          label="TLS"
-          options={choices(TlsMode)}
-          value={tls}
-          onChange={({ target }) => setTls(Number(target.value))}
-        />
-      </div>
-      {tls === TlsMode.VERIFY && <Field name="ca" lines={4} label={t("CA certificates in PEM (optional)")} />}
+      <Field name="user" label={t("User")} hint={t("Without tenant and cluster.")} isRequired />
+      <ConnectionFields only={{ kind: "oceanbase", keys: ["password", "tls", "tls_ca_pem", "capture"] }} />
     </>
   );
 }

@@ -36,15 +36,15 @@ export function Ends({ spec, edit }: Draft): ReactNode {
   const named = (name: string): DataSource | undefined => listed.data?.dataSources.find((one) => one.name === name);
   const setSource = (name: string): void =>
     edit((spec) => {
-      const hbase = kindOf(named(name)).cells ? create(HbaseOptionsSchema) : undefined;
+      const hbase = kindOf(named(name)).cells ? (spec.hbase ?? create(HbaseOptionsSchema)) : undefined;
       Object.assign(spec, { source: name, databases: [], hbase });
     });
   const setDestination = (name: string): void =>
     edit((spec) => {
       const { section } = kindOf(named(name));
       spec.destination = name;
-      spec.kafka = section === "kafka" ? create(KafkaOptionsSchema) : undefined;
-      spec.rocketmq = section === "rocketmq" ? create(RocketmqOptionsSchema) : undefined;
+      spec.kafka = section === "kafka" ? (spec.kafka ?? create(KafkaOptionsSchema)) : undefined;
+      spec.rocketmq = section === "rocketmq" ? (spec.rocketmq ?? create(RocketmqOptionsSchema)) : undefined;
       if (spec.steps && Boolean(section) !== toQueue) spec.steps.verification = !section;
     });
   return (

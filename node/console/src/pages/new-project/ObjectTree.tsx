@@ -6,7 +6,7 @@ import { Button } from "react-aria-components";
 import { dataSources } from "../../api/clients";
 import { problemOf } from "../../api/errors";
 import { useOnce } from "../../api/queries";
-import { bytes, count, items } from "../../text/format";
+import { bytes, count, items, objectKey } from "../../text/format";
 import { t } from "../../text/translate";
 import { Action } from "../../ui/Action";
 import { ErrorBox } from "../../ui/ErrorBox";
@@ -20,6 +20,11 @@ import { selectDatabase, selectedTables, selectionOf, selectTables, setTable } f
 interface Branch extends Draft {
   database: string;
   all: string[];
+}
+
+interface Props extends Draft {
+  /** The objects that are not offered, by `objectKey`. */
+  hidden?: Set<string>;
 }
 
 function TableRow({
@@ -150,7 +155,7 @@ function DatabaseRow({
 }
 
 /** The tables of a database are asked for when it is opened, selected or searched. */
-function Tree({ databases, ...draft }: Draft & { databases: string[] }): ReactNode {
+function Tree({ databases, hidden, ...draft }: Props & { databases: string[] }): ReactNode {
   const { source } = draft.spec;
   const [search, setSearch] = useState("");
   const [opened, setOpened] = useState<string[]>([]);
@@ -166,7 +171,9 @@ function Tree({ databases, ...draft }: Draft & { databases: string[] }): ReactNo
   const wanted = search.toLowerCase();
   const rows = databases.flatMap((database, at) => {
     const catalog = catalogs[at];
-    const entries = catalog?.data?.objects ?? [];
+    const entries = (catalog?.data?.objects ?? []).filter(
+      ({ name }) => !hidden?.has(objectKey({ database, table: name })),
+    );
     const found = entries.filter((entry) => `${database}.${entry.name}`.toLowerCase().includes(wanted));
     if (search && found.length === 0) return [];
     const branch = { ...draft, database, all: entries.map((entry) => entry.name) };
@@ -220,7 +227,7 @@ function Tree({ databases, ...draft }: Draft & { databases: string[] }): ReactNo
   );
 }
 
-export function ObjectTree(draft: Draft): ReactNode {
+export function ObjectTree(draft: Props): ReactNode {
   const listed = useOnce(["databases", draft.spec.source], () =>
     dataSources.listCatalog({ dataSource: draft.spec.source }),
   );

@@ -22,6 +22,7 @@ import { Check, Field, Select } from "../../ui/Fields";
 import { Card } from "../../ui/Layout";
 import type { Draft } from "./draft";
 import { HbaseOptions } from "./HbaseOptions";
+import { MoreOptions } from "./MoreOptions";
 
 const schema = (spec: ProjectSpec): SchemaOptions => (spec.schema ??= create(SchemaOptionsSchema));
 const full = (spec: ProjectSpec): FullOptions => (spec.full ??= create(FullOptionsSchema));
@@ -146,6 +147,7 @@ export function Options({ spec, edit }: Draft): ReactNode {
           )}
         </div>
       </Card>
+      <MoreOptions spec={spec} edit={edit} />
     </>
   );
 }

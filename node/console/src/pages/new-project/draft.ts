@@ -3,6 +3,7 @@ import {
   DdlSynchronization,
   IncrementalOptionsSchema,
   ProjectSpecSchema,
+  StepsSchema,
   TableErrorPolicy,
   type ProjectSpec,
 } from "@api/spec_pb";
@@ -48,6 +49,17 @@ export function useDraft(): Draft {
     setSpec(next);
   };
   return { spec, edit };
+}
+
+/** Replaces the draft with a template's steps and options. */
+export function startDraft(template: ProjectSpec): void {
+  const spec = clone(ProjectSpecSchema, template);
+  // To the API no step means all of them; the form shows each.
+  if (!(spec.steps?.schema || spec.steps?.full || spec.steps?.incremental || spec.steps?.verification)) {
+    const verification = !spec.kafka && !spec.rocketmq;
+    spec.steps = create(StepsSchema, { schema: true, full: true, incremental: true, verification });
+  }
+  sessionStorage.setItem(KEY, toJsonString(ProjectSpecSchema, spec));
 }
 
 export function forgetDraft(): void {

@@ -1,7 +1,7 @@
 import { FindingSeverity, type Assessment as Report, type Finding } from "@api/assessment_pb";
 import type { ProjectSpec } from "@api/spec_pb";
 import { useMutation } from "@tanstack/react-query";
-import { useState, type ReactNode } from "react";
+import { useId, useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { projects } from "../../api/clients";
 import { problemOf } from "../../api/errors";
@@ -9,18 +9,24 @@ import { useMay } from "../../api/identity";
 import { count } from "../../text/format";
 import { t } from "../../text/translate";
 import { Code } from "../../ui/Code";
+import { download } from "../../ui/download";
 import { ErrorBox } from "../../ui/ErrorBox";
 import { Check, Field } from "../../ui/Fields";
 import { Card, Empty } from "../../ui/Layout";
 import { Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 
-function download(html: string): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([html], { type: "text/html" }));
-  link.download = "assessment.html";
-  link.click();
-  URL.revokeObjectURL(link.href);
+/** The node's limit for `query_log`. */
+const LOG_MIB = 48;
+
+async function contentsOf(log: File | undefined): Promise<Uint8Array | undefined> {
+  if (!log) return undefined;
+  if (log.size === 0) throw new Error(t("The log file is empty."));
+  if (log.size > LOG_MIB * 2 ** 20)
+    throw new Error(
+      t("The log file has more than {0} MiB. Give a part of it, or use omsnode assess --log.", String(LOG_MIB)),
+    );
+  return new Uint8Array(await log.arrayBuffer());
 }
 
 function FindingDetails({ finding }: { finding: Finding }): ReactNode {
@@ -95,11 +101,21 @@ export function Assessment({ spec, project }: { spec?: ProjectSpec; project?: st
   const [replay, setReplay] = useState(false);
   const [withLiterals, setWithLiterals] = useState(false);
   const [rate, setRate] = useState("");
+  const [log, setLog] = useState<File>();
+  const logId = useId();
   const copyBytesPerSecond = BigInt(rate || 0) * 1_000_000n;
   const may = useMay("write");
   const call = useMutation({
-    mutationFn: () =>
-      projects.assessProject({ spec, project, replay, withLiterals, copyBytesPerSecond, withHtml: true }),
+    mutationFn: async () =>
+      projects.assessProject({
+        spec,
+        project,
+        replay,
+        withLiterals,
+        copyBytesPerSecond,
+        queryLog: await contentsOf(log),
+        withHtml: true,
+      }),
     gcTime: 0,
   });
   const html = call.data?.html;
@@ -120,7 +136,11 @@ export function Assessment({ spec, project }: { spec?: ProjectSpec; project?: st
               checked={withLiterals}
               onChange={(e) => setWithLiterals(e.target.checked)}
             />
-            {html && <Button onPress={() => download(html)}>{t("Download the report")}</Button>}
+            {html && (
+              <Button onPress={() => download("assessment.html", new Blob([html], { type: "text/html" }))}>
+                {t("Download the report")}
+              </Button>
+            )}
             <Button data-busy={call.isPending} onPress={start}>
               {t("Assess")}
             </Button>
@@ -137,6 +157,23 @@ export function Assessment({ spec, project }: { spec?: ProjectSpec; project?: st
           value={rate}
           onChange={(text) => setRate(text.replace(/\D/g, ""))}
         />
+      )}
+      {may && (
+        <div className="field">
+          <label htmlFor={logId}>{t("Slow or general log")}</label>
+          <input
+            id={logId}
+            type="file"
+            aria-describedby={`${logId}-hint`}
+            onChange={(e) => setLog(e.target.files?.[0])}
+          />
+          <span id={`${logId}-hint`} slot="description">
+            {t(
+              "Uncompressed, up to {0} MiB. Without one, the statements that the source has recorded are checked.",
+              String(LOG_MIB),
+            )}
+          </span>
+        </div>
       )}
       {call.error && <ErrorBox problem={problemOf(call.error)} />}
       {call.data ? (

@@ -24,11 +24,15 @@ async function newestFirst(project: string): Promise<DdlStatement[]> {
   return all.reverse();
 }
 
+const DESTINATION_NOT_EMPTY = "OMS-IMPORT-0001";
+
 function Statements({ project }: { project: Project }): ReactNode {
   const listed = usePolled(["ddl", project.id, project.state], () => newestFirst(project.id), 10_000);
   const decide = async (number: bigint, decision: DdlDecision, statements: string[] = []): Promise<void> => {
     await projects.decideDdl({ project: project.id, number, decision, statements });
-    if (project.state === ProjectState.FAILED) await projects.resumeProject({ project: project.id });
+    // Resuming after this error overwrites the destination's rows, which needs a confirmation of its own.
+    if (project.state === ProjectState.FAILED && project.error?.code !== DESTINATION_NOT_EMPTY)
+      await projects.resumeProject({ project: project.id });
   };
   return (
     <Loaded from={listed}>

@@ -7,7 +7,7 @@ import { t } from "../../text/translate";
 import { Code } from "../../ui/Code";
 import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
-import { Status } from "../../ui/Status";
+import { Badge, Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
 import { Action } from "../../ui/Action";
 
@@ -28,9 +28,12 @@ function Fix({ action }: { action: string }): ReactNode {
 /** The items with their fixes, the failed ones first. */
 export function PrecheckTable({
   items,
+  skipped = [],
   skip,
 }: {
   items: PrecheckItem[];
+  /** Keys that the next precheck skips. */
+  skipped?: string[];
   skip: (key: string) => Promise<unknown>;
 }): ReactNode {
   return (
@@ -63,11 +66,18 @@ export function PrecheckTable({
           t("Actions"),
           (item) =>
             item.skippable &&
-            item.status === PrecheckStatus.FAILED && (
-              <Action label={t("Skip")} run={() => skip(item.key)}>
+            item.status === PrecheckStatus.FAILED &&
+            (skipped.includes(item.key) ? (
+              <Badge tone="warn">{t("Will be skipped")}</Badge>
+            ) : (
+              <Action
+                label={t("Skip")}
+                done={t("{0} is skipped from the next precheck on.", item.key)}
+                run={() => skip(item.key)}
+              >
                 <p>{t("The project may then run although {0} fails.", item.key)}</p>
               </Action>
-            ),
+            )),
           "tools",
         ],
       ]}
@@ -84,7 +94,9 @@ export function Prechecks({ project }: { project: Project }): ReactNode {
     });
   return (
     <Card title={t("Last precheck")}>
-      <Loaded from={listed}>{({ items }) => <PrecheckTable items={items} skip={skip} />}</Loaded>
+      <Loaded from={listed}>
+        {({ items }) => <PrecheckTable items={items} skipped={project.spec?.precheck?.skip} skip={skip} />}
+      </Loaded>
     </Card>
   );
 }

@@ -1,4 +1,4 @@
-import { ProjectState, StepKind, type Project, type ProjectSnapshot } from "@api/project_pb";
+import { StepKind, type Project, type ProjectSnapshot } from "@api/project_pb";
 import { useCallback, type ReactNode } from "react";
 import { Link } from "wouter";
 import { projects } from "../../api/clients";
@@ -6,14 +6,18 @@ import { useStream } from "../../api/streams";
 import { t } from "../../text/translate";
 import { Empty, Page, Tabs } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
-import { Status } from "../../ui/Status";
+import { Badge } from "../../ui/Status";
 import { Assessment } from "./Assessment";
+import { Conflicts } from "./Conflicts";
 import { Ddl } from "./Ddl";
 import { Failure } from "./Failure";
+import { HealthBadge, HealthSince, WriteStop } from "./Health";
+import { EditLabels } from "./Labels";
 import { LifeCycle } from "./LifeCycle";
 import { Logs } from "./Logs";
 import { Objects } from "./Objects";
 import { Prechecks } from "./Prechecks";
+import { Reuse } from "./Reuse";
 import { Settings } from "./Settings";
 import { Summary } from "./Summary";
 import { SwitchoverView } from "./switchover/SwitchoverView";
@@ -32,6 +36,7 @@ function views(project: Project, snapshot: ProjectSnapshot): [string, string, Re
     ["assessment", t("Assessment"), writesRows && <Assessment project={project.id} />],
     ["objects", t("Objects"), has(StepKind.STRUCT_TRANSFER) && writesRows && <Objects project={project} />],
     ["ddl", "DDL", has(StepKind.INCR_TRANSFER) && <Ddl project={project} />],
+    ["conflicts", t("Conflicts"), project.spec?.conflicts && <Conflicts project={project} />],
     ["verification", t("Verification"), has(StepKind.FULL_VERIFIER) && <Verification project={project} />],
     [
       "switchover",
@@ -59,18 +64,32 @@ export default function ProjectPage({ id, view }: { id: string; view: string }):
         return (
           <Page
             title={project.spec?.name ?? id}
-            actions={<LifeCycle project={project} />}
+            actions={
+              <>
+                {!project.parent && <EditLabels project={project} />}
+                {!project.parent && !project.reverseOf && <Reuse project={project} />}
+                <LifeCycle project={project} />
+              </>
+            }
             status={
               <>
-                <Status of={ProjectState} value={project.state} />
+                <HealthBadge project={project} />
+                <HealthSince project={project} nowMs={snapshot.atMs} />
                 <span className="muted">
                   {project.spec?.source} → {project.spec?.destination}
                 </span>
+                {project.spec?.labels.map((name) => (
+                  <Badge key={name} tone="plain">
+                    {name}
+                  </Badge>
+                ))}
+                {project.parent && <Link href={`/projects/${project.parent}/tables`}>{t("Parent project")}</Link>}
                 {project.reverseOf && <Link href={`/projects/${project.reverseOf}`}>{t("Forward project")}</Link>}
               </>
             }
           >
-            <Failure project={project} snapshot={snapshot} />
+            <WriteStop project={project} nowMs={snapshot.atMs} />
+            <Failure project={project} />
             <TableStates project={project} />
             <Tabs
               label={t("Project")}

@@ -65,10 +65,12 @@ export function Recopy({
   project,
   mode,
   tables = [],
+  done,
 }: {
   project: Project;
   mode: RecopyMode;
   tables?: Request["tables"];
+  done?: () => void;
 }): ReactNode {
   const request = { project: project.id, mode, tables };
   return (
@@ -76,7 +78,7 @@ export function Recopy({
       primary={mode === RecopyMode.REPAIR}
       label={t(LABELS[mode] ?? "Copy again")}
       confirm={project.spec?.name}
-      run={() => projects.recopyTables(request)}
+      run={() => projects.recopyTables(request).then(done)}
     >
       <DryRun request={request} />
     </Action>

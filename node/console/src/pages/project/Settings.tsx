@@ -1,56 +1,40 @@
 import { InterventionKind, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";
+import { usePolled } from "../../api/queries";
 import { specYaml } from "../../api/specYaml";
 import { time } from "../../text/format";
 import { label } from "../../text/labels";
 import { t } from "../../text/translate";
-import { Action } from "../../ui/Action";
 import { Code } from "../../ui/Code";
-import { Field } from "../../ui/Fields";
 import { Card } from "../../ui/Layout";
+import { Loaded } from "../../ui/Loaded";
+import { SpecSettings } from "../../ui/SpecSettings";
 import { Table } from "../../ui/Table";
 
 export function Settings({ project }: { project: Project }): ReactNode {
-  const change = (
-    <Action
-      label={t("Change a setting")}
-      run={(value) =>
-        projects.setProject({
-          project: project.id,
-          settings: [{ key: value("key").trim(), value: value("value").trim() }],
-        })
-      }
-      result={({ changes }) =>
-        changes.length ? (
-          changes.map(({ key, after, effect }) => (
-            <p key={key}>
-              <code>
-                {key}: {after}
-              </code>{" "}
-              {effect}
-            </p>
-          ))
-        ) : (
-          <p>{t("It had this value already.")}</p>
-        )
-      }
-    >
-      <Field
-        name="key"
-        label={t("Setting")}
-        hint="full.max_rows_per_second, incremental.ddl, alert_level, …"
-        isRequired
-        autoFocus
-      />
-      <Field name="value" label={t("Value")} hint={t("Empty: the default.")} />
-    </Action>
-  );
+  const described = usePolled(["settings", project.id], () => projects.describeSettings({ project: project.id }));
   return (
     <>
-      <Card title={t("The project as YAML")} actions={change}>
-        {project.spec && <Code text={specYaml(project.spec)} />}
+      <Card title={t("Options")}>
+        <Loaded from={described}>
+          {({ settings }) => (
+            <SpecSettings
+              exists
+              settings={settings}
+              change={(setting) => projects.setProject({ project: project.id, settings: [setting] })}
+              result={({ changes: [change] }) => (
+                <p role="status">
+                  {change
+                    ? t("{0} is changed, and takes effect {1}.", change.key, change.effect)
+                    : t("It had this value already.")}
+                </p>
+              )}
+            />
+          )}
+        </Loaded>
       </Card>
+      <Card title={t("The project as YAML")}>{project.spec && <Code text={specYaml(project.spec)} />}</Card>
       <Card title={t("Repairs and skips")}>
         <Table
           rows={project.interventions.toReversed()}

@@ -1,6 +1,6 @@
 import { RecopyMode, TableState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
-import { objectName, time } from "../../text/format";
+import { count, objectName, time } from "../../text/format";
 import { t } from "../../text/translate";
 import { Card } from "../../ui/Layout";
 import { Status } from "../../ui/Status";
@@ -23,11 +23,14 @@ export function TableStates({ project }: { project: Project }): ReactNode {
           [t("Since"), ({ sinceMs }) => time(sinceMs), "nowrap"],
           [t("Reason"), ({ error, reason }) => (error ? `${error.code} ${error.message}` : reason), "wide"],
           [
-            "",
-            ({ table, error }) =>
+            t("Actions"),
+            ({ table, state, error }) =>
               table &&
               error && (
                 <>
+                  {state === TableState.INCOMPLETE && (
+                    <Recopy project={project} mode={RecopyMode.REPAIR} tables={[table]} />
+                  )}
                   <Recopy project={project} mode={RecopyMode.TABLES} tables={[table]} />
                   <Recopy project={project} mode={RecopyMode.REBUILD} tables={[table]} />
                 </>
@@ -36,6 +39,9 @@ export function TableStates({ project }: { project: Project }): ReactNode {
           ],
         ]}
       />
+      {project.unlistedTableStates > 0 && (
+        <p className="notice warn">{t("Only the first {0} are listed.", count(project.tableStates.length))}</p>
+      )}
     </Card>
   );
 }

@@ -1,29 +1,48 @@
 import { ComponentState } from "@api/component_pb";
 import type { TableCounts } from "@api/monitoring_pb";
-import { RecopyMode, StepKind, StepState, type Project } from "@api/project_pb";
-import type { ReactNode } from "react";
-import { components, monitoring } from "../../api/clients";
+import {
+  ProjectState,
+  RecopyMode,
+  StepKind,
+  StepState,
+  TableState,
+  type ChangedObject,
+  type Project,
+  type TableStatus,
+} from "@api/project_pb";
+import { useState, type ReactNode } from "react";
+import { Button } from "react-aria-components";
+import { useSearchParams } from "wouter";
+import { components, monitoring, projects } from "../../api/clients";
+import { isRunning } from "../../api/health";
+import { useMay } from "../../api/identity";
 import { usePolled } from "../../api/queries";
-import { count, objectName } from "../../text/format";
+import { count, objectKey, objectName, UNKNOWN } from "../../text/format";
 import { t } from "../../text/translate";
+import { Action } from "../../ui/Action";
+import { Check } from "../../ui/Fields";
 import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
-import { Progress, Status } from "../../ui/Status";
+import { Badge, Progress, Status } from "../../ui/Status";
 import { Table } from "../../ui/Table";
+import { AddTables, NewTables } from "./AddTables";
+import { isOpen, ObjectChanges } from "./ObjectChanges";
 import { Recopy } from "./Recopy";
+import { SkippedChanges } from "./SkippedChanges";
 
 const WEEK_MS = 7 * 86_400_000;
 const URGENCY = [StepState.FAILED, StepState.RUNNING, StepState.INIT];
+const ENDED = [ProjectState.FINISHED, ProjectState.RELEASING, ProjectState.RELEASED];
 
 interface Row {
-  database: string;
-  table: string;
+  object: ChangedObject;
+  status?: TableStatus;
   copy?: TableCounts;
   changes?: TableCounts;
 }
 
-/** What the components count now. The history has the copied rows of a full import that its node no longer knows. */
-async function load(project: string): Promise<Row[]> {
+/** What full import and incremental synchronization count now. */
+async function loadCounts(project: string): Promise<[TableCounts[], TableCounts[]]> {
   const placed = (await components.listComponents({ project })).components;
   const tablesOf = async (kind: string): Promise<TableCounts[]> => {
     const component = placed.find((component) => component.kind === kind && component.project === project);
@@ -32,19 +51,31 @@ async function load(project: string): Promise<Row[]> {
       : Promise.resolve([]);
     return component?.state === ComponentState.RUNNING ? counting : counting.catch(() => []);
   };
-  const [copies, changes] = await Promise.all([tablesOf("full-import"), tablesOf("incr-sync")]);
-  const past = copies.length
-    ? []
-    : (await monitoring.getHistory({ project, fromMs: BigInt(Date.now() - WEEK_MS) })).tables;
-  const rows = new Map<string, Row>();
-  const add = (part: "copy" | "changes", counts: TableCounts): void => {
-    const key = JSON.stringify([counts.database, counts.table]);
-    rows.set(key, { ...rows.get(key), database: counts.database, table: counts.table, [part]: counts });
-  };
-  [...past, ...copies].forEach((counts) => add("copy", counts));
-  changes.forEach((counts) => add("changes", counts));
-  const urgency = (row: Row): number => (URGENCY.indexOf(row.copy?.importState ?? 0) + 4) % 4;
-  return [...rows.values()].sort((a, b) => urgency(a) - urgency(b) || objectName(a).localeCompare(objectName(b)));
+  return Promise.all([tablesOf("full-import"), tablesOf("incr-sync")]);
+}
+
+/** A row for each object, those that need attention first. */
+function rowsOf(project: Project, objects: ChangedObject[], copies: TableCounts[], changes: TableCounts[]): Row[] {
+  const [copied, changed] = [copies, changes].map((all) => new Map(all.map((counts) => [objectKey(counts), counts])));
+  const states = new Map(project.tableStates.map((status) => [status.table && objectKey(status.table), status]));
+  const urgency = (row: Row): number => (row.status ? -1 : (URGENCY.indexOf(row.copy?.importState ?? 0) + 4) % 4);
+  return objects
+    .map((object) => {
+      const key = objectKey(object);
+      return { object, status: states.get(key), copy: copied?.get(key), changes: changed?.get(key) };
+    })
+    .sort((a, b) => urgency(a) - urgency(b) || objectName(a.object).localeCompare(objectName(b.object)));
+}
+
+const isIn = (project: Project, kind: StepKind, ...states: StepState[]): boolean =>
+  project.steps.some((step) => step.kind === kind && states.includes(step.state));
+
+function State({ project, row: { object, status } }: { project: Project; row: Row }): ReactNode {
+  if (status) return <Status of={TableState} value={status.state} />;
+  if (object.view) return <span className="muted">{t("View")}</span>;
+  const streams = isRunning(project) && isIn(project, StepKind.INCR_TRANSFER, StepState.RUNNING, StepState.MONITORING);
+  // Where the list of states is cut off, a table that is not in it may be parked.
+  return streams && project.unlistedTableStates === 0 ? <Badge tone="plain">{t("Streaming")}</Badge> : UNKNOWN;
 }
 
 function Copied({ copy }: Row): ReactNode {
@@ -59,38 +90,131 @@ function Copied({ copy }: Row): ReactNode {
   );
 }
 
-export function Tables({ project }: { project: Project }): ReactNode {
-  const tables = usePolled(["tables", project.id], () => load(project.id), 2000);
-  const isCopied = project.steps.some(
-    (step) => step.kind === StepKind.FULL_TRANSFER && step.state === StepState.FINISHED,
-  );
+/** What can be done to the selected objects. */
+function Tools({
+  project,
+  objects,
+  done,
+}: {
+  project: Project;
+  objects: ChangedObject[];
+  done: () => void;
+}): ReactNode {
+  const names = objects.map(({ database, table }) => ({ database, table }));
+  const copies =
+    objects.every(({ view }) => !view) &&
+    (isIn(project, StepKind.FULL_TRANSFER, StepState.FINISHED) ||
+      isIn(project, StepKind.INCR_TRANSFER, StepState.RUNNING, StepState.MONITORING, StepState.FAILED));
+  const writesRows = !project.spec?.kafka && !project.spec?.rocketmq;
+  const modes = [...(writesRows ? [RecopyMode.REPAIR] : []), RecopyMode.TABLES, RecopyMode.REBUILD];
   return (
-    <Card title={t("Progress per table")}>
+    <>
+      {copies && modes.map((mode) => <Recopy key={mode} project={project} mode={mode} tables={names} done={done} />)}
+      {!ENDED.includes(project.state) && !project.changes.some(isOpen) && (
+        <Action
+          label={t("Remove")}
+          confirm={project.spec?.name}
+          run={() => projects.removeObjects({ project: project.id, objects: names }).then(done)}
+        >
+          <p className="notice warn">
+            {t(
+              "These leave the project and get no more changes. Their rows stay at the destination: {0}",
+              names.map(objectName).join(", "),
+            )}
+          </p>
+        </Action>
+      )}
+    </>
+  );
+}
+
+function List({ project, objects, add }: { project: Project; objects: ChangedObject[]; add: ReactNode }): ReactNode {
+  const { id } = project;
+  const counts = usePolled(["table counts", id], () => loadCounts(id), 2000);
+  // Full import knows only the tables of its last run, and none after its node has restarted.
+  const history = usePolled(
+    ["table history", id],
+    () => monitoring.getHistory({ project: id, fromMs: BigInt(Date.now() - WEEK_MS) }),
+    30_000,
+  );
+  const [copies = [], changes = []] = counts.data ?? [];
+  const [keys, setKeys] = useState<string[]>([]);
+  const selected = objects.filter((object) => keys.includes(objectKey(object)));
+  const selects = useMay("write") && ![ProjectState.RELEASING, ProjectState.RELEASED].includes(project.state);
+  const name = ({ object }: Row): ReactNode => {
+    const [key, source] = [objectKey(object), objectName(object)];
+    const destination = objectName({ database: object.destinationDatabase, table: object.destinationTable });
+    const toggle = (): void => setKeys(keys.includes(key) ? keys.filter((other) => other !== key) : [...keys, key]);
+    return (
+      <div className="table-name">
+        {selects ? <Check label={source} checked={keys.includes(key)} onChange={toggle} /> : source}
+        {destination !== source && <small>→ {destination}</small>}
+      </div>
+    );
+  };
+  return (
+    <Card title={t("Tables")} actions={add}>
+      {selects && (
+        <div className="row table-tools">
+          {selected.length ? (
+            <>
+              <b>{t("{0} of {1} selected", count(selected.length), count(objects.length))}</b>
+              <Tools project={project} objects={selected} done={() => setKeys([])} />
+            </>
+          ) : (
+            <span className="muted">{t("Select tables to repair, copy again, rebuild or remove them.")}</span>
+          )}
+        </div>
+      )}
+      {counts.isError && <Loaded from={counts}>{() => null}</Loaded>}
+      <Table
+        searchable
+        rows={rowsOf(project, objects, [...(history.data?.tables ?? []), ...copies], changes)}
+        id={({ object }) => objectName(object)}
+        empty={t("None")}
+        columns={[
+          [t("Table"), name],
+          [t("State"), (row) => <State project={project} row={row} />],
+          [t("Full migration"), (row) => <Copied {...row} />],
+          [t("Copied rows"), (row) => count(row.copy?.imported), "number"],
+          [t("Inserts"), (row) => count(row.changes?.inserts), "number"],
+          [t("Updates"), (row) => count(row.changes?.updates), "number"],
+          [t("Deletes"), (row) => count(row.changes?.deletes), "number"],
+        ]}
+      />
       <p className="muted">{t("Changes are counted since incremental synchronization last started.")}</p>
-      <Loaded from={tables}>
-        {(rows) => (
-          <Table
-            searchable
-            rows={rows}
-            id={objectName}
-            empty={t("No counts yet.")}
-            columns={[
-              [t("Table"), objectName],
-              [t("Full migration"), (row) => <Copied {...row} />],
-              [t("Copied rows"), (row) => count(row.copy?.imported), "number"],
-              [t("Inserts"), (row) => count(row.changes?.inserts), "number"],
-              [t("Updates"), (row) => count(row.changes?.updates), "number"],
-              [t("Deletes"), (row) => count(row.changes?.deletes), "number"],
-              [
-                t("Actions"),
-                ({ database, table }) =>
-                  isCopied && <Recopy project={project} mode={RecopyMode.TABLES} tables={[{ database, table }]} />,
-                "tools",
-              ],
-            ]}
-          />
-        )}
-      </Loaded>
     </Card>
+  );
+}
+
+export function Tables({ project }: { project: Project }): ReactNode {
+  const [search, setSearch] = useSearchParams();
+  const listed = usePolled(["tables", project.id], () => projects.listTables({ project: project.id }));
+  const isChanging = project.changes.some(isOpen);
+  const canAdd =
+    useMay("write") &&
+    ![...ENDED, ProjectState.FAILED].includes(project.state) &&
+    !project.parent &&
+    !project.reverseOf &&
+    !isChanging;
+  const add = canAdd && <Button onPress={() => setSearch({ add: "" })}>{t("Add tables")}</Button>;
+  return (
+    <Loaded from={listed}>
+      {({ tables }) =>
+        canAdd && search.has("add") ? (
+          <AddTables project={project} moved={tables} close={() => setSearch({})} />
+        ) : (
+          <>
+            {isChanging && <ObjectChanges project={project} />}
+            <NewTables project={project} canAdd={canAdd} />
+            {project.tableStates.some(({ state }) => state === TableState.INCOMPLETE) && (
+              <SkippedChanges project={project} />
+            )}
+            <List project={project} objects={tables} add={add} />
+            {!isChanging && <ObjectChanges project={project} />}
+          </>
+        )
+      }
+    </Loaded>
   );
 }

@@ -55,4 +55,10 @@ area! {
     NOT_ASSESSABLE = "OMS-API-0018", StopAndAsk, "this cannot be assessed",
         "The destination, the state of the project or a server does not allow the check.",
         "Do what the message says, or leave out --replay and --log.";
+    ACTION_NOT_OFFERED = "OMS-API-0020", StopAndAsk, "the action is not offered",
+        "The project has changed since the action was listed, or it never had this action. Nothing was done.",
+        "Choose one of the actions that `omsnode project show PROJECT` lists now.";
+    DATA_LOSS_NOT_ACCEPTED = "OMS-API-0021", StopAndAsk, "the action destroys data",
+        "The action deletes or overwrites rows, or leaves changes out for good. Nothing was done.",
+        "Read its consequence, and repeat the call with `accept_data_loss` if you accept it.";
 }

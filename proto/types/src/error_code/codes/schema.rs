@@ -34,4 +34,7 @@ area! {
     DEFERRED_OBJECT_REFUSED = "OMS-SCHEMA-0011", StopAndAsk, "the destination refuses a deferred check or index",
         "It would be created only after the rows are copied. On a scratch table the destination refused it, usually for a function or a parser that it lacks.",
         "Change or drop it at the source. Or add DB_REHEARSAL to `precheck.skip`: the project then stops at the object, and `omsnode project object` edits or skips it.";
+    EXTREME_VALUE_UNFIT = "OMS-SCHEMA-0012", StopAndAsk, "the destination refuses or changes an extreme value of a column type",
+        "On a scratch table it did not keep the least, the greatest or the longest value of a type that the project uses. A row with such a value would stop the project, or arrive changed.",
+        "Use a newer release, or give these columns another type. If no row has such a value, add DB_REHEARSAL to `precheck.skip`; verification finds values that have changed.";
 }

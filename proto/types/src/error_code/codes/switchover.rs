@@ -65,4 +65,9 @@ area! {
          the destination has.",
         "Start that node and repeat `omsnode project switchover emergency PROJECT`. To give these changes up, run `omsnode project switchover \
          skip PROJECT drained --reason WHY`.";
+    DELETES_UNTRACED = "OMS-SWITCH-0015", StopAndAsk, "it is not known who has deleted rows at the old database",
+        "A polled OceanBase does not show who has deleted a row, so the watch searches the commit of each delete. The tables in the message \
+         had more deletes than it could trace. They may all be the reverse project's. The watch and the reverse project go on.",
+        "Revoke the applications' write privileges at the old database, verify the reverse project, and run `omsnode project switchover \
+         clear PROJECT`. If it comes back, add `--stop-watching`.";
 }

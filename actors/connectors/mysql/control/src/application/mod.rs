@@ -1,5 +1,6 @@
 //! Checks an application's statements against the destination. `node/docs/design/assessment.md` has the argument.
 
+mod calls;
 mod digest;
 mod full_text;
 mod planning;

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     MORE_TIME, OUT_OF_TIME, STATEMENTS,
+    calls::{CallOutcome, RoutineCalls},
     session::ApplicationSession,
     statement::{Statement, names},
 };
@@ -58,6 +59,7 @@ pub(super) struct Preparation<'a> {
     /// The source's stored routines, and the selected tables and views that the destination lacks; in lower case.
     routines: BTreeSet<String>,
     absent: BTreeSet<String>,
+    calls: RoutineCalls,
     /// For each name that was called: whether only the source has it built in.
     functions: BTreeMap<String, bool>,
 }
@@ -73,9 +75,11 @@ impl<'a> Preparation<'a> {
             ..workload.names.clone()
         };
         let (mut routines, mut existing) = (BTreeSet::new(), BTreeSet::new());
+        let mut calls = RoutineCalls::new(workload.rehearsed);
         for database in renames.databases.keys() {
             for program in source.server.catalog().programs(database).await? {
                 routines.insert(program.name.to_lowercase());
+                calls.add(&program.kind, database, &program.name);
             }
         }
         let tables = renames.tables.iter();
@@ -103,6 +107,7 @@ impl<'a> Preparation<'a> {
             workload,
             routines,
             absent,
+            calls,
             functions: BTreeMap::new(),
         })
     }
@@ -127,14 +132,12 @@ impl<'a> Preparation<'a> {
                 statement.report(finding.action(MORE_TIME), "");
                 continue;
             }
+            let Some(callable) = Box::pin(self.callable(statement, findings)).await? else {
+                continue;
+            };
             let renamed = match renames {
-                true => rename_in(
-                    &statement.text,
-                    &statement.database,
-                    self.source.dialect,
-                    &self.target,
-                ),
-                false => Ok(statement.text.clone()),
+                true => rename_in(&callable, &statement.database, self.source.dialect, &self.target),
+                false => Ok(callable),
             };
             let text = match renamed {
                 Ok(text) => text,
@@ -176,6 +179,36 @@ impl<'a> Preparation<'a> {
         Ok(accepted)
     }
 
+    /// The text to prepare. `None`: the statement is reported for a stored routine that it calls.
+    async fn callable(
+        &mut self,
+        statement: &Statement,
+        findings: &mut Findings,
+    ) -> Result<Option<String>, Failure> {
+        let (dialect, server) = (self.source.dialect, &mut self.destination.server);
+        match self.calls.check(statement, dialect, server, &self.target).await? {
+            CallOutcome::Prepare(text) => return Ok(Some(text)),
+            CallOutcome::Refused(routine, why) => {
+                let title =
+                    format!("statements that call {routine}, which the switchover cannot create: {why}");
+                let finding = findings
+                    .entry(FindingSeverity::Blocker, STATEMENTS, &title)
+                    .code(codes::precheck::STATEMENT_REFUSED)
+                    .action("Port the routine, create it at the destination, and assess again.");
+                statement.report(finding, "");
+            }
+            CallOutcome::Untried(routine) => {
+                let title = "statements that call a stored routine which the destination lacks, and which was not tried there";
+                let finding = findings.entry(FindingSeverity::NotChecked, STATEMENTS, title).action(
+                    "Assess again after the schema migration, with the grants of this report. Only a switchover moves \
+                     routines, and only those of the selected databases: create others at the destination.",
+                );
+                statement.report(finding, &routine);
+            }
+        }
+        Ok(None)
+    }
+
     /// A refusal counts only if the source does not refuse the same text for a like reason.
     async fn judge(&mut self, statement: &Statement, code: u16, error: &str) -> Result<Verdict, Failure> {
         self.source.enter(&statement.database).await?;
@@ -210,8 +243,8 @@ impl<'a> Preparation<'a> {
             )
         } else if NO_ROUTINE.contains(&code) && !names.is_disjoint(&self.routines) {
             Verdict::Unknown(
-                "statements that call stored routines, which the destination gets at the switchover",
-                "",
+                "statements that call stored routines which the destination's account does not find or may not execute",
+                "Assess with an account that has the application's privileges.",
             )
         } else if DENIED.contains(&code) || NOT_PREPARABLE.contains(&code) {
             Verdict::Unknown(

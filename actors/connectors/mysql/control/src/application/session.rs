@@ -215,4 +215,13 @@ mod tests {
             assert_eq!(number(ty, text.as_bytes()).as_deref(), expected, "{text}");
         }
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_server_that_ignores_the_time_limit_is_given_up() {
+        let began = Instant::now();
+        let silent = std::future::pending::<Result<(), Error>>();
+        let failure = answered(silent, Side::Source).await.unwrap_err();
+        assert_eq!(failure.code(), codes::api::NOT_ASSESSABLE);
+        assert_eq!(began.elapsed().as_secs(), PATIENCE.as_secs());
+    }
 }

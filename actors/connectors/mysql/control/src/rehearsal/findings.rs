@@ -15,6 +15,10 @@ pub(super) struct Findings {
     pub(super) lacking: BTreeMap<Construct, (String, BTreeSet<TableName>)>,
     /// The deferred parts that it refuses, each with its answer.
     pub(super) refused: Vec<String>,
+    /// The column types of which it refuses or changes an extreme value, each with its columns.
+    pub(super) unfit_types: Vec<String>,
+    /// The defaults that fail or give another value, each with its columns.
+    pub(super) unfit_defaults: Vec<String>,
     /// What was not tried, and why.
     pub(super) unchecked: Vec<String>,
     /// The statement that gives the account the right to rehearse, if it lacks that.
@@ -24,9 +28,9 @@ pub(super) struct Findings {
 impl Findings {
     /// `None` if there was nothing to try.
     pub(super) fn item(&self) -> Option<PrecheckItem> {
-        let status = if !self.refused.is_empty() {
+        let status = if !self.refused.is_empty() || !self.unfit_types.is_empty() {
             PrecheckStatus::Failed
-        } else if !self.lacking.is_empty() {
+        } else if !self.lacking.is_empty() || !self.unfit_defaults.is_empty() {
             PrecheckStatus::Warning
         } else if !self.unchecked.is_empty() {
             PrecheckStatus::NotChecked
@@ -36,14 +40,35 @@ impl Findings {
             let message = format!("the destination accepts: {}", listed(&self.accepted));
             return Some(PrecheckItem::passed(KEY, PrecheckSide::Destination, message));
         };
-        let code = (status == PrecheckStatus::Failed).then_some(codes::schema::DEFERRED_OBJECT_REFUSED);
+        let causes = [
+            (!self.refused.is_empty()).then_some(codes::schema::DEFERRED_OBJECT_REFUSED),
+            (!self.unfit_types.is_empty()).then_some(codes::schema::EXTREME_VALUE_UNFIT),
+        ];
+        let code = causes.into_iter().flatten().next();
         let mut message = Vec::new();
-        let mut action: Vec<String> = code.iter().map(|code| code.action().to_owned()).collect();
+        let mut action: Vec<String> = causes
+            .iter()
+            .flatten()
+            .map(|code| code.action().to_owned())
+            .collect();
         if !self.refused.is_empty() {
             message.push(format!(
                 "would fail after the rows are copied: {}",
                 listed(&self.refused)
             ));
+        }
+        if !self.unfit_types.is_empty() {
+            message.push(format!(
+                "extreme values do not fit: {}",
+                listed(&self.unfit_types)
+            ));
+        }
+        if !self.unfit_defaults.is_empty() {
+            message.push(format!("defaults do not work: {}", listed(&self.unfit_defaults)));
+            action.push(
+                "Rows are copied with their values. Change these defaults, or have the application give the values, before the switchover."
+                    .to_owned(),
+            );
         }
         for (construct, (answer, tables)) in &self.lacking {
             let tables: Vec<String> = tables.iter().map(ToString::to_string).collect();
@@ -107,5 +132,22 @@ mod tests {
         let item = findings.item().unwrap();
         assert_eq!(item.status, PrecheckStatus::Failed);
         assert!(item.message.contains("not checked: partitioning"), "{item:?}");
+    }
+
+    #[test]
+    fn an_unfit_type_fails_and_an_unfit_default_warns() {
+        let mut findings = Findings::default();
+        findings.unfit_defaults.push("int DEFAULT 1".to_owned());
+        assert_eq!(findings.item().unwrap().status, PrecheckStatus::Warning);
+        findings.unfit_types.push("time".to_owned());
+        let item = findings.item().unwrap();
+        assert_eq!(
+            (item.status, item.code, item.skippable),
+            (
+                PrecheckStatus::Failed,
+                Some(codes::schema::EXTREME_VALUE_UNFIT),
+                true
+            )
+        );
     }
 }

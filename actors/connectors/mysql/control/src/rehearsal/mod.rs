@@ -5,6 +5,7 @@ mod findings;
 mod refusals;
 mod scratch;
 mod search_operators;
+mod values;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -130,6 +131,7 @@ async fn try_all(
     let mut server = Box::pin(ServerSession::open(destination, Side::Destination)).await?;
     let flavor = dialect(server.info.flavor);
     plan.constructs.retain(|construct, _| construct.varies_in(flavor));
+    plan.values.retain(|trial| trial.varies_in(flavor));
     if plan.is_empty() {
         return Ok(());
     }
@@ -137,6 +139,7 @@ async fn try_all(
     if findings.grant.is_some() {
         let mut names: Vec<&str> = plan.constructs.keys().map(|c| c.name()).collect();
         names.extend((!plan.deferred.is_empty()).then_some("deferred checks and indexes"));
+        names.extend((!plan.values.is_empty()).then_some("extreme values and defaults"));
         findings.unchecked.push(format!(
             "{}: the account may not create and drop a scratch table in {META_DATABASE}",
             names.join(", ")
@@ -160,6 +163,7 @@ async fn try_all(
         let was_refused = recorded.contains(&construct);
         rehearsal.construct(construct, tables, was_refused).await?;
     }
+    Box::pin(rehearsal.values(plan.values)).await?;
     let began = Instant::now();
     for (name, deferred) in &plan.deferred {
         if began.elapsed() < DEFERRED_PARTS_LIMIT {

@@ -1,6 +1,6 @@
 //! The scratch table on which constructs are tried.
 //!
-//! It is in `omsnode_meta`, which no project selects, so it is neither replicated nor verified. It never holds a row.
+//! It is in `omsnode_meta`, which no project selects, so it is neither replicated nor verified. No row in it is ever committed.
 
 use oms_core::{Failure, META_DATABASE, TableName, codes};
 

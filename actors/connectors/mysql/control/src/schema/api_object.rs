@@ -72,6 +72,7 @@ pub fn api_object(planned: &PlannedObject) -> SchemaObject {
             code: e.code.clone(),
             message: e.text.clone(),
             failed_at_ms: 0,
+            fields: None,
         }),
         postponed: planned.after_data,
         conversions: r.notes.iter().map(conversion).collect(),

@@ -2,6 +2,11 @@
 
 use oms_schema::{ConversionNote, TableDefinition};
 
+/// The one item for all deferrable foreign keys. Frameworks declare every key so.
+pub(super) const DEFERRED_FOREIGN_KEYS: &str = "deferred-foreign-keys";
+/// How the note begins of a default that a trigger gives.
+pub(super) const REPLACES_NULL: &str = "default that also replaces NULL";
+
 /// A behaviour of the source that a converted table or view lacks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Loss {
@@ -19,7 +24,7 @@ impl Loss {
         let kind = match subject {
             _ if !note.lossy || is_chosen => return None,
             "column" if is_left_out && what.starts_with("default") => "default",
-            "column" if what.starts_with("default that also replaces NULL") => "default",
+            "column" if what.starts_with(REPLACES_NULL) => "default",
             "column" if is_left_out && what.starts_with("generated column") => "generated",
             "column" if what.starts_with("collation; values are compared") => "case-insensitive",
             "column" if what.starts_with("collation; comparisons ignore accents") => "accents",
@@ -29,6 +34,8 @@ impl Loss {
             }
             "check" | "constraint" if is_left_out => "check",
             "foreign key" if is_left_out && what.starts_with("foreign key") => "foreign-key",
+            "foreign key" if what.starts_with("deferrable") => DEFERRED_FOREIGN_KEYS,
+            "foreign key" if what.starts_with("MATCH FULL") => "match-full",
             "table" if what.starts_with("row-level security") => "row-security",
             "table" if note.from.starts_with("TTL=") => "expiry",
             "policy" => "policy",
@@ -100,5 +107,23 @@ mod tests {
         };
         assert!(wanted.is_made_up_for(&table));
         assert_eq!(losses, [wanted], "{notes:?}");
+
+        // A trigger keeps the default, at the cost of NULL if the column takes that.
+        let options = ConvertOptions {
+            keeps_behaviour: true,
+            switches_over: true,
+            ..ConvertOptions::default()
+        };
+        for nullable in [false, true] {
+            let mut table = table.clone();
+            table.columns[1].nullable = nullable;
+            let notes = convert_table(&table, "d", &source, &destination, &options).notes;
+            let lost: Vec<&ConversionNote> = notes.iter().filter(|note| Loss::of(note).is_some()).collect();
+            assert_eq!(lost.len(), usize::from(nullable), "{notes:?}");
+            assert!(
+                lost.iter().all(|note| note.what.starts_with(REPLACES_NULL)),
+                "{notes:?}"
+            );
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::DriftAction;
-use oms_core::{Failure, ObjectKind, TableName};
+use oms_core::{Failure, ObjectKind, TableName, listed};
 use oms_plan::options::schema::{convert_options, resolved, stops_at_losses};
 use oms_proto::{
     meta::SelectedObject,
@@ -17,7 +17,7 @@ use oms_schema::{
 use super::{
     Comparison,
     findings::item_name,
-    losses::{Loss, words},
+    losses::{DEFERRED_FOREIGN_KEYS, Loss, REPLACES_NULL, words},
     recorded_definition,
 };
 use crate::switchover::conversion_triggers::restores_default;
@@ -129,7 +129,9 @@ impl Comparison<'_> {
             let Some(loss) = Loss::of(note) else { continue };
             let mut accepted = shown.iter().flat_map(|o| &o.conversions);
             // No definition of the user's can have these.
-            let is_inevitable = matches!(loss.kind, "row-security" | "policy" | "rule");
+            let is_inevitable = matches!(loss.kind, "row-security" | "policy" | "rule" | DEFERRED_FOREIGN_KEYS)
+                // The trigger is created for an edited table, too.
+                || (self.owns_schema && note.what.starts_with(REPLACES_NULL));
             if (is_inevitable || !is_users) && !accepted.any(|c| c.part == note.object && c.what == note.what)
             {
                 losses.push((loss, words(note)));
@@ -218,12 +220,18 @@ impl Comparison<'_> {
         // Of merged tables, the first gives the definition.
         let compared: BTreeSet<TableName> = self.scope.tables().into_iter().collect();
         let (mut due, mut unsettled) = (Vec::<(&ObjectRecord, TableDrift)>::new(), BTreeSet::new());
+        let mut deferrable = Vec::new();
         for object in &present.objects {
             let (record, from) = (&object.record, source_of(&object.record));
             if record.source.kind != ObjectKind::Table || !compared.contains(&from) {
                 continue;
             }
-            let (losses, former) = (self.undecided_losses(record), formers.get(&from));
+            let (mut losses, former) = (self.undecided_losses(record), formers.get(&from));
+            let keys = losses
+                .iter()
+                .filter(|(loss, _)| loss.kind == DEFERRED_FOREIGN_KEYS);
+            deferrable.extend(keys.map(|(loss, _)| format!("{}.{}", from.table, loss.part)));
+            losses.retain(|(loss, _)| loss.kind != DEFERRED_FOREIGN_KEYS);
             let Some(wanted) = &object.definition else {
                 let why = record.error.as_ref().map_or("", |e| e.text.as_str());
                 self.found.closed(
@@ -286,6 +294,15 @@ impl Comparison<'_> {
                     unsettled.insert(from.clone());
                 }
             }
+        }
+        if !deferrable.is_empty() {
+            let why = format!(
+                "deferrable foreign keys ({}) are checked for each row, so a transaction must write a parent before its \
+                 children, and delete it after them: {}",
+                deferrable.len(),
+                listed(&deferrable)
+            );
+            self.found.open(DEFERRED_FOREIGN_KEYS.to_owned(), &why, &[]);
         }
         // The DDL that made the difference may still be on its way.
         if self.replays_ddl && !matches!(self.action, DriftAction::List | DriftAction::AfterWriteStop) {

@@ -71,6 +71,13 @@ fn is_left_out(object: &SchemaObject) -> bool {
     }
 }
 
+/// Whether a view that could not be translated in schema migration has another query now. Only the notes have the source's text.
+fn has_other_query(recorded: &SchemaObject, present: &ObjectRecord) -> bool {
+    let mut then = recorded.conversions.iter();
+    let untranslated = then.find(|c| c.part == "view" && c.severity() == v1::ConversionSeverity::NotMoved);
+    untranslated.is_some_and(|then| !present.notes.iter().any(|now| now.from == then.from))
+}
+
 /// The view as the plan converts it, or why it does not.
 fn converted(record: &ObjectRecord) -> Result<ViewDefinition, String> {
     // The plan says so of every view that exists.
@@ -203,7 +210,13 @@ impl Comparison<'_> {
             }
         }
         let (former, checksum) = (self.former_checksum(&from), server_id(&record.source_definition));
-        let has_changed = former.is_some_and(|former| former != checksum);
+        let has_changed = match former {
+            Some(former) => former != checksum,
+            None => self
+                .recorded
+                .get(&from)
+                .is_some_and(|o| has_other_query(o, record)),
+        };
         let (wanted, existing) = (
             converted(record),
             existing_view(&mut self.destination, &to).await?,
@@ -217,12 +230,12 @@ impl Comparison<'_> {
                 Some("the destination lacks it, and is left as the user made it"),
             ),
             ExistingView::Absent => (true, None),
-            _ if former.is_none() && !is_same => (
+            _ if former.is_none() && !is_same && !has_changed => (
                 false,
                 Some("not compared: omsnode did not create it at the destination"),
             ),
             _ if !has_changed => (false, None),
-            ExistingView::Present(_, sum) if !self.is_users(&from, *sum) => {
+            ExistingView::Present(_, sum) if former.is_some() && !self.is_users(&from, *sum) => {
                 (!(is_same && self.spec.replicates_ddl()), None)
             }
             _ if is_same => (false, None),

@@ -95,8 +95,7 @@ pub(super) async fn resume_events(ends: &SwitchoverServers) -> Result<String, Fa
 
 /// Keeps the source's triggers from firing for rows that come back, disables its events, and enables those of the destination.
 pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
-    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
-    let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
+    let (mut source, mut destination) = ends.sessions().await?;
     let mut left = Vec::new();
     let (guarded, dropped) = match ends.has_reverse() {
         true if triggers::drops_triggers(&source) => (0, triggers::guard(ends, &mut left).await?),

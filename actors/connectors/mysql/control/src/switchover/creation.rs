@@ -54,8 +54,7 @@ impl Stage {
 }
 
 pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
-    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
-    let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
+    let (mut source, mut destination) = ends.sessions().await?;
     let mut items = Vec::new();
     let raised = counters::raise(ends, &mut source, &mut items).await?;
     counters::advance_sequences(ends, &mut source, &mut destination, &mut items).await?;

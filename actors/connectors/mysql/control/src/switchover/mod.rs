@@ -21,15 +21,28 @@ use std::ops::Deref;
 use async_trait::async_trait;
 use oms_connector::{ObjectsPreview, ObjectsReport, ServerObjects};
 use oms_core::Failure;
-use oms_mysql::connection::Endpoint;
+use oms_mysql::connection::{Endpoint, Side};
 use oms_plan::SwitchoverScope;
 use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
+
+use crate::server::ServerSession;
 
 /// The source and destination of a switchover, and its scope.
 pub(crate) struct SwitchoverServers {
     pub(crate) source: Endpoint,
     pub(crate) destination: Endpoint,
     pub(crate) scope: SwitchoverScope,
+}
+
+impl SwitchoverServers {
+    /// A session at the source and one at the destination. They are opened at once, because writes may be stopped.
+    async fn sessions(&self) -> Result<(ServerSession, ServerSession), Failure> {
+        let (source, destination) = tokio::join!(
+            Box::pin(ServerSession::open(&self.source, Side::Source)),
+            Box::pin(ServerSession::open(&self.destination, Side::Destination))
+        );
+        Ok((source?, destination?))
+    }
 }
 
 impl Deref for SwitchoverServers {

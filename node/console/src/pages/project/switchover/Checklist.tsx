@@ -10,22 +10,30 @@ import {
 } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../../api/clients";
-import { duration, time } from "../../../text/format";
+import { duration, time, UNKNOWN } from "../../../text/format";
 import { label } from "../../../text/labels";
+import { stepResult } from "../../../text/results";
 import { t } from "../../../text/translate";
 import { Action } from "../../../ui/Action";
+import { Clock } from "../../../ui/Clock";
 import { Code } from "../../../ui/Code";
 import { ErrorBox } from "../../../ui/ErrorBox";
 import { Field } from "../../../ui/Fields";
 import { Card, Figures } from "../../../ui/Layout";
 import { Badge, Status } from "../../../ui/Status";
 import { Table } from "../../../ui/Table";
+import { HealthBadge } from "../Health";
 import { expectedMs } from "./expected";
 import { Untracked } from "./Untracked";
 
-function writeStopMs(switchover: Switchover, nowMs: bigint): bigint | undefined {
-  if (switchover.state === SwitchoverState.DONE) return switchover.writeStopMs;
-  return switchover.writesStoppedAtMs ? (switchover.finishedAtMs || nowMs) - switchover.writesStoppedAtMs : undefined;
+function writeStop({ state, writeStopMs, writesStoppedAtMs, finishedAtMs }: Switchover, nowMs: bigint): ReactNode {
+  if (state === SwitchoverState.DONE) return duration(writeStopMs);
+  if (!writesStoppedAtMs) return UNKNOWN;
+  return finishedAtMs ? (
+    duration(finishedAtMs - writesStoppedAtMs)
+  ) : (
+    <Clock sinceMs={writesStoppedAtMs} nowMs={nowMs} />
+  );
 }
 
 /** A switchover that has begun: its steps, and the decisions that it waits for. */
@@ -88,8 +96,11 @@ export function Checklist({
       )}
       <Figures
         figures={[
-          [t("State"), <Status of={SwitchoverState} value={switchover.state} />],
-          [t("Write stop"), duration(writeStopMs(switchover, nowMs))],
+          [
+            t("State"),
+            isUnderWay ? <HealthBadge project={project} /> : <Status of={SwitchoverState} value={switchover.state} />,
+          ],
+          [t("Write stop"), writeStop(switchover, nowMs)],
           [t("Expected write stop"), duration(expectedMs(project.id, switchover.number))],
         ]}
       />
@@ -114,7 +125,11 @@ export function Checklist({
             [
               t("Result"),
               (step) =>
-                step.error && step.state === SwitchStepState.FAILED ? <ErrorBox problem={step.error} /> : step.summary,
+                step.error && step.state === SwitchStepState.FAILED ? (
+                  <ErrorBox problem={step.error} />
+                ) : (
+                  stepResult(step.summary)
+                ),
               "wide",
             ],
             [
@@ -160,6 +175,7 @@ export function Checklist({
             ],
           ]}
         />
+        {switchover.positions?.stop && <p>{t("Writes at the source stopped at {0}.", switchover.positions.stop)}</p>}
         {isUnderWay && <Untracked known={switchover.changeVerification} />}
       </Card>
       {switchover.items.length > 0 && (

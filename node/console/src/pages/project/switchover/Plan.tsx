@@ -22,6 +22,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
   const [verifyAtRest, setVerifyAtRest] = useState(false);
   const [asks, setAsks] = useState(false);
   const askBeforeStop = setReadOnly && asks;
+  const runsThrough = setReadOnly && !asks;
   const request = { project: project.id, setReadOnly, askBeforeStop, moveAccounts, verifyAtRest };
   const states = project.steps.map((step) => step.state);
   const plan = useQuery({
@@ -109,13 +110,15 @@ export function Plan({ project }: { project: Project }): ReactNode {
               <Action
                 primary
                 label={t("Start switchover")}
-                confirm={project.spec?.name}
+                confirm={runsThrough ? project.spec?.name : undefined}
                 run={(value) => begin(value("reason"), writeStopMs)}
               >
                 <p>
-                  {setReadOnly && !asks
+                  {runsThrough
                     ? t("The source becomes read-only, and the switchover runs to its end without asking again.")
-                    : t("You will be asked to stop the writes at the source. Until then you can cancel.")}
+                    : setReadOnly
+                      ? t("You will be asked before the source is set read-only. Until then you can cancel.")
+                      : t("You will be asked to stop the writes at the source. Until then you can cancel.")}
                 </p>
                 {!isReversed && (
                   <Field name="reason" label={t("Why is no reverse synchronization needed?")} isRequired />

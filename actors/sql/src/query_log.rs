@@ -2,15 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    fs::File,
-    io::{self, BufRead, BufReader, Read as _},
-    path::Path,
+    io::{self, BufRead, Read as _},
 };
 
-use oms_proto::v1::ApplicationStatement;
-use oms_sql::{Dialect, fingerprint, leading_tokens};
-
-use crate::error::CliError;
+use crate::{Dialect, fingerprint, leading_tokens};
 
 /// A statement is cut off after so many bytes, and is then reported as not checked.
 const STATEMENT_BYTES: usize = 1 << 20;
@@ -18,10 +13,20 @@ const STATEMENT_BYTES: usize = 1 << 20;
 const STATEMENTS: usize = 20_000;
 const TOTAL_BYTES: usize = 32 << 20;
 
+/// The first statement of a fingerprint.
+pub struct LoggedStatement {
+    /// The session's default database; empty if the log does not tell.
+    pub database: String,
+    /// With literals.
+    pub text: String,
+    /// Of all statements with its fingerprint.
+    pub executions: u64,
+}
+
 /// The statements of logs, one for each database and fingerprint.
 #[derive(Default)]
-pub(super) struct LoggedStatements {
-    statements: BTreeMap<(String, String), ApplicationStatement>,
+pub struct LoggedStatements {
+    statements: BTreeMap<(String, String), LoggedStatement>,
     bytes: usize,
     /// Executions for which there was no room.
     omitted: u64,
@@ -40,24 +45,16 @@ struct LogState {
 }
 
 impl LoggedStatements {
-    pub(super) fn read_file(&mut self, path: &Path) -> Result<(), CliError> {
-        let name = path.display().to_string();
-        let read = File::open(path).and_then(|file| self.read(BufReader::new(file)));
-        match read.map_err(CliError::io(&name))? {
-            0 => Err(CliError::Usage(format!(
-                "{name}: no statement was found; --log takes an uncompressed slow or general log of MySQL or MariaDB"
-            ))),
-            _ => Ok(()),
-        }
-    }
-
     /// The statements, and the number of executions that were left out.
-    pub(super) fn finish(self) -> (Vec<ApplicationStatement>, u64) {
+    pub fn finish(self) -> (Vec<LoggedStatement>, u64) {
         (self.statements.into_values().collect(), self.omitted)
     }
 
-    /// Gives the number of statements in the log.
-    fn read(&mut self, mut log: impl BufRead) -> io::Result<u64> {
+    /// Adds a log, and gives the number of its statements.
+    ///
+    /// # Errors
+    /// Those of the reader.
+    pub fn read(&mut self, mut log: impl BufRead) -> io::Result<u64> {
         let (mut state, mut bytes) = (LogState::default(), Vec::new());
         while log
             .by_ref()
@@ -151,7 +148,7 @@ impl LoggedStatements {
             known.executions += 1;
         } else if self.statements.len() < STATEMENTS && self.bytes + text.len() <= TOTAL_BYTES {
             self.bytes += text.len();
-            let statement = ApplicationStatement {
+            let statement = LoggedStatement {
                 database,
                 text,
                 executions: 1,

@@ -1,0 +1,80 @@
+//! Finds the tables that a DDL statement affects, for the actions that are offered when it stops a project. Pure.
+
+use std::collections::BTreeSet;
+
+use oms_core::{LoggedDdl, TableName};
+use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
+
+use crate::DdlTables;
+
+/// Only names matter here, so the source's grammar is not needed: the first of these that parses the statement will do.
+const GRAMMARS: [(Flavor, u32); 2] = [(Flavor::MySql, 80_400), (Flavor::MariaDb, 110_800)];
+
+pub(super) fn affected_by(ddl: &LoggedDdl) -> DdlTables {
+    let parsed = GRAMMARS.into_iter().find_map(|(flavor, version)| {
+        let mut context = StatementContext::new(flavor, version).with_sql_mode(ddl.context.sql_mode);
+        if !ddl.database.is_empty() {
+            context = context.in_database(ddl.database.as_str());
+        }
+        DdlStatement::parse(&ddl.statement, &context).ok()
+    });
+    parsed.as_ref().map(tables_of).unwrap_or_default()
+}
+
+fn tables_of(statement: &DdlStatement) -> DdlTables {
+    let mut dropped: BTreeSet<TableName> = BTreeSet::new();
+    match statement {
+        DdlStatement::DropTable { tables, .. } => dropped.extend(tables.iter().cloned()),
+        DdlStatement::DropView { views, .. } => dropped.extend(views.iter().cloned()),
+        DdlStatement::DropDatabase { name, .. } => {
+            dropped.insert(TableName::new(name, ""));
+        }
+        DdlStatement::RenameTable { pairs, .. } => {
+            for (from, to) in pairs {
+                dropped.insert(from.clone());
+                dropped.remove(to);
+            }
+        }
+        DdlStatement::AlterTable(alter) => {
+            let renames =
+                |clause: &AlterClause| matches!(clause, AlterClause::Rename { to } if *to != alter.table);
+            if alter.clauses.iter().any(renames) {
+                dropped.insert(alter.table.clone());
+            }
+        }
+        _ => {}
+    }
+    let named: BTreeSet<TableName> = statement.objects().into_iter().cloned().collect();
+    DdlTables {
+        changed: named.difference(&dropped).cloned().collect(),
+        dropped: dropped.into_iter().collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_is_dropped_if_its_name_is_free_afterwards() {
+        let context = StatementContext::new(Flavor::MySql, 80_400).in_database("d");
+        for (statement, changed, dropped) in [
+            ("ALTER TABLE a ADD n INT", "d.a", ""),
+            ("TRUNCATE e.a", "e.a", ""),
+            ("DROP TABLE a, e.b", "", "d.a e.b"),
+            ("DROP DATABASE e", "", "e."),
+            ("ALTER TABLE a RENAME TO b", "d.b", "d.a"),
+            ("RENAME TABLE a TO gone, fresh TO a", "d.a d.gone", "d.fresh"),
+        ] {
+            let tables = tables_of(&DdlStatement::parse(statement, &context).unwrap());
+            let found = [tables.changed, tables.dropped].map(|list| {
+                let names: Vec<String> = list
+                    .iter()
+                    .map(|t| format!("{}.{}", t.database, t.table))
+                    .collect();
+                names.join(" ")
+            });
+            assert_eq!(found, [changed, dropped], "{statement}");
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Measures the operations of which a write stop consists, for a dry run.
+
+use std::time::Duration;
+
+use oms_core::{Failure, Source};
+use oms_plan::mappings;
+use tokio::time::{Instant, timeout};
+
+use super::SwitchoverDatabases;
+use crate::load_pairs_each;
+
+/// A polling cycle is not waited for any longer.
+const LONGEST_CYCLE: Duration = Duration::from_secs(15);
+
+/// What the databases of a project take now, in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseTimings {
+    /// To connect and ask one question: the mean of both ends.
+    pub session_ms: u64,
+    /// To read the definitions of all tables at both ends.
+    pub definitions_ms: u64,
+    /// One polling cycle at the source; 0 if it has a log.
+    pub source_cycle_ms: u64,
+    /// The same at the destination.
+    pub destination_cycle_ms: u64,
+    /// A cycle had not ended after the time given for it.
+    pub has_longer_cycle: bool,
+}
+
+fn ms_since(began: Instant) -> u64 {
+    u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Runs one polling cycle, and gives its time and whether it has ended.
+async fn cycle(source: &dyn Source) -> Result<(u64, bool), Failure> {
+    let (from, began) = (source.current_position().await?, Instant::now());
+    let mut capture = source.open_capture(&from).await?;
+    while let Ok(record) = timeout(LONGEST_CYCLE.saturating_sub(began.elapsed()), capture.next()).await {
+        if record?.position.is_some_and(|at| at > from) {
+            return Ok((ms_since(began), true));
+        }
+    }
+    Ok((ms_since(began), false))
+}
+
+impl SwitchoverDatabases {
+    /// Measures the databases. It only reads them.
+    ///
+    /// # Errors
+    /// Those of reading them.
+    pub async fn timings(&self) -> Result<DatabaseTimings, Failure> {
+        let (source, sink, component) = (self.reads()?, self.destination.sink()?, self.incr_sync());
+        let mut sessions = [0u64; 3];
+        for ms in &mut sessions {
+            let began = Instant::now();
+            self.source.as_source()?.catalog().databases().await?;
+            sink.applied(&component).await?;
+            *ms = ms_since(began).div_ceil(2);
+        }
+        sessions.sort_unstable();
+        let (tables, began) = (mappings(&self.scope.record), Instant::now());
+        Box::pin(load_pairs_each(&*source, &*sink, &tables)).await?;
+        let definitions_ms = ms_since(began);
+        let (mut at_source, mut at_destination) = ((0, true), (0, true));
+        if self.source.capabilities().net_changes {
+            at_source = cycle(&*source).await?;
+        }
+        if self.destination.capabilities().net_changes {
+            let (log, ..) = self.destination_log(&self.verification()).await?;
+            at_destination = cycle(&*log).await?;
+        }
+        Ok(DatabaseTimings {
+            session_ms: sessions[1],
+            definitions_ms,
+            source_cycle_ms: at_source.0,
+            destination_cycle_ms: at_destination.0,
+            has_longer_cycle: !(at_source.1 && at_destination.1),
+        })
+    }
+}

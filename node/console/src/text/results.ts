@@ -1,0 +1,68 @@
+/** Translations of the texts that the node stores in English. */
+import type { Alert } from "@api/monitoring_pb";
+import { preferences } from "../preferences";
+import { t, type Text } from "./translate";
+
+const ROWS = String.raw`([\d,]+) rows? in ([\d,]+) tables?`;
+
+/** The results of steps. The groups are the text's values. */
+const RESULTS: [string, Text][] = [
+  [String.raw`(\d+) items`, "{0} items"],
+  [
+    String.raw`objects: (\d+) as they were, (\d+) with conversion, (\d+) skipped, (\d+) removed`,
+    "objects: {0} as they were, {1} with conversion, {2} skipped, {3} removed",
+  ],
+  [ROWS, "{0} rows in {1} tables"],
+  [
+    String.raw`${ROWS}, ([\d,]+) rows? kept as they were at the destination`,
+    "{0} rows in {1} tables, {2} rows kept as they were at the destination",
+  ],
+  [`${ROWS}: no differences`, "{0} rows in {1} tables: no differences"],
+  [String.raw`${ROWS}: ([\d,]+) differences?`, "{0} rows in {1} tables: {2} differences"],
+  [String.raw`([\d,]+) topics? created, (\d+) existed`, "{0} topics created, {1} existed"],
+  ["applied up to (.+)", "applied up to {0}"],
+  ["everything up to (.+) is applied", "applied up to {0}"],
+  ["skipped by the user", "skipped by the user"],
+  ["left out by the user", "skipped by the user"],
+  ["ended by the switchover", "ended by the switchover"],
+  ["items are left for the user to complete", "items are left for the user to complete"],
+];
+
+/** A step's result in the user's language. One of another form stays as it is. */
+export function stepResult(summary: string): string {
+  if (preferences.language === "en") return summary;
+  for (const [pattern, text] of RESULTS) {
+    const found = new RegExp(`^${pattern}$`).exec(summary);
+    if (found) return t(text, ...found.slice(1));
+  }
+  return summary;
+}
+
+const EVENTS: Partial<Record<string, Text>> = {
+  oms_addition_failed: "Adding objects has failed",
+  oms_component_retrying: "A component keeps retrying",
+  oms_host_down: "A node is down",
+  oms_host_down_migrate_resource: "A component has failed over",
+  oms_host_threshold: "A node is over a resource limit",
+  oms_migration_delay: "The migration is behind",
+  oms_migration_failed: "The migration has failed",
+  oms_old_database_unwatched: "The old database is not watched",
+  oms_old_database_written: "The old database was written",
+  oms_source_log_expiring: "The source's log is about to expire",
+  oms_source_log_retained: "The source retains its log",
+  oms_switchover_waiting: "The switchover waits for you",
+  oms_sync_delay: "The synchronization is behind",
+  oms_sync_failed: "The synchronization has failed",
+  oms_sync_status_inconsistent: "A component does not stop",
+  oms_table_incomplete: "Changes of a table were skipped",
+  oms_table_not_replicated: "A new table is not replicated",
+  oms_table_parked: "A table is parked",
+  oms_verification_differences: "The verification has found differences",
+  oms_writes_stopped: "Writes are stopped",
+};
+
+/** What an alert is about, to stand before its English message. Empty in English, and for an unknown event. */
+export function alertTitle({ event }: Alert): string {
+  const title = EVENTS[event];
+  return title && preferences.language === "zh" ? `${t(title)}：` : "";
+}

@@ -1,0 +1,105 @@
+//! The actions of states that the server tests do not provoke.
+
+use oms_core::TableName;
+use oms_proto::{
+    meta::{Blocker, QualifiedName, SelectedObject, State, Stops},
+    v1::{ErrorInfo, ProjectSpec, RecopyMode},
+};
+use prost::Message as _;
+
+use super::*;
+
+fn name(table: &str) -> QualifiedName {
+    QualifiedName {
+        database: "d".into(),
+        table: table.into(),
+    }
+}
+
+/// The ids of the actions of a project with the tables `d.a` and `d.b` that has failed so.
+fn after(code: &str, message: &str, blocker: Option<Blocker>) -> Vec<String> {
+    let selected = |table: &str| SelectedObject {
+        source: Some(name(table)),
+        destination: Some(name(table)),
+        ..Default::default()
+    };
+    let project = Project {
+        id: "p_1".into(),
+        spec: Some(ProjectSpec {
+            name: "shop".into(),
+            ..Default::default()
+        }),
+        state: ProjectState::Failed as i32,
+        error: Some(ErrorInfo {
+            code: code.into(),
+            message: message.into(),
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let record = ProjectRecord {
+        public: Some(project.clone()),
+        selection: vec![selected("a"), selected("b")],
+        stops: Some(Stops {
+            blocker,
+            ..Default::default()
+        }),
+        ..Default::default()
+    };
+    let stored = State {
+        projects: vec![record],
+        ..Default::default()
+    };
+    let state = MetaState::restore(&stored.encode_to_vec()).unwrap();
+    offered(&state, &project)
+        .into_iter()
+        .map(|action| action.id)
+        .collect()
+}
+
+#[test]
+fn a_missing_table_is_removed_unless_it_is_the_last() {
+    assert_eq!(
+        after("OMS-SRC-0011", "`d`.`b`", None),
+        ["remove-table:d.b", "resume"]
+    );
+    assert_eq!(after("OMS-SRC-0011", "`d`.`a`, `d`.`b`", None), ["resume"]);
+}
+
+#[test]
+fn safe_mode_is_not_offered_for_a_table_without_a_key() {
+    let has_safe_mode = |keyless: bool| {
+        let blocker = Blocker {
+            transaction: 7,
+            table: Some(name("a")),
+            keyless,
+            ..Default::default()
+        };
+        after("OMS-APPLY-0001", "", Some(blocker))
+            .iter()
+            .any(|id| id == "safe-mode")
+    };
+    assert_eq!([has_safe_mode(false), has_safe_mode(true)], [true, false]);
+}
+
+#[test]
+fn a_project_that_admits_nothing_else_can_be_released() {
+    // It has no step that could copy.
+    assert_eq!(after("OMS-SRC-0008", "", None), ["release"]);
+    assert_eq!(after("OMS-APPLY-0017", "", None), ["force-release"]);
+}
+
+#[test]
+fn names_are_read_from_messages() {
+    let found = named_tables::quoted_names("in database ``, `x`: `d`.`o``ld`, `d`.`a.b` and `open");
+    assert_eq!(found, [name("o`ld"), name("a.b")]);
+}
+
+#[test]
+fn commands_quote_names_for_the_shell_and_the_command_line() {
+    let tables = vec![TableName::new("d", "orders"), TableName::new("-d", "it's $x")];
+    assert_eq!(
+        Call::Recopy(RecopyMode::Repair, tables).command("shop (reverse)"),
+        r"omsnode project repair 'shop (reverse)' --table d.orders --table '`-d`.`it'\''s $x`'"
+    );
+}

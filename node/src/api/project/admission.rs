@@ -1,0 +1,209 @@
+//! Applies the guards of the project service's calls without making them. It asks no database.
+
+use oms_core::TableName;
+use oms_meta::{MetaCommand, MetaState, not_streaming, takes_table_requests};
+use oms_plan::{Operation, check_ends, check_spec, qualified_name, spec_of, steps_include};
+use oms_proto::{
+    Feature,
+    meta::{
+        AddObjects, ChangeProject, DecideDdl, DecideObject, DecideObjectChange, DecideSwitchover,
+        ProjectChange, ProjectRecord, Recopy, RemoveObjects, SelectedObject, SetProject,
+    },
+    v1::{
+        DdlSynchronization, DecideObjectRequest, DecideSwitchoverRequest, Project, ProjectSpec, RecopyMode,
+        StepKind, VerifyScope,
+    },
+};
+
+use super::{
+    create::{capabilities, check_combination_level},
+    obstacle,
+    recopy::refuse_partial_copy,
+};
+use crate::actions::{Call, Resumption};
+
+/// Whether the project would accept these calls now, one after the other.
+pub(crate) fn admits(state: &MetaState, record: &ProjectRecord, calls: &[Call]) -> bool {
+    let Some(project) = &record.public else {
+        return false;
+    };
+    if let [Call::Recopy(mode, _)] = calls {
+        return admits_copy(state, record, *mode);
+    }
+    let commands: Option<Vec<MetaCommand>> = calls
+        .iter()
+        .map(|call| command(state, record, project, call))
+        .collect();
+    commands.is_some_and(|commands| state.accepts(&project.id, commands))
+}
+
+/// The command that a call would propose; `None` if it would be refused before that.
+fn command(state: &MetaState, record: &ProjectRecord, project: &Project, call: &Call) -> Option<MetaCommand> {
+    let id = project.id.clone();
+    let change = |change: ProjectChange| ChangeProject {
+        id: project.id.clone(),
+        change: change as i32,
+        ..Default::default()
+    };
+    let supports = |operation: Operation| obstacle(state, record, operation).is_none();
+    Some(match call {
+        Call::Start => MetaCommand::ChangeProject(change(ProjectChange::Start)),
+        Call::Resume(resumption) => {
+            let mut resume = change(ProjectChange::Resume);
+            match resumption {
+                Resumption::Plain => {}
+                // Any position will do.
+                Resumption::SafeMode => resume.safe_mode_until.push('0'),
+                Resumption::SkipTransaction(_) if !supports(Operation::SkipTransaction) => return None,
+                Resumption::SkipTransaction(number) => resume.skip_transaction = *number,
+                Resumption::DdlApplied => resume.ddl_applied = true,
+                Resumption::AcceptDestination => resume.accept_destination = true,
+            }
+            MetaCommand::ChangeProject(resume)
+        }
+        Call::Release { force } => MetaCommand::ChangeProject(ChangeProject {
+            force: *force,
+            ..change(ProjectChange::Release)
+        }),
+        Call::Verify => MetaCommand::ChangeProject(ChangeProject {
+            verify_scope: VerifyScope::All as i32,
+            ..change(ProjectChange::Verify)
+        }),
+        // A copy is an action by itself.
+        Call::Recopy(..) => return None,
+        Call::AddTables(_) if !supports(Operation::AddObjects) => return None,
+        Call::AddTables(tables) => MetaCommand::AddObjects(AddObjects {
+            sub_project: Some(sub_project(record, &id, tables)),
+            project: id,
+        }),
+        Call::RemoveTables(tables) => MetaCommand::RemoveObjects(RemoveObjects {
+            project: id,
+            objects: tables.iter().map(qualified_name).collect(),
+        }),
+        Call::FollowDdl => {
+            let mut spec = spec_of(record);
+            if spec.replicates_ddl() || !state.supports(Feature::LateDdlReplication) {
+                return None;
+            }
+            spec.incremental
+                .get_or_insert_default()
+                .set_ddl(DdlSynchronization::Follow);
+            set(state, record, project, spec)?
+        }
+        Call::SkipPrechecks(keys) => {
+            let mut spec = spec_of(record);
+            spec.precheck.get_or_insert_default().skip.clone_from(keys);
+            set(state, record, project, spec)?
+        }
+        Call::DecideObjects(decision) => MetaCommand::DecideObject(DecideObject {
+            request: Some(DecideObjectRequest {
+                project: id,
+                decision: *decision as i32,
+                ..Default::default()
+            }),
+        }),
+        Call::SkipDdl(number) => MetaCommand::DecideDdl(DecideDdl {
+            project: id,
+            number: *number,
+            statements: Vec::new(),
+        }),
+        Call::DecideAddition(decision) => MetaCommand::DecideObjectChange(DecideObjectChange {
+            project: id,
+            decision: *decision as i32,
+        }),
+        Call::DecideSwitchover(request) => MetaCommand::DecideSwitchover(DecideSwitchover {
+            request: Some(DecideSwitchoverRequest {
+                project: id,
+                ..request.clone()
+            }),
+        }),
+    })
+}
+
+fn set(
+    state: &MetaState,
+    record: &ProjectRecord,
+    project: &Project,
+    spec: ProjectSpec,
+) -> Option<MetaCommand> {
+    let [source, destination] = [&record.source_id, &record.destination_id].map(|id| capabilities(state, id));
+    check_spec(&spec, &source).ok()?;
+    check_ends(&spec, (&source, &destination)).ok()?;
+    check_combination_level(state, &spec, &source).ok()?;
+    Some(MetaCommand::SetProject(SetProject {
+        id: project.id.clone(),
+        expected_version: project.version,
+        spec: Some(spec),
+        restart: Vec::new(),
+    }))
+}
+
+/// Stands for the sub-project that would move these tables.
+fn sub_project(record: &ProjectRecord, parent: &str, tables: &[TableName]) -> ProjectRecord {
+    let mut spec = spec_of(record);
+    let selected = |table: &TableName| {
+        let mut destination = qualified_name(table);
+        let database = spec.databases.iter().find(|d| d.name == table.database);
+        if let Some(database) = database.filter(|d| !d.rename_to.is_empty()) {
+            destination.database.clone_from(&database.rename_to);
+        }
+        SelectedObject {
+            source: Some(qualified_name(table)),
+            destination: Some(destination),
+            ..Default::default()
+        }
+    };
+    let selection = tables.iter().map(selected).collect();
+    spec.name = format!("{parent}~");
+    ProjectRecord {
+        public: Some(Project {
+            id: spec.name.clone(),
+            spec: Some(spec),
+            ..Default::default()
+        }),
+        selection,
+        ..Default::default()
+    }
+}
+
+/// The guards of `RecopyTables`, in its order: all tables, then incremental synchronization, then the project's steps.
+fn admits_copy(state: &MetaState, record: &ProjectRecord, mode: RecopyMode) -> bool {
+    let (capture_only, resend) = (mode == RecopyMode::RestartCapture, mode == RecopyMode::Resend);
+    let kind = Recopy {
+        all: mode == RecopyMode::All || capture_only || resend,
+        capture_only,
+        resend,
+        ..Default::default()
+    };
+    let feature = match capture_only || resend {
+        true => Feature::CaptureRestart,
+        false => Feature::Recopy,
+    };
+    let by_steps = state.supports(feature) && state.recopy_obstacle(record, &kind).is_none();
+    if kind.all {
+        return by_steps;
+    }
+    let (source, rebuilds) = (
+        capabilities(state, &record.source_id),
+        mode == RecopyMode::Rebuild,
+    );
+    let operation = match rebuilds {
+        true => Operation::RebuildTable,
+        false => Operation::CopyTable,
+    };
+    if state.supports(Feature::TableStates)
+        && takes_table_requests(record)
+        && obstacle(state, record, operation).is_none()
+    {
+        return state.table_copy_obstacle(record).is_none()
+            && refuse_partial_copy(record, &source, rebuilds || spec_of(record).publishes()).is_ok();
+    }
+    let needs_all =
+        source.net_changes || source.as_of_reads || source.awaits_apply && mode != RecopyMode::Repair;
+    if rebuilds || needs_all && steps_include(record, StepKind::IncrTransfer) {
+        return false;
+    }
+    by_steps
+        && record.public.as_ref().and_then(not_streaming).is_none()
+        && refuse_partial_copy(record, &source, false).is_ok()
+}

@@ -1,0 +1,35 @@
+//! The health of projects. The API, metrics and alerts take it from here, and derive nothing themselves.
+
+mod finding;
+mod judge;
+mod progress;
+mod switchover;
+#[cfg(test)]
+mod tests;
+
+use oms_meta::MetaState;
+use oms_proto::{meta::ProjectRecord, v1::Project};
+
+pub(crate) use self::{
+    finding::{Cause, Finding, findings},
+    progress::{ProgressByComponent, observe, retention_used_percent},
+    switchover::writes_stopped_at_ms,
+};
+use crate::api::Backend;
+
+/// Sets `health` in copies of projects of `state`. Asks each other node at most once.
+pub(crate) async fn attach(backend: &Backend, state: &MetaState, projects: &mut [Project]) {
+    let dependents = judge::Dependents::of(state);
+    let mut records: Vec<&ProjectRecord> = Vec::new();
+    for project in projects.iter() {
+        records.extend(state.project(&project.id));
+    }
+    let records = dependents.with_all(records);
+    let progress = Box::pin(observe(&backend.observer, &records)).await;
+    let now_ms = backend.metadata.now_ms();
+    for project in projects {
+        let record = state.project(&project.id);
+        project.health =
+            record.and_then(|record| judge::judge(state, &dependents, record, &progress, now_ms));
+    }
+}

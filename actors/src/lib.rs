@@ -25,6 +25,8 @@ mod components;
 
 pub use behavior::{Behavior, RunCompletion};
 pub use clock::{Clock, SystemClock};
+pub use components::DIVERGENCE_ALERT_MS;
+pub use components::{CheckedSite, group_prechecks, two_way_auto_increment};
 pub use components::{
     DatabaseTimings, PrimaryWatch, SwitchoverDatabases, assess, precheck_items, refuse_cycles,
     reverse_missing, shared_topics, sub_step, untracked_plan,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use oms_core::{ApplyCheckpoint, ErrorCode, ErrorFields, Failure, Position};
-use oms_proto::v1::TableCounts;
+use oms_proto::v1::{AntiEntropyProgress, TableCounts};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -55,6 +55,8 @@ pub struct Progress {
     pub committed: Option<ApplyCheckpoint>,
     /// Incremental synchronization: the copy of a table needs the log from before `applied`.
     pub holds_log: bool,
+    /// Of anti-entropy.
+    pub anti_entropy: Option<Box<AntiEntropyProgress>>,
     /// What is being worked on.
     pub detail: String,
     /// For the watchdog, while the component has work that must advance: a number that changes when it does. `None` while it is

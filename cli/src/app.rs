@@ -7,8 +7,8 @@ use clap::{Args, CommandFactory as _, Parser, Subcommand, error::ErrorKind};
 use crate::{
     client::Context,
     commands::{
-        admin, alert, api_key, assess, audit, cluster, component, config, datasource, explain, node, ocp,
-        parameter, project, ticket, token, user,
+        admin, alert, api_key, assess, audit, cluster, component, config, datasource, explain, group, node,
+        ocp, parameter, project, ticket, token, user,
     },
     credentials::Credentials,
     error::CliError,
@@ -113,6 +113,11 @@ enum Command {
     Project {
         #[command(subcommand)]
         command: project::ProjectCommand,
+    },
+    /// Replication groups: sites that all take writes
+    Group {
+        #[command(subcommand)]
+        command: group::GroupCommand,
     },
     /// Components, which do the work of projects
     Component {
@@ -312,6 +317,7 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
         Command::Config { command } => config::run(&command, &context.out),
         Command::Datasource { command } => client(Box::pin(datasource::run(*command, context))),
         Command::Project { command } => client(Box::pin(project::run(command, context))),
+        Command::Group { command } => client(Box::pin(group::run(command, context))),
         Command::Component { command } => client(Box::pin(component::run(command, context))),
         Command::Cluster { command } => client(Box::pin(cluster::run(command, context))),
         Command::Node { command } => client(Box::pin(node::run(command, context))),

@@ -5,9 +5,10 @@ use std::time::Duration;
 use oms_proto::v1::{
     access_service_client::AccessServiceClient, admin_service_client::AdminServiceClient,
     component_service_client::ComponentServiceClient, data_source_service_client::DataSourceServiceClient,
-    monitoring_service_client::MonitoringServiceClient, node_service_client::NodeServiceClient,
-    ocp_service_client::OcpServiceClient, operations_service_client::OperationsServiceClient,
-    project_service_client::ProjectServiceClient, token_service_client::TokenServiceClient,
+    group_service_client::GroupServiceClient, monitoring_service_client::MonitoringServiceClient,
+    node_service_client::NodeServiceClient, ocp_service_client::OcpServiceClient,
+    operations_service_client::OperationsServiceClient, project_service_client::ProjectServiceClient,
+    token_service_client::TokenServiceClient,
 };
 use tonic::{
     Status,
@@ -56,6 +57,8 @@ impl Context {
         data_sources: DataSourceServiceClient;
         /// A connection to the project service.
         projects: ProjectServiceClient;
+        /// A connection to the group service.
+        groups: GroupServiceClient;
         /// A connection to the component service.
         components: ComponentServiceClient;
         /// A connection to the node service.

@@ -151,7 +151,10 @@ impl CliError {
                 "Check the {end}'s URL and password, and that the server runs. Then run the command again."
             )),
             Self::ProjectFailed { name, error } => advice_of_cause(error, name),
-            Self::Api(error) => error.advice(project).map(|advice| advice.en),
+            Self::Api(error) => match failure_behind(error) {
+                Some(failure) => advice_of_cause(&failure, project),
+                None => error.advice(project).map(|advice| advice.en),
+            },
             _ => self
                 .code()
                 .and_then(ErrorCode::find)
@@ -170,6 +173,17 @@ impl CliError {
             _ => Exit::Failure,
         }
     }
+}
+
+/// The project's failure for which a wait was refused.
+fn failure_behind(refusal: &ErrorInfo) -> Option<ErrorInfo> {
+    let (_, cause) = refusal.message.split_once("the project failed: ")?;
+    let (code, message) = cause.split_once(' ')?;
+    Some(ErrorInfo {
+        code: ErrorCode::find(code)?.as_str().to_owned(),
+        message: message.to_owned(),
+        ..ErrorInfo::default()
+    })
 }
 
 /// The advice for a project's failure. Where a wrapped cause has advice, the wrapping code's is left to `omsnode explain`.

@@ -31,5 +31,5 @@ mod watch;
 pub use app::{command_line, run};
 pub use exit::Exit;
 pub use object_list::{ObjectList, ObjectListError, parse_object_list, write_object_list};
-pub use spec::{SpecError, parse_spec};
+pub use spec::{SpecError, parse_group_spec, parse_spec};
 pub use statements::{StatementError, split_statements};

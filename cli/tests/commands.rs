@@ -467,6 +467,8 @@ fn conflicts_are_listed_page_by_page() {
     );
     let both = ["project", "conflicts", "shop", "--from", "2", "--within", "1h"];
     assert_eq!(daemon.run(&both).code, 2);
+    let restored = daemon.run(&["project", "conflicts", "shop", "--restore", "a/b/1"]);
+    assert_eq!(restored.out, "restored in shop.orders at west: a deletion\n");
 }
 
 #[test]

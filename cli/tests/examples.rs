@@ -141,3 +141,17 @@ fn the_configuration_shows_the_defaults() {
         assert!(text.contains(&format!("{} = ", key.0)), "{} is missing", key.0);
     }
 }
+
+#[test]
+fn the_file_for_a_group_names_every_option_of_it() {
+    let text = std::fs::read_to_string(examples().join("group/shop.yaml")).unwrap();
+    for option in fields::<oms_proto::v1::GroupSpec>() {
+        assert!(text.contains(&format!("{option}:")), "{option} is missing");
+    }
+    let group = oms_cli::parse_group_spec(text.as_bytes(), "shop.yaml").unwrap();
+    assert_eq!(group.sites, ["east", "west", "north"]);
+    assert_eq!(group.databases[0].name, "shop");
+    assert_eq!(group.conflicts.unwrap().tables[0].counters, ["sold"]);
+    let misspelt = oms_cli::parse_group_spec(b"name: shop\nsite: [east]\n", "shop.yaml").unwrap_err();
+    assert_eq!(misspelt.hint.as_deref(), Some("did you mean `sites`?"));
+}

@@ -169,7 +169,9 @@ async fn both_ends_become_equal(rule: ConflictOptions, left: ServerKind, right: 
         assert!(list.iter().all(|c| c.table == "shared" && !c.key.is_empty()));
     }
     let winners = |list: &[RowConflict]| {
-        let mut names: Vec<_> = list.iter().map(|c| c.winner().name()).collect();
+        // Anti-entropy corrects rows at either end.
+        let of_links = list.iter().filter(|c| c.id.contains(".incr-sync/"));
+        let mut names: Vec<_> = of_links.map(|c| c.winner().name()).collect();
         names.sort_unstable();
         names.dedup();
         names

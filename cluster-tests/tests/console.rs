@@ -84,7 +84,7 @@ async fn a_whole_migration_is_done_in_the_browser() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_hundred_projects_are_operated_in_the_browser() {
+async fn two_hundred_projects_are_filtered_sorted_and_batched() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

@@ -324,11 +324,12 @@ async fn metadata_is_torn() {
         match scenario.node.restart().await {
             Ok(()) => {
                 let now = scenario.project.get(&scenario.node).await.unwrap();
-                // The Store reports anew; nothing goes back.
+                // The Store reports anew, and health is judged at each call; nothing goes back.
                 assert!(now.version >= before.version, "{missing} bytes were cut");
                 let now = Project {
                     version: before.version,
                     updated_at_ms: before.updated_at_ms,
+                    health: before.health.clone(),
                     ..now
                 };
                 assert_eq!(now, before, "{missing} bytes were cut");

@@ -10,8 +10,9 @@ use std::{
 };
 
 use oms_proto::v1::{
-    Component, CreateProjectRequest, HealthState, ListComponentsRequest, ListProjectsRequest, PrecheckStatus,
-    Project, ProjectSpec, StepKind, StepState, SwitchStepKind, SwitchStepState, SwitchoverState,
+    Component, ComponentState, CreateProjectRequest, HealthState, ListComponentsRequest, ListProjectsRequest,
+    PrecheckStatus, Project, ProjectSpec, StepKind, StepState, SwitchStepKind, SwitchStepState,
+    SwitchoverState,
 };
 use oms_testbed::{Client, OmsNode, ProjectClient, Scenario, Server, ServerKind, ServerOptions};
 use tokio::task::JoinHandle;
@@ -260,6 +261,31 @@ async fn crossed_once(scenario: &Scenario, reverse: &ProjectClient, first: usize
     }
 }
 
+/// The links exchange two updates of one row. Anti-entropy then lets the forward source win, and the wait includes that.
+async fn crossed_updates_converge(scenario: &Scenario, reverse: &ProjectClient) {
+    let (node, projects) = (&scenario.node, [&scenario.project, reverse]);
+    for project in projects {
+        project.pause(node).await.unwrap().unwrap();
+        let deadline = Instant::now() + PATIENCE;
+        while incr_sync(node, project).await.state() != ComponentState::Stopped {
+            assert!(Instant::now() < deadline, "{} does not stop", project.name);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+    for (server, value) in [(&scenario.source, "first"), (&scenario.destination, "second")] {
+        let update = format!("UPDATE shop.accounts SET v = '{value}' WHERE id = 2");
+        server.client().await.unwrap().query_drop(&update).await.unwrap();
+    }
+    for project in projects {
+        project.resume(node).await.unwrap().unwrap();
+    }
+    both_caught_up(scenario, reverse).await;
+    for server in [&scenario.source, &scenario.destination] {
+        let won = "SELECT COUNT(*) FROM shop.accounts WHERE id = 2 AND v = 'first'";
+        assert_eq!(server.client().await.unwrap().query_count(won).await.unwrap(), 1);
+    }
+}
+
 async fn both_directions_run_at_once(left: ServerKind, right: ServerKind) {
     let mut scenario = both_ways(left, right).await;
     let mut spec = scenario.spec(&[]);
@@ -315,6 +341,7 @@ async fn both_directions_run_at_once(left: ServerKind, right: ServerKind) {
     }
     println!("{written:?} transactions crossed; {rows} rows are equal");
     each_change_crosses_once(&scenario, &reverse).await;
+    Box::pin(crossed_updates_converge(&scenario, &reverse)).await;
     scenario.assert_equal("shop", &TABLES).await.unwrap();
 
     // It belongs to its project, and is not listed beside it.

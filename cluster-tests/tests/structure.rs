@@ -14,6 +14,7 @@ const LAYERS: &[&[&str]] = &[
         "oms-meta",
         "oms-codec",
         "oms-transform",
+        "oms-converge",
     ],
     &["oms-apply", "oms-verify", "oms-publish"],
     &["oms-plan", "oms-mysql", "oms-raft"],

@@ -158,9 +158,14 @@ verify:
 # Without the step `full`: the position of the backup that the destination was loaded from.
 # start_position: "binlog.000042:1337"
 
-# Only between MySQL and MariaDB, where applications write at both ends: which change of a row stays when both have changed it
-# (`source`, `destination`, `newest` by a column, or `stop`). `omsnode project conflicts NAME` lists what was given up.
-# conflicts: { winner: newest, column: changed_at, ties: source }
+# Between MySQL, MariaDB and OceanBase, where applications write at both ends: which change of a row stays when both have changed it
+# (`source` or `priority`, `destination`, `last_writer`, `newest` by a column, or `stop`). Single tables can have their own rule, and
+# counters, whose increments all count. `omsnode project conflicts NAME` lists what was given up.
+# conflicts:
+#   winner: newest
+#   column: changed_at
+#   ties: source
+#   tables: [{ table: shop.stock, winner: last_writer, counters: [sold] }]
 
 # Where the source is HBase: hbase-to-obkv.yaml.
 # hbase: { max_versions: 3 }

@@ -136,9 +136,10 @@ impl ComponentObserver {
 fn guarantee(kind: ComponentKind) -> &'static str {
     match kind {
         // Every destination there is commits rows or results, position or receipt, and fence together.
-        ComponentKind::FullImport | ComponentKind::IncrSync | ComponentKind::FullVerification => {
-            "exactly-once"
-        }
+        ComponentKind::FullImport
+        | ComponentKind::IncrSync
+        | ComponentKind::FullVerification
+        | ComponentKind::AntiEntropy => "exactly-once",
         // Statements commit by themselves; each is idempotent.
         ComponentKind::SchemaMigration => "replaying",
         ComponentKind::Precheck | ComponentKind::Store | ComponentKind::Switchover => "none",
@@ -179,6 +180,7 @@ pub(crate) fn step_progress(o: &ComponentObservation) -> StepProgress {
         retained_bytes: p.retained_bytes,
         position: p.position.clone(),
         detail: p.detail.clone(),
+        anti_entropy: p.anti_entropy.clone(),
         retrying: p
             .retrying
             .as_ref()

@@ -22,12 +22,13 @@ const LOCAL: [&str; 3] = [
     "oms.raft.v1.RaftService",
 ];
 /// Services that need a leader; the empty name is the node as a whole.
-const REPLICATED: [&str; 10] = [
+const REPLICATED: [&str; 11] = [
     "",
     "oms.v1.AccessService",
     "oms.v1.AdminService",
     "oms.v1.ComponentService",
     "oms.v1.DataSourceService",
+    "oms.v1.GroupService",
     "oms.v1.MonitoringService",
     "oms.v1.OcpService",
     "oms.v1.OperationsService",

@@ -190,6 +190,7 @@ fn expires_verification(kind: ComponentKind, code: ErrorCode) -> bool {
         // The decision about the statement expires it.
         codes::apply::DDL_NOT_FOLLOWED,
         codes::apply::DDL_UNDECIDED,
+        codes::apply::DDL_AT_OTHER_SITE,
     ];
     matches!(kind, ComponentKind::Store | ComponentKind::IncrSync)
         && code.disposition() == Disposition::StopAndAsk

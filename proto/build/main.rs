@@ -28,6 +28,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut config = tonic_prost_build::configure()
         .bytes(".oms.raft.v1")
         .bytes(".oms.peer.v1")
+        // Few components have these.
+        .boxed(".oms.v1.StepProgress.anti_entropy")
+        .boxed(".oms.meta.v1.ComponentFacts.anti_entropy")
         // Errors are passed by value in results and enums.
         .boxed(".oms.v1.ErrorInfo.fields");
     let mut names = String::new();

@@ -90,6 +90,8 @@ pub enum Feature {
     SwitchoverPreparation,
     /// A switchover creates accounts and stored routines before writes stop.
     EarlyObjects,
+    /// The anti-entropy component of groups and two-way projects.
+    AntiEntropy,
     /// A switchover's checkpoint holds the parents of cascaded rows, and the running sums of tables without a key.
     IndirectTracking,
     /// The schema history is stored under `ddl: stop`.
@@ -114,6 +116,8 @@ pub enum Feature {
     EmergencySwitchover,
     /// A database selected as a whole stays selected, even without tables.
     WholeDatabaseSelection,
+    /// Under a conflict rule, a change that cannot be decided or written is recorded and left out; rules can be set later.
+    ProvisionalDecisions,
     /// The state machine refuses replication cycles.
     CycleCheck,
     /// Generated columns that the destination computes differently take the source's values.
@@ -128,6 +132,8 @@ pub enum Feature {
     LateVerification,
     /// DDL replication of merged tables.
     DdlWithMergedTables,
+    /// Replication groups.
+    ReplicationGroups,
 }
 
 impl Feature {
@@ -172,6 +178,7 @@ impl Feature {
             | Self::SwitchoverPreparation => 7,
             Self::SchemaHistory
             | Self::EarlyObjects
+            | Self::AntiEntropy
             | Self::IndirectTracking
             | Self::DestinationTracking
             | Self::CaptureRestart
@@ -183,12 +190,14 @@ impl Feature {
             | Self::LateWrites
             | Self::EmergencySwitchover
             | Self::WholeDatabaseSelection
+            | Self::ProvisionalDecisions
             | Self::LateFullImport
             | Self::TableStates
             | Self::LateVerification
             | Self::DdlWithMergedTables
             | Self::CopiedGeneratedColumns
             | Self::KeptBehaviour
+            | Self::ReplicationGroups
             | Self::CycleCheck => 8,
         }
     }

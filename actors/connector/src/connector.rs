@@ -72,6 +72,15 @@ pub trait Database: Any + Send + Sync {
         Ok(None)
     }
 
+    /// Returns when the server started, in seconds since 1970 by its own clock. `None` if it does not tell, or loses no commits
+    /// in a restart.
+    ///
+    /// # Errors
+    /// Connection errors.
+    async fn started_at(&self) -> Result<Option<i64>, Failure> {
+        Ok(None)
+    }
+
     /// Returns the best capture method that the server and the account allow, or unspecified for a kind that has no
     /// choice of methods. Read-only.
     ///

@@ -64,6 +64,11 @@ impl DataSource {
         self.database.identity().await
     }
 
+    /// As [`Database::started_at`].
+    pub async fn started_at(&self) -> Result<Option<i64>, Failure> {
+        self.database.started_at().await
+    }
+
     /// As [`Database::best_capture`].
     pub async fn best_capture(&self) -> Result<CaptureMethod, Failure> {
         self.database.best_capture().await

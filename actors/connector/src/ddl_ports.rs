@@ -153,6 +153,9 @@ pub trait DdlPorts: SchemaReader {
         tables: &[TableName],
     ) -> Result<BTreeMap<TableName, Option<TableDefinition>>, Failure>;
 
+    /// The columns of a destination table to which an insert must give a value.
+    async fn required_columns(&self, table: &TableName) -> Result<Vec<String>, Failure>;
+
     /// Returns the schema conversion options that the user chose.
     fn options(&self) -> ConvertOptions;
 }

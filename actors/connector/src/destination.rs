@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::{Collator, Failure, Sink, SqlDialect, TableName, ValueRules};
 use oms_proto::v1::SchemaObject;
 
-use crate::{Route, TableRebuilder};
+use crate::{Route, Site, TableRebuilder};
 
 /// Options for writing to a destination.
 #[derive(Clone, Debug, Default)]
@@ -38,6 +38,11 @@ pub trait DestinationDatabase: Send + Sync {
 
     /// Returns what replaces tables here by the schema plan of a route to this database, or `None` if none can be replaced.
     fn rebuilder(&self, _route: Arc<dyn Route>) -> Option<Arc<dyn TableRebuilder>> {
+        None
+    }
+
+    /// Returns its role as a site of a replication group, if it can be one.
+    fn site(&self) -> Option<&dyn Site> {
         None
     }
 

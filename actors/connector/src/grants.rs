@@ -9,6 +9,8 @@ pub enum AccountRole {
     Source,
     /// It writes.
     Destination,
+    /// It reads and writes at a site of a replication group, and looks after its triggers.
+    Site,
 }
 
 /// An account and its intended use, which determine the privileges that it needs.

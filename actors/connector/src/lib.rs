@@ -21,6 +21,7 @@ mod route;
 mod schema_change;
 mod schema_check;
 mod schema_drift;
+mod site;
 mod source;
 mod table_rebuild;
 
@@ -40,6 +41,7 @@ pub use route::{ObjectsPreview, ObjectsReport, Route, SchemaPlan, ServerObjects}
 pub use schema_change::{SchemaChange, SchemaEffect};
 pub use schema_check::{SchemaCheck, SchemaFindings};
 pub use schema_drift::{DriftAction, DriftReport};
+pub use site::{AutoIncrement, ProgramCopies, ProgramProblem, ProgramReport, Site};
 pub use source::{
     Catalog, ForeignWrites, OpenTransaction, OpenTransactions, PreparedTransactions, Routine,
     SelectionChange, SourceDatabase, SourceOptions,

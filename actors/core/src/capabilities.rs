@@ -35,6 +35,8 @@ pub struct Capabilities {
     pub ddl_replication: bool,
     /// As a destination it executes replicated DDL.
     pub executes_ddl: bool,
+    /// Its log has DDL as it was sent, with leading comments.
+    pub logs_ddl_comments: bool,
     /// Its log has no DDL, and schema changes are found by comparing its catalog (`incremental.ddl: columns` or `follow`).
     pub column_changes: bool,
     /// TRUNCATE is the only statement in its log, and is applied like a change of rows.
@@ -70,6 +72,7 @@ impl Capabilities {
         as_of_reads: false,
         ddl_replication: false,
         executes_ddl: false,
+        logs_ddl_comments: false,
         column_changes: false,
         logs_truncate: false,
         omits_unchanged: false,

@@ -1,7 +1,7 @@
 //! Conflict resolution for rows changed at both the source and the destination. Pure. `node/docs/design/conflicts.md`
 //! explains why both sides converge.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, collections::BTreeMap};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,9 +10,8 @@ use crate::{LaneId, TableName};
 /// How to resolve a change to a row that another writer also changed. Under a rule, a change matches its row only if
 /// every written column still has the value it had at the source before the change.
 ///
-/// A row that already equals the result of the change is not a conflict. Only conflicts between rows with the same key
-/// are resolved: another row with the same value in another unique key is an error under every rule. The losing version
-/// is saved in the component's records, in the same transaction ([`CONFLICTS`]).
+/// A row that already equals the result of the change is not a conflict. The losing version is saved in the component's
+/// records, in the same transaction ([`CONFLICTS`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConflictRule {
     /// It is an error.
@@ -22,13 +21,60 @@ pub enum ConflictRule {
     /// The row stays as it is.
     Destination,
     /// The row with the greater value of a column stays or comes; NULL is less than every value. Where one side has deleted
-    /// the row nothing can be compared: that is an error.
+    /// the row nothing can be compared: see [`ConflictRules::is_provisional`].
     Newest {
         /// The column's name at the source.
         column: String,
         /// Whether the change is written where the values are equal.
         source_wins_ties: bool,
     },
+}
+
+/// The rule and the counter columns of one table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableResolution {
+    /// Decides the columns that are no counters.
+    pub rule: ConflictRule,
+    /// Columns, by their names at the source, that are not compared, and to which a strict change adds its difference.
+    pub counters: Vec<String>,
+}
+
+/// The conflict rules of a project's tables.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConflictRules {
+    default: TableResolution,
+    /// By `database.table` at the source, in lower case.
+    tables: BTreeMap<String, TableResolution>,
+    /// Anti-entropy makes the sites equal afterwards. A change that its rule cannot decide or write is then recorded and left
+    /// out, except under [`ConflictRule::Stop`]. Otherwise it is an error.
+    pub is_provisional: bool,
+}
+
+impl ConflictRules {
+    /// One rule for all tables, with provisional decisions.
+    pub fn new(rule: ConflictRule) -> Self {
+        Self {
+            default: TableResolution {
+                rule,
+                counters: Vec::new(),
+            },
+            tables: BTreeMap::new(),
+            is_provisional: true,
+        }
+    }
+
+    /// Adds the rule of the table that is `database.table` at the source, in any case.
+    #[must_use]
+    pub fn with_table(mut self, name: &str, resolution: TableResolution) -> Self {
+        self.tables.insert(name.to_lowercase(), resolution);
+        self
+    }
+
+    /// The rule of a table, by its name at the source.
+    pub fn of(&self, table: &TableName) -> &TableResolution {
+        let name = format!("{}.{}", table.database, table.table).to_lowercase();
+        self.tables.get(&name).unwrap_or(&self.default)
+    }
 }
 
 /// The result of comparing a destination row with a change to that row.
@@ -105,11 +151,48 @@ pub struct RowConflict {
     pub key: Vec<(String, String)>,
     /// The row that lost, in the destination's columns, with literals. `None`: it was a deletion that lost.
     pub lost: Option<Vec<(String, String)>>,
+    /// The row that stayed instead, likewise. `None`: there is none, or a release before feature level 8 made the record.
+    #[serde(default)]
+    pub kept: Option<Vec<(String, String)>>,
+    /// Why a row was given up.
+    #[serde(default)]
+    pub cause: ConflictCause,
+}
+
+/// The cause of a conflict.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ConflictCause {
+    /// Several sites wrote the row.
+    #[default]
+    Row,
+    /// Another row has its value of a unique key.
+    UniqueKey,
+    /// Its parent row is gone.
+    Orphan,
+    /// It differed, and the known writes do not explain why.
+    Divergence,
 }
 
 impl RowConflict {
     /// Lanes whose decisions of one microsecond have numbers of their own.
     const LANES: u64 = 1 << 10;
+
+    /// The text that stands for a value which is too long to be recorded.
+    pub fn omitted(bytes: usize) -> String {
+        format!("({bytes} bytes)")
+    }
+
+    /// Whether a recorded value is a note in parentheses, as [`RowConflict::omitted`] gives, instead of a literal.
+    pub fn is_omitted(value: &str) -> bool {
+        value.starts_with('(')
+    }
+
+    /// Whether the key and the losing row were recorded with all their values.
+    pub fn is_complete(&self) -> bool {
+        let mut cells = self.key.iter().chain(self.lost.iter().flatten());
+        !cells.any(|(_, value)| Self::is_omitted(value))
+    }
 
     /// The least number that the record of a decision at this time has, in microseconds since the epoch.
     pub fn first_number(at_us: u64) -> u64 {

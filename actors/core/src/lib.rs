@@ -18,6 +18,7 @@ mod checkpoint;
 mod chunk_ends;
 mod condition;
 mod conflict_rule;
+mod corrector;
 mod dialect;
 mod digest;
 mod engine;
@@ -62,7 +63,11 @@ pub use change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use chunk_ends::ChunkEnds;
 pub use condition::{ConditionValue, RowCondition, RowOperator};
-pub use conflict_rule::{CONFLICTS, ChangeKind, ConflictDecision, ConflictRule, RowConflict, RowMatch};
+pub use conflict_rule::{
+    CONFLICTS, ChangeKind, ConflictCause, ConflictDecision, ConflictRule, ConflictRules, RowConflict,
+    RowMatch, TableResolution,
+};
+pub use corrector::{PairedRow, ReplacementOutcome, RowCorrector, RowReplacement};
 pub use dialect::SqlDialect;
 pub use digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};
 pub use engine::StorageEngineClass;

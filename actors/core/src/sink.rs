@@ -7,8 +7,8 @@ use oms_types::{ClaimNumber, ComponentId, ComponentKind, Epoch, ProjectId, codes
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ApplyCheckpoint, ChunkRange, ConflictRule, ErrorCode, Failure, LaneState, Position, PressureGauge,
-    RecordReader, RecordWriter, Row, TableName, TablePair, TableSchema,
+    ApplyCheckpoint, ChunkRange, ConflictRules, ErrorCode, Failure, LaneState, Position, PressureGauge,
+    RecordReader, RecordWriter, Row, RowConflict, TableName, TablePair, TableSchema,
 };
 
 /// A database that rows are written to. Cheap to share.
@@ -23,6 +23,12 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Returns the schemas of the tables in the order requested, with `None` for a table that does not exist.
     /// A sink that [announces](Self::announces) has none, and refuses.
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure>;
+
+    /// Lists all foreign keys of loaded tables in [`TableSchema::cascades`], also those without an action. Lists none if the
+    /// destination cannot be a site of a replication group.
+    async fn load_foreign_keys(&self, _tables: &mut [TableSchema]) -> Result<(), Failure> {
+        Ok(())
+    }
 
     /// Whether the table holds any row.
     async fn has_rows(&self, name: &TableName) -> Result<bool, Failure>;
@@ -56,6 +62,18 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         None
     }
 
+    /// Writes the losing row of a conflict, or deletes the row if a deletion lost, as an application would: without a claim, with
+    /// triggers and foreign keys, and so that it is replicated. A row that exists keeps its `counters`. Idempotent.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0020` if the record lacks a value or the database refuses the row; nothing is written then.
+    async fn restore(&self, _conflict: &RowConflict, _counters: &[String]) -> Result<(), Failure> {
+        Err(Failure::new(
+            codes::apply::NOT_RESTORABLE,
+            "this destination has no conflict rules",
+        ))
+    }
+
     /// Whether DDL statements are published ([`Claim::announce`]) instead of executed. If so, the destination's tables
     /// have the same schemas as the source's.
     fn announces(&self) -> bool {
@@ -82,6 +100,11 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Removes everything that the sink stores for a component, except the record that [`Epoch::ENDED`] has claimed.
     /// Idempotent.
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure>;
+
+    /// The same, but its [`CONFLICTS`](crate::CONFLICTS) stay readable. A sink that records conflicts must override this.
+    async fn forget_except_conflicts(&self, component: &ComponentId) -> Result<(), Failure> {
+        self.forget(component).await
+    }
 
     /// Describes for the user what [`Sink::forget`] would remove and where it is stored.
     fn keeps(&self, component: &ComponentId) -> String {
@@ -117,7 +140,7 @@ pub struct SinkOptions {
     pub lanes: u32,
     /// What becomes of a row that is not as a strict change expects it. `None`: a row that is missing or there too many is an
     /// error, and what a row holds is not compared.
-    pub conflicts: Option<ConflictRule>,
+    pub conflicts: Option<ConflictRules>,
 }
 
 /// Identifies a lane: an apply worker, which writes one ordered stream of destination transactions.
@@ -225,6 +248,17 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         ))
     }
 
+    /// Returns the compare-and-set of rows. It writes as lane 0, so at most one may exist, and no applier of that lane.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0008` if the destination has none.
+    fn corrector(&self) -> Result<Box<dyn crate::RowCorrector>, Failure> {
+        Err(Failure::new(
+            codes::apply::INTERNAL,
+            "this destination has no compare-and-set",
+        ))
+    }
+
     /// Opens a DDL session with these session settings, ignoring those that the server does not know. At most one may
     /// exist at a time.
     ///
@@ -307,7 +341,7 @@ pub struct RowOp {
     pub origin: Option<Arc<TransactionOrigin>>,
     /// It is the action of a foreign key ([`crate::TableSchema::cascades`]) or a range delete, and no change of one row: every row
     /// whose columns equal those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
-    /// these rows act in turn. It is no error if there is none. Never given with a [`ConflictRule`].
+    /// these rows act in turn. It is no error if there is none. Under [`ConflictRules`] it is left out with the change that it follows.
     pub cascades: bool,
 }
 

@@ -80,6 +80,11 @@ pub trait Source: Send + Sync + std::fmt::Debug {
     /// Returns the current end of the log. Everything committed before the call is before this position.
     async fn current_position(&self) -> Result<Position, Failure>;
 
+    /// As [`Source::current_position`], for frequent calls. The result is only fit for comparing with this server's positions.
+    async fn log_end(&self) -> Result<Position, Failure> {
+        self.current_position().await
+    }
+
     /// Returns a position at which to start capture. In the order of positions, everything committed before the call is
     /// before it, and every transaction that a capture from it delivers is after it.
     ///

@@ -20,6 +20,10 @@ pub struct TablePair {
     /// Pairs that identify a row on both sides, as indexes into `columns`. `None`: the table has no
     /// key; rows are a multiset and are found by all of their columns.
     pub key: Option<Vec<usize>>,
+    /// The destination may get DDL before the rows that precede it have arrived, as in a replication group.
+    pub is_redefinable: bool,
+    /// Indexes of the destination's columns that have no pair and no default. An insert gives them their type's implicit one.
+    pub filled: Vec<usize>,
 }
 
 /// A source column and its destination column.
@@ -127,6 +131,8 @@ impl TablePair {
             destination,
             columns,
             key,
+            is_redefinable: false,
+            filled: Vec::new(),
         })
     }
 

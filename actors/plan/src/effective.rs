@@ -2,7 +2,7 @@
 
 use oms_core::Capabilities;
 use oms_meta::has_step;
-use oms_proto::v1::{CommitOrder, ConflictWinner, ProjectSpec, StepKind, Steps};
+use oms_proto::v1::{CommitOrder, ProjectSpec, StepKind, Steps};
 
 use crate::{
     messages::{resolved_kafka, resolved_rocketmq},
@@ -46,9 +46,9 @@ pub fn effective_spec(spec: &ProjectSpec, source: &Capabilities) -> ProjectSpec 
     if let Some(rule) = effective
         .conflicts
         .as_mut()
-        .filter(|c| c.winner() == ConflictWinner::Newest)
+        .filter(|c| crate::options::conflicts::may_tie(c))
     {
-        rule.ties = or(rule.ties, ConflictWinner::Source as i32);
+        rule.ties = or(rule.ties, crate::options::conflicts::preferred_end(rule) as i32);
     }
     effective
 }

@@ -10,6 +10,8 @@ mod check;
 mod effective;
 mod ends;
 mod findings;
+mod group;
+mod group_ddl;
 mod ids;
 mod messages;
 mod objects;
@@ -28,6 +30,8 @@ pub use check::check_spec;
 pub use effective::effective_spec;
 pub use ends::{add_message_section, check_ends};
 pub use findings::{FindingEntry, Findings};
+pub use group::{check_group, default_group_rule, link_record, link_spec, stops_at_conflicts};
+pub use group_ddl::group_ddl_obstacle;
 pub use ids::{log_family, server_id};
 pub use messages::{
     MessageOrigin, creates_topics, in_common, message_options, message_settings, oversized, publication,
@@ -35,6 +39,7 @@ pub use messages::{
 };
 pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use old_rows::old_row_needs;
+pub use options::conflicts::table_conflict_rule;
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, named_besides, reverse_record};
 pub use selection::{

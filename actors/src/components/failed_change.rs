@@ -69,6 +69,7 @@ pub(super) fn is_about_a_row(failure: &Failure) -> bool {
     [
         codes::apply::ROW_MISSING,
         codes::apply::ROW_EXISTS,
+        codes::apply::CONFLICT,
         codes::dst::VALUE_NOT_REPRESENTABLE,
         codes::dst::STATEMENT_FAILED,
         codes::import::KEYS_COLLIDE,

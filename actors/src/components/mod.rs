@@ -1,5 +1,6 @@
 //! The components of a migration project.
 
+mod anti_entropy;
 mod assessment;
 mod continuity;
 mod ddl_tables;
@@ -33,10 +34,13 @@ mod store_log;
 mod switchover;
 mod table_sync;
 mod topic_creation;
+mod trigger_watch;
 mod truncation;
 
+pub(crate) use anti_entropy::AntiEntropyComponent;
+pub use anti_entropy::DIVERGENCE_ALERT_MS;
 pub use assessment::assess;
-pub(crate) use definitions::{BaselineReader, HistorySettings, HistorySource};
+pub(crate) use definitions::{BaselineReader, GroupLink, GroupSites, HistorySettings, HistorySource};
 pub use definitions::{
     DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewDatabases, NewTables,
     SchemaHistoryReader,
@@ -54,6 +58,7 @@ pub use manual_ddl::DdlPosition;
 pub(crate) use new_tables::NewTableWatch;
 pub use other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes, StoreSite, log_consumer};
 pub use pairs::load_pairs_each;
+pub use precheck::{CheckedSite, group_prechecks, two_way_auto_increment};
 pub(crate) use precheck::{Precheck, cascade_scope};
 pub use precheck::{precheck_items, refuse_cycles, shared_topics};
 pub use primary_watch::PrimaryWatch;
@@ -71,3 +76,4 @@ pub(crate) use table_sync::{
     CopySourceFactory, TableStates, TableSyncSettings, copy_component, edited_objects,
 };
 pub(crate) use topic_creation::TopicCreation;
+pub(crate) use trigger_watch::TriggerWatch;

@@ -5,8 +5,12 @@ use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 use oms_connector::DataSource;
 use oms_core::{Failure, ObjectType, TableName};
 use oms_meta::{LISTED_TABLE_STATES, MetaCommand};
-use oms_plan::{NewTables, table_name};
-use oms_proto::{Feature, meta::ReportNewTables, v1::ObjectName};
+use oms_plan::{NewTables, spec_of, table_name};
+use oms_proto::{
+    Feature,
+    meta::{ProjectRecord, ReportNewTables},
+    v1::ObjectName,
+};
 use oms_schema::OnlineTable;
 use tokio::time::Instant;
 
@@ -42,45 +46,12 @@ impl NewTableWatch {
     }
 
     async fn report(&self, context: &Context) -> Result<(), Failure> {
-        let listed = match self.selection.has_database_patterns() {
-            true => self.source.user_databases().await?,
-            false => Vec::new(),
-        };
-        let databases = Vec::from_iter(self.selection.databases(&listed).into_keys());
-        let mut present = BTreeSet::new();
-        if !databases.is_empty() {
-            let objects = self.source.as_source()?.catalog().objects(&databases).await?;
-            let tables = objects
-                .into_values()
-                .flatten()
-                .filter(|o| o.object_type == ObjectType::Table);
-            present.extend(tables.map(|o| o.name));
-        }
+        let present = present_tables(&self.source, &self.selection).await?;
         let (state, id) = (self.metadata.state()?, context.id.project().as_str());
         let Some(project) = state.project(id).filter(|_| state.supports(Feature::TableStates)) else {
             return Ok(());
         };
-        let listed: BTreeSet<TableName> = project
-            .selection
-            .iter()
-            .filter_map(|o| o.source.as_ref())
-            .map(table_name)
-            .collect();
-        let is_new = |name: &&TableName| {
-            !listed.contains(name)
-                && self.selection.destination(name).is_some()
-                && !OnlineTable::is_among(name, &present)
-        };
-        let shown = |name: &TableName| ObjectName {
-            database: name.database.clone(),
-            table: name.table.clone(),
-        };
-        let tables: Vec<ObjectName> = present
-            .iter()
-            .filter(is_new)
-            .take(LISTED_TABLE_STATES)
-            .map(shown)
-            .collect();
+        let tables = unreplicated(&present, &self.selection, project);
         if project.public.as_ref().is_some_and(|p| p.new_tables == tables) {
             return Ok(());
         }
@@ -91,4 +62,63 @@ impl NewTableWatch {
         };
         self.metadata.propose(MetaCommand::ReportNewTables(report)).await
     }
+}
+
+/// Reads the source's catalog now, and returns the project's new tables. A project that replicates DDL has none.
+pub(super) async fn new_tables(
+    source: &DataSource,
+    project: &ProjectRecord,
+) -> Result<Vec<ObjectName>, Failure> {
+    let spec = spec_of(project);
+    if spec.replicates_ddl() || source.capabilities().cells {
+        return Ok(Vec::new());
+    }
+    let selection = NewTables::of(&spec)?;
+    let present = present_tables(source, &selection).await?;
+    Ok(unreplicated(&present, &selection, project))
+}
+
+async fn present_tables(source: &DataSource, selection: &NewTables) -> Result<BTreeSet<TableName>, Failure> {
+    let listed = match selection.has_database_patterns() {
+        true => source.user_databases().await?,
+        false => Vec::new(),
+    };
+    let databases = Vec::from_iter(selection.databases(&listed).into_keys());
+    if databases.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let objects = source.as_source()?.catalog().objects(&databases).await?;
+    let tables = objects
+        .into_values()
+        .flatten()
+        .filter(|o| o.object_type == ObjectType::Table);
+    Ok(tables.map(|o| o.name).collect())
+}
+
+fn unreplicated(
+    present: &BTreeSet<TableName>,
+    selection: &NewTables,
+    project: &ProjectRecord,
+) -> Vec<ObjectName> {
+    let listed: BTreeSet<TableName> = project
+        .selection
+        .iter()
+        .filter_map(|o| o.source.as_ref())
+        .map(table_name)
+        .collect();
+    let is_new = |name: &&TableName| {
+        !listed.contains(name)
+            && selection.destination(name).is_some()
+            && !OnlineTable::is_among(name, present)
+    };
+    let shown = |name: &TableName| ObjectName {
+        database: name.database.clone(),
+        table: name.table.clone(),
+    };
+    present
+        .iter()
+        .filter(is_new)
+        .take(LISTED_TABLE_STATES)
+        .map(shown)
+        .collect()
 }

@@ -11,6 +11,7 @@ use std::{
 
 use async_trait::async_trait;
 use oms_changelog::{ChangeLog, ChangeLogError, NewRecord, RetentionPolicy};
+use oms_connector::DataSource;
 use oms_core::{Failure, Position, RecordFlags, Sink, Source, codes};
 use tokio::{
     sync::{Semaphore, mpsc},
@@ -123,6 +124,7 @@ pub struct Store {
     start: OnceLock<Position>,
     recreates_log: Option<Live<bool>>,
     starts_at_present: bool,
+    restarted_server: Option<DataSource>,
     moves_checkpoint: Option<(Arc<dyn Sink>, StoppedSync)>,
     imported: Option<Live<Option<Position>>>,
     applied: Option<Live<Option<Position>>>,
@@ -143,6 +145,7 @@ impl Store {
             start: OnceLock::new(),
             recreates_log: None,
             starts_at_present: false,
+            restarted_server: None,
             moves_checkpoint: None,
             imported: None,
             applied: None,
@@ -167,6 +170,26 @@ impl Store {
         Self {
             starts_at_present,
             ..self
+        }
+    }
+
+    /// The same, which begins again where this server last started: what was committed there since its restore is not skipped.
+    pub(crate) fn starting_with_server(mut self, server: Option<DataSource>) -> Self {
+        self.restarted_server = server;
+        self
+    }
+
+    /// Where capture begins again.
+    async fn restart_position(&self) -> Result<Position, Failure> {
+        let Some(server) = &self.restarted_server else {
+            return self.source.start_position().await;
+        };
+        match server.started_at().await? {
+            Some(seconds) => self.source.position_at(seconds.saturating_mul(1_000_000)).await,
+            None => Err(Failure::new(
+                codes::src::LOG_DIVERGED,
+                "the source went back in time, and does not tell where its new history begins",
+            )),
         }
     }
 
@@ -489,7 +512,7 @@ impl Store {
             self.source.prepare().await?;
         }
         if begins_again {
-            let present = self.source.start_position().await?;
+            let present = self.restart_position().await?;
             if let Some((sink, sync)) = &self.moves_checkpoint {
                 let sync = StoppedSync {
                     restart: Some(present.clone()),

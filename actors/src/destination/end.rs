@@ -65,7 +65,7 @@ impl ProjectDestination {
 
     /// # Errors
     /// `OMS-APPLY-0017` when the destination records an end that `record` does not know; `OMS-APPLY-0018`.
-    pub(super) async fn refuse_ended(&self, record: &ProjectRecord) -> Result<(), Failure> {
+    pub(crate) async fn refuse_ended(&self, record: &ProjectRecord) -> Result<(), Failure> {
         let project = project_id(parent(record).unwrap_or(self.project.as_str()))?;
         let ended = |detail: String| Err(Failure::new(codes::apply::DIRECTION_ENDED, detail));
         let sink = match &self.target {

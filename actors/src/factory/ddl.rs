@@ -98,5 +98,6 @@ pub(super) fn follow_settings(
             choices: table_transforms(spec, &project.selection),
         },
         decisions: decisions.collect(),
+        group: None,
     })
 }

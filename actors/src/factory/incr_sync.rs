@@ -3,11 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_connector::SourceOptions;
-use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes};
+use oms_core::{
+    ComponentKind, ConflictRules, Failure, LoopFilter, LoopPrevention, Position, TableName, codes,
+};
 use oms_meta::emergency_switchover;
 use oms_plan::{
     NewTables, Operation, all_mappings, facts, filtered, mappings, merged,
-    options::{conflicts::conflict_rule, incremental},
+    options::{conflicts::conflict_rules, incremental},
     position, table_name, transforms,
 };
 use oms_proto::{
@@ -55,6 +57,7 @@ impl Assignment<'_> {
             .guarded(guard)
             .watching(self.new_table_watch()?)
             .keeping(self.object_keeper())
+            .keeping_conflicts(project.public.as_ref().is_some_and(|p| !p.group.is_empty()))
             .with_history(history)
             .leaving_out(left_out)
             .comparing_columns(columns, spec.follows_columns() || follows_catalog)
@@ -74,6 +77,7 @@ impl Assignment<'_> {
         Ok(Arc::new(match spec.replicates_ddl() && !follows_catalog {
             true => sync.following(DdlReplicationSettings {
                 merged,
+                group: self.group_link(),
                 ..ddl::follow_settings(project, spec, source, &self.destination, server)?
             }),
             false => sync,
@@ -101,7 +105,10 @@ impl Assignment<'_> {
     /// None while it settles, so that a stop of writes is not made longer.
     fn object_keeper(&self) -> Option<ObjectKeeper> {
         let project = self.project;
-        let is_whole = project.public.as_ref().is_some_and(|p| p.parent.is_empty());
+        let is_whole = project
+            .public
+            .as_ref()
+            .is_some_and(|p| p.parent.is_empty() && p.group.is_empty());
         let can_switch = is_whole && !self.spec.publishes() && self.obstacle(Operation::Switchover).is_none();
         let keeps = can_switch && !project.settle && emergency_switchover(project).is_none();
         keeps.then(|| ObjectKeeper::new(self.metadata()))
@@ -142,7 +149,7 @@ impl Assignment<'_> {
             log_project: shared_log::read_by(project),
             publishes: spec.publishes(),
             source_awaits_apply: source.awaits_apply,
-            conflicts: spec.conflicts.as_ref().map(conflict_rule),
+            conflicts: self.conflict_rules()?,
             caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
             settle: match project.settle {
                 true => Some(SettleTarget {
@@ -159,6 +166,19 @@ impl Assignment<'_> {
                 SafeModeTables::Listed(filtered.map(|(name, _)| name).collect())
             },
         })
+    }
+
+    fn conflict_rules(&self) -> Result<Option<ConflictRules>, Failure> {
+        let Some(mut rules) = self.spec.conflicts.as_ref().map(conflict_rules) else {
+            return Ok(None);
+        };
+        // Below that level no anti-entropy follows a decision.
+        rules.is_provisional = self
+            .factory
+            .metadata
+            .state()?
+            .supports(oms_proto::Feature::ProvisionalDecisions);
+        Ok(Some(rules))
     }
 }
 

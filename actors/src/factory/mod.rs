@@ -3,6 +3,7 @@
 mod advice;
 mod ddl;
 mod full_import;
+mod group_ddl;
 mod history;
 mod incr_sync;
 mod shared_log;
@@ -30,7 +31,8 @@ use oms_proto::{
 use crate::{
     Behavior, Live, LogRegistry, Metadata,
     components::{
-        MissedTables, ObjectKeeper, Precheck, SchemaMigration, SchemaPhase, Switchover, TopicCreation,
+        AntiEntropyComponent, MissedTables, ObjectKeeper, Precheck, SchemaMigration, SchemaPhase, Switchover,
+        TopicCreation,
     },
     destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
 };
@@ -94,10 +96,12 @@ impl ComponentFactory {
             ComponentKind::Store if direction_ended(project) => assignment.guarded(|a, _| a.store()),
             ComponentKind::Store => assignment.store(),
             ComponentKind::FullImport => assignment.guarded(|a, guard| a.full_import(guard)),
-            ComponentKind::IncrSync => assignment.guarded(|a, guard| a.incr_sync(guard)),
+            ComponentKind::IncrSync => assignment.guarded(|a, guard| Ok(a.watched(a.incr_sync(guard)?))),
             ComponentKind::FullVerification => assignment.guarded(|a, _| a.verification()),
             // It checks before each piece of work, since cancelling must not depend on the destination.
             ComponentKind::Switchover => Ok(Arc::new(Switchover::new(self.metadata.clone()))),
+            // It follows its topology while it runs, and checks every link's destination.
+            ComponentKind::AntiEntropy => Ok(Arc::new(AntiEntropyComponent::new(self.metadata.clone()))),
         }
     }
 }
@@ -170,6 +174,20 @@ impl Assignment<'_> {
         }
     }
 
+    /// The incremental synchronization of a group's link looks after its destination's triggers.
+    fn watched(&self, sync: Arc<dyn Behavior>) -> Arc<dyn Behavior> {
+        if self.project.public.as_ref().is_none_or(|p| p.group.is_empty()) {
+            return sync;
+        }
+        let (source, destination) = (self.source.clone(), self.destination.clone());
+        Arc::new(crate::components::TriggerWatch::new(
+            self.metadata(),
+            source,
+            destination,
+            sync,
+        ))
+    }
+
     fn precheck(self) -> Arc<dyn Behavior> {
         Arc::new(Precheck {
             metadata: self.metadata(),
@@ -232,7 +250,7 @@ impl Assignment<'_> {
 }
 
 /// The tables that were added to the project and removed from it. An addition that was aborted during its copy is both.
-fn selection_changes(project: &ProjectRecord) -> Vec<SelectionChange> {
+pub(crate) fn selection_changes(project: &ProjectRecord) -> Vec<SelectionChange> {
     let changes = project.public.iter().flat_map(|project| &project.changes);
     let change = |change: &ObjectChange, is_undone: bool| {
         let tables = change.objects.iter().filter(|object| !object.view);

@@ -72,6 +72,10 @@ impl Assignment<'_> {
             )));
         }
         let restarts = project.recopy.as_ref().is_some_and(|recopy| recopy.all);
+        let is_rewound = project
+            .recopy
+            .as_ref()
+            .is_some_and(|recopy| recopy.from_server_start);
         // Otherwise full import moves the checkpoint.
         let sync = match project.recopy.as_ref().is_some_and(|recopy| recopy.capture_only) {
             true => Some((
@@ -87,6 +91,7 @@ impl Assignment<'_> {
             .watching(primary)
             .noting_node((!spec.publishes()).then(|| self.metadata()))
             .starting_at_present(restarts)
+            .starting_with_server(is_rewound.then(|| self.source.clone()))
             .moving_checkpoint(sync)
             .after_import(end_of_import(self.metadata(), id))
             .confirming(noted_as_applied(self.metadata(), id), capabilities.awaits_apply)

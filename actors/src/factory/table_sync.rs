@@ -25,6 +25,10 @@ impl Assignment<'_> {
         sync: &IncrSyncSettings,
     ) -> Result<Option<Arc<TableStates>>, Failure> {
         let (project, spec) = (self.project, &self.spec);
+        // A copy would lose the rows that only the destination has.
+        if project.public.as_ref().is_some_and(|p| !p.group.is_empty()) {
+            return Ok(None);
+        }
         // Any project of such a source can be set to reconcile, which says that the destination has no rows of its own.
         if self.obstacle(Operation::CopyTable).is_some() && self.reconciles().is_none() {
             return Ok(None);

@@ -61,7 +61,9 @@ impl ErrorStreak {
         self.retrying = Some(error.into());
         self.run = None;
         // A stall moves no component: on another node the watchdog's limit would begin short again.
-        self.lasting = (error.code() != codes::apply::STALLED).then(|| {
+        // Nor does waiting for DDL, which no other node would end.
+        let moves = ![codes::apply::STALLED, codes::apply::DDL_AWAITED].contains(&error.code());
+        self.lasting = moves.then(|| {
             let noticed_late = now.checked_sub(error.lasting()).unwrap_or(now);
             (
                 self.lasting.map_or(noticed_late, |(since, ..)| since),

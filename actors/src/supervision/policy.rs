@@ -80,6 +80,10 @@ impl RestartCounter {
         } else {
             return RestartDecision::GiveUp(code, failure.text());
         };
+        // A statement may run for hours at another site.
+        if code == codes::apply::DDL_AWAITED {
+            self.since = None;
+        }
         // From the first error, not from the start of its run, which may have worked for days.
         if self.since.get_or_insert_with(Instant::now).elapsed() >= policy.window {
             return RestartDecision::GiveUp(

@@ -9,9 +9,10 @@
 //!   node can read;
 //! * [`Inspector`] reads recorded differences again, with values and correction statements.
 //! * [`ChangeTracker`] verifies the rows that change after a verification, so that few are left when writes stop;
-//! * [`Reconciler`] gives the changes that repair a table.
+//! * [`Reconciler`] gives the changes that repair a table;
+//! * [`DatabaseSites`] reads and corrects the sites of active-active replication for anti-entropy.
 //!
-//! The crate knows databases only through [`oms_core::SnapshotReader`].
+//! The crate knows databases only through the traits of [`oms_core`].
 
 mod compare;
 mod error;
@@ -23,6 +24,7 @@ mod reconciler;
 mod results;
 mod scan;
 mod sides;
+mod sites;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod track;
@@ -40,6 +42,7 @@ pub use results::{
     TableVerdict, VerifyResults,
 };
 pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
+pub use sites::{DatabaseSites, LinkCheckpoint, SiteConnection, TableScanner, TopologyTable};
 pub use track::{
     Baseline, BaselineTask, ChangeLogs, ChangeTracker, IndirectTracking, SourceAsOf, TrackedTableTraits,
     UntrackedReason, untracked_beforehand,

@@ -3,7 +3,10 @@
 //! Unlike in a verification, nothing is re-checked: a caller whose source changes meanwhile must replay those changes in safe
 //! mode, or read the source in a consistent snapshot.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TablePair, Value};
 use tokio::sync::mpsc;
@@ -36,6 +39,14 @@ pub struct Reconciler {
     charsets: Arc<dyn Charsets>,
     options: VerifyOptions,
     is_ordered: bool,
+}
+
+/// Where a comparison sends what it finds.
+#[derive(Clone, Copy)]
+enum Output<'o> {
+    Corrections(&'o mpsc::Sender<RowCorrection>),
+    /// With the number of the source's rows so far.
+    Keys(&'o mpsc::Sender<Vec<DifferenceKey>>, &'o AtomicU64),
 }
 
 /// How a scan ended.
@@ -85,7 +96,21 @@ impl Reconciler {
     /// Those of the databases; `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
     pub async fn run(self, changes: mpsc::Sender<RowCorrection>) -> Result<(), Failure> {
         let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
-        outcome(self.compare(&mut readers, false, &changes).await)
+        outcome(
+            self.compare(&mut readers, false, Output::Corrections(&changes))
+                .await,
+        )
+    }
+
+    /// Like [`Self::run`], but gives only the keys of rows that differed. Returns the number of the source's rows.
+    pub(crate) async fn find_keys(self, keys: mpsc::Sender<Vec<DifferenceKey>>) -> Result<u64, Failure> {
+        let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
+        let rows = AtomicU64::new(0);
+        outcome(
+            self.compare(&mut readers, false, Output::Keys(&keys, &rows))
+                .await,
+        )?;
+        Ok(rows.into_inner())
     }
 
     /// Like [`Self::run`], but reads the source only through a reader that is in a consistent snapshot, and gives that back.
@@ -99,7 +124,10 @@ impl Reconciler {
     ) -> Result<Box<dyn SnapshotReader>, Failure> {
         let destination = self.sides.open(Side::Destination).await?;
         let mut readers = ReaderPair { source, destination };
-        outcome(self.compare(&mut readers, true, &changes).await)?;
+        outcome(
+            self.compare(&mut readers, true, Output::Corrections(&changes))
+                .await,
+        )?;
         Ok(readers.source)
     }
 
@@ -107,7 +135,7 @@ impl Reconciler {
         &self,
         readers: &mut ReaderPair,
         is_in_snapshot: bool,
-        changes: &mpsc::Sender<RowCorrection>,
+        output: Output<'_>,
     ) -> Result<(), VerifyError> {
         let rule = TableRule::new(self.pair.clone(), self.charsets.clone(), true)?;
         let Some(key) = &rule.key else {
@@ -120,7 +148,7 @@ impl Reconciler {
             rule: &rule,
             options: &self.options,
             pace: ReadThrottle::new(self.options.pacing, Arc::default()),
-            changes,
+            output,
         };
         if self.is_ordered && key.is_ordered() {
             if table
@@ -158,15 +186,15 @@ struct Table<'t> {
     rule: &'t TableRule,
     options: &'t VerifyOptions,
     pace: ReadThrottle,
-    changes: &'t mpsc::Sender<RowCorrection>,
+    output: Output<'t>,
 }
 
 impl Table<'_> {
     async fn give(&self, correction: RowCorrection) -> Result<(), VerifyError> {
-        self.changes
-            .send(correction)
-            .await
-            .map_err(|_| VerifyError::Cancelled)
+        let Output::Corrections(changes) = self.output else {
+            return Err(VerifyError::Internal("a correction where keys are wanted"));
+        };
+        changes.send(correction).await.map_err(|_| VerifyError::Cancelled)
     }
 
     /// Compares chunk after chunk along the keys of a side.
@@ -187,7 +215,7 @@ impl Table<'_> {
             pace: &self.pace,
             digesting: &digesting,
         };
-        let (mut after, mut number) = (None, 0);
+        let (mut after, mut number, mut held) = (None, 0, 0);
         loop {
             let rows = self.options.chunk_rows.max(1);
             let through = ends.next(readers.get(side), view, after.as_ref(), rows).await?;
@@ -203,8 +231,19 @@ impl Table<'_> {
                 return Ok(Ended::Disordered);
             };
             ends.saw(&chunk.range, outcome.held);
-            for some in outcome.candidates.chunks(self.at_once()) {
-                self.give_some(key, some, readers).await?;
+            held += outcome.held;
+            if let Output::Keys(keys, count) = self.output {
+                if side == Side::Source {
+                    count.store(held, Ordering::Relaxed);
+                }
+                let found = outcome.candidates;
+                if keys.is_closed() || (!found.is_empty() && keys.send(found).await.is_err()) {
+                    return Err(VerifyError::Cancelled);
+                }
+            } else {
+                for some in outcome.candidates.chunks(self.at_once()) {
+                    self.give_some(key, some, readers).await?;
+                }
             }
             number += 1;
             after = through;

@@ -13,6 +13,8 @@ enum Role {
     Source,
     /// The account that writes
     Destination,
+    /// The account at a site of a replication group; --steps does not apply
+    Site,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -64,6 +66,7 @@ pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError>
         role: match arguments.role {
             Role::Source => AccountRole::Source,
             Role::Destination => AccountRole::Destination,
+            Role::Site => AccountRole::Site,
         },
         steps: Steps {
             schema: has(Step::Schema),
@@ -72,7 +75,7 @@ pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError>
             verification: has(Step::Verification),
         },
         replicates_ddl: has(Step::Ddl),
-        switches_over: has(Step::Switchover),
+        switches_over: has(Step::Switchover) && !matches!(arguments.role, Role::Site),
         account: arguments.user,
         databases: arguments.database,
     };

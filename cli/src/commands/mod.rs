@@ -12,6 +12,7 @@ pub(crate) mod datasource;
 pub(crate) mod explain;
 #[cfg(feature = "daemon")]
 pub(crate) mod grants;
+pub(crate) mod group;
 pub(crate) mod history;
 #[cfg(feature = "daemon")]
 pub(crate) mod join;

@@ -1,4 +1,4 @@
-//! Parses a project's spec file (YAML or JSON).
+//! Parses the spec file of a project or a group (YAML or JSON).
 
 mod anchors;
 mod limits;
@@ -10,8 +10,14 @@ mod tests;
 
 use std::{cell::Cell, fmt};
 
-use oms_proto::{nearest, v1::ProjectSpec};
-use serde::{Deserializer, de::DeserializeSeed};
+use oms_proto::{
+    nearest,
+    v1::{GroupSpec, ProjectSpec},
+};
+use serde::{
+    Deserializer,
+    de::{DeserializeOwned, DeserializeSeed},
+};
 use serde_json::Value;
 
 use self::{limits::LimitChecker, shape::ExpectedValue};
@@ -65,6 +71,18 @@ impl std::error::Error for SpecError {}
 /// # Errors
 /// The first mistake, with line, column and field as far as they are known.
 pub fn parse_spec(bytes: &[u8], name: &str) -> Result<ProjectSpec, SpecError> {
+    parse_message(bytes, name, "oms.v1.ProjectSpec")
+}
+
+/// Reads a group's spec as [`parse_spec`] reads a project's.
+///
+/// # Errors
+/// The first mistake, with line, column and field as far as they are known.
+pub fn parse_group_spec(bytes: &[u8], name: &str) -> Result<GroupSpec, SpecError> {
+    parse_message(bytes, name, "oms.v1.GroupSpec")
+}
+
+fn parse_message<T: DeserializeOwned>(bytes: &[u8], name: &str, message_name: &str) -> Result<T, SpecError> {
     let whole = |message: &str| SpecError {
         file: name.to_owned(),
         place: None,
@@ -87,8 +105,8 @@ pub fn parse_spec(bytes: &[u8], name: &str) -> Result<ProjectSpec, SpecError> {
     {
         return Err(whole("the file is empty"));
     }
-    let shape =
-        ExpectedValue::of_spec().ok_or_else(|| whole("this program does not know the fields of a spec"))?;
+    let shape = ExpectedValue::of_message(message_name)
+        .ok_or_else(|| whole("this program does not know the fields of a spec"))?;
     let fields = if is_json(text, name) {
         parse_json(text, name, shape)
     } else {

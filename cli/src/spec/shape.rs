@@ -39,12 +39,10 @@ pub(super) enum ExpectedValue {
 }
 
 impl ExpectedValue {
-    pub(super) fn of_spec() -> Option<Self> {
+    pub(super) fn of_message(name: &str) -> Option<Self> {
         static POOL: std::sync::OnceLock<Option<DescriptorPool>> = std::sync::OnceLock::new();
         let pool = POOL.get_or_init(|| DescriptorPool::decode(DESCRIPTORS).ok());
-        pool.as_ref()?
-            .get_message_by_name("oms.v1.ProjectSpec")
-            .map(Self::Group)
+        pool.as_ref()?.get_message_by_name(name).map(Self::Group)
     }
 
     /// The shape of one value of a field that the file calls `key`.

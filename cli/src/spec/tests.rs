@@ -314,7 +314,7 @@ fn a_stored_group_that_means_all_is_printed_so() {
 #[test]
 fn every_field_of_a_spec_has_a_shape() {
     use prost_reflect::Kind;
-    let Some(ExpectedValue::Group(spec)) = ExpectedValue::of_spec() else {
+    let Some(ExpectedValue::Group(spec)) = ExpectedValue::of_message("oms.v1.ProjectSpec") else {
         panic!("a spec is a group")
     };
     let mut messages = vec![spec];

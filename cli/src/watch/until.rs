@@ -144,11 +144,14 @@ fn ended(until: Until, project: &Project) -> WatchOutcome {
 fn verified(project: &Project) -> WatchOutcome {
     match &project.verification {
         Some(result) if !result.consistent => WatchOutcome::Differs,
+        Some(result) if result.rows == 1 => WatchOutcome::Reached(format!(
+            "1 row in {} is equal on both sides",
+            crate::output::amount(result.tables, "table")
+        )),
         Some(result) => WatchOutcome::Reached(format!(
-            "{} in {} {} equal on both sides",
+            "{} in {} are equal on both sides",
             crate::output::amount(result.rows, "row"),
             crate::output::amount(result.tables, "table"),
-            if result.rows == 1 { "is" } else { "are" }
         )),
         None => WatchOutcome::Reached("the verification has ended".to_owned()),
     }

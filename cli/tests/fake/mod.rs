@@ -423,6 +423,21 @@ impl project_service_server::ProjectService for Fake {
             next: if r.from < 2 { 2 } else { 0 },
         }))
     }
+    async fn restore_conflict(
+        &self,
+        r: Request<oms_proto::v1::RestoreConflictRequest>,
+    ) -> Result<Response<RowConflict>, Status> {
+        let r = r.into_inner();
+        let mut script = self.called(format!("restore conflict {} {}", r.project, r.conflict));
+        find(&mut script.projects, &r.project)?;
+        Ok(Response::new(RowConflict {
+            id: r.conflict,
+            database: "shop".into(),
+            table: "orders".into(),
+            site: "west".into(),
+            ..Default::default()
+        }))
+    }
     async fn list_ddl(&self, r: Request<ListDdlRequest>) -> Result<Response<ListDdlResponse>, Status> {
         let r = r.into_inner();
         let mut script = self.called(format!("list ddl {}", r.project));

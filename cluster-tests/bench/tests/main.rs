@@ -47,6 +47,7 @@ smoke! {
     latency "latency" 1_500;
     full_import "full-import" 8_000;
     incr_sync "incr-sync" 4_000;
+    group "group" 4_000;
     verify "verify" 4_000;
     switchover "switchover" 4_000;
     keyless "keyless" 1_200;

@@ -225,7 +225,12 @@ async fn lag_retries_failures_and_load_raise_alerts_that_resolve() {
         metrics.contains(r#"omsnode_project_health{project="test",state="failed"} 1"#),
         "{metrics}"
     );
-    assert!(!shell.refused("project wait test", &code).contains("OMS-API-0004"));
+    let refusal = shell.refused("project wait test", "OMS-API-0004");
+    assert!(refusal.contains(&code), "{refusal}");
+    assert!(
+        !refusal.contains(oms_core::codes::api::WRONG_STATE.action()),
+        "{refusal}"
+    );
     shell.ok("project set test alert_level=ignore");
     webhook.hears("oms_migration_failed", "resolved").await;
 

@@ -328,6 +328,8 @@ async fn creates_and_deletes_data_sources(script: &Script, server: &Server) {
         )
         .await;
 
+    let user = server.oms_user();
+    sql(server, &[&format!("GRANT SLAVE MONITOR ON *.* TO '{user}'@'%'")]).await;
     let primary = account("pair", server, &STANDARD.encode(server.password()));
     let other = json!({ "master": primary, "slave": account("pair", server, "other") });
     assert_eq!(

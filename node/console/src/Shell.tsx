@@ -22,6 +22,8 @@ import { Empty, Page } from "./ui/Layout";
 import { Notifications } from "./ui/Notifications";
 import { PreferenceButtons } from "./ui/PreferenceButtons";
 
+const GroupPage = lazy(() => import("./pages/groups/GroupPage"));
+const Groups = lazy(() => import("./pages/groups/Groups"));
 const NewProject = lazy(() => import("./pages/new-project/NewProject"));
 const ProjectPage = lazy(() => import("./pages/project/ProjectPage"));
 const Templates = lazy(() => import("./pages/Templates"));
@@ -42,6 +44,7 @@ export function Shell({ user, lostAt }: { user: User; lostAt?: number }): ReactN
   const isAnonymous = useIsAnonymous();
   const links: [string, string, boolean][] = [
     ["/", t("Overview"), true],
+    ["/groups", t("Groups"), true],
     ["/data-sources", t("Data sources"), true],
     ["/templates", t("Templates"), true],
     ["/cluster", t("Cluster"), true],
@@ -119,6 +122,10 @@ export function Shell({ user, lostAt }: { user: User; lostAt?: number }): ReactN
             <Route path="/new/:step">{({ step }) => <NewProject step={step} />}</Route>
             <Route path="/projects/:id/:view?">
               {({ id, view }) => <ProjectPage key={id} id={id} view={view ?? ""} />}
+            </Route>
+            <Route path="/groups" component={Groups} />
+            <Route path="/groups/:id/:view?">
+              {({ id, view }) => <GroupPage key={id} id={id} view={view ?? ""} />}
             </Route>
             <Route path="/templates" component={Templates} />
             <Route path="/api-keys" component={ApiKeys} />

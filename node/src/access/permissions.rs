@@ -91,6 +91,9 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "GetTicket",
             "ListParameters",
             "ListOcps",
+            "GetGroup",
+            "ListGroups",
+            "WaitGroup",
         ],
     ),
     // Of others only for who administers them.
@@ -146,6 +149,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "DecideSwitchover",
             "DecideObject",
             "DecideDdl",
+            "RestoreConflict",
             "VerifyProject",
             "SkipVerification",
             "RetryTicket",
@@ -153,6 +157,10 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "SilenceAlert",
             "CreateLabel",
             "CreateOcpDataSource",
+            "ApplyGroup",
+            "PauseGroup",
+            "ResumeGroup",
+            "DeleteGroup",
         ],
     ),
     (
@@ -239,7 +247,7 @@ mod tests {
             for method in *methods {
                 let verbs = [
                     "Get", "List", "Watch", "Wait", "Read", "Diagnose", "Validate", "Preview", "Test",
-                    "Login",
+                    "Login", "Describe",
                 ];
                 assert!(verbs.iter().any(|verb| method.starts_with(verb)), "{method}");
             }

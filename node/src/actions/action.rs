@@ -22,6 +22,8 @@ pub(super) enum Action {
     DdlApplied(String),
     FollowDdl,
     SkipDdl(u64),
+    /// A statement that was not run at a group's DDL site.
+    SkipLocalDdl(u64),
     AcceptDestination,
     KeepRows,
     ReplaceRows,
@@ -89,7 +91,7 @@ impl Action {
             Self::SkipTransaction(number) => format!("skip-transaction:{number}"),
             Self::DdlApplied(position) => format!("ddl-applied:{:08x}", oms_plan::server_id(position)),
             Self::FollowDdl => "follow-ddl".to_owned(),
-            Self::SkipDdl(number) => format!("skip-ddl:{number}"),
+            Self::SkipDdl(number) | Self::SkipLocalDdl(number) => format!("skip-ddl:{number}"),
             Self::AcceptDestination => "accept-destination".to_owned(),
             Self::KeepRows => "keep-rows".to_owned(),
             Self::ReplaceRows => "replace-rows".to_owned(),
@@ -130,6 +132,7 @@ impl Action {
             | Self::DdlApplied(_)
             | Self::FollowDdl
             | Self::SkipDdl(_)
+            | Self::SkipLocalDdl(_)
             | Self::AcceptDestination
             | Self::KeepRows
             | Self::ReplaceRows
@@ -187,7 +190,7 @@ impl Action {
             Self::SkipTransaction(number) => vec![Call::Resume(Resumption::SkipTransaction(*number))],
             Self::DdlApplied(_) => vec![Call::Resume(Resumption::DdlApplied)],
             Self::FollowDdl => and_resume(Call::FollowDdl),
-            Self::SkipDdl(number) => and_resume(Call::SkipDdl(*number)),
+            Self::SkipDdl(number) | Self::SkipLocalDdl(number) => and_resume(Call::SkipDdl(*number)),
             Self::AcceptDestination => vec![Call::Resume(Resumption::AcceptDestination)],
             Self::Cancel => vec![Call::Release { force: false }],
             Self::ForceRelease => vec![Call::Release { force: true }],

@@ -64,6 +64,8 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
         }
     } else if is(&[codes::apply::DDL_UNDECIDED]) {
         waiting_ddl(record, error, blocker)
+    } else if is(&[codes::apply::DDL_AT_OTHER_SITE]) {
+        statement_number(error).map(A::SkipLocalDdl).into_iter().collect()
     } else if is(&[codes::apply::TABLE_NOT_STREAMING]) {
         then(for_tables(tables(), &[A::Rebuild, A::Recopy, remove]), A::Resume)
     } else if is(&[
@@ -158,10 +160,6 @@ fn waiting_ddl(record: &ProjectRecord, error: &ErrorInfo, statement: Option<&Blo
     {
         tables = of_error(record, error);
     }
-    let number = error.message.split("statement ").find_map(|rest| {
-        let (number, _) = rest.split_once(" of the source")?;
-        number.parse::<u64>().ok()
-    });
     let lacks_privilege = error.message.contains(codes::dst::PRIVILEGE_MISSING.as_str());
     let is_convertible = !error
         .message
@@ -176,8 +174,15 @@ fn waiting_ddl(record: &ProjectRecord, error: &ErrorInfo, statement: Option<&Blo
         for_tables(tables, &[Action::Rebuild, Action::Recopy])
     };
     actions.extend(is_convertible.then_some(Action::Resume));
-    actions.extend(number.map(Action::SkipDdl));
+    actions.extend(statement_number(error).map(Action::SkipDdl));
     actions
+}
+
+fn statement_number(error: &ErrorInfo) -> Option<u64> {
+    error.message.split("statement ").find_map(|rest| {
+        let (number, _) = rest.split_once(" of the source")?;
+        number.parse().ok()
+    })
 }
 
 /// Skipping helps only if it leaves no failed item.

@@ -2,8 +2,8 @@
 
 use oms_core::TableName;
 use oms_proto::{
-    meta::{Blocker, QualifiedName, SelectedObject, State, Stops},
-    v1::{ErrorInfo, ProjectSpec, RecopyMode},
+    meta::{Blocker, GroupRecord, QualifiedName, SelectedObject, State, Stops},
+    v1::{DdlSynchronization, ErrorInfo, Group, ProjectSpec, RecopyMode},
 };
 use prost::Message as _;
 
@@ -16,8 +16,13 @@ fn name(table: &str) -> QualifiedName {
     }
 }
 
-/// The ids of the actions of a project with the tables `d.a` and `d.b` that has failed so.
+/// The ids of the actions of a project that has failed so.
 fn after(code: &str, message: &str, blocker: Option<Blocker>) -> Vec<String> {
+    ids(failed(code, message, blocker), Vec::new())
+}
+
+/// A failed project with the tables `d.a` and `d.b`.
+fn failed(code: &str, message: &str, blocker: Option<Blocker>) -> ProjectRecord {
     let selected = |table: &str| SelectedObject {
         source: Some(name(table)),
         destination: Some(name(table)),
@@ -37,17 +42,22 @@ fn after(code: &str, message: &str, blocker: Option<Blocker>) -> Vec<String> {
         }),
         ..Default::default()
     };
-    let record = ProjectRecord {
-        public: Some(project.clone()),
+    ProjectRecord {
+        public: Some(project),
         selection: vec![selected("a"), selected("b")],
         stops: Some(Stops {
             blocker,
             ..Default::default()
         }),
         ..Default::default()
-    };
+    }
+}
+
+fn ids(record: ProjectRecord, groups: Vec<GroupRecord>) -> Vec<String> {
+    let project = record.public.clone().unwrap();
     let stored = State {
         projects: vec![record],
+        groups,
         ..Default::default()
     };
     let state = MetaState::restore(&stored.encode_to_vec()).unwrap();
@@ -87,6 +97,31 @@ fn a_project_that_admits_nothing_else_can_be_released() {
     // It has no step that could copy.
     assert_eq!(after("OMS-SRC-0008", "", None), ["release"]);
     assert_eq!(after("OMS-APPLY-0017", "", None), ["force-release"]);
+}
+
+#[test]
+fn a_link_is_offered_only_what_its_group_allows() {
+    let of_link = |code: &str, message: &str| {
+        let mut record = failed(code, message, None);
+        let project = record.public.as_mut().unwrap();
+        project.group = "p_g".into();
+        let options = project.spec.as_mut().unwrap().incremental.get_or_insert_default();
+        options.set_ddl(DdlSynchronization::Follow);
+        let group = GroupRecord {
+            public: Some(Group {
+                id: "p_g".into(),
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        ids(record, vec![group])
+    };
+    assert_eq!(of_link("OMS-SRC-0011", "`d`.`b`"), ["resume"]);
+    assert!(of_link("OMS-APPLY-0017", "").is_empty());
+    assert_eq!(
+        of_link("OMS-APPLY-0022", "statement 4 of the source, ending at 9"),
+        ["skip-ddl:4"]
+    );
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn subject(action: &Action) -> LocalizedText {
         | A::RetryObjects(names)
         | A::SkipObjects(names)
         | A::RemoveObjects(names) => listed(names),
-        A::SkipTransaction(number) | A::SkipDdl(number) => same(number.to_string()),
+        A::SkipTransaction(number) | A::SkipDdl(number) | A::SkipLocalDdl(number) => same(number.to_string()),
         A::CompleteItem { what, .. } | A::AcceptItem { what, .. } => {
             same(what.chars().take(DESCRIBED).collect())
         }
@@ -133,6 +133,13 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
             (
                 "Statement {0} is not executed at the destination. Columns and tables that the destination then lacks are no longer replicated.",
                 "语句 {0} 不会在目标端执行。目标端因此缺少的列和表将不再同步。",
+            ),
+        ),
+        A::SkipLocalDdl(_) => (
+            ("Skip the statement", "跳过该语句"),
+            (
+                "This link does not execute statement {0}. Run it at the group's DDL site first, or undo it where it was run: the link waits until the table fits at both of its sites.",
+                "该链路不会执行语句 {0}。请先在复制组的 DDL 站点执行它，或在原站点撤销它：链路会等待，直到该表在两个站点的定义相符。",
             ),
         ),
         A::AcceptDestination => (

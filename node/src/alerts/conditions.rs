@@ -267,6 +267,14 @@ impl AlertConditions {
                 let message = format!("{summary} `omsnode project skipped-changes` has their keys.");
                 self.add("oms_table_incomplete", subject, AT_ONCE, message);
             }
+            Cause::TriggersUnguarded => {
+                let message = format!("{summary} Check the rows that they write.");
+                self.add("oms_trigger_unguarded", subject, AT_ONCE, message);
+            }
+            Cause::ProgramsDiffer => {
+                let message = format!("{summary} `omsnode project logs` has the reasons.");
+                self.add("oms_programs_differ", subject, lasting, message);
+            }
             Cause::TablesNotReplicated => {
                 let message = format!("{summary} `omsnode project objects add` adds them.");
                 self.add("oms_table_not_replicated", subject, AT_ONCE, message);
@@ -297,6 +305,21 @@ impl AlertConditions {
                 let message = format!("{summary} The cause is {}. {DETAILS}", finding.titled_code());
                 self.add("oms_addition_failed", subject, lasting, message);
             }
+            Cause::AntiEntropyFailed => {
+                let message = format!("{summary} The cause is {}. {DETAILS}", finding.titled_code());
+                self.add("oms_anti_entropy_failed", subject, AT_ONCE, message);
+            }
+            Cause::SitesDiffer => {
+                let message = format!("{summary} `omsnode project verify` finds the rows.");
+                self.add("oms_sites_differ", subject, AT_ONCE, message);
+            }
+            Cause::DivergenceRepaired => {
+                let message =
+                    format!("{summary} `omsnode project conflicts` has the rows that were replaced.");
+                self.add("oms_sites_diverged", subject, AT_ONCE, message);
+            }
+            // What a restart has lost alerts when it is found.
+            Cause::SiteRestarted => {}
             // A release has its ticket, and a node its own alert.
             Cause::ReleaseRetries | Cause::Unobserved | Cause::Behind { .. } => {}
         }

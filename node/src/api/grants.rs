@@ -11,7 +11,8 @@ pub(super) fn statements(r: GetGrantsRequest) -> Result<GetGrantsResponse, Failu
     let role = match r.side() {
         Side::Source => AccountRole::Source,
         Side::Destination => AccountRole::Destination,
-        Side::Unspecified | Side::Both => return invalid("side is neither source nor destination"),
+        Side::Both => AccountRole::Site,
+        Side::Unspecified => return invalid("side is neither source, destination nor both"),
     };
     if r.account.is_empty() || r.databases.is_empty() {
         return invalid("name the account and at least one database");
@@ -28,7 +29,7 @@ pub(super) fn statements(r: GetGrantsRequest) -> Result<GetGrantsResponse, Failu
             verification: true,
         }),
         replicates_ddl: r.replicates_ddl,
-        switches_over: r.switches_over,
+        switches_over: r.switches_over && role != AccountRole::Site,
     };
     CONNECTORS
         .grants(kind, &request)

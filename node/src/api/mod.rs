@@ -10,6 +10,7 @@ mod component;
 mod data_source;
 mod forward;
 mod grants;
+mod group_checks;
 mod monitoring;
 mod node;
 mod ocp;
@@ -36,15 +37,15 @@ use oms_proto::{
     v1::{
         access_service_server::AccessServiceServer, admin_service_server::AdminServiceServer,
         component_service_server::ComponentServiceServer,
-        data_source_service_server::DataSourceServiceServer,
+        data_source_service_server::DataSourceServiceServer, group_service_server::GroupServiceServer,
         monitoring_service_server::MonitoringServiceServer, node_service_server::NodeServiceServer,
         ocp_service_server::OcpServiceServer, operations_service_server::OperationsServiceServer,
         project_service_server::ProjectServiceServer, token_service_server::TokenServiceServer,
     },
 };
 use operations::OperationsApi;
-use project::ProjectApi;
-pub(crate) use project::admits;
+use project::{GroupApi, ProjectApi};
+pub(crate) use project::{admits, advance_groups};
 use token::TokenApi;
 use tonic::{Request, Status, service::Routes};
 
@@ -166,6 +167,7 @@ pub(crate) fn services(backend: &Backend) -> axum::Router {
                 .max_decoding_message_size(MAX_MESSAGE)
                 .max_encoding_message_size(MAX_MESSAGE),
         )
+        .add_service(GroupServiceServer::new(GroupApi(backend.clone())))
         .add_service(ComponentServiceServer::new(ComponentApi(backend.clone())))
         .add_service(NodeServiceServer::new(NodeApi(backend.clone())))
         .add_service(AdminServiceServer::new(AdminApi(backend.clone())))

@@ -4,10 +4,13 @@ mod admission;
 mod assess;
 mod assessment_page;
 mod changes;
+mod conflict_settings;
 mod conflicts;
+pub(super) mod convergence;
 mod create;
 mod ddl;
 mod failed_change;
+mod group;
 mod positions;
 mod preview;
 mod preview_messages;
@@ -53,6 +56,7 @@ use oms_proto::{
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::admission::admits;
+pub(crate) use self::group::{GroupApi, advance_groups};
 use super::{Backend, status};
 
 type Streaming<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -86,6 +90,13 @@ fn obstacle(state: &MetaState, record: &ProjectRecord, operation: Operation) -> 
     let [source, destination] =
         [&record.source_id, &record.destination_id].map(|id| create::capabilities(state, id));
     route_obstacle(operation, &spec_of(record), (&source, &destination))
+}
+
+/// Refuses what must not be done to one link of a group.
+fn refuse_link(state: &MetaState, record: &ProjectRecord) -> Result<(), Failure> {
+    state
+        .link_refusal(record)
+        .map_or(Ok(()), |(code, words)| Err(Failure::new(code, words)))
 }
 
 fn refuse_unsupported(
@@ -307,6 +318,14 @@ impl ProjectService for ProjectApi {
         listed.map(Response::new).map_err(status)
     }
 
+    async fn restore_conflict(
+        &self,
+        request: Request<oms_proto::v1::RestoreConflictRequest>,
+    ) -> Result<Response<oms_proto::v1::RowConflict>, Status> {
+        let restored = self.restore_losing_row(request.into_inner()).await;
+        restored.map(Response::new).map_err(status)
+    }
+
     async fn list_ddl(&self, request: Request<ListDdlRequest>) -> Result<Response<ListDdlResponse>, Status> {
         let listed = self.ddl_statements(request.into_inner()).await;
         listed.map(Response::new).map_err(status)
@@ -380,7 +399,7 @@ impl ProjectService for ProjectApi {
         &self,
         request: Request<SetProjectRequest>,
     ) -> Result<Response<SetProjectResponse>, Status> {
-        let set = self.set(request.into_inner()).await;
+        let set = Box::pin(self.set(request.into_inner())).await;
         set.map(Response::new).map_err(status)
     }
 
@@ -461,7 +480,7 @@ impl ProjectService for ProjectApi {
         &self,
         request: Request<StartSwitchoverRequest>,
     ) -> Result<Response<SwitchoverPlan>, Status> {
-        let begun = self.begin_switchover(request.into_inner()).await;
+        let begun = Box::pin(self.begin_switchover(request.into_inner())).await;
         begun.map(Response::new).map_err(status)
     }
 

@@ -19,7 +19,7 @@ use crate::{
     access::Authenticator,
     agent::Agent,
     alerts,
-    api::Backend,
+    api::{Backend, advance_groups},
     controller,
     data_dir::{self, LOGS_DIR},
     ending::FatalErrorSignal,
@@ -242,6 +242,7 @@ fn spawn_leader_tasks(
     tasks.critical("membership", |cancel| {
         membership::run(metadata.clone(), liveness.clone(), leadership, cancel)
     });
+    tasks.restarting("group controller", backend.clone(), advance_groups);
     tasks.restarting("primary watch", backend.wiring.clone(), primaries::follow);
     tasks.restarting("alert evaluator", backend.clone(), alerts::evaluate);
     tasks.restarting("alert dispatcher", backend.clone(), alerts::dispatch);

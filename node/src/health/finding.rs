@@ -1,7 +1,7 @@
 //! Finds what is wrong with one project.
 
 use oms_actors::BEHIND_MS;
-use oms_core::{ErrorCode, listed};
+use oms_core::{ComponentKind, ErrorCode, listed};
 use oms_meta::MetaState;
 use oms_proto::{
     meta::{Desired, ProjectRecord},
@@ -12,6 +12,7 @@ use oms_proto::{
 };
 
 use super::{
+    anti_entropy,
     progress::{ProgressByComponent, is_incr_sync, is_live, lag_ms, progress_of, step_state},
     switchover,
 };
@@ -32,8 +33,17 @@ pub(crate) enum Cause {
     TablesParked,
     TablesIncomplete,
     TablesNotReplicated,
+    /// Triggers at a link's destination were found without their guard.
+    TriggersUnguarded,
+    ProgramsDiffer,
     Differences,
     AdditionFailed,
+    AntiEntropyFailed,
+    /// Anti-entropy has found differences that the rule does not decide.
+    SitesDiffer,
+    /// A site may have lost commits, and the scan for them has not ended.
+    SiteRestarted,
+    DivergenceRepaired,
     ReleaseRetries,
     Retrying(String),
     /// A component has no node, or its node does not answer.
@@ -82,8 +92,13 @@ impl Finding {
             | Cause::TablesParked
             | Cause::TablesIncomplete
             | Cause::TablesNotReplicated
+            | Cause::TriggersUnguarded
+            | Cause::ProgramsDiffer
             | Cause::Differences
+            | Cause::AntiEntropyFailed
+            | Cause::SitesDiffer
             | Cause::AdditionFailed => HealthState::NeedsYou,
+            Cause::SiteRestarted | Cause::DivergenceRepaired => HealthState::Healthy,
             Cause::OldDatabaseUnwatched | Cause::ReleaseRetries | Cause::Retrying(_) | Cause::Unobserved => {
                 HealthState::Retrying
             }
@@ -148,7 +163,9 @@ pub(crate) fn findings(
         found.extend(stopped_tables(project, TableState::Incomplete));
         found.extend(differences(state, project));
         found.extend(new_tables(state, project));
+        found.extend(super::programs::findings(record, now_ms));
         found.extend(failed_addition(project));
+        found.extend(anti_entropy::findings(state, record, now_ms));
     }
     found.extend(components(record, project, progress, now_ms));
     found.extend(delay(state, record, progress, now_ms));
@@ -290,7 +307,10 @@ fn components(
 ) -> Vec<Finding> {
     let (mut retrying, mut unobserved) = (Vec::new(), Vec::new());
     for component in &record.components {
-        let (en, zh) = step_name(component.step());
+        let (en, zh) = match component.kind == ComponentKind::AntiEntropy.as_str() {
+            true => ("Anti-entropy", "反熵修复"),
+            false => step_name(component.step()),
+        };
         let (node, is_wanted) = (component.node, component.desired() == Desired::Run);
         match progress_of(progress, project, component).filter(|_| is_live(component)) {
             Some(p) if p.retrying.is_some() => retrying.push(

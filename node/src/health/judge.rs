@@ -9,6 +9,7 @@ use oms_proto::{
 };
 
 use super::{
+    anti_entropy,
     finding::{Cause, Finding, findings, is_running, step_name, text},
     progress::{ProgressByComponent, completion, is_incr_sync, is_live, lag_ms, progress_of, step_state},
     switchover::{under_way, writes_stopped_at_ms},
@@ -143,7 +144,7 @@ fn own_health(
         None if is_running(project) => (
             HealthState::Healthy,
             healthy_since_ms(record, project, progress),
-            activity(project),
+            anti_entropy::with_limits(activity(project), state, record),
         ),
         None => inactive(record, project),
     };
@@ -168,7 +169,7 @@ fn own_health(
 }
 
 /// Stopped writes come before everything else.
-fn rank(state: HealthState, writes_stopped: bool) -> u32 {
+pub(super) fn rank(state: HealthState, writes_stopped: bool) -> u32 {
     let of_state = match state {
         HealthState::Failed => 1,
         HealthState::NeedsYou => 2,
@@ -188,8 +189,12 @@ fn verdict(record: &ProjectRecord, project: &Project, found: &[Finding]) -> Verd
                 | Cause::TablesIncomplete
                 | Cause::TablesNotReplicated
                 | Cause::OldDatabaseWritten
+                | Cause::SiteRestarted
         )
     });
+    if found.iter().any(|finding| finding.cause == Cause::SitesDiffer) {
+        return Verdict::Different;
+    }
     match project.verification {
         Some(result) if !result.consistent => Verdict::Different,
         _ if project.verification_expiry.is_some() => Verdict::Expired,

@@ -1,7 +1,10 @@
 //! The health of projects. The API, metrics and alerts take it from here, and derive nothing themselves.
 
+mod anti_entropy;
 mod finding;
+mod group;
 mod judge;
+mod programs;
 mod progress;
 mod switchover;
 #[cfg(test)]
@@ -12,6 +15,7 @@ use oms_proto::{meta::ProjectRecord, v1::Project};
 
 pub(crate) use self::{
     finding::{Cause, Finding, findings},
+    group::group_health,
     progress::{ProgressByComponent, observe, retention_used_percent},
     switchover::writes_stopped_at_ms,
 };

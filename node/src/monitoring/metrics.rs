@@ -102,6 +102,21 @@ const METRICS: &[MetricDescription] = &[
         "How far a component on this node is behind the source.",
     ),
     (
+        "conflicts_total",
+        &["project", "database", "table", "decided_by"],
+        "Conflicts that a link or anti-entropy has decided. Reported by the node that runs anti-entropy.",
+    ),
+    (
+        "anti_entropy_pending_keys",
+        &["project"],
+        "Keys whose rows anti-entropy on this node has not yet found equal at all sites.",
+    ),
+    (
+        "anti_entropy_pending_scans",
+        &["project"],
+        "Tables that anti-entropy on this node is scanning, or has yet to scan.",
+    ),
+    (
         "change_log_bytes",
         &["project"],
         "Size of a change log on this node.",
@@ -339,8 +354,31 @@ async fn of_components(backend: &Backend, state: &MetaState, values: &mut Values
                 *count as f64,
             );
         }
+        for conflicts in p.anti_entropy.iter().flat_map(|progress| &progress.conflicts) {
+            let (project, decided_by) = match conflicts.link.as_str() {
+                "" => (labels[0], "anti-entropy"),
+                link => (link, "link"),
+            };
+            values.put(
+                "conflicts_total",
+                &[project, &conflicts.database, &conflicts.table, decided_by],
+                conflicts.count as f64,
+            );
+        }
         if seen.state != RunState::Running {
             continue;
+        }
+        if let Some(progress) = &p.anti_entropy {
+            values.put(
+                "anti_entropy_pending_keys",
+                &[&spec.name],
+                progress.pending_keys as f64,
+            );
+            values.put(
+                "anti_entropy_pending_scans",
+                &[&spec.name],
+                progress.pending_scans as f64,
+            );
         }
         values.put("component_retrying", &labels, p.retrying.is_some().into());
         if let Some(ms) = p.lag_ms {

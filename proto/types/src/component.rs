@@ -57,6 +57,8 @@ named_enum!(
         FullVerification = "full-verification",
         /// Looks at and changes the source for a switchover.
         Switchover = "switchover",
+        /// Makes the sites of active-active replication hold the same rows.
+        AntiEntropy = "anti-entropy",
     }
 );
 

@@ -28,3 +28,12 @@ pub fn capabilities_of(record: &DataSourceRecord) -> DataSourceCapabilities {
         write_freeze: !messages && !net_changes,
     }
 }
+
+/// Whether anti-entropy can correct its rows. Records do not store this, so the kind tells.
+pub(crate) fn takes_corrections(record: &DataSourceRecord) -> bool {
+    let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
+    matches!(
+        connection.map(|c| c.kind()),
+        None | Some(DataSourceKind::Mysql | DataSourceKind::Mariadb | DataSourceKind::Oceanbase)
+    )
+}

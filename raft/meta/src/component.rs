@@ -41,6 +41,9 @@ impl MetaState {
         let may_undo = self.supports(Feature::CancelInAnyState)
             && c.kind == ComponentKind::Switchover.as_str()
             && c.desired() == Desired::Run;
+        if c.kind == ComponentKind::AntiEntropy.as_str() {
+            self.check_anti_entropy(c)?;
+        }
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -369,6 +372,9 @@ fn merge_facts(into: &mut ComponentFacts, from: &ComponentFacts) {
     into.shares_log |= from.shares_log;
     if from.captured_on != 0 {
         into.captured_on = from.captured_on;
+    }
+    if from.anti_entropy.is_some() {
+        into.anti_entropy.clone_from(&from.anti_entropy);
     }
     if from.verification.is_some() {
         into.verification = from.verification;

@@ -167,8 +167,11 @@ fn refusal(table: &QualifiedName, path: &[&str]) -> (ErrorCode, String) {
     let projects: Vec<String> = path.iter().map(|name| format!("{name:?}")).collect();
     let advice = match path {
         [_] => "its source and destination are the same server".to_owned(),
-        [_, other] => format!("to replicate in both directions, create a project with `reverse_of: {other}`"),
-        _ => "only two databases can replicate to each other, by a project with `reverse_of`".to_owned(),
+        [_, other] => format!(
+            "to replicate in both directions, use a replication group (`omsnode group apply`), or create a project with `reverse_of: {other}`"
+        ),
+        _ => "to replicate between all of these databases, use a replication group (`omsnode group apply`)"
+            .to_owned(),
     };
     let detail = format!(
         "changes of {table} would come back to it through project {}; {advice}",

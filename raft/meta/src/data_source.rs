@@ -78,6 +78,7 @@ impl MetaState {
         if !self.data_sources.contains_key(id) {
             return refuse(codes::api::NOT_FOUND, format!("data source {id} does not exist"));
         }
+        self.not_a_site(id)?;
         let users: Vec<_> = self
             .projects()
             .filter(|r| r.source_id == id || r.destination_id == id)

@@ -33,6 +33,7 @@ impl MetaState {
                 .filter_map(|id| Some((id.clone(), self.data_sources.get(id)?.clone())))
                 .collect(),
             projects,
+            groups: self.groups.clone(),
             nodes: self.nodes.clone(),
             ..Default::default()
         };

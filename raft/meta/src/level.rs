@@ -8,6 +8,7 @@ use oms_proto::{
     },
     v1::{Connection, ObjectKind, ProjectSpec, StepKind, SwitchoverDecision, SwitchoverItem, TableSelection},
 };
+use oms_types::ComponentKind;
 
 use crate::{MetaCommand, capabilities_of, switchover::clears_alert};
 
@@ -158,6 +159,12 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::ChangeProject(c) if c.accept_destination => Feature::DestinationTracking.level(),
         Body::CreateDataSource(c) => of_data_source(c.record.as_ref()),
         Body::UpdateDataSource(c) => of_data_source(c.record.as_ref()),
+        Body::AssignComponent(a) if a.kind == ComponentKind::AntiEntropy.as_str() => {
+            Feature::AntiEntropy.level()
+        }
+        Body::ReportComponent(r) if r.kind == ComponentKind::AntiEntropy.as_str() => {
+            Feature::AntiEntropy.level()
+        }
         // An older node would pass over the assignment.
         Body::AssignComponent(a) if a.step() == StepKind::TransferAppSwitch => Feature::Switchover.level(),
         Body::AssignComponent(a) if a.by_user || a.avoid_former || !a.waiting.is_empty() => {
@@ -182,6 +189,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::CaptureRestart.level()
         }
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
+        Body::ReportPrograms(_) => Feature::ReplicationGroups.level(),
         Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {
             Feature::TableStates.level()
         }
@@ -194,6 +202,9 @@ pub fn level_of(body: &MetaCommand) -> u32 {
                 .is_some_and(|b| b.keyless || !b.changed.is_empty() || !b.dropped.is_empty()) =>
         {
             Feature::TableStates.level()
+        }
+        Body::PutGroup(_) | Body::ChangeGroup(_) | Body::AdvanceGroup(_) => {
+            Feature::ReplicationGroups.level()
         }
         Body::ReportBlocker(_) => Feature::ResumeOptions.level(),
         Body::ChangeOperations(c)

@@ -18,12 +18,14 @@ mod definitions;
 mod destination;
 mod dry_run;
 mod expiry;
+mod group;
 mod leadership;
 mod level;
 mod node;
 mod object;
 mod operations;
 mod overlap;
+mod programs;
 mod project;
 mod recopy;
 mod recovery;
@@ -38,6 +40,7 @@ mod switchover;
 mod table_states;
 mod template;
 mod token;
+mod topology;
 mod tuning;
 mod verification;
 mod view;
@@ -47,11 +50,13 @@ pub use capabilities::capabilities_of;
 pub use changes::copied_addition;
 pub use command::{MetaCommand, command, command_of};
 pub use destination::{direction_ended, may_have_ended};
+pub use group::{GroupMove, LinkEnds, donor_of, group_id, group_name, sites_in};
 pub use leadership::{FollowerProgress, HandoverTarget, LeaderTenure, LeadershipPolicy, successor};
 pub use level::{FEATURE_LEVEL, chooses_rows_or_columns, level_of};
 pub use operations::{
     AlertThresholds, DEFAULT_DEPARTMENT, Parameter, RESULT_UNKNOWN, VisibilityScope, operation,
 };
+pub use programs::LISTED_PROGRAMS;
 pub use recopy::combined_recopy;
 pub use schedule::{SchedulePolicy, schedule};
 pub use setting::{SETTINGS, SettingEffect};
@@ -63,6 +68,7 @@ pub use switchover::{
     reads_from_stop, running_watch, switched_over, switchover_missing, switchover_order, verification_order,
 };
 pub use table_states::{LISTED_TABLE_STATES, TIED_TO_REPAIR, not_streaming, takes_table_requests};
+pub use topology::{AntiEntropyObstacle, Topology};
 pub use tuning::{MOST_WORKERS, check_full, check_incremental};
 pub use verification::verifies_failed;
 pub use view::{ClusterView, Liveness, NodeView, RaftMembers};

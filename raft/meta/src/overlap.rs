@@ -62,7 +62,11 @@ impl MetaState {
         let id = |r: &ProjectRecord| r.public.as_ref().map(|p| p.id.clone());
         let own = id(wanted);
         let others = self.projects().filter(|r| !released(r) && !ended(r));
-        for other in others.filter(|r| id(r) != own) {
+        // The links of a group all write its tables.
+        let group = wanted.public.as_ref().map_or("", |p| p.group.as_str());
+        let is_sibling =
+            |r: &ProjectRecord| !group.is_empty() && r.public.as_ref().is_some_and(|p| p.group == group);
+        for other in others.filter(|r| id(r) != own && !is_sibling(r)) {
             if !self.same_server(&other.destination_id, &wanted.destination_id) {
                 continue;
             }

@@ -38,6 +38,7 @@ impl MetaState {
                 format!("project {:?} exists", spec.name),
             );
         }
+        self.not_a_group_name(&spec.name)?;
         for data_source in [&record.source_id, &record.destination_id] {
             if !self.data_sources.contains_key(data_source) {
                 return refuse(
@@ -52,28 +53,19 @@ impl MetaState {
         {
             return Err(refusal);
         }
-        let (owner, most) = (
-            record.public.as_ref().map_or("", |p| &p.owner),
-            self.parameter(Parameter::ProjectsPerUser),
-        );
-        let owned = self
-            .projects()
-            .flat_map(|r| &r.public)
-            .filter(|p| p.owner == owner && p.reverse_of.is_empty())
-            .count();
+        let owner = record.public.as_ref().map_or("", |p| &p.owner);
+        let is_link = self.group_of(record).is_some();
         let forward = record
             .public
             .as_ref()
             .and_then(|p| self.projects.get(&p.reverse_of)?.public.as_ref());
         let forward = forward.map(|p| (p.owner.clone(), p.department.clone()));
-        if most > 0 && !owner.is_empty() && forward.is_none() && owned as u64 >= most {
-            return refuse(
-                codes::api::QUOTA,
-                format!("user {owner:?} owns as many projects as quota.projects_per_user allows: {most}"),
-            );
+        if forward.is_none() && !is_link {
+            self.check_project_quota(owner)?;
         }
         let mut record = record.clone();
         record.components.clear();
+        record.began_with_anti_entropy = forward.is_some() && self.supports(Feature::AntiEntropy);
         if let Some(p) = record.public.as_mut() {
             // It stays theirs when the forward project is deleted.
             if let Some(forward) = forward {
@@ -88,6 +80,21 @@ impl MetaState {
         self.find_log(now, &mut record);
         self.projects.insert(id.to_owned(), Arc::new(record));
         Ok(1)
+    }
+
+    /// Refuses another project or group of this user. A group counts as one project.
+    pub(crate) fn check_project_quota(&self, owner: &str) -> CommandResult {
+        let most = self.parameter(Parameter::ProjectsPerUser);
+        let projects = self.projects().flat_map(|r| &r.public);
+        let projects = projects.filter(|p| p.owner == owner && p.reverse_of.is_empty() && p.group.is_empty());
+        let groups = self.groups().flat_map(|r| &r.public).filter(|g| g.owner == owner);
+        if most > 0 && !owner.is_empty() && (projects.count() + groups.count()) as u64 >= most {
+            return refuse(
+                codes::api::QUOTA,
+                format!("user {owner:?} owns as many projects as quota.projects_per_user allows: {most}"),
+            );
+        }
+        Ok(0)
     }
 
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {

@@ -49,6 +49,7 @@ pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
         return Recopy {
             all: true,
             capture_only: wanted.capture_only,
+            from_server_start: wanted.from_server_start,
             resend: wanted.resend,
             prepared: wanted.capture_only,
             ..Default::default()
@@ -410,7 +411,10 @@ fn forget_log(record: &mut ProjectRecord) {
 }
 
 fn note(project: &mut Project, wanted: &Recopy, now: i64) {
-    if wanted.capture_only {
+    if wanted.from_server_start {
+        let description = "all that were not applied when the source went back in time".to_owned();
+        stops::note(project, InterventionKind::TransactionSkipped, description, now);
+    } else if wanted.capture_only {
         let description = "all that were not applied when capture was restarted".to_owned();
         stops::note(project, InterventionKind::TransactionSkipped, description, now);
     } else if wanted.all {

@@ -94,6 +94,19 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("verify.again_after_seconds", SettingEffect::AtOnce),
     ("verify.max_rows_per_second", SettingEffect::Later),
     ("verify.max_bytes_per_second", SettingEffect::Later),
+    (
+        "conflicts.winner",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
+    (
+        "conflicts.column",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
+    ("conflicts.ties", SettingEffect::Restarts(ComponentKind::IncrSync)),
+    (
+        "conflicts.tables",
+        SettingEffect::Restarts(ComponentKind::IncrSync),
+    ),
     ("precheck.skip", SettingEffect::AtRest),
     ("schema.omit_foreign_keys", SettingEffect::BeforeStart),
     ("schema.omit_views", SettingEffect::BeforeStart),
@@ -160,6 +173,7 @@ impl MetaState {
             .and_then(|r| r.public.as_ref())
             .is_some_and(|p| p.id != c.id);
         self.not_a_log(&c.id)?;
+        self.not_a_group_name(&spec.name)?;
         let obstacle = self.obstacle_to_ddl_setting(&c.id, spec);
         let follows_late = self.supports(Feature::LateDdlReplication);
         let Some(record) = self.project_mut(&c.id) else {

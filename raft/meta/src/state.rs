@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use oms_proto::{
     Feature,
     meta::{
-        Command, ComponentRecord, DataSourceRecord, NodeRecord, ProjectRecord, Refusal, Reply, State,
-        TokenRecord, command::Body,
+        Command, ComponentRecord, DataSourceRecord, GroupRecord, NodeRecord, ProjectRecord, Refusal, Reply,
+        State, TokenRecord, command::Body,
     },
     v1::Template,
 };
@@ -16,6 +16,7 @@ use thiserror::Error;
 
 use crate::{
     VERSION,
+    group::group_id,
     level::{FEATURE_LEVEL, level_of},
     node::is_removed,
     operations::AdministrativeState,
@@ -51,6 +52,7 @@ pub(crate) fn refuse(code: ErrorCode, message: impl Into<String>) -> CommandResu
 pub struct MetaState {
     pub(crate) data_sources: BTreeMap<String, Arc<DataSourceRecord>>,
     pub(crate) projects: BTreeMap<String, Arc<ProjectRecord>>,
+    pub(crate) groups: BTreeMap<String, Arc<GroupRecord>>,
     pub(crate) nodes: Arc<BTreeMap<u64, NodeRecord>>,
     pub(crate) tokens: Arc<BTreeMap<String, TokenRecord>>,
     pub(crate) last_node_id: u64,
@@ -89,6 +91,9 @@ impl MetaState {
                     format!("this needs feature level {needed}; all nodes together have {level}"),
                 );
             }
+            if let Err((code, message)) = self.protect_links(body) {
+                return refused(code, message);
+            }
         }
         let outcome = match &command.body {
             None => refuse(codes::api::INTERNAL, "the command is empty or of an unknown kind"),
@@ -126,8 +131,12 @@ impl MetaState {
             Some(Body::RequestTableCopy(c)) => self.request_table_copy(now, c),
             Some(Body::ReportTableStates(c)) => self.report_table_states(now, c),
             Some(Body::ReportNewTables(c)) => self.report_new_tables(now, c),
+            Some(Body::ReportPrograms(c)) => self.report_programs(now, c),
             Some(Body::ReportRecopy(c)) => self.report_recopy(now, c),
             Some(Body::ReportBlocker(c)) => self.report_blocker(now, c),
+            Some(Body::PutGroup(c)) => self.put_group(now, c),
+            Some(Body::ChangeGroup(c)) => self.change_group(now, c),
+            Some(Body::AdvanceGroup(c)) => self.advance_group(now, c),
             Some(Body::RegisterNode(c)) => self.register_node(now, c.node.as_ref()),
             Some(Body::AdmitNode(c)) => self.admit_node(now, c),
             Some(Body::ChangeNode(c)) => self.change_node(c),
@@ -156,6 +165,7 @@ impl MetaState {
             version: VERSION,
             data_sources: self.data_sources().cloned().collect(),
             projects: self.projects().cloned().collect(),
+            groups: self.groups().cloned().collect(),
             nodes: self.nodes().cloned().collect(),
             tokens: self.tokens().cloned().collect(),
             last_node_id: self.last_node_id,
@@ -190,6 +200,11 @@ impl MetaState {
                 .projects
                 .into_iter()
                 .map(|r| (project_id(&r).to_owned(), Arc::new(r)))
+                .collect(),
+            groups: state
+                .groups
+                .into_iter()
+                .map(|r| (group_id(&r).to_owned(), Arc::new(r)))
                 .collect(),
             nodes: Arc::new(nodes),
             tokens: Arc::new(state.tokens.into_iter().map(|t| (token_id(&t), t)).collect()),

@@ -148,6 +148,11 @@ pub(crate) fn forget_blocker(record: &mut ProjectRecord) {
 
 /// Safe mode hides what others wrote at the destination, so it is only for a project that has met such a row.
 fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
+    let rules = project.spec.as_ref().and_then(|spec| spec.conflicts.as_ref());
+    if rules.is_some_and(|rules| rules.tables.iter().any(|table| !table.counters.is_empty())) {
+        let words = "safe mode would overwrite the increments of counter columns; correct the row, or set another `conflicts.winner`";
+        return refuse(codes::api::WRONG_STATE, words);
+    }
     let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
     if project
         .error

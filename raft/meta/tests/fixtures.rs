@@ -142,6 +142,7 @@ fn facts() -> ComponentFacts {
         settled: String::new(),
         shares_log: false,
         captured_on: 0,
+        anti_entropy: None,
     }
 }
 
@@ -245,10 +246,13 @@ fn project() -> ProjectRecord {
         table_requests: Vec::new(),
         taken_table_request: 0,
         source_has_all_rows: false,
+        began_with_anti_entropy: false,
         copied_by_parent: false,
+        programs: None,
         parent_databases: Vec::new(),
         kept_objects: None,
         public: Some(v1::Project {
+            group: String::new(),
             owner: String::new(),
             department: String::new(),
             table_states: Vec::new(),
@@ -783,6 +787,15 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "report_programs",
+            B::ReportPrograms(oms_proto::meta::ReportPrograms {
+                project: "p_1".into(),
+                epoch: 2,
+                unguarded: vec!["a".into()],
+                differing: vec!["b".into()],
+            }),
+        ),
+        (
             "report_new_tables",
             B::ReportNewTables(ReportNewTables {
                 project: "p_1".into(),
@@ -791,6 +804,63 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     database: "a".into(),
                     table: "b".into(),
                 }],
+            }),
+        ),
+        (
+            "put_group",
+            B::PutGroup(PutGroup {
+                record: Some(GroupRecord {
+                    public: Some(v1::Group {
+                        id: "p_1".into(),
+                        ..Default::default()
+                    }),
+                    ddl_site: "e_1".into(),
+                    version: 2,
+                    selection: project().selection,
+                    join: Some(SiteJoin {
+                        sites: vec!["e_2".into()],
+                        donor: "e_1".into(),
+                        phase: SiteJoinPhase::Copy as i32,
+                    }),
+                    paused: true,
+                    deleted: true,
+                    next_ddl_site: "e_2".into(),
+                    replicates_ddl: true,
+                    error: Some(error()),
+                    histories: vec![SiteHistory {
+                        data_source: "e_1".into(),
+                        active_since_ms: 3,
+                        former_links: vec!["p_1r2".into()],
+                        former_hosts: vec!["p_1r3".into()],
+                    }],
+                }),
+                expected_version: 2,
+                force: true,
+                links: vec![LinkSpec {
+                    project: "p_1r1".into(),
+                    spec: Some(v1::ProjectSpec::default()),
+                }],
+            }),
+        ),
+        (
+            "change_group",
+            B::ChangeGroup(ChangeGroup {
+                group: "p_1".into(),
+                change: GroupChange::Delete as i32,
+            }),
+        ),
+        (
+            "advance_group",
+            B::AdvanceGroup(AdvanceGroup {
+                group: "p_1".into(),
+                expected_version: 2,
+                step: GroupStep::StartCatchUp as i32,
+                links: vec![project()],
+                replay_ends: vec![LinkPosition {
+                    project: "p_1r1".into(),
+                    position: "x".into(),
+                }],
+                error: Some(error()),
             }),
         ),
         (
@@ -867,8 +937,9 @@ fn shape(name: &str) -> u32 {
         | "set_followed_tables" => 4,
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
         "start_recopy" | "report_recopy" | "report_blocker" | "change_operations" => 7,
+        "report_programs" => 8,
         "request_table_copy" | "report_table_states" | "report_new_tables" => 8,
-        "keep_objects" => 8,
+        "keep_objects" | "put_group" | "change_group" | "advance_group" => 8,
         _ => 2,
     }
 }
@@ -1629,6 +1700,7 @@ fn a_snapshot_reads_as_it_was_written() {
         preferred_regions: vec!["east".into(), "west".into()],
         templates: Vec::new(),
         operations: None,
+        groups: Vec::new(),
     };
     // With templates, and with statements that were decided about.
     let mut newer = State {

@@ -1,8 +1,10 @@
 //! The metadata state machine.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod anti_entropy;
 mod bounded;
 mod fixtures;
+mod groups;
 mod leadership;
 mod life_cycle;
 mod made;

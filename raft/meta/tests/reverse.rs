@@ -222,7 +222,7 @@ fn plain(id: &str, (source, from): (&str, &str), (destination, to): (&str, &str)
 fn assert_cycle(outcome: Result<u64, String>) {
     let refusal = outcome.unwrap_err();
     assert!(
-        refusal.starts_with("OMS-API-0016") && refusal.contains("reverse_of"),
+        refusal.starts_with("OMS-API-0016") && refusal.contains("omsnode group apply"),
         "{refusal}"
     );
 }

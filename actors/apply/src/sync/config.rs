@@ -95,6 +95,9 @@ pub struct SyncConfig {
     /// The log may lack the old values of any key but the row key. That is a setting of each table, which may have been another
     /// in the backlog.
     pub unlogged_keys: bool,
+    /// Others write the same rows of the destination. After a transient failure, such as a deadlock, source transactions are then
+    /// committed one by one for a while: a batch locks its rows in an order that no application has.
+    pub shares_rows: bool,
 }
 
 impl SyncConfig {
@@ -142,6 +145,7 @@ impl Default for SyncConfig {
             range_deletes: false,
             reselect: ReselectScope::Never,
             unlogged_keys: false,
+            shares_rows: false,
         }
     }
 }

@@ -20,6 +20,12 @@ impl FailureMemory {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), lanes));
     }
 
+    /// When the last failure stops counting.
+    pub(super) fn expiry(&self) -> Option<Instant> {
+        let (at, _) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
+        Some(at + REMEMBERED)
+    }
+
     /// How many lanes there were, while it counts.
     pub(super) fn lanes(&self) -> Option<usize> {
         let (at, lanes) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;

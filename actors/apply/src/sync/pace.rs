@@ -83,6 +83,11 @@ impl<'a> LaneScaler<'a> {
             .map_or(self.config.lanes.max(1) as usize, AdaptiveConcurrency::level)
     }
 
+    /// Until when source transactions are committed one by one ([`SyncConfig::shares_rows`]).
+    pub(super) fn unbatched_until(&self) -> Option<Instant> {
+        self.failure_memory.expiry().filter(|_| self.config.shares_rows)
+    }
+
     /// Passes a failure of the destination on.
     pub(super) fn failed(&self, failure: Failure) -> Failure {
         if failure.is_transient() {

@@ -228,7 +228,7 @@ impl<'a> RunDispatcher<'a> {
             reason: self.reason.clone(),
             gauge: self.gauge.clone(),
             config: self.config.clone(),
-            size: BatchSize::new(self.config),
+            size: BatchSize::new(self.config, self.pace.unbatched_until()),
             permits: self.permits.clone(),
             tally: UncommittedCounts::new(self.statistics.clone(), self.tables.clone()),
             turn: self.turn.clone(),

@@ -219,6 +219,13 @@ impl Source for MysqlSource {
         Ok(position)
     }
 
+    async fn log_end(&self) -> Result<Position, Failure> {
+        let (mut conn, info) = self.open().await?;
+        let position = self.asked(binlog::log_end(&mut conn, &info)).await?;
+        close(conn).await;
+        Ok(position)
+    }
+
     async fn start_position(&self) -> Result<Position, Failure> {
         let (mut conn, info) = self.open().await?;
         let position = self.asked(binlog::start_position(&mut conn, &info)).await?;

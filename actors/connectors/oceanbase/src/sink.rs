@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ComponentId, Failure, FenceEpochs, PressureGauge, ProjectId,
-    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
+    RecordReader, RowConflict, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
 };
 use oms_mysql::{
     connection::Endpoint,
@@ -77,6 +77,10 @@ impl Sink for OceanBaseSink {
         self.inner.load_tables(names).await
     }
 
+    async fn load_foreign_keys(&self, tables: &mut [TableSchema]) -> Result<(), Failure> {
+        self.inner.load_foreign_keys(tables).await
+    }
+
     async fn has_rows(&self, name: &TableName) -> Result<bool, Failure> {
         self.inner.has_rows(name).await
     }
@@ -101,6 +105,10 @@ impl Sink for OceanBaseSink {
         self.inner.records(component)
     }
 
+    async fn restore(&self, conflict: &RowConflict, counters: &[String]) -> Result<(), Failure> {
+        self.inner.restore(conflict, counters).await
+    }
+
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         self.inner.pressure_gauge()
     }
@@ -111,6 +119,10 @@ impl Sink for OceanBaseSink {
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {
         self.inner.forget(component).await
+    }
+
+    async fn forget_except_conflicts(&self, component: &ComponentId) -> Result<(), Failure> {
+        self.inner.forget_except_conflicts(component).await
     }
 
     fn keeps(&self, component: &ComponentId) -> String {

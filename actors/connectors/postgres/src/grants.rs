@@ -25,6 +25,7 @@ pub(crate) fn grants(request: &GrantRequest) -> Option<Vec<String>> {
         }
         AccountRole::Source => for_reading(request, &role),
         AccountRole::Destination => for_writing(request, &role),
+        AccountRole::Site => return None,
     })
 }
 

@@ -69,6 +69,7 @@ impl Connector for TidbConnector {
             ),
             AccountRole::Source => ("SELECT, SHOW VIEW", vec![settings]),
             AccountRole::Destination => ("SELECT, INSERT, UPDATE, DELETE", vec![checkpoints]),
+            AccountRole::Site => return None,
         };
         let databases = request.databases.iter();
         let own = databases.map(|database| format!("{privileges} ON {}.*", quote_identifier(database)));

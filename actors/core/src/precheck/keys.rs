@@ -1,17 +1,19 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 62] = [
+pub const PRECHECK_KEYS: [&str; 64] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
     "DB_ACCOUNT_INCR_READ_PRIVILEGE",
     "DB_ACCOUNT_PROGRAM_PRIVILEGE",
     "DB_ACCOUNT_WRITER_PRIVILEGE",
+    "DB_AUTO_INCREMENT",
     "DB_BINLOG_SERVICE",
     "DB_CHANGEFEED",
     "DB_CHARSET",
     "DB_COLUMN_COUNT",
+    "DB_CONFLICT_RULE",
     "DB_DATA_TYPE",
     "DB_DATA_TYPE_INDEX",
     "DB_DURABILITY",

@@ -1,41 +1,226 @@
 //! The conflict resolution rule for rows that were changed at both the source and the destination.
 
-use oms_core::ConflictRule;
+use oms_core::{ConflictRule, ConflictRules, Failure, TableResolution, codes};
 use oms_meta::has_step;
-use oms_proto::v1::{ConflictOptions, ConflictWinner, PartialRows, ProjectSpec, StepKind};
+use oms_proto::{
+    meta::{QualifiedName, SelectedObject},
+    v1::{ConflictOptions, ConflictWinner, PartialRows, ProjectSpec, StepKind, TableConflictRule},
+};
 
-/// The rule of a spec that was checked.
-pub fn conflict_rule(options: &ConflictOptions) -> ConflictRule {
-    match options.winner() {
-        ConflictWinner::Source => ConflictRule::Source,
-        ConflictWinner::Destination => ConflictRule::Destination,
+/// The rules by which a project with a checked spec writes its changes.
+pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
+    let named = options.tables.iter().map(|table| filled(options, table));
+    let default = link_rule(options, options.winner(), &options.column);
+    named.fold(ConflictRules::new(default), |rules, table| {
+        let resolution = TableResolution {
+            rule: link_rule(options, table.winner(), &table.column),
+            counters: table.counters,
+        };
+        rules.with_table(&table.table, resolution)
+    })
+}
+
+fn link_rule(options: &ConflictOptions, winner: ConflictWinner, column: &str) -> ConflictRule {
+    match winner {
+        ConflictWinner::Source | ConflictWinner::Priority => ConflictRule::Source,
+        // A row does not tell when it was committed, so it stays until anti-entropy has compared the logs.
+        ConflictWinner::Destination | ConflictWinner::LastWriter => ConflictRule::Destination,
         ConflictWinner::Newest => ConflictRule::Newest {
-            column: options.column.clone(),
-            source_wins_ties: options.ties() != ConflictWinner::Destination,
+            column: column.to_owned(),
+            source_wins_ties: preferred_end(options) == ConflictWinner::Source,
         },
         ConflictWinner::Stop | ConflictWinner::Unspecified => ConflictRule::Stop,
     }
 }
 
-/// Checks a rule and what does not go together with any.
+/// The effective rule of a table, by its name at the source: `winner` is filled in, and `column` is set under `newest` only.
+pub fn table_conflict_rule(options: &ConflictOptions, database: &str, table: &str) -> TableConflictRule {
+    let plain = TableConflictRule {
+        table: format!("{database}.{table}"),
+        ..Default::default()
+    };
+    let own = options.tables.iter().find(|t| is_same(&t.table, &plain.table));
+    filled(options, own.unwrap_or(&plain))
+}
+
+/// A table's rule with what it inherits.
+fn filled(options: &ConflictOptions, table: &TableConflictRule) -> TableConflictRule {
+    let mut rule = table.clone();
+    if rule.winner == 0 {
+        rule.winner = options.winner;
+    }
+    if rule.winner() == ConflictWinner::Newest && rule.column.is_empty() {
+        rule.column.clone_from(&options.column);
+    }
+    rule
+}
+
+/// Case is ignored, because the sites may store names in different cases.
+fn is_same(a: &str, b: &str) -> bool {
+    a.to_lowercase() == b.to_lowercase()
+}
+
+fn dotted(name: &QualifiedName) -> String {
+    format!("{}.{}", name.database, name.table)
+}
+
+/// The destination's name of the selected table that a rule names.
+fn destination_of(rule: &TableConflictRule, selection: &[SelectedObject]) -> Option<String> {
+    let mut tables = selection.iter().filter(|o| !o.view);
+    let named = tables.find(|o| {
+        o.source
+            .as_ref()
+            .is_some_and(|s| is_same(&dotted(s), &rule.table))
+    })?;
+    named.destination.as_ref().map(dotted)
+}
+
+/// Whether the rule of any table has this winner.
+pub fn has_winner(options: &ConflictOptions, winner: ConflictWinner) -> bool {
+    options.winner() == winner || options.tables.iter().any(|t| t.winner() == winner)
+}
+
+/// The rules by which the opposite direction decides the same. `selection` is that of the project with these options.
+pub fn reversed_conflicts(options: &ConflictOptions, selection: &[SelectedObject]) -> ConflictOptions {
+    let other = |winner: ConflictWinner| match winner {
+        ConflictWinner::Source | ConflictWinner::Priority => ConflictWinner::Destination,
+        ConflictWinner::Destination => ConflictWinner::Source,
+        same => same,
+    };
+    let ties = match options.ties() {
+        ConflictWinner::Unspecified if may_tie(options) || !options.tables.is_empty() => {
+            other(preferred_end(options))
+        }
+        ties => other(ties),
+    };
+    let reversed = |rule: &TableConflictRule| TableConflictRule {
+        table: destination_of(rule, selection).unwrap_or_else(|| rule.table.clone()),
+        winner: other(rule.winner()) as i32,
+        ..rule.clone()
+    };
+    ConflictOptions {
+        winner: other(options.winner()) as i32,
+        column: options.column.clone(),
+        ties: ties as i32,
+        tables: options.tables.iter().map(reversed).collect(),
+    }
+}
+
+/// The end that has priority, and wins ties. It is the same for all tables, because anti-entropy ranks the sites once.
+pub(crate) fn preferred_end(options: &ConflictOptions) -> ConflictWinner {
+    match [options.winner(), options.ties()].contains(&ConflictWinner::Destination) {
+        true => ConflictWinner::Destination,
+        false => ConflictWinner::Source,
+    }
+}
+
+/// Whether a rule compares values or times, which may be equal.
+pub(crate) fn may_tie(options: &ConflictOptions) -> bool {
+    has_winner(options, ConflictWinner::Newest) || has_winner(options, ConflictWinner::LastWriter)
+}
+
+/// Refuses rules that name no selected table, unless replicated DDL may create it: a misspelled name would lose increments.
+///
+/// # Errors
+/// An invalid argument that names them.
+pub fn check_rule_tables(spec: &ProjectSpec, selection: &[SelectedObject]) -> Result<(), Failure> {
+    let rules = spec.conflicts.iter().flat_map(|options| &options.tables);
+    let unknown: Vec<&str> = rules
+        .filter(|rule| destination_of(rule, selection).is_none())
+        .map(|rule| rule.table.as_str())
+        .collect();
+    if unknown.is_empty() || spec.replicates_ddl() {
+        return Ok(());
+    }
+    let words = format!(
+        "conflicts.tables: not among the selected tables: {}",
+        unknown.join(", ")
+    );
+    Err(Failure::new(codes::api::INVALID_ARGUMENT, words))
+}
+
+const WINNERS: &str = "source, destination, priority, last_writer, newest or stop";
+
+/// Checks the rules by themselves.
+fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
+    use ConflictWinner as W;
+    if options.winner() == W::Unspecified {
+        problem(&format!(".winner: {WINNERS}"));
+    } else if options.winner() == W::Newest && options.column.is_empty() {
+        problem(".column: `newest` needs the name of the column that decides");
+    }
+    if !options.column.is_empty() && !has_winner(options, W::Newest) {
+        problem(".column: has a meaning with `newest` only");
+    }
+    // The links of a group name the site with priority here, whatever their rules are.
+    if !matches!(
+        W::try_from(options.ties),
+        Ok(W::Unspecified | W::Source | W::Destination)
+    ) {
+        problem(".ties: source or destination");
+    }
+    let mut named = options
+        .tables
+        .iter()
+        .map(TableConflictRule::winner)
+        .chain([options.winner(), options.ties()]);
+    let contradicts = |winner: W| match winner {
+        W::Source | W::Priority => preferred_end(options) != W::Source,
+        W::Destination => preferred_end(options) != W::Destination,
+        _ => false,
+    };
+    if named.any(contradicts) {
+        problem(
+            ": one end has priority in all tables: the source, unless `winner` or `ties` is `destination`",
+        );
+    }
+    for (at, own) in options.tables.iter().enumerate() {
+        let mut problem = |words: &str| problem(&format!(".tables: {:?}: {words}", own.table));
+        let rule = filled(options, own);
+        let parts = own.table.split_once('.');
+        if parts.is_none_or(|(database, table)| database.is_empty() || table.is_empty()) {
+            problem("name the table as `database.table`");
+        }
+        if options
+            .tables
+            .iter()
+            .take(at)
+            .any(|t| is_same(&t.table, &own.table))
+        {
+            problem("named twice");
+        }
+        if W::try_from(own.winner).is_err() {
+            problem(&format!("winner: {WINNERS}"));
+        } else if own.winner() == W::Newest && rule.column.is_empty() {
+            problem("`newest` needs the name of the column that decides");
+        } else if rule.winner() != W::Newest && !own.column.is_empty() {
+            problem("`column` has a meaning with `newest` only");
+        }
+        for (place, counter) in own.counters.iter().enumerate() {
+            if counter.is_empty() || own.counters.iter().take(place).any(|c| is_same(c, counter)) {
+                problem("counters: name each column once");
+            } else if is_same(counter, &rule.column) {
+                problem("the column that decides cannot be a counter");
+            }
+        }
+    }
+}
+
+/// Whether a column that a table's rule names has another name at the destination.
+fn renames_rule_column(spec: &ProjectSpec, options: &ConflictOptions) -> bool {
+    spec.databases.iter().any(|database| {
+        database.tables.iter().any(|table| {
+            let rule = table_conflict_rule(options, &database.name, &table.name);
+            let mut columns = rule.counters.iter().chain([&rule.column]);
+            columns.any(|column| table.rename_columns.iter().any(|r| is_same(&r.from, column)))
+        })
+    })
+}
+
+/// Checks the rules and what does not go together with any.
 pub(crate) fn check_conflicts(spec: &ProjectSpec, rule: &ConflictOptions, problems: &mut Vec<String>) {
     let mut problem = |words: &str| problems.push(format!("conflicts{words}"));
-    match ConflictWinner::try_from(rule.winner) {
-        Err(_) | Ok(ConflictWinner::Unspecified) => problem(".winner: source, destination, newest or stop"),
-        Ok(ConflictWinner::Newest) => {
-            if rule.column.is_empty() {
-                problem(".column: `newest` needs the name of the column that decides");
-            }
-            let ties = ConflictWinner::try_from(rule.ties);
-            if matches!(ties, Err(_) | Ok(ConflictWinner::Stop | ConflictWinner::Newest)) {
-                problem(".ties: source or destination");
-            }
-        }
-        Ok(_) if !rule.column.is_empty() || rule.ties != 0 => {
-            problem(": `column` and `ties` have a meaning with `newest` only");
-        }
-        Ok(_) => {}
-    }
+    check_rules(rule, &mut problem);
     if spec.publishes() {
         problem(": messages meet no other changes");
         return;
@@ -54,13 +239,8 @@ pub(crate) fn check_conflicts(spec: &ProjectSpec, rule: &ConflictOptions, proble
     if spec.merge_tables {
         problem(": not with `merge_tables`");
     }
-    let renamed = |t: &oms_proto::v1::TableSelection| {
-        t.rename_columns
-            .iter()
-            .any(|r| r.from.eq_ignore_ascii_case(&rule.column))
-    };
-    if !rule.column.is_empty() && tables().any(renamed) {
-        problem(".column: must have the same name at both ends");
+    if renames_rule_column(spec, rule) {
+        problem(".column and counters: must have the same names at both ends");
     }
 }
 
@@ -88,6 +268,7 @@ mod tests {
             winner: winner as i32,
             column: column.into(),
             ties: ties as i32,
+            tables: Vec::new(),
         };
         use ConflictWinner as W;
         for (wrong, named) in [
@@ -109,5 +290,81 @@ mod tests {
             ..Default::default()
         };
         assert_eq!(told(newest, spec).len(), 3);
+    }
+
+    fn table(name: &str, winner: ConflictWinner, column: &str, counters: &[&str]) -> TableConflictRule {
+        TableConflictRule {
+            table: name.into(),
+            winner: winner as i32,
+            column: column.into(),
+            counters: counters.iter().map(|c| (*c).to_owned()).collect(),
+        }
+    }
+
+    #[test]
+    fn tables_have_their_own_rules_in_both_directions() {
+        use ConflictWinner as W;
+        let with = |tables| ConflictOptions {
+            winner: W::Priority as i32,
+            tables,
+            ..Default::default()
+        };
+        let options = with(vec![
+            table("shop.Stock", W::Unspecified, "", &["sold"]),
+            table("shop.notes", W::Newest, "at", &[]),
+            table("shop.carts", W::LastWriter, "", &[]),
+        ]);
+        assert!(told(options.clone(), ProjectSpec::default()).is_empty());
+        assert_eq!(
+            table_conflict_rule(&options, "shop", "stock").winner(),
+            W::Priority
+        );
+        let name = |database: &str| QualifiedName {
+            database: database.into(),
+            table: "stock".into(),
+        };
+        let selection = [SelectedObject {
+            source: Some(name("shop")),
+            destination: Some(name("west")),
+            ..Default::default()
+        }];
+        let forward = conflict_rules(&options);
+        let back = conflict_rules(&reversed_conflicts(&options, &selection));
+        let of = |rules: &ConflictRules, database: &str, table: &str| {
+            rules.of(&oms_core::TableName::new(database, table)).clone()
+        };
+        let newest = |source_wins_ties| ConflictRule::Newest {
+            column: "at".into(),
+            source_wins_ties,
+        };
+        assert_eq!(of(&forward, "shop", "stock").rule, ConflictRule::Source);
+        assert_eq!(of(&back, "west", "stock").rule, ConflictRule::Destination);
+        assert_eq!(of(&back, "west", "stock").counters, ["sold"]);
+        assert_eq!(of(&forward, "shop", "notes").rule, newest(true));
+        assert_eq!(of(&back, "shop", "notes").rule, newest(false));
+        assert_eq!(of(&forward, "shop", "carts").rule, ConflictRule::Destination);
+        assert_eq!(of(&back, "shop", "carts").rule, ConflictRule::Destination);
+
+        let spec = ProjectSpec {
+            conflicts: Some(options),
+            ..Default::default()
+        };
+        let unknown = check_rule_tables(&spec, &selection).unwrap_err();
+        assert!(
+            unknown.detail().ends_with(": shop.notes, shop.carts"),
+            "{unknown}"
+        );
+        for wrong in [
+            vec![table("stock", W::Stop, "", &[])],
+            vec![table("a.b", W::Stop, "", &[]), table("a.B", W::Stop, "", &[])],
+            vec![table("a.b", W::Newest, "", &[])],
+            vec![table("a.b", W::Destination, "", &[])],
+            vec![table("a.b", W::Unspecified, "at", &[])],
+            vec![table("a.b", W::Newest, "at", &["AT"])],
+            vec![table("a.b", W::Stop, "", &["n", "n"])],
+        ] {
+            let problems = told(with(wrong), ProjectSpec::default());
+            assert_eq!(problems.len(), 1, "{problems:?}");
+        }
     }
 }

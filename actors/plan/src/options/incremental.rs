@@ -61,6 +61,7 @@ pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
         },
         range_deletes: source.range_changes,
         unlogged_keys: source.omits_unchanged,
+        shares_rows: spec.conflicts.is_some(),
         reselect: match (source.omits_unchanged, spec.publishes()) {
             (false, _) => oms_apply::ReselectScope::Never,
             (true, false) => oms_apply::ReselectScope::Tables,

@@ -103,10 +103,11 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
         keep_generated: schema.keep_generated_columns
             || spec.steps.is_some_and(|steps| steps.schema && !steps.incremental),
         keeps_behaviour: schema.conversion_level >= Feature::KeptBehaviour.level(),
-        // No chosen step means all.
-        switches_over: spec
-            .steps
-            .is_none_or(|steps| (steps.schema && steps.incremental) || steps == v1::Steps::default()),
+        // No chosen step means all. Applications write at an active-active destination without a switchover.
+        switches_over: !(spec.is_bidirectional() && spec.conflicts.is_some())
+            && spec
+                .steps
+                .is_none_or(|steps| (steps.schema && steps.incremental) || steps == v1::Steps::default()),
         has_own_case_rules: false,
         columns: transforms(spec, selection)
             .into_iter()

@@ -12,14 +12,14 @@ use oms_meta::has_step;
 use oms_proto::{
     meta::{ProjectRecord, QualifiedName, SelectedObject},
     v1::{
-        BadValuePolicy, ConflictOptions, ConflictWinner, DatabaseSelection, DdlSynchronization,
-        IncrementalOptions, MatchRules, NameRule, ObjectKind, ObjectState, PrecheckOptions, Project,
-        ProjectSpec, StepKind, Steps, Switchover, TableSelection,
+        BadValuePolicy, DatabaseSelection, DdlSynchronization, IncrementalOptions, MatchRules, NameRule,
+        ObjectKind, ObjectState, PrecheckOptions, Project, ProjectSpec, StepKind, Steps, Switchover,
+        TableSelection,
     },
 };
 use oms_types::ProjectId;
 
-use crate::{NewTables, qualified_name, table_name};
+use crate::{NewTables, options::conflicts::reversed_conflicts, qualified_name, table_name};
 
 /// What a reverse project's spec must leave to its project, and does not.
 pub fn named_besides(asked: &ProjectSpec) -> Vec<String> {
@@ -196,7 +196,9 @@ pub fn reverse_record(
                 precheck: wanted.precheck,
                 incremental,
                 reverse_of: spec.name,
-                conflicts: spec.conflicts.map(mirrored_rule),
+                conflicts: spec
+                    .conflicts
+                    .map(|rules| reversed_conflicts(&rules, &forward.selection)),
                 alert_level: spec.alert_level,
                 values: spec.values,
                 ..Default::default()
@@ -214,24 +216,6 @@ pub fn reverse_record(
         },
         ..Default::default()
     })
-}
-
-/// The rule by which the other direction decides the same.
-fn mirrored_rule(rule: ConflictOptions) -> ConflictOptions {
-    let other = |winner: ConflictWinner| match winner {
-        ConflictWinner::Source => ConflictWinner::Destination,
-        ConflictWinner::Destination => ConflictWinner::Source,
-        same => same,
-    };
-    let ties = match (rule.winner(), rule.ties()) {
-        (ConflictWinner::Newest, ConflictWinner::Unspecified) => ConflictWinner::Destination,
-        (_, ties) => other(ties),
-    };
-    ConflictOptions {
-        winner: other(rule.winner()) as i32,
-        ties: ties as i32,
-        ..rule
-    }
 }
 
 /// What of the project as a whole cannot be replicated back.

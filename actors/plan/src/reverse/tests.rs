@@ -433,20 +433,24 @@ fn catalog(selection: &[SelectedObject]) -> BTreeMap<String, Vec<oms_core::Catal
 /// Whatever happens to a row, both directions must let the same end win.
 #[test]
 fn conflicts_are_decided_alike_in_both_directions() {
-    use ConflictWinner as W;
+    use oms_proto::v1::{ConflictOptions, ConflictWinner as W};
     for (rule, ties, other, other_ties) in [
         (W::Source, W::Unspecified, W::Destination, W::Unspecified),
         (W::Destination, W::Unspecified, W::Source, W::Unspecified),
+        (W::Priority, W::Unspecified, W::Destination, W::Unspecified),
+        (W::LastWriter, W::Unspecified, W::LastWriter, W::Destination),
         (W::Stop, W::Unspecified, W::Stop, W::Unspecified),
         (W::Newest, W::Unspecified, W::Newest, W::Destination),
         (W::Newest, W::Source, W::Newest, W::Destination),
         (W::Newest, W::Destination, W::Newest, W::Source),
     ] {
-        let mirrored = mirrored_rule(ConflictOptions {
+        let options = ConflictOptions {
             winner: rule as i32,
             column: "at".into(),
             ties: ties as i32,
-        });
+            tables: Vec::new(),
+        };
+        let mirrored = reversed_conflicts(&options, &[]);
         assert_eq!(
             (mirrored.winner(), mirrored.ties()),
             (other, other_ties),

@@ -2,6 +2,7 @@
 
 mod detached;
 mod fallback;
+mod in_group;
 mod reading;
 mod steps;
 
@@ -27,6 +28,7 @@ use super::{
     destination_tables::DestinationTables,
     entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
     followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
+    group::GroupLink,
     selection::FollowedSelection,
     verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
 };
@@ -51,6 +53,8 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) decisions: Vec<DdlDecision>,
     /// `None` if single tables cannot be copied.
     pub(crate) table_states: Option<Arc<TableStates>>,
+    /// `None` unless the project is a link of a replication group.
+    pub(crate) group: Option<Arc<GroupLink>>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) log: Arc<ComponentLog>,
 }
@@ -417,6 +421,10 @@ impl DdlReplicator {
             };
             entry.decided_at_ms = decision.decided_at_ms;
             entry.forgotten = verdict.forgotten;
+            if decision.statements.is_empty() && entry.error_code == codes::apply::DDL_AT_OTHER_SITE.as_str()
+            {
+                return Box::pin(self.skip_at_other_site(entry)).await;
+            }
             // Their rows would go into another table.
             let colliding = self.judge.colliding(&self.state.lock(), &entry);
             entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
@@ -434,6 +442,9 @@ impl DdlReplicator {
             (entry.done, entry.begun) = (0, false);
             entry.outcome = "as the user wrote it".to_owned();
         } else if let Some(verdict) = judged {
+            if let Some(origin) = self.origin(&entry, &verdict)? {
+                return Box::pin(self.track(entry, verdict, origin)).await;
+            }
             match verdict.verdict {
                 DdlAction::Pass(why) => {
                     entry.forgotten = verdict.forgotten;

@@ -1,6 +1,8 @@
 //! Every interruption of a statement ends in the same destination.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod in_group;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -22,7 +24,7 @@ use oms_schema::{
 use oms_transform::TableTransforms;
 use parking_lot::Mutex;
 
-use super::{DdlDecision, DdlReplicator, DdlReplicatorDeps, EntryState, FollowedSelection};
+use super::{DdlDecision, DdlReplicator, DdlReplicatorDeps, EntryState, FollowedSelection, GroupLink};
 use crate::{ComponentLog, SystemClock};
 
 const VERSION: u32 = 101_106;
@@ -66,6 +68,9 @@ struct World {
     joined: Mutex<BTreeMap<TableName, Position>>,
     /// Tables whose definitions were read at the destination.
     read: Mutex<Vec<String>>,
+    group: Mutex<Option<Arc<GroupLink>>>,
+    /// The checkpoint of every other link to the destination.
+    applied: Mutex<Option<ApplyCheckpoint>>,
     log: Vec<(u64, &'static str)>,
     read_at: u64,
 }
@@ -96,6 +101,8 @@ impl World {
             decisions: Mutex::default(),
             joined: Mutex::default(),
             read: Mutex::default(),
+            group: Mutex::default(),
+            applied: Mutex::default(),
             log,
             read_at: 10,
         })
@@ -142,6 +149,7 @@ impl World {
             },
             decisions: self.decisions.lock().clone(),
             table_states: None,
+            group: self.group.lock().clone(),
             clock: Arc::new(SystemClock),
             log: Arc::new(ComponentLog::new(component(), Arc::new(SystemClock))),
         };
@@ -157,6 +165,10 @@ impl World {
 
     /// What a follower takes the destination to be is what it is.
     async fn assert_pairs(&self, follower: &DdlReplicator) -> Result<(), Failure> {
+        // A link's destination may be ahead; its tests pair by themselves.
+        if self.group.lock().is_some() {
+            return Ok(());
+        }
         let pairs = follower.pairs().await?;
         let destination = self.destination.lock();
         for pair in pairs.iter() {
@@ -313,6 +325,13 @@ impl DdlPorts for FakePorts {
         Ok(found.collect())
     }
 
+    async fn required_columns(&self, table: &TableName) -> Result<Vec<String>, Failure> {
+        let destination = self.0.destination.lock();
+        let columns = destination.table(table).unwrap().columns.iter();
+        let required = columns.filter(|column| !column.nullable && column.default.is_none());
+        Ok(required.map(|column| column.name.clone()).collect())
+    }
+
     fn options(&self) -> ConvertOptions {
         let mut renames = NameMapping::default();
         renames.databases.insert("d".into(), "d".into());
@@ -349,7 +368,7 @@ impl Sink for FakeSink {
         unreachable!()
     }
     async fn applied(&self, _: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure> {
-        unreachable!()
+        Ok(self.0.applied.lock().clone())
     }
     async fn forget(&self, _: &ComponentId) -> Result<(), Failure> {
         unreachable!()

@@ -19,7 +19,7 @@ use oms_apply::{
 };
 use oms_connector::{ColumnChanges, DdlPorts};
 use oms_core::{
-    AppliedSet, ApplyCheckpoint, Claim, ClaimToken, ConflictRule, Failure, Position, ProgressCounters, Sink,
+    AppliedSet, ApplyCheckpoint, Claim, ClaimToken, ConflictRules, Failure, Position, ProgressCounters, Sink,
     SinkOptions, Source, SqlDialect, TableMap, TableName, TableNameMapping, TablePair,
 };
 use oms_proto::v1::TableCounts;
@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use self::tables::SchemaOrigin;
 use super::{
     NewTableWatch, ObjectKeeper, TableStates,
-    definitions::{DdlDecision, FollowedSelection, HistorySettings, TableList},
+    definitions::{DdlDecision, FollowedSelection, GroupLink, HistorySettings, TableList},
     followed_log::CurrentLogHandle,
     log_feed::{LogEventSource, PositionIndex},
     log_registry::LogRegistry,
@@ -72,7 +72,7 @@ pub struct IncrSyncSettings {
     /// The project whose change log is read instead of the own one.
     pub log_project: Option<ProjectId>,
     /// What becomes of rows that were changed at both ends.
-    pub conflicts: Option<ConflictRule>,
+    pub conflicts: Option<ConflictRules>,
     /// Changes become messages: they tell their transactions, and more of them are committed together.
     pub publishes: bool,
     /// The source sends no more until it hears that its changes are applied, and after the loss of a change log sends them again in
@@ -131,6 +131,8 @@ pub struct DdlReplicationSettings {
     pub selection: FollowedSelection,
     /// What the user decided about statements.
     pub decisions: Vec<DdlDecision>,
+    /// `None` unless the project is a link of a replication group.
+    pub(crate) group: Option<Arc<GroupLink>>,
 }
 
 /// Applies a project's changes. Runs until it is stopped.
@@ -153,6 +155,7 @@ pub struct IncrSync {
     table_states: Option<Arc<TableStates>>,
     new_tables: Option<NewTableWatch>,
     keeper: Option<ObjectKeeper>,
+    keeps_conflicts: bool,
     left_out: Option<Arc<FilterCounters>>,
     loops: Option<LoopCount>,
     reconciling: Option<Live<bool>>,
@@ -192,6 +195,7 @@ impl IncrSync {
             table_states: None,
             new_tables: None,
             keeper: None,
+            keeps_conflicts: false,
             left_out: None,
             loops: None,
             reconciling: None,
@@ -268,6 +272,15 @@ impl IncrSync {
     #[must_use]
     pub(crate) fn keeping(self, keeper: Option<ObjectKeeper>) -> Self {
         Self { keeper, ..self }
+    }
+
+    /// The same, whose conflict records stay when it is removed.
+    #[must_use]
+    pub(crate) fn keeping_conflicts(self, keeps_conflicts: bool) -> Self {
+        Self {
+            keeps_conflicts,
+            ..self
+        }
     }
 
     /// The same, which reproduces the actions of foreign keys that the source does not log, and stops at keys of which it cannot.
@@ -716,7 +729,10 @@ impl Behavior for IncrSync {
             Box::pin(states.remove(context)).await?;
         }
         self.sink.drop_lookup_indexes(&tables).await?;
-        self.sink.forget(&context.id).await
+        match self.keeps_conflicts {
+            true => self.sink.forget_except_conflicts(&context.id).await,
+            false => self.sink.forget(&context.id).await,
+        }
     }
 
     fn keeps(&self, context: &Context) -> String {

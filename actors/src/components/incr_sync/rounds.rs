@@ -129,6 +129,14 @@ impl IncrSync {
         context.reporter.facts(ReportedFact::Settled(at)).await
     }
 
+    /// Whether the run failed in a link of a group whose destination has got DDL since it began.
+    async fn has_outdated_pairs(&self, failure: &Failure) -> Result<bool, Failure> {
+        match self.follow.as_ref().and_then(|follow| follow.group.as_ref()) {
+            Some(link) => Box::pin(link.is_outdated(&*self.sink, failure)).await,
+            None => Ok(false),
+        }
+    }
+
     /// Gets past a failure without stopping the project, where tables can be repaired, rebuilt or parked.
     async fn recover(&self, context: &Context, failure: Failure) -> Result<(), Failure> {
         let redefined = [codes::apply::DDL_NOT_FOLLOWED, codes::dst::COLUMN_MISSING];
@@ -220,7 +228,11 @@ impl IncrSync {
                 Err(failure) if session.coordinator.is_some() => {
                     Box::pin(self.recover(context, failure)).await?
                 }
-                Err(failure) => return Err(failure),
+                Err(failure) => {
+                    if !self.has_outdated_pairs(&failure).await? {
+                        return Err(failure);
+                    }
+                }
                 Ok(Some(completion)) => return Ok(completion),
                 Ok(None) => {}
             }
@@ -335,6 +347,9 @@ impl IncrSync {
             {
                 Ok(end) => end,
                 Err(failure) => {
+                    if self.has_outdated_pairs(&failure).await? {
+                        return Ok(None);
+                    }
                     if let SchemaOrigin::Manual(history) = &definitions {
                         Box::pin(history.forget_misfit(&failure)).await?;
                     }

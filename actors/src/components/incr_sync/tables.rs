@@ -168,6 +168,7 @@ impl IncrSync {
             selection: follow.selection.clone(),
             decisions: follow.decisions.clone(),
             table_states: self.table_states.clone(),
+            group: follow.group.clone(),
             clock: context.clock.clone(),
             log: context.log.clone(),
         };
@@ -224,7 +225,7 @@ impl IncrSync {
         let (until, pairs) = match (&*definitions, &self.history) {
             (SchemaOrigin::Replicated(follower, _), _) => (
                 follower.stand_at(&start.at, &log, from).await?,
-                follower.pairs().await?,
+                Box::pin(follower.pairs_at(&log, from)).await?,
             ),
             (_, Some(history)) => loop {
                 if let Some(tables) = Box::pin(self.catalog_tables(context, history, start)).await? {

@@ -27,13 +27,9 @@ pub(crate) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> Cascade
         })
         .collect();
     let merged = MergedTables::of(names.iter().map(|(source, destination)| (source, destination)));
-    let obstacle = if spec.publishes() {
-        Some("a queue holds no rows from which the children could be told")
-    } else if spec.conflicts.is_some() || spec.is_bidirectional() {
-        Some("the destination is written, too, so its children need not be the source's")
-    } else {
-        None
-    };
+    let obstacle = spec
+        .publishes()
+        .then_some("a queue holds no rows from which the children could be told");
     CascadeScope {
         choices: transforms(spec, selection),
         merged: merged.iter().flat_map(|(_, all)| all.iter().cloned()).collect(),

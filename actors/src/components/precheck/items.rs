@@ -22,7 +22,7 @@ use oms_proto::{
 };
 use oms_transform::CompiledTransform;
 
-use super::{cascades, existing_rows, formats, merged_tables, retry::PrecheckRetries};
+use super::{cascades, conflict_rules, existing_rows, formats, merged_tables, retry::PrecheckRetries};
 
 /// Runs all prechecks that change nothing of the user's, and gives their items as the API shows them.
 ///
@@ -88,6 +88,10 @@ async fn check_once(
             let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
             items.push(cascades::item(&cascades::scope(spec, selection), &*reader, &tables).await);
         }
+        if let Some(options) = &spec.conflicts {
+            let checking = conflict_rules::project_item(options, (source, destination), &plan.tables);
+            items.extend(Box::pin(checking).await);
+        }
         if spec.merge_tables {
             items.extend(
                 merged_tables::items(spec, reader, database.catalog(), selection, &plan.tables).await,
@@ -116,7 +120,7 @@ async fn check_once(
     Ok(items)
 }
 
-fn plan(
+pub(super) fn plan(
     spec: &ProjectSpec,
     selection: &[SelectedObject],
     destination: &DataSource,

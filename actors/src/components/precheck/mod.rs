@@ -1,9 +1,12 @@
 //! The precheck component: inspects the source and the destination before anything is changed.
 
+mod auto_increment;
 mod cascades;
+mod conflict_rules;
 mod cycles;
 mod existing_rows;
 mod formats;
+mod group;
 mod items;
 mod merged_tables;
 mod retry;
@@ -20,9 +23,12 @@ use oms_proto::{
     v1::{self, ProjectSpec},
 };
 
+use super::trigger_watch::guard_link;
 use crate::{Behavior, Context, Metadata, RunCompletion};
+pub use auto_increment::two_way_auto_increment;
 pub(crate) use cascades::scope as cascade_scope;
 pub use cycles::refuse_cycles;
+pub use group::{CheckedSite, group_prechecks};
 pub use items::precheck_items;
 use items::shown;
 use retry::PrecheckRetries;
@@ -75,6 +81,14 @@ impl Precheck {
         let items = record.map(|r| r.precheck_items.clone()).unwrap_or_default();
         let passed = !items.is_empty() && items.iter().all(|i| i.status() != v1::PrecheckStatus::Failed);
         Ok(passed.then_some(items))
+    }
+
+    /// Whether it is a link of a group whose tables exist at both ends. Every site is an end of such a link.
+    fn is_link_without_copy(&self, context: &Context) -> Result<bool, Failure> {
+        let state = self.metadata.state()?;
+        let record = state.project(context.id.project().as_str());
+        let is_link = record.is_some_and(|record| state.group_of(record).is_some());
+        Ok(is_link && !oms_meta::has_step(&self.spec, v1::StepKind::FullTransfer))
     }
 
     /// Whether what either direction writes can be told at both ends.
@@ -135,6 +149,7 @@ impl Precheck {
 impl Behavior for Precheck {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         context.progress.advance();
+        Box::pin(guard_link(context, &self.metadata, &self.destination, false)).await?;
         let now_us = context.clock.now_ms().saturating_mul(1_000);
         let mut items = match self.checked_by_switchover(context)? {
             Some(items) => items,
@@ -148,13 +163,17 @@ impl Behavior for Precheck {
         }
         let level = self.metadata.state()?.feature_level();
         cascades::require_level(&mut items, level, &cascades::scope(&self.spec, &self.selection));
-        if !self.spec.reverse_of.is_empty() {
+        if !self.spec.reverse_of.is_empty() || self.is_link_without_copy(context)? {
             let loops = self.loops(context).await?;
             read_only_for_others(&mut items, &loops);
             items.retain(|item| loops.iter().all(|tested| tested.key != item.key));
             items.extend(loops);
         }
         let state = self.metadata.latest().await?;
+        if !self.spec.reverse_of.is_empty() && !follows_switchover(&state, context.id.project().as_str()) {
+            let checking = two_way_auto_increment(&self.source, &self.destination, &self.selection);
+            items.extend(Box::pin(checking).await);
+        }
         // Again, because two projects may have been created at once, or while a server was down.
         let project = state.project(context.id.project().as_str());
         for id in refuse_cycles(&*self.metadata, &state, project.as_slice()).await? {

@@ -12,9 +12,9 @@ use oms_plan::{
     SwitchoverScope, captured_tables, mappings, options::incremental::applies_partial_rows, server_id,
     spec_of, transformed,
 };
-use oms_proto::{Feature, meta::ProjectRecord};
+use oms_proto::{Feature, meta::ProjectRecord, v1::ObjectName};
 
-use crate::MetadataStore;
+use crate::{MetadataStore, components::new_tables::new_tables};
 
 /// The source and the destination of a project, with the scope of its switchover.
 pub struct SwitchoverDatabases {
@@ -47,6 +47,11 @@ impl SwitchoverDatabases {
             scope: SwitchoverScope::of(state, record),
             tracks_indirectly: state.supports(Feature::IndirectTracking),
         })
+    }
+
+    /// The source's tables that the project's selection covers but does not replicate, as of now.
+    pub async fn new_tables(&self, record: &ProjectRecord) -> Result<Vec<ObjectName>, Failure> {
+        new_tables(&self.source, record).await
     }
 
     /// What the switchover moves besides rows.

@@ -149,8 +149,19 @@ impl TableRule {
 
     /// Equal for equal rows of either side, different for different ones.
     pub(crate) fn digest(&self, side: Side, row: &Row, scratch: &mut Vec<u8>) -> RowDigest {
+        self.digest_of(&self.columns, side, row, scratch)
+    }
+
+    /// The same of some columns.
+    pub(crate) fn digest_of(
+        &self,
+        columns: &[ColumnRule],
+        side: Side,
+        row: &Row,
+        scratch: &mut Vec<u8>,
+    ) -> RowDigest {
         let mut context = digest::Context::new(&digest::SHA256);
-        for rule in &self.columns {
+        for rule in columns {
             scratch.clear();
             let index = rule.index(side);
             let cell = match rule.form {

@@ -1,9 +1,12 @@
-//! Lists the write conflicts of a bidirectional project.
+//! Lists the write conflicts of a bidirectional project or a group, and restores losing rows.
 
 use std::time::Duration;
 
 use clap::Args;
-use oms_proto::v1::{ColumnValue, ListConflictsRequest, ListConflictsResponse, RowConflict};
+use oms_proto::v1::{
+    ColumnValue, ConflictCause, ListConflictsRequest, ListConflictsResponse, RestoreConflictRequest,
+    RowConflict,
+};
 
 use crate::{
     client::Context,
@@ -15,7 +18,7 @@ use crate::{
 
 #[derive(Args, Debug)]
 pub(crate) struct ConflictArgs {
-    /// Name or id
+    /// Name or id of a project or a group
     name: String,
     /// Only those of the last time, for example `24h`
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -23,10 +26,37 @@ pub(crate) struct ConflictArgs {
     /// Only numbers from here on
     #[arg(long, value_name = "NUMBER", conflicts_with = "within")]
     from: Option<u64>,
+    /// Write the losing row of this conflict again, as an application would
+    #[arg(long, value_name = "ID", conflicts_with_all = ["within", "from"])]
+    restore: Option<String>,
 }
 
-/// Prints page by page: there may be many.
-pub(super) async fn list(context: &Context, arguments: ConflictArgs) -> Result<Exit, CliError> {
+async fn restore(context: &Context, project: String, conflict: String) -> Result<Exit, CliError> {
+    let mut client = context.projects().await?;
+    let restored = client
+        .restore_conflict(RestoreConflictRequest { project, conflict })
+        .await
+        .map_err(context.failed())?
+        .into_inner();
+    if context.out.is_json() {
+        context.out.json(&restored)?;
+    } else {
+        context.out.line(&format!(
+            "restored in {}.{} at {}: {}",
+            restored.database,
+            restored.table,
+            restored.site,
+            losing_row(&restored)
+        ))?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// Prints page by page: there may be many. With `--restore` it restores a row instead.
+pub(crate) async fn list(context: &Context, arguments: ConflictArgs) -> Result<Exit, CliError> {
+    if let Some(conflict) = arguments.restore {
+        return restore(context, arguments.name, conflict).await;
+    }
     let mut client = context.projects().await?;
     let mut request = ListConflictsRequest {
         project: arguments.name,
@@ -62,25 +92,50 @@ pub(super) async fn list(context: &Context, arguments: ConflictArgs) -> Result<E
     Ok(Exit::Ok)
 }
 
-fn describe(c: &RowConflict) -> String {
-    let values = |cells: &[ColumnValue]| {
-        let cells: Vec<_> = cells
-            .iter()
-            .map(|c| format!("{} = {}", c.column, c.value))
-            .collect();
-        cells.join(", ")
-    };
-    let lost = match c.lost.is_empty() {
+fn values(cells: &[ColumnValue]) -> String {
+    let cells: Vec<_> = cells
+        .iter()
+        .map(|c| format!("{} = {}", c.column, c.value))
+        .collect();
+    cells.join(", ")
+}
+
+fn losing_row(c: &RowConflict) -> String {
+    match c.lost.is_empty() {
         true => "a deletion".to_owned(),
         false => values(&c.lost),
+    }
+}
+
+fn describe(c: &RowConflict) -> String {
+    let decision = match c.cause() {
+        ConflictCause::Unspecified => format!(
+            "{} at the source, {} stayed",
+            c.change().name(),
+            c.winner().name()
+        ),
+        ConflictCause::UniqueKey => "another row has its unique value".to_owned(),
+        ConflictCause::Orphan => "its parent row is gone".to_owned(),
+        ConflictCause::Divergence => "the sites differed".to_owned(),
     };
+    let mut parts = vec![decision, format!("given up: {}", losing_row(c))];
+    if !c.kept.is_empty() {
+        parts.push(format!("kept: {}", values(&c.kept)));
+    }
+    if !c.site.is_empty() {
+        parts.push(format!("at {}", c.site));
+    }
+    if c.incomplete {
+        parts.push("not recorded whole, so it cannot be restored".to_owned());
+    } else if !c.id.is_empty() {
+        parts.push(format!("id {}", c.id));
+    }
     format!(
-        "{}  {}.{}  {}  {} at the source, {} stayed; given up: {lost}",
+        "{}  {}.{}  {}  {}",
         timestamp(c.at_ms),
         c.database,
         c.table,
         values(&c.key),
-        c.change().name(),
-        c.winner().name(),
+        parts.join("; "),
     )
 }

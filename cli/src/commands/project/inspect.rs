@@ -465,7 +465,7 @@ pub(crate) async fn explain_prechecks(
 }
 
 /// Items with what to do about those that did not pass.
-pub(super) fn precheck_table(items: &[PrecheckItem]) -> Table {
+pub(crate) fn precheck_table(items: &[PrecheckItem]) -> Table {
     let mut table = Table::new(&["ITEM", "SIDE", "STATUS", "MESSAGE", "WHAT TO DO"]);
     for item in items {
         let open = matches!(item.status(), PrecheckStatus::Failed | PrecheckStatus::Warning);

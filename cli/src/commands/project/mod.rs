@@ -1,7 +1,7 @@
 //! `omsnode project`.
 
 mod changes;
-mod conflicts;
+pub(super) mod conflicts;
 mod ddl;
 mod emergency;
 mod inspect;
@@ -12,7 +12,7 @@ mod preview;
 mod recopy;
 mod several;
 mod source_watch;
-mod spec_file;
+pub(super) mod spec_file;
 mod switchover;
 mod tune;
 mod verify;
@@ -34,6 +34,7 @@ use crate::{
     watch::{self, FollowArgs, Until},
 };
 
+pub(crate) use inspect::precheck_table;
 pub(crate) use spec_file::read as read_spec;
 #[cfg(feature = "daemon")]
 pub(crate) use {
@@ -192,7 +193,7 @@ pub(crate) enum ProjectCommand {
     },
     /// List the rows that differ
     Diff(verify::DiffArgs),
-    /// List the rows that were changed at both ends, and what was decided
+    /// List the rows that were changed at both ends, and what was decided; restore a losing row
     Conflicts(conflicts::ConflictArgs),
     /// List the items of the last precheck
     Prechecks {

@@ -54,7 +54,8 @@ pub(crate) fn read(file: &Path) -> Result<ProjectSpec, CliError> {
     Ok(parse_spec(&bytes, &name)?)
 }
 
-fn bytes(file: &Path) -> Result<(Vec<u8>, String), CliError> {
+/// Reads a file, or standard input for `-`. Returns its content and its name for errors.
+pub(crate) fn bytes(file: &Path) -> Result<(Vec<u8>, String), CliError> {
     let mut bytes = Vec::new();
     if file == Path::new("-") {
         let name = "standard input".to_owned();

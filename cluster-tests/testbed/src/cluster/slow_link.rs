@@ -39,6 +39,25 @@ impl SlowLink {
         })
     }
 
+    /// Opens a link that is as fast as the machine, to be cut later.
+    pub async fn without_delay(port: u16) -> std::io::Result<Self> {
+        let link = Self::to(port).await?;
+        link.links.shape(End::Outside, End::Source, Duration::ZERO, 0);
+        Ok(link)
+    }
+
+    /// Breaks all connections. New ones get no answer until [`SlowLink::heal`].
+    pub fn partition(&self) {
+        self.links.cut(End::Source, End::Outside, true);
+        self.links.cut(End::Outside, End::Source, true);
+        self.links.reset(End::Outside, End::Source);
+    }
+
+    /// Ends a partition or a stall.
+    pub fn heal(&self) {
+        self.links.heal();
+    }
+
     /// Where clients connect.
     pub fn port(&self) -> u16 {
         self.port

@@ -1,4 +1,4 @@
-import { ProjectSpecSchema, type ProjectSpec } from "@api/spec_pb";
+import { GroupSpecSchema, ProjectSpecSchema, type GroupSpec, type ProjectSpec } from "@api/spec_pb";
 import { isReflectList, isReflectMessage, reflect, type ReflectMessage } from "@bufbuild/protobuf/reflect";
 import { stringify } from "yaml";
 
@@ -23,4 +23,9 @@ function plain(message: ReflectMessage): Record<string, unknown> {
 /** A spec as `omsnode project create -f` reads it. Names such as `no` are quoted, as YAML 1.1 needs. */
 export function specYaml(spec: ProjectSpec): string {
   return stringify(plain(reflect(ProjectSpecSchema, spec)), { version: "1.1", lineWidth: 0 });
+}
+
+/** A spec as `omsnode group apply -f` reads it. */
+export function groupYaml(spec: GroupSpec): string {
+  return stringify(plain(reflect(GroupSpecSchema, spec)), { version: "1.1", lineWidth: 0 });
 }

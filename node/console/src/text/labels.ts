@@ -82,6 +82,8 @@ const LABELS: Record<string, [Text, Tone?]> = {
   DESTINATION_ONLY: ["Only at the destination", "bad"],
   MISMATCHED: ["Different", "bad"],
   ACTIVE: ["Active"],
+  JOINING: ["Joining", "busy"],
+  LEAVING: ["Leaving", "warn"],
   CORDONED: ["Cordoned", "warn"],
   DRAINING: ["Draining", "warn"],
   LEADER: ["Leader", "busy"],

@@ -169,6 +169,9 @@ fn sub_project(record: &ProjectRecord, parent: &str, tables: &[TableName]) -> Pr
 /// The guards of `RecopyTables`, in its order: all tables, then incremental synchronization, then the project's steps.
 fn admits_copy(state: &MetaState, record: &ProjectRecord, mode: RecopyMode) -> bool {
     let (capture_only, resend) = (mode == RecopyMode::RestartCapture, mode == RecopyMode::Resend);
+    if !capture_only && state.link_refusal(record).is_some() {
+        return false;
+    }
     let kind = Recopy {
         all: mode == RecopyMode::All || capture_only || resend,
         capture_only,

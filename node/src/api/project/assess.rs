@@ -83,7 +83,7 @@ fn grants(end: &DataSource, role: AccountRole, record: &ProjectRecord) -> Vec<St
     let connection = end.record.connection.clone().unwrap_or_default();
     let names = record.selection.iter().filter_map(|object| match role {
         AccountRole::Source => object.source.as_ref(),
-        AccountRole::Destination => object.destination.as_ref(),
+        AccountRole::Destination | AccountRole::Site => object.destination.as_ref(),
     });
     let databases: BTreeSet<String> = names.map(|name| name.database.clone()).collect();
     let incremental = has_step(&spec, StepKind::IncrTransfer);

@@ -30,6 +30,7 @@ impl ProjectApi {
     pub(super) async fn add_objects(&self, request: AddObjectsRequest) -> Result<Project, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
+        super::refuse_link(&state, record)?;
         let project = public(record)?;
         let mut spec = project.spec.clone().unwrap_or_default();
         refuse_unsupported(&state, record, Operation::AddObjects)?;

@@ -50,6 +50,7 @@ impl ProjectApi {
         choose_conversions(&mut spec, state.feature_level());
         let (spec, selection) = (&spec, selecting.resolved.selected);
         check_transforms(spec, &source, &selection).await?;
+        oms_plan::options::conflicts::check_rule_tables(spec, &selection)?;
         let wanted = reverse.unwrap_or_else(|| ProjectRecord {
             public: Some(Project {
                 spec: Some(spec.clone()),
@@ -66,6 +67,11 @@ impl ProjectApi {
         let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await?;
         let queue = &destination.record.id;
         items.extend(shared_topics(&state, spec, queue, &selection, ""));
+        let forward = state.project(&spec.reverse_of).and_then(|r| r.public.as_ref());
+        if forward.is_some_and(|project| switched_over(project).is_none()) {
+            let checking = oms_actors::two_way_auto_increment(&source, &destination, &selection);
+            items.extend(Box::pin(checking).await);
+        }
         let present: BTreeSet<String> = selection
             .iter()
             .filter_map(|o| Some(o.source.as_ref()?.database.clone()))
@@ -98,6 +104,7 @@ impl ProjectApi {
         choose_conversions(&mut spec, state.feature_level());
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
+        oms_plan::options::conflicts::check_rule_tables(&spec, &selection)?;
         spec.source.clone_from(&source.record.name);
         spec.destination.clone_from(&destination.record.name);
         let (id, reverse_of, log_start) = match reverse {
@@ -224,6 +231,7 @@ impl ProjectApi {
         lower_case: bool,
     ) -> Result<ProjectRecord, Failure> {
         let forward = find(state, &asked.reverse_of)?;
+        super::refuse_link(state, forward)?;
         let kinds = (
             &capabilities(state, &forward.source_id),
             &capabilities(state, &forward.destination_id),

@@ -22,6 +22,9 @@ impl ProjectApi {
     pub(super) async fn recopy(&self, request: RecopyTablesRequest) -> Result<RecopyTablesResponse, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
+        if request.mode() != RecopyMode::RestartCapture {
+            super::refuse_link(&state, record)?;
+        }
         let mode = request.mode();
         let (capture_only, resend) = (mode == RecopyMode::RestartCapture, mode == RecopyMode::Resend);
         let kind = Recopy {

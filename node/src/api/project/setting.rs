@@ -12,7 +12,7 @@ use oms_types::ComponentKind;
 use serde_json::{Map, Value};
 
 use super::{
-    ProjectApi,
+    ProjectApi, conflict_settings,
     create::{capabilities, check_combination_level},
     find, public,
 };
@@ -55,9 +55,17 @@ impl ProjectApi {
             // The Store reads their contents, and runs on in a project that has failed.
             restart.push(ComponentKind::Store);
         }
+        let sets_rules = request.settings.iter().any(|s| s.key.starts_with("conflicts."));
+        if sets_rules {
+            conflict_settings::check(&state, record, &new, ends)?;
+            restart.extend(conflict_settings::RESTARTED);
+        }
         check_spec(&new, ends.0)?;
         check_ends(&new, ends)?;
         check_combination_level(&state, &new, ends.0)?;
+        if sets_rules && !request.dry_run {
+            self.set_reverse_rules(&state, record, &new).await?;
+        }
         if request.dry_run || changes.is_empty() {
             let project = Some(project);
             return Ok(SetProjectResponse { project, changes });
@@ -139,6 +147,9 @@ fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Resu
             effect: takes(*effect, state),
         });
     }
+    // Taking back the last of its options removes the rule.
+    spec.conflicts
+        .take_if(|rules| *rules == oms_proto::v1::ConflictOptions::default());
     if problems.is_empty() {
         Ok((spec, changes, restart))
     } else {
@@ -282,7 +293,10 @@ mod tests {
             Kind::Message(message) => Value::Object(
                 message
                     .fields()
-                    .map(|f| (f.name().to_owned(), sample(&f)))
+                    .map(|f| match f.is_list() {
+                        true => (f.name().to_owned(), Value::Array(vec![sample(&f)])),
+                        false => (f.name().to_owned(), sample(&f)),
+                    })
                     .collect(),
             ),
             other => panic!("{}: no sample of {other:?}", field.full_name()),

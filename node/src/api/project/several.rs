@@ -78,7 +78,7 @@ impl ProjectApi {
             spec.is_some_and(|s| {
                 s.name.contains(&r.name_contains) && r.labels.iter().all(|l| s.labels.contains(l))
             }) && (r.state() == ProjectState::Unspecified || p.state() == r.state())
-                && (r.with_sub_projects || (p.parent.is_empty() && stands_alone(p)))
+                && (r.with_sub_projects || (p.parent.is_empty() && p.group.is_empty() && stands_alone(p)))
         };
         let mut projects: Vec<Project> = state
             .projects()
@@ -211,6 +211,7 @@ impl ProjectApi {
     pub(super) async fn copy(&self, r: CopyProjectRequest) -> Result<Project, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &r.project)?;
+        super::refuse_link(&state, record)?;
         let project = public(record)?;
         if !project.parent.is_empty() {
             return Err(Failure::new(

@@ -19,6 +19,7 @@ impl ProjectApi {
     ) -> Result<SwitchoverPlan, Failure> {
         let state = self.0.visible().await?;
         let record = find(&state, &request.project)?;
+        super::refuse_link(&state, record)?;
         let project = public(record)?;
         let id = project.id.clone();
         // A queue is among what the plan lists as missing.
@@ -66,6 +67,16 @@ impl ProjectApi {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match ends.server_objects()?.hidden().await {
                     Ok(hidden) => missing.extend(hidden),
+                    Err(failure) => missing.push(failure.text()),
+                }
+                match Box::pin(ends.new_tables(record)).await {
+                    Ok(tables) => missing.extend(tables.iter().map(|name| {
+                        format!(
+                            "the new table {}.{} is not replicated; add it with `omsnode project objects add`",
+                            name.database, name.table
+                        )
+                    })),
+                    Err(_) if !missing.is_empty() => {}
                     Err(failure) => missing.push(failure.text()),
                 }
             }

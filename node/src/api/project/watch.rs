@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::{Stream, TryStreamExt as _, future::join_all, stream};
 use oms_actors::ProjectDestination;
 use oms_connector::SourceOptions;
-use oms_core::{ErrorCode, Failure, Position, codes};
+use oms_core::{Failure, Position, codes};
 use oms_meta::{MetaState, running_watch};
 use oms_proto::v1::{
     CaughtUpProgress, ListProjectsRequest, ObjectChangeState, Project, ProjectSnapshot, ProjectSnapshots,
@@ -13,7 +13,11 @@ use oms_proto::v1::{
 };
 use tonic::{Request, Status};
 
-use super::{ProjectApi, Streaming, find, public};
+use super::{
+    ProjectApi, Streaming,
+    convergence::{Settlement, SettlementWait},
+    find, public,
+};
 use crate::{access::Principal, api::status, trust::ConnectionOrigin};
 
 /// How often progress is shown.
@@ -173,9 +177,9 @@ impl ProjectApi {
             ..SourceOptions::default()
         })?;
         let projects = self.clone();
-        let state = (projects, project.id, source, target, true);
+        let state = (projects, project.id, source, target, true, None::<SettlementWait>);
         let stream = stream::unfold(Some(state), |seat| async move {
-            let (projects, id, source, target, first) = seat?;
+            let (projects, id, source, target, first, mut settlement) = seat?;
             if !first {
                 tokio::time::sleep(CHECK).await;
             }
@@ -189,7 +193,10 @@ impl ProjectApi {
                 Ok(applied) => applied,
                 Err(failure) => return Some((Err(status(failure)), None)),
             };
-            let done = match applied.as_ref().filter(|(p, _)| *p >= target) {
+            let done = match applied
+                .as_ref()
+                .filter(|(p, _)| settlement.is_none() && *p >= target)
+            {
                 // The end of a log that went back is before what is applied, too.
                 Some((position, _)) => match source.check_continuity(position).await {
                     Err(failure) if !failure.is_transient() => return Some((Err(status(failure)), None)),
@@ -202,13 +209,24 @@ impl ProjectApi {
                     Ok(holds) => holds,
                     Err(failure) => return Some((Err(status(failure)), None)),
                 };
+            if done {
+                settlement = Some(SettlementWait::begin());
+            }
+            // While the other direction does not replicate, this one is all that there is to wait for.
+            let done = match &mut settlement {
+                Some(wait) => match Box::pin(wait.check(&projects.0, &id)).await {
+                    Ok(state) => state != Settlement::Pending,
+                    Err(failure) => return Some((Err(status(failure)), None)),
+                },
+                None => false,
+            };
             let progress = CaughtUpProgress {
                 target: target.to_string(),
                 applied: applied.as_ref().map(|(p, _)| p.to_string()).unwrap_or_default(),
                 lag_ms: applied.map(|(_, lag)| lag).unwrap_or_default(),
                 done,
             };
-            let next = (!done).then_some((projects, id, source, target, false));
+            let next = (!done).then_some((projects, id, source, target, false, settlement));
             Some((Ok::<_, Status>(progress), next))
         });
         Ok(Box::pin(stream) as std::pin::Pin<Box<dyn Stream<Item = _> + Send>>)
@@ -280,13 +298,12 @@ fn ensure_not_failed(project: &Project) -> Result<(), Failure> {
     if project.state() != ProjectState::Failed {
         return Ok(());
     }
-    // The failure keeps its code, because the advice comes with that.
-    let error = project.error.clone().unwrap_or_default();
-    Err(match ErrorCode::find(&error.code) {
-        Some(code) => Failure::new(code, format!("the project failed: {}", error.message)),
-        None => Failure::new(
-            codes::api::WRONG_STATE,
-            format!("the project failed: {} {}", error.code, error.message),
-        ),
-    })
+    let cause = project
+        .error
+        .as_ref()
+        .map(|e| format!("{} {}", e.code, e.message));
+    Err(Failure::new(
+        codes::api::WRONG_STATE,
+        format!("the project failed: {}", cause.unwrap_or_default()),
+    ))
 }

@@ -51,24 +51,24 @@ async fn mysql_or_mariadb(
     r: RequestFields<'_>,
     standby: &str,
 ) -> Result<Value, Status> {
-    let connection = |kind: DataSourceKind| {
+    let connection = |kind: &str| {
         database(r, kind).map(|connection| Connection {
             standby_host: standby.to_owned(),
             ..connection
         })
     };
-    let refusal = match create(api, r, connection(DataSourceKind::Mysql)?).await {
+    let refusal = match create(api, r, connection("mysql")?).await {
         Err(status) if status.code() == Code::InvalidArgument => status,
         created => return created,
     };
-    match create(api, r, connection(DataSourceKind::Mariadb)?).await {
+    match create(api, r, connection("mariadb")?).await {
         Err(status) if status.code() == Code::InvalidArgument => Err(refusal),
         created => created,
     }
 }
 
 pub(super) async fn oceanbase(api: &LocalApiClient, r: RequestFields<'_>) -> Result<Value, Status> {
-    create(api, r, database(r, DataSourceKind::Oceanbase)?).await
+    create(api, r, database(r, "oceanbase")?).await
 }
 
 pub(super) async fn tidb(api: &LocalApiClient, r: RequestFields<'_>) -> Result<Value, Status> {
@@ -89,7 +89,12 @@ pub(super) async fn kafka(api: &LocalApiClient, r: RequestFields<'_>) -> Result<
     create(api, r, kafka_connection(r)?).await
 }
 
-fn database(r: RequestFields<'_>, kind: DataSourceKind) -> Result<Connection, Status> {
+fn kind_named(name: &str) -> Result<DataSourceKind, Status> {
+    DataSourceKind::from_name(name).ok_or_else(|| invalid("no kind of data source fits"))
+}
+
+fn database(r: RequestFields<'_>, kind: &str) -> Result<Connection, Status> {
+    let kind = kind_named(kind)?;
     let mut user = r.required("username")?;
     for (sign, part) in [('@', r.text("tenant")), ('#', r.text("cluster"))] {
         if !part.is_empty() && !user.contains(sign) {
@@ -108,7 +113,7 @@ fn database(r: RequestFields<'_>, kind: DataSourceKind) -> Result<Connection, St
 }
 
 fn tidb_connection(r: RequestFields<'_>) -> Result<Connection, Status> {
-    let mut connection = database(r, DataSourceKind::Tidb)?;
+    let mut connection = database(r, "tidb")?;
     if !(r.text("kafkaId").is_empty() && r.text("kafkaTopic").is_empty()) {
         connection.changefeed_kafka = r.required("kafkaId")?;
         connection.changefeed_topic = r.required("kafkaTopic")?;
@@ -122,7 +127,7 @@ fn tidb_connection(r: RequestFields<'_>) -> Result<Connection, Status> {
 
 fn kafka_connection(r: RequestFields<'_>) -> Result<Connection, Status> {
     let mut connection = Connection {
-        kind: DataSourceKind::Kafka as i32,
+        kind: kind_named("kafka")? as i32,
         host: r.required("endpoint")?,
         port: 9092,
         tls: TlsMode::Disable as i32,

@@ -48,6 +48,10 @@ impl MetaState {
             let owning = record.public.as_ref().map(|project| self.owning(project));
             owning.is_some_and(|project| scope.covers(&project.owner, &project.department))
         });
+        seen.groups.retain(|_, record| {
+            let group = record.public.as_ref();
+            group.is_some_and(|group| scope.covers(&group.owner, &group.department))
+        });
         seen
     }
 

@@ -169,6 +169,11 @@ impl MetaState {
         Arc::make_mut(&mut self.operations.users).remove(name);
         self.revoke_keys(|key| key.user == name);
         // A later user of this name is somebody else.
+        for record in self.groups.values_mut() {
+            if record.public.as_ref().is_some_and(|group| group.owner == name) {
+                Arc::make_mut(record).public.get_or_insert_default().owner.clear();
+            }
+        }
         for record in self
             .projects
             .values_mut()
@@ -238,6 +243,10 @@ impl MetaState {
             );
         }
         let is_used = self.users().any(|user| user.department == name)
+            || self
+                .groups()
+                .flat_map(|r| &r.public)
+                .any(|group| group.department == name)
             || self
                 .projects()
                 .flat_map(|r| &r.public)

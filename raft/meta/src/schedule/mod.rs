@@ -9,6 +9,7 @@ mod policy;
 mod rebalance;
 mod reconcile;
 mod room;
+mod topology;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,7 @@ impl SchedulePolicy {
     ///
     /// 1. components leave nodes that are gone, drained, or cannot reach a database;
     /// 2. of every other project, the next step; where quotas leave no room for what captures or applies changes, a
-    ///    verification makes room;
+    ///    verification makes room; anti-entropy starts and stops with its links;
     /// 3. why components wait, where that changed;
     /// 4. if nothing else is due, one move to a better place.
     ///
@@ -53,9 +54,11 @@ impl SchedulePolicy {
                 commands.extend(plan.next_move(record));
             }
         }
+        commands.extend(state.link_retries(now_ms));
         let due = !commands.is_empty();
         // Who makes room is told to stop before another is told to start.
         commands.splice(0..0, plan.stops());
+        commands.extend(plan.anti_entropy());
         commands.extend(plan.waiting_changes());
         if !due {
             commands.extend(plan.rebalance());

@@ -111,7 +111,9 @@ impl<'a> SchedulerPass<'a> {
         kind: ComponentKind,
     ) -> Option<(&'a str, &'static str)> {
         let (id, side) = match kind {
-            ComponentKind::Store | ComponentKind::Switchover => (&record.source_id, "source"),
+            ComponentKind::Store | ComponentKind::Switchover | ComponentKind::AntiEntropy => {
+                (&record.source_id, "source")
+            }
             ComponentKind::Precheck
             | ComponentKind::SchemaMigration
             | ComponentKind::FullImport
@@ -382,7 +384,8 @@ fn uses(record: &ProjectRecord, kind: ComponentKind) -> impl Iterator<Item = &st
         | ComponentKind::SchemaMigration
         | ComponentKind::FullImport
         | ComponentKind::FullVerification
-        | ComponentKind::Switchover => (true, true),
+        | ComponentKind::Switchover
+        | ComponentKind::AntiEntropy => (true, true),
     };
     let source = source.then_some(record.source_id.as_str());
     let destination = destination.then_some(record.destination_id.as_str());

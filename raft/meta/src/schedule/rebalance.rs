@@ -25,6 +25,8 @@ fn cost(kind: ComponentKind) -> Option<u8> {
         ComponentKind::Store => Some(3),
         // Over soon, and begun anew when moved.
         ComponentKind::Precheck | ComponentKind::SchemaMigration | ComponentKind::Switchover => None,
+        // A table's scan would begin anew.
+        ComponentKind::AntiEntropy => None,
     }
 }
 

@@ -39,6 +39,7 @@ impl SchedulerPass<'_> {
                 cancelling(self, record, project).or_else(|| long_running(self, record, project, true))
             }
             ProjectState::Failed => cancelling(self, record, project)
+                .or_else(|| self.after_rewind(record))
                 .or_else(|| verifying_failed(self, record, project))
                 .or_else(|| copied_by_parent(self.state, project)),
             ProjectState::Releasing => record
@@ -74,7 +75,7 @@ impl SchedulerPass<'_> {
         }
     }
 
-    fn start(
+    pub(super) fn start(
         &mut self,
         record: &ProjectRecord,
         project: &Project,
@@ -139,6 +140,9 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
         return (!endless && !changes).then(|| project_to(project, ProjectState::Finished, None));
     };
     let kind = step.kind();
+    if plan.state.holds_link(record, kind) {
+        return None;
+    }
     if matches!(step.state(), StepState::Init | StepState::Failed) {
         return Some(step_to(
             project,
@@ -270,6 +274,9 @@ fn verified_again(project: &Project, now_ms: i64) -> Option<MetaCommand> {
 
 /// What a switchover wants next: its own moves, and the components that make them.
 fn switching(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+    if under_way(project).is_some() && plan.awaits_anti_entropy(record) {
+        return None;
+    }
     let moved = failed_component(record).and_then(|c| plan.after_failure(record, project, c));
     if moved.is_some() {
         return moved;

@@ -15,7 +15,7 @@ use oms_core::{
 };
 use oms_mysql::{
     MysqlCollator, MysqlSql,
-    connection::{Endpoint, Flavor, Side, TlsMode, failure, identity},
+    connection::{Endpoint, Flavor, Side, TlsMode, failure, identity, started_at},
     precheck::{check_replicas, run_source},
     replicas::{Standby, find_primary},
     sink::MysqlValueRules,
@@ -123,6 +123,10 @@ impl Database for MysqlFamilyDatabase {
         Box::pin(identity(&self.endpoint, self.member.flavor()))
             .await
             .map(Some)
+    }
+
+    async fn started_at(&self) -> Result<Option<i64>, Failure> {
+        Box::pin(started_at(&self.endpoint, self.member.flavor())).await
     }
 
     async fn best_capture(&self) -> Result<CaptureMethod, Failure> {
@@ -280,6 +284,13 @@ impl DestinationDatabase for MysqlFamilyDatabase {
 
     async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure> {
         Ok(Box::new(schema::MysqlSchemaSession::open(&self.endpoint).await?))
+    }
+
+    fn site(&self) -> Option<&dyn oms_connector::Site> {
+        match self.member.flavor() {
+            Flavor::TiDb => None,
+            Flavor::Mysql | Flavor::MariaDb | Flavor::OceanBase => Some(self),
+        }
     }
 
     fn rebuilder(&self, route: Arc<dyn Route>) -> Option<Arc<dyn TableRebuilder>> {

@@ -12,6 +12,7 @@ use oms_sql::quote_identifier;
 /// A client ends a script at its first error, so what only some servers accept comes last, oldest first.
 pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
     let (mut own, others) = privileges(flavor, request);
+    let moves_programs = request.switches_over || request.role == AccountRole::Site;
     let mut newer = NEWER_OCEANBASE_PRIVILEGES.to_vec();
     newer.retain(|(privilege, _)| flavor == Flavor::OceanBase && own.contains(privilege));
     own.retain(|privilege| newer.iter().all(|(other, _)| other != privilege));
@@ -30,10 +31,10 @@ pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
     for (privileges, scope) in others {
         statements.push(format!("{};", grant(privileges, scope)));
     }
-    if request.switches_over {
+    if moves_programs {
         statements.extend(for_stored_programs(flavor, &account));
     }
-    if request.switches_over && !newer.is_empty() {
+    if moves_programs && !newer.is_empty() {
         statements.push("-- A release that refuses one of these does not need it:".to_owned());
     }
     for (privilege, [first, second]) in newer {
@@ -59,8 +60,10 @@ fn privileges(
     request: &GrantRequest,
 ) -> (Vec<&'static str>, Vec<(&'static str, &'static str)>) {
     // Reverse replication exchanges the roles, and replicates DDL.
-    let (steps, switches) = (request.steps, request.switches_over);
-    let is_destination = request.role == AccountRole::Destination;
+    // So does a site of a group, which also gets the other sites' programs.
+    let is_site = request.role == AccountRole::Site;
+    let (steps, switches) = (request.steps, request.switches_over || is_site);
+    let is_destination = request.role != AccountRole::Source;
     let mut own = vec!["SELECT"];
     let mut others = Vec::new();
     if is_destination || switches {
@@ -106,6 +109,10 @@ fn privileges(
     }
     if switches {
         own.push("ALTER ROUTINE");
+    }
+    // Writes wait while a trigger is replaced.
+    if is_site && flavor != Flavor::OceanBase {
+        own.push("LOCK TABLES");
     }
     match flavor {
         Flavor::OceanBase => others.push(("SELECT", "`oceanbase`.*")),
@@ -208,6 +215,21 @@ mod tests {
         );
         let writer = grants(Flavor::Mysql, &request(AccountRole::Destination));
         assert!(writer[0].starts_with("GRANT SELECT, INSERT, UPDATE, DELETE, TRIGGER, EVENT ON"));
+    }
+
+    #[test]
+    fn a_site_reads_writes_and_replaces_triggers() {
+        let script = grants(Flavor::MariaDb, &request(AccountRole::Site)).join("\n");
+        for needed in [
+            "REPLICATION SLAVE",
+            "DELETE",
+            "TRIGGER",
+            "LOCK TABLES",
+            "SET USER",
+        ] {
+            assert!(script.contains(needed), "{needed}: {script}");
+        }
+        assert!(!script.contains("--set-read-only"), "{script}");
     }
 
     fn for_switchover(flavor: Flavor, database: &str) -> Vec<String> {

@@ -23,6 +23,7 @@ mod schema;
 mod schema_check;
 mod schema_drift;
 mod server;
+mod site;
 mod switchover;
 mod traits;
 mod write_freeze;

@@ -45,6 +45,7 @@ impl MysqlConnector {
                 shared_log: true,
                 ddl_replication: true,
                 executes_ddl: true,
+                logs_ddl_comments: true,
                 loop_prevention: LoopPrevention::LogMarker,
                 replica_lag: true,
                 write_freeze: true,

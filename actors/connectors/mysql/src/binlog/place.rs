@@ -46,6 +46,21 @@ pub async fn current_position(conn: &mut Conn, info: &ServerInfo) -> Result<Posi
     }))
 }
 
+/// [`current_position`] without GTIDs, for which MariaDB reads the whole file.
+///
+/// # Errors
+/// Those of [`current_position`].
+pub async fn log_end(conn: &mut Conn, info: &ServerInfo) -> Result<Position, Failure> {
+    let (file, offset, _) = status(conn).await?;
+    Ok(Position::from(BinlogPosition {
+        server: info.server.clone(),
+        file,
+        offset,
+        gtid: GtidState::None,
+        proof: ContinuityProof::default(),
+    }))
+}
+
 /// How long transactions that are in the log may take to be committed.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Between two looks at them.

@@ -36,6 +36,20 @@ impl Catalog<'_> {
     /// # Errors
     /// `OMS-SCHEMA-0004` for a key that the definition does not show.
     pub async fn load_cascades(&mut self, tables: &mut [TableSchema]) -> Result<(), Failure> {
+        self.load_foreign_keys(tables).await?;
+        for table in tables {
+            table
+                .cascades
+                .retain(|key| key.on_delete.or(key.on_update).is_some());
+        }
+        Ok(())
+    }
+
+    /// Like [`Catalog::load_cascades`], with the keys that have no action.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn load_foreign_keys(&mut self, tables: &mut [TableSchema]) -> Result<(), Failure> {
         let mut keys = self.referring_columns(tables).await?;
         for table in tables {
             let Some(keys) = keys.remove(&table.name) else {
@@ -53,9 +67,7 @@ impl Catalog<'_> {
                     return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, detail));
                 };
                 (key.on_delete, key.on_update) = (action(&words, "DELETE"), action(&words, "UPDATE"));
-                if key.on_delete.or(key.on_update).is_some() {
-                    table.cascades.push(key);
-                }
+                table.cascades.push(key);
             }
         }
         Ok(())

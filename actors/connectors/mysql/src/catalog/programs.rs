@@ -9,6 +9,18 @@ use crate::connection::{Side, failure};
 /// A trigger whose body begins so does nothing in the sessions that omsnode writes with: they set the variable.
 pub const TRIGGER_GUARD: &str = "IF @omsnode_writes IS NULL THEN ";
 
+/// Whether the `action_statement` of a trigger begins with the guard. OceanBase shows the trigger's header there, too.
+fn is_guarded(action: &str) -> bool {
+    let Some((header, _)) = action.split_once(TRIGGER_GUARD) else {
+        return false;
+    };
+    let words: Vec<String> = header.split_whitespace().map(str::to_lowercase).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let body = words.windows(2).position(|pair| pair == ["each", "row"]);
+    let between = body.and_then(|at| words.get(at + 2..));
+    header.is_empty() || matches!(between, Some([] | ["follows" | "precedes", _]))
+}
+
 /// A trigger, stored procedure, stored function or event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredProgram {
@@ -61,7 +73,7 @@ impl Catalog<'_> {
         let query = "SELECT trigger_name AS a, action_statement AS b FROM information_schema.triggers \
                      WHERE trigger_schema = ?";
         let rows = self.rows_if_any(query, database).await?;
-        let guarded = rows.iter().filter(|row| text(row, 1).starts_with(TRIGGER_GUARD));
+        let guarded = rows.iter().filter(|row| is_guarded(&text(row, 1)));
         Ok(guarded.map(|row| text(row, 0)).collect())
     }
 
@@ -164,5 +176,23 @@ impl Catalog<'_> {
             .collect();
         programs.sort_by(|a, b| (&a.kind, &a.name).cmp(&(&b.kind, &b.name)));
         Ok(programs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_guard_at_the_start_of_the_body_counts() {
+        let guarded = |before: &str| is_guarded(&format!("{before}{TRIGGER_GUARD}DO 1; END IF"));
+        assert!(guarded(""));
+        assert!(guarded("trigger x before insert on t for each row  "));
+        assert!(guarded(
+            "TRIGGER `z` BEFORE INSERT ON `t` FOR EACH ROW FOLLOWS `y` "
+        ));
+        assert!(!guarded("BEGIN DO 2; "));
+        assert!(!guarded("TRIGGER x BEFORE INSERT ON t FOR EACH ROW BEGIN DO 2; "));
+        assert!(!is_guarded("DO 1"));
     }
 }

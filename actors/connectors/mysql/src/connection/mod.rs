@@ -8,6 +8,7 @@ mod open;
 mod reach;
 mod server_info;
 mod session;
+mod start_time;
 
 pub use crate::wire::tls_configuration;
 pub use endpoint::{Endpoint, Side, TlsMode};
@@ -20,3 +21,4 @@ pub(crate) use reach::{lost, unless_lost};
 pub(crate) use server_info::variables;
 pub use server_info::{Flavor, ServerInfo};
 pub(crate) use session::{DESTINATION_LOCK_WAITS, is_missing_setting, optional_settings, required_settings};
+pub use start_time::started_at;

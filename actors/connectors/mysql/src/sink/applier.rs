@@ -9,7 +9,7 @@ use super::{
     batch::{self, BatchStep, RowUpdate},
     block, cascade, collision,
     fence::{Fence, TransactionPrelude},
-    invalid_dates,
+    guarded, invalid_dates,
     journal::Journal,
     lookup_index::LookupIndexer,
     non_transactional::NonTransactionalWriter,
@@ -226,15 +226,26 @@ impl MysqlApplier {
     }
 
     async fn write_transactional(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        if has_actions(ops) {
-            if self.resolver.is_some() || self.journal.is_some() {
-                return Err(impossible(
-                    "the action of a foreign key where both ends are written",
-                ));
-            }
-            let written = cascade::write(&mut self.session, &self.plans, ops).await;
-            return written.map_err(|failure| explained(&self.plans, failure));
+        if self.journal.is_none() || !has_actions(ops) {
+            return self.write_and_note(ops).await;
         }
+        // The journal lists rows in the order of their changes, so each action goes alone.
+        let runs: Vec<&[RowOp]> = ops.chunk_by(|a, b| !a.cascades && !b.cascades).collect();
+        for run in runs {
+            let Some(action) = run.first().filter(|op| op.cascades) else {
+                self.write_and_note(run).await?;
+                continue;
+            };
+            let (session, plans, journal) = (&mut self.session, &*self.plans, self.journal.as_mut());
+            match &mut self.resolver {
+                Some(resolver) => Box::pin(resolver.write_action(session, plans, action, journal)).await?,
+                None => Box::pin(cascade::write(session, plans, run, RowMatching::Key, journal)).await?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn write_and_note(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         let Some(resolver) = &mut self.resolver else {
             execute(&mut self.session, &self.plans, ops, None, RowMatching::Key).await?;
             return self.note(ops).await;
@@ -271,6 +282,15 @@ pub(crate) async fn execute(
     opening: Option<TransactionPrelude>,
     matching: RowMatching,
 ) -> Result<(), Failure> {
+    if has_actions(ops) {
+        if opening.is_some() {
+            return Err(impossible(
+                "the action of a foreign key before its transaction has begun",
+            ));
+        }
+        let written = Box::pin(cascade::write(session, plans, ops, matching, None)).await;
+        return written.map_err(|failure| explained(plans, failure));
+    }
     let mut packet = StatementPacket::new(session, opening);
     let written = match add_all(session, &mut packet, plans, ops, matching).await {
         Ok(()) => packet.send(session).await,
@@ -319,7 +339,7 @@ pub(super) async fn add_all(
             match matching {
                 _ if count > 1 => execute_repeated(session, packet, plan, step, count).await?,
                 RowMatching::Key => execute_step(session, packet, plan, step).await?,
-                RowMatching::WholeRow => execute_guarded(session, packet, plan, step).await?,
+                RowMatching::WholeRow => guarded::add(session, packet, plan, step).await?,
             }
             collision::add(session, packet, plan, after).await?;
         }
@@ -327,7 +347,7 @@ pub(super) async fn add_all(
     Ok(())
 }
 
-fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> StatementOrigin {
+pub(super) fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> StatementOrigin {
     StatementOrigin {
         what,
         table: plan.name.to_string(),
@@ -336,7 +356,7 @@ fn origin(plan: &TablePlan, what: &'static str, first: usize, last: usize) -> St
     }
 }
 
-async fn execute_step(
+pub(super) async fn execute_step(
     session: &mut Session,
     packet: &mut impl StatementQueue,
     plan: &TablePlan,
@@ -437,56 +457,8 @@ async fn execute_repeated(
         .await
 }
 
-/// As [`execute_step`], but a row is changed and deleted only if it is as it was before.
-async fn execute_guarded(
-    session: &mut Session,
-    packet: &mut impl StatementQueue,
-    plan: &TablePlan,
-    step: BatchStep,
-) -> Result<(), Failure> {
-    let mut one = async |what, at, mut made: statement::Statement, before: &Row| {
-        made.sql.extend_from_slice(b" AND ");
-        statement::whole_row(&mut made.sql, plan, before)?;
-        packet
-            .add(
-                session,
-                made,
-                ExpectedOutcome::Rows(1),
-                origin(plan, what, at, at),
-            )
-            .await
-    };
-    match step {
-        BatchStep::Updates(changes) => {
-            for RowUpdate { at, before, after } in &changes {
-                one("update", *at, statement::update(plan, before, after)?, before).await?;
-            }
-            Ok(())
-        }
-        BatchStep::Update {
-            at, before, after, ..
-        } => one("update", at, statement::update(plan, &before, &after)?, &before).await,
-        BatchStep::Delete { rows, .. } => {
-            let (there, absent): (Vec<_>, Vec<_>) = rows.into_iter().partition(|r| r.2);
-            for (at, before, _) in &there {
-                let made = statement::delete_keys(plan, std::iter::once(before), false)?;
-                one("delete", *at, made, before).await?;
-            }
-            if absent.is_empty() {
-                return Ok(());
-            }
-            let absent = BatchStep::Delete {
-                rows: absent,
-                strict: true,
-            };
-            execute_step(session, packet, plan, absent).await
-        }
-        other => execute_step(session, packet, plan, other).await,
-    }
-}
-
 /// Most sets of columns by which updates are put together; rows with further sets are changed one by one.
-const MOST_SETS: usize = 64;
+pub(super) const MOST_SETS: usize = 64;
 
 /// Updates that commute: those that change the same columns go together.
 async fn updates(
@@ -579,7 +551,7 @@ fn filled<T>(items: &[T], length: Option<usize>) -> impl Iterator<Item = &T> + C
     items.iter().chain(items.last().into_iter().cycle().take(missing))
 }
 
-fn span(indexes: impl Iterator<Item = usize> + Clone) -> (usize, usize) {
+pub(super) fn span(indexes: impl Iterator<Item = usize> + Clone) -> (usize, usize) {
     (
         indexes.clone().min().unwrap_or_default(),
         indexes.max().unwrap_or_default(),

@@ -14,6 +14,7 @@ use oms_core::{
 use super::{
     applier::MysqlApplier,
     chunk_writer::MysqlChunkWriter,
+    corrector::MysqlCorrector,
     definer::MysqlDefiner,
     fence::{self, COMPONENT_ROW, ClaimHolder, FIRST_WRITER, Fence},
     journal::{self, Journal},
@@ -23,8 +24,9 @@ use super::{
     plan::TablePlans,
     receipt,
     record::MysqlRecordWriter,
-    resolver::{self, ConflictResolver},
+    resolver::ConflictResolver,
     session::{Session, SinkContext, SqlError, impossible},
+    table_rule,
 };
 use crate::connection::ServerInfo;
 
@@ -56,9 +58,9 @@ pub(crate) async fn take(
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<MysqlClaim, Failure> {
-    let plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
-    if let Some(rule) = &options.conflicts {
-        resolver::check(&plans, rule)?;
+    let mut plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
+    if let Some(rules) = &options.conflicts {
+        table_rule::assign(&mut plans, &options.tables, rules, shared.journals)?;
     }
     if shared.journals {
         journal::check(&plans)?;
@@ -268,8 +270,8 @@ impl Claim for MysqlClaim {
         }
         let mut session = self.session().await?;
         let fence = Fence::open(&mut session, &self.holder, i64::from(lane.0)).await?;
-        let rule = self.options.conflicts.clone();
-        let resolver = rule.map(|rule| ConflictResolver::new(rule, self.holder.clone(), lane));
+        let rules = self.options.conflicts.as_ref();
+        let resolver = rules.map(|rules| ConflictResolver::new(rules, self.holder.clone(), lane));
         let keeps = || Journal::new(&self.shared.meta, &self.holder.component);
         let journal = self.shared.journals.then(keeps);
         let mut non_transactional = None;
@@ -314,6 +316,16 @@ impl Claim for MysqlClaim {
             self.server.clone(),
             self.holder.clone(),
             WriterRows::take(&self.writers),
+        )))
+    }
+
+    fn corrector(&self) -> Result<Box<dyn oms_core::RowCorrector>, Failure> {
+        Ok(Box::new(MysqlCorrector::new(
+            self.shared.clone(),
+            self.server.clone(),
+            self.holder.clone(),
+            self.options.tables.clone(),
+            self.plans.clone(),
         )))
     }
 

@@ -203,6 +203,44 @@ impl Part {
     }
 }
 
+/// The condition for the rows that share this one's value of a unique key of the destination. `None` for a key on an expression.
+///
+/// # Errors
+/// `OMS-DST-0008`.
+pub(super) fn same_value(
+    pair: &TablePair,
+    plan: &TablePlan,
+    key: &Key,
+    server: &ServerInfo,
+    row: &Row,
+) -> Result<Option<Vec<u8>>, Failure> {
+    let mut sql = Vec::new();
+    for part in &key.parts {
+        let to = part.column.and_then(|at| pair.destination.columns.get(at));
+        let paired = to.and_then(|to| {
+            let index = pair.source.column_index(&to.name)?;
+            Some((index, pair.source.columns.get(index)?, to))
+        });
+        let Some((index, from, to)) = paired else {
+            return Ok(None);
+        };
+        if row.get(index).is_null() {
+            return Ok(Some(b"FALSE".to_vec()));
+        }
+        if !sql.is_empty() {
+            sql.extend_from_slice(b" AND ");
+        }
+        let part = Part {
+            column: ColumnPlan::new(&plan.name, index, from, to, server, true)?,
+            prefix: part.prefix,
+            finer: None,
+        };
+        part.equal(&mut sql, row)
+            .map_err(|reason| statement::unfit(plan, &part.column, reason))?;
+    }
+    Ok(Some(sql))
+}
+
 /// Appends the condition for rows that the destination takes for this one and the source does not.
 fn colliding(sql: &mut Vec<u8>, parts: &[Part], row: &Row) -> Result<(), UnfitValue> {
     for part in parts {

@@ -84,6 +84,15 @@ impl Connection {
         }
     }
 
+    /// The rows of one query in the binary protocol, which only the driver reads.
+    pub(super) async fn binary_rows(&mut self, sql: &[u8]) -> Result<Vec<Row>, Error> {
+        let Self::Driver(conn) = self else {
+            return Err(Error::Other("this connection reads no binary rows".into()));
+        };
+        let prepared = conn.prep(Cow::Borrowed(sql)).await?;
+        conn.exec(&prepared, Params::Empty).await
+    }
+
     /// Executes one statement with long values for its parameters.
     pub(super) async fn execute(&mut self, sql: &[u8], values: &[Bytes]) -> Result<StatementOutcome, Error> {
         let conn = match self {

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ApplyCheckpoint, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, PressureGauge, ProjectId,
-    RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
+    ApplyCheckpoint, CONFLICTS, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, PressureGauge,
+    ProjectId, RecordReader, RowConflict, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
 };
 
 use super::{
@@ -16,6 +16,7 @@ use super::{
     literal, lookup_index,
     meta::MetaTables,
     record::MysqlRecordReader,
+    restore,
     session::{Session, SinkContext},
 };
 use crate::{
@@ -157,6 +158,33 @@ impl MysqlSink {
     }
 }
 
+/// Removes a component's hidden rows. `records` is appended to the condition for its records.
+async fn forget(shared: &Arc<SinkContext>, component: &ComponentId, records: &str) -> Result<(), Failure> {
+    let mut session = Session::open(shared).await?;
+    let component = fence::component_literal(component);
+    let meta = &shared.meta;
+    // The fences first: what is removed behind them stays removed.
+    let unless_ended = format!(" AND (lane<>{} OR epoch<>{})", fence::COMPONENT_ROW, Epoch::ENDED);
+    for (table, condition) in [
+        (meta.fence(), unless_ended.as_str()),
+        (meta.receipt(), ""),
+        (meta.record(), records),
+        (meta.journal(), ""),
+    ] {
+        let sql = format!("DELETE FROM {table} WHERE component={component}{condition} LIMIT {FORGET_ROWS}");
+        loop {
+            match session.run(sql.as_bytes()).await {
+                // Nothing was ever written here.
+                Err(error) if matches!(error.number, Some(1146 | 1049)) => break,
+                Err(error) => return Err(error.into()),
+                Ok(outcome) if outcome.affected < FORGET_ROWS => break,
+                Ok(_) => {}
+            }
+        }
+    }
+    Ok(())
+}
+
 #[async_trait]
 impl Sink for MysqlSink {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure> {
@@ -169,6 +197,20 @@ impl Sink for MysqlSink {
             self.shared.dialect.accept(&server)?;
             Catalog::new(&mut conn, server.flavor, Side::Destination)
                 .find_tables(names)
+                .await
+        };
+        connection::unless_lost(&self.shared.endpoint, Side::Destination, asked).await
+    }
+
+    async fn load_foreign_keys(&self, tables: &mut [TableSchema]) -> Result<(), Failure> {
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let mut conn = connection::connect(&self.shared.endpoint, Side::Destination).await?;
+        let asked = async {
+            let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
+            Catalog::new(&mut conn, server.flavor, Side::Destination)
+                .load_foreign_keys(tables)
                 .await
         };
         connection::unless_lost(&self.shared.endpoint, Side::Destination, asked).await
@@ -218,6 +260,10 @@ impl Sink for MysqlSink {
         )))
     }
 
+    async fn restore(&self, conflict: &RowConflict, counters: &[String]) -> Result<(), Failure> {
+        restore::write(&mut Session::open(&self.shared).await?, conflict, counters).await
+    }
+
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         Some(Box::new(MysqlGauge::new(self.shared.clone())))
     }
@@ -227,30 +273,12 @@ impl Sink for MysqlSink {
     }
 
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure> {
-        let mut session = Session::open(&self.shared).await?;
-        let component = fence::component_literal(component);
-        let meta = &self.shared.meta;
-        // The fences first: what is removed behind them stays removed.
-        let unless_ended = format!(" AND (lane<>{} OR epoch<>{})", fence::COMPONENT_ROW, Epoch::ENDED);
-        for (table, condition) in [
-            (meta.fence(), unless_ended.as_str()),
-            (meta.receipt(), ""),
-            (meta.record(), ""),
-            (meta.journal(), ""),
-        ] {
-            let sql =
-                format!("DELETE FROM {table} WHERE component={component}{condition} LIMIT {FORGET_ROWS}");
-            loop {
-                match session.run(sql.as_bytes()).await {
-                    // Nothing was ever written here.
-                    Err(error) if matches!(error.number, Some(1146 | 1049)) => break,
-                    Err(error) => return Err(error.into()),
-                    Ok(outcome) if outcome.affected < FORGET_ROWS => break,
-                    Ok(_) => {}
-                }
-            }
-        }
-        Ok(())
+        forget(&self.shared, component, "").await
+    }
+
+    async fn forget_except_conflicts(&self, component: &ComponentId) -> Result<(), Failure> {
+        let records = format!(" AND list_name<>'{CONFLICTS}'");
+        forget(&self.shared, component, &records).await
     }
 
     fn keeps(&self, component: &ComponentId) -> String {

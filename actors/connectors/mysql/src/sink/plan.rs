@@ -16,6 +16,8 @@ use super::{
     invalid_dates::DateColumns,
     literal, load,
     lookup_index::LookupIndex,
+    redefined::FilledColumns,
+    table_rule::TableRule,
 };
 use crate::connection::ServerInfo;
 
@@ -59,6 +61,9 @@ pub(crate) struct TablePlan {
     /// Of a table without a key.
     pub(crate) lookup: LookupIndex,
     pub(crate) dates: DateColumns,
+    /// Used only by a claim with conflict rules.
+    pub(crate) conflicts: TableRule,
+    pub(crate) filled: FilledColumns,
 }
 
 /// A written column.
@@ -83,6 +88,8 @@ pub(crate) struct ColumnPlan {
     pub(crate) exact_json_doubles: bool,
     /// All literals of its values are of one type, so that a CASE over them is of that type too.
     pub(crate) uniform: bool,
+    /// As [`TablePair::is_redefinable`].
+    pub(crate) is_redefinable: bool,
 }
 
 /// The way a column's text is encoded for the server.
@@ -127,6 +134,11 @@ impl TablePlan {
                 negative_zero,
             )?);
         }
+        for column in columns.iter_mut().filter(|_| pair.is_redefinable) {
+            column.is_redefinable = true;
+            // A CASE would assign members by their numbers.
+            column.uniform &= column.members.is_none();
+        }
         if let Some(key) = &pair.key
             && (key.is_empty() || key.iter().any(|i| *i >= columns.len()))
         {
@@ -163,7 +175,7 @@ impl TablePlan {
                 None => keeps_order = true,
             }
         }
-        let load = load::statement(pair, &target, &columns);
+        let load = load::statement(pair, &target, &columns).filter(|_| !pair.is_redefinable);
         let key_plans = || pair.key.iter().flatten().filter_map(|i| columns.get(*i));
         Ok(Self {
             name,
@@ -176,7 +188,9 @@ impl TablePlan {
             bulk: load.as_ref().and_then(|_| BulkInsert::new(&target, &columns)),
             load,
             lookup: LookupIndex::default(),
+            filled: FilledColumns::of(pair),
             dates: DateColumns::new(&columns, server.flavor),
+            conflicts: TableRule::default(),
             target,
             columns,
             key: pair.key.clone(),
@@ -298,6 +312,7 @@ impl ColumnPlan {
             name,
             members: member_numbers(&from.ty, &to.ty),
             uniform: is_uniform(&to.ty, &text),
+            is_redefinable: false,
             from: from.ty.clone(),
             to: to.ty.clone(),
             text,
@@ -433,6 +448,10 @@ impl TablePlans {
     /// All of them.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &TablePlan> {
         self.tables.iter()
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut TablePlan> {
+        self.tables.iter_mut()
     }
 
     pub(crate) fn get(&self, table: u32) -> Result<&TablePlan, Failure> {

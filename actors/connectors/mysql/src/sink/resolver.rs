@@ -1,116 +1,114 @@
-//! Resolves conflicts: changes to rows that other writers have changed too. Why both ends converge is explained in
-//! `node/docs/design/conflicts.md`.
+//! Resolves conflicts: changes to rows that other writers have changed too. The decisions are described in
+//! `node/docs/design/conflict-decisions.md`.
 
 use std::{
-    cmp::Ordering,
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
 use oms_core::{
-    ApplyMode, CONFLICTS, ChangeKind, ColumnType, ConflictDecision, ConflictRule, Failure, LaneId, Row,
-    RowConflict, RowMatch, RowOp, codes,
+    ApplyMode, ChangeKind, ConflictCause, ConflictDecision, ConflictRule, ConflictRules, Failure, LaneId,
+    Row, RowConflict, RowOp, codes,
 };
 
 use super::{
     applier::{RowMatching, execute},
-    batch,
+    batch, cascade, collision,
+    conflict_log::{ConflictLog, cells, no_single_row},
+    counter,
     fence::ClaimHolder,
-    literal,
+    invalid_dates,
+    journal::Journal,
     plan::{ColumnPlan, TablePlan, TablePlans},
+    row_comparison::{self, LockedRow},
     session::{Session, impossible},
     statement::{self, InsertKind, Statement},
-    value,
+    table_rule::changes,
 };
-
-/// Decisions that are kept of a component, and after how many of a lane older ones are removed.
-const KEPT: u64 = 100_000;
-const TIDY_AFTER: u64 = 1_000;
-/// Longest value of a row that is kept with a decision, in bytes.
-const LONGEST_KEPT: usize = 1 << 20;
 
 const BEGIN: &[u8] = b"SAVEPOINT omsnode_conflict";
 const UNDO: &[u8] = b"ROLLBACK TO SAVEPOINT omsnode_conflict";
 
-/// Refuses tables of whose rows it could not be told whether others changed them.
-///
-/// # Errors
-/// `OMS-APPLY-0014`, naming all of them.
-pub(crate) fn check(plans: &TablePlans, rule: &ConflictRule) -> Result<(), Failure> {
-    let problems: Vec<String> = plans.iter().filter_map(|plan| problem(plan, rule)).collect();
-    if problems.is_empty() {
-        return Ok(());
-    }
-    let words = format!("conflicts cannot be told or decided: {}", problems.join("; "));
-    Err(Failure::new(codes::apply::CONFLICT, words))
-}
-
-fn problem(plan: &TablePlan, rule: &ConflictRule) -> Option<String> {
-    let name = &plan.name;
-    if plan.key.is_none() {
-        return Some(format!("{name} has no primary key and no other unique one"));
-    }
-    let is_json = |ty: &ColumnType| matches!(ty, ColumnType::Json);
-    if let Some(column) = plan.columns.iter().find(|c| is_json(&c.from) != is_json(&c.to)) {
-        let label = &column.label;
-        return Some(format!(
-            "{name}.{label} is a JSON document at one end and text at the other, so equal values differ"
-        ));
-    }
-    let ConflictRule::Newest { column, .. } = rule else {
-        return None;
-    };
-    match plan.column(column) {
-        None => Some(format!("{name} has no column {column:?}")),
-        Some(found) if !is_ordered(&found.to) => Some(format!(
-            "{name}.{} is neither a number nor a timestamp: which value is newer is not known",
-            found.label
-        )),
-        Some(_) => None,
-    }
-}
-
-fn is_ordered(ty: &ColumnType) -> bool {
-    use ColumnType as T;
-    matches!(
-        ty,
-        T::Integer { .. } | T::Decimal { .. } | T::DateTime { .. } | T::Timestamp { .. }
-    )
-}
-
 /// Writes the changes of one apply worker where other writers may have changed the same rows.
 #[derive(Debug)]
 pub(crate) struct ConflictResolver {
-    rule: ConflictRule,
+    /// See [`ConflictRules::is_provisional`].
+    is_provisional: bool,
     holder: Arc<ClaimHolder>,
-    lane: LaneId,
-    /// The number of the last record, which only rises.
-    last: u64,
-    recorded: u64,
+    log: ConflictLog,
+    /// The last change was left out, and so are the actions of foreign keys that follow it, perhaps in the next call.
+    skips_actions: bool,
 }
 
-/// A row as it is at the destination, locked: compared with the change, and its columns with literals.
-type Present = (RowMatch, Vec<(String, String)>);
+/// The result of a change, apart from its counters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Written,
+    /// There was nothing to write.
+    Unneeded,
+    LeftOut,
+}
+
+/// The images of a change of one key.
+#[derive(Clone, Copy)]
+struct KeyChange<'r> {
+    before: Option<&'r Row>,
+    after: Option<&'r Row>,
+    /// A row that goes comes back like this, behind others that take its values of unique keys. That is decided as the one change
+    /// that it is.
+    back: Option<&'r Row>,
+}
+
+impl<'r> KeyChange<'r> {
+    fn new(before: Option<&'r Row>, after: Option<&'r Row>) -> Self {
+        Self {
+            before,
+            after,
+            back: None,
+        }
+    }
+
+    fn becomes(self) -> Option<&'r Row> {
+        self.after.or(self.back)
+    }
+
+    fn kind(self) -> ChangeKind {
+        match (self.before, self.becomes()) {
+            (None, _) => ChangeKind::Insert,
+            (_, None) => ChangeKind::Delete,
+            _ => ChangeKind::Update,
+        }
+    }
+
+    /// Whether it is an update that changes no written column but counters.
+    fn only_counts(self, plan: &TablePlan) -> bool {
+        self.before.zip(self.after).is_some_and(|(before, after)| {
+            let mut columns = plan.columns.iter();
+            columns.all(|c| plan.conflicts.is_counter(c) || !changes(c, before, after))
+        })
+    }
+}
 
 impl ConflictResolver {
-    pub(crate) fn new(rule: ConflictRule, holder: Arc<ClaimHolder>, lane: LaneId) -> Self {
+    pub(crate) fn new(rules: &ConflictRules, holder: Arc<ClaimHolder>, lane: LaneId) -> Self {
         Self {
-            rule,
+            is_provisional: rules.is_provisional,
+            log: ConflictLog::new(holder.clone(), lane),
             holder,
-            lane,
-            last: 0,
-            recorded: 0,
+            skips_actions: false,
         }
     }
 
     /// Writes changes in order and decides about those that meet a conflict. The transaction must have begun.
     ///
-    /// Changes are written in bulk. Where that finds a conflict they are halved until the change is found.
+    /// Changes are written in bulk. Where that finds a conflict they are undone and halved until the change is found, so each
+    /// takes effect once.
     ///
     /// Gives what was written instead; `None`: the changes as they are.
     ///
     /// # Errors
-    /// `OMS-APPLY-0014` where the rule does not decide, `-0002` for another row with the same value of a further unique key.
+    /// Unless decisions are provisional and the table's rule is not to stop: `OMS-APPLY-0014` where the rule does not decide, and
+    /// `-0002` for another row with the same value of a further unique key.
     pub(crate) async fn write(
         &mut self,
         session: &mut Session,
@@ -123,20 +121,22 @@ impl ConflictResolver {
         let mut decided: Vec<usize> = Vec::new();
         let mut waiting: Vec<&[RowOp]> = ops.chunk_by(|a, b| a.mode == b.mode).rev().collect();
         while let Some(part) = waiting.pop() {
-            if part.is_empty() {
+            let Some((first, rest)) = part.split_first() else {
+                continue;
+            };
+            if decided.contains(&at) || first.cascades && self.skips_actions {
+                written.get_or_insert_with(|| ops.get(..at).unwrap_or_default().to_vec());
+                at += 1;
+                waiting.push(rest);
                 continue;
             }
+            self.skips_actions = false;
             if let Some(place) = decided.iter().find(|d| (at..at + part.len()).contains(*d)) {
-                let (first, from) = part.split_at(place - at);
-                if first.is_empty() {
-                    at += 1;
-                    waiting.extend(from.get(1..));
-                } else {
-                    waiting.extend([from, first]);
-                }
+                let (ahead, from) = part.split_at(place - at);
+                waiting.extend([from, ahead]);
                 continue;
             }
-            let is_safe = part.first().is_some_and(|op| op.mode != ApplyMode::Strict);
+            let is_safe = first.mode != ApplyMode::Strict;
             let done = if is_safe {
                 execute(session, plans, part, None, RowMatching::Key).await
             } else {
@@ -155,218 +155,302 @@ impl ConflictResolver {
                 return Err(failure);
             }
             session.run(UNDO).await?;
-            let [op] = part else {
-                let (first, second) = part.split_at(part.len() / 2);
-                waiting.extend([second, first]);
+            if !rest.is_empty() {
+                let (ahead, behind) = part.split_at(part.len() / 2);
+                waiting.extend([behind, ahead]);
                 continue;
-            };
+            }
             let written = written.get_or_insert_with(|| ops.get(..at).unwrap_or_default().to_vec());
             at += 1;
-            let later = ops.get(at..).unwrap_or_default();
-            if let Some(place) = self.change(session, plans, op, later, written).await? {
+            let (plan, later) = (plans.get(first.table)?, ops.get(at..).unwrap_or_default());
+            if first.cascades {
+                self.leave_action_out(session, plan, first, failure).await?;
+            } else if plan.key.is_none() {
+                Box::pin(self.leave_keyless_out(session, plan, first, failure)).await?;
+            } else if let Some(place) = Box::pin(self.change(session, plan, first, later, written)).await? {
                 decided.push(at + place);
             }
         }
         Ok(written)
     }
 
-    /// Decides about one change; `later`: those behind it in its transaction, of which one may be decided about with it.
-    async fn change(
+    /// As [`ConflictResolver::write`], for one action of a foreign key at a polled destination. The journal gets its rows.
+    pub(crate) async fn write_action(
         &mut self,
         session: &mut Session,
         plans: &TablePlans,
         op: &RowOp,
+        journal: Option<&mut Journal>,
+    ) -> Result<(), Failure> {
+        if self.skips_actions {
+            return Ok(());
+        }
+        // Only an update can meet a duplicate key.
+        let may_collide = op.after.is_some();
+        if may_collide {
+            session.run(BEGIN).await?;
+        }
+        let action = std::slice::from_ref(op);
+        match Box::pin(cascade::write(session, plans, action, RowMatching::Key, journal)).await {
+            Err(failure) if may_collide && failure.code() == codes::apply::ROW_EXISTS => {
+                session.run(UNDO).await?;
+                self.leave_action_out(session, plans.get(op.table)?, op, failure)
+                    .await
+            }
+            done => done,
+        }
+    }
+
+    /// Whether a change of the table that cannot be decided or written is an error.
+    fn stops(&self, plan: &TablePlan) -> bool {
+        !self.is_provisional || plan.conflicts.rule == ConflictRule::Stop
+    }
+
+    /// Records an action of a foreign key that would give children the unique values of other rows.
+    async fn leave_action_out(
+        &mut self,
+        session: &mut Session,
+        plan: &TablePlan,
+        op: &RowOp,
+        failure: Failure,
+    ) -> Result<(), Failure> {
+        let (Some(before), Some(after), false) = (&op.before, &op.after, self.stops(plan)) else {
+            return Err(failure);
+        };
+        let carried = |row: &Row| {
+            cells(
+                plan.columns.iter().filter(|c| !row.get(c.source).is_absent()),
+                row,
+            )
+        };
+        let mut lost = carried(after);
+        lost.push(no_single_row("all rows that a foreign key changed"));
+        let conflict = RowConflict {
+            at_us: now_us(),
+            table: plan.name.clone(),
+            change: ChangeKind::Update,
+            source_won: false,
+            key: carried(before),
+            lost: Some(lost),
+            kept: None,
+            cause: ConflictCause::UniqueKey,
+        };
+        self.record(session, &conflict).await
+    }
+
+    /// Records a change of a table without a key that finds no row, or meets a unique value. The before image stands for the key.
+    async fn leave_keyless_out(
+        &mut self,
+        session: &mut Session,
+        plan: &TablePlan,
+        op: &RowOp,
+        failure: Failure,
+    ) -> Result<(), Failure> {
+        let is_missing = failure.code() == codes::apply::ROW_MISSING;
+        if self.stops(plan) {
+            let words = format!("{}: a row without a key was changed at both ends", plan.name);
+            return Err(if is_missing {
+                Failure::new(codes::apply::CONFLICT, words)
+            } else {
+                failure
+            });
+        }
+        self.skips_actions = op.before.is_some();
+        let image = |row: &Row| cells(plan.columns.iter(), row);
+        let mut key = op.before.as_ref().map(image).unwrap_or_default();
+        key.push(no_single_row("the table has no key"));
+        let conflict = RowConflict {
+            at_us: now_us(),
+            table: plan.name.clone(),
+            change: KeyChange::new(op.before.as_ref(), op.after.as_ref()).kind(),
+            source_won: false,
+            key,
+            lost: op.after.as_ref().map(image),
+            kept: None,
+            cause: if is_missing {
+                ConflictCause::Row
+            } else {
+                ConflictCause::UniqueKey
+            },
+        };
+        self.record(session, &conflict).await
+    }
+
+    /// Decides about one change; `later`: those behind it in its transaction, of which one may be decided about with it.
+    async fn change(
+        &mut self,
+        session: &mut Session,
+        plan: &TablePlan,
+        op: &RowOp,
         later: &[RowOp],
         written: &mut Vec<RowOp>,
     ) -> Result<Option<usize>, Failure> {
-        let plan = plans.get(op.table)?;
-        let came = |after: &Row| one(op, None, Some(after));
-        let went = |before: &Row| one(op, Some(before), None);
-        match (&op.before, &op.after) {
+        let (before, after) = (op.before.as_ref(), op.after.as_ref());
+        let mut back = None;
+        let steps = match (before, after) {
             // Nothing that is written changed: there is nothing to decide.
-            (Some(before), Some(after)) if is_same(plan, before, after) => {}
+            (Some(old), Some(new)) if !plan.columns.iter().any(|c| changes(c, old, new)) => Vec::new(),
             // Two rows, each of which others may have changed.
-            (Some(before), Some(after)) if batch::moves(plan, before, after) => {
-                if self.row(session, plan, (Some(before), None), None).await? {
-                    written.push(went(before));
-                }
-                if self.row(session, plan, (None, Some(after)), None).await? {
-                    written.push(came(after));
-                }
+            (Some(old), Some(new)) if batch::moves(plan, old, new) => {
+                vec![KeyChange::new(before, None), KeyChange::new(None, after)]
             }
-            (before, Some(after)) => {
-                if self
-                    .row(session, plan, (before.as_ref(), Some(after)), None)
-                    .await?
-                {
-                    written.push(came(after));
-                }
+            // The insert of a table with counters adds them, so it is never decided with the delete.
+            (Some(old), None) if plan.conflicts.counters.is_empty() => {
+                back = comes_back(plan, op, old, later);
+                vec![KeyChange {
+                    before,
+                    after,
+                    back: back.map(|b| b.1),
+                }]
             }
-            (Some(before), None) => {
-                let back = comes_back(plan, op, before, later);
-                let images = (Some(before), None);
-                if self.row(session, plan, images, back.map(|b| b.1)).await? {
-                    written.push(went(before));
-                } else {
-                    return Ok(back.map(|b| b.0));
-                }
+            _ => vec![KeyChange::new(before, after)],
+        };
+        for step in steps {
+            let outcome = self.row(session, plan, step).await?;
+            // Children follow the row that they refer to, which is the one before the change.
+            self.skips_actions |= outcome == Outcome::LeftOut && step.before.is_some();
+            if outcome == Outcome::Written {
+                written.push(one(op, step.before.filter(|_| step.after.is_none()), step.after));
+                back = None;
             }
-            (None, None) => return Err(impossible("a change without rows")),
         }
-        Ok(None)
+        Ok(back.map(|b| b.0))
     }
 
-    /// Makes of one row what the change wants, or leaves it; whether it was written.
-    ///
-    /// `back`: a row that goes comes back like this, behind others that take its values of unique keys. That is decided about as the one
-    /// change that it is.
+    /// Makes of one row what the change wants, or leaves it, and records what is given up.
     async fn row(
         &mut self,
         session: &mut Session,
         plan: &TablePlan,
-        (before, after): (Option<&Row>, Option<&Row>),
-        back: Option<&Row>,
-    ) -> Result<bool, Failure> {
-        let Some(key) = after.or(before) else {
-            return Err(impossible("a change without rows"));
+        change: KeyChange<'_>,
+    ) -> Result<Outcome, Failure> {
+        let base = match (change.before, change.after) {
+            (Some(before), _) => before.clone(),
+            (None, Some(after)) => counter::cleared(plan, after)?,
+            (None, None) => return Err(impossible("a change without rows")),
         };
-        let becomes = after.or(back);
-        let found = self.look(session, plan, (before, becomes), key).await?;
-        let is_there = found.is_some();
-        let judged = found.as_ref().map(|f| f.0);
-        let source_won = match self.rule.judge(judged, before.is_some(), becomes.is_some()) {
-            ConflictDecision::Agreed => return Ok(false),
-            // Nobody touched this row: whatever stands in the way is another one.
-            ConflictDecision::Expected => {
-                return force(session, plan, is_there, key, after)
-                    .await
-                    .map(|()| true)
-                    .map_err(|f| f.context("a conflict of another unique key, which no rule decides"));
+        let images = (change.before, change.becomes());
+        let mut found = row_comparison::lock(session, plan, images, &base).await?;
+        let mut cause = ConflictCause::Row;
+        let decision = loop {
+            let decision = self.judge(plan, change, found.as_ref(), &base)?;
+            if !matches!(
+                decision,
+                ConflictDecision::Expected | ConflictDecision::SourceWins
+            ) {
+                break decision;
             }
-            ConflictDecision::SourceWins => true,
-            ConflictDecision::DestinationWins => false,
-            ConflictDecision::Undecided(why) => {
-                let words = format!("{}: a row was changed at both ends; {why}", plan.name);
-                return Err(Failure::new(codes::apply::CONFLICT, words));
+            let Err(failure) = force(session, plan, found.is_some(), &base, change.after).await else {
+                break decision;
+            };
+            if failure.code() != codes::apply::ROW_EXISTS {
+                return Err(failure);
             }
+            // An absent row is not locked: an application may have inserted it meanwhile.
+            if found.is_none() {
+                found = row_comparison::lock(session, plan, images, &base).await?;
+                if found.is_some() {
+                    continue;
+                }
+                if !plan.other_unique_keys {
+                    let words = format!("{}: a row was inserted and deleted meanwhile", plan.name);
+                    return Err(Failure::new(codes::dst::TRANSIENT, words));
+                }
+            }
+            if self.stops(plan) {
+                let key = statement::key_parts(plan, &base).join(", ");
+                let words = format!("another row has a unique value of the row with key {key}");
+                return Err(collision::explained(plan, failure).context(words));
+            }
+            cause = ConflictCause::UniqueKey;
+            break ConflictDecision::DestinationWins;
         };
-        if source_won && (is_there || after.is_some()) {
-            force(session, plan, is_there, key, after).await?;
+        let is_written = matches!(
+            decision,
+            ConflictDecision::Expected | ConflictDecision::SourceWins
+        );
+        if let (false, Some(row), Some(after)) = (is_written, &found, change.after)
+            && row.holds_sums
+            && !counter::changed(plan, &base, after).is_empty()
+        {
+            let adds = |c: &ColumnPlan| plan.conflicts.is_counter(c) && changes(c, &base, after);
+            let made = statement::set(plan, &base, after, &plan.conflicts.counters, adds)?;
+            write_one(session, plan, &made).await?;
         }
+        let loses_increments =
+            change.becomes().is_none() && found.as_ref().is_some_and(|row| !row.is_untouched);
+        match decision {
+            ConflictDecision::Agreed => return Ok(Outcome::Unneeded),
+            ConflictDecision::Expected if !loses_increments => return Ok(Outcome::Written),
+            _ => {}
+        }
+        let incoming = change.becomes().map(|row| cells(plan.columns.iter(), row));
+        let other = match (cause, change.after) {
+            (ConflictCause::UniqueKey, Some(row)) => row_comparison::colliding(session, plan, row).await?,
+            _ => None,
+        };
+        let local = other.or(found.map(|row| row.cells));
+        let (lost, kept) = if is_written {
+            (local, incoming)
+        } else {
+            (incoming, local)
+        };
         let conflict = RowConflict {
             at_us: now_us(),
             table: plan.name.clone(),
-            change: match (before, becomes) {
-                (None, _) => ChangeKind::Insert,
-                (_, None) => ChangeKind::Delete,
-                _ => ChangeKind::Update,
-            },
-            source_won,
-            key: cells(plan.key_plans(), key),
-            lost: match source_won {
-                true => found.map(|f| f.1),
-                false => becomes.map(|row| cells(plan.columns.iter(), row)),
-            },
+            change: change.kind(),
+            source_won: is_written,
+            key: cells(plan.key_plans(), &base),
+            lost,
+            kept,
+            cause,
         };
-        let component = &self.holder.component;
-        tracing::warn!(%component, table = %plan.name, source_won, "a row was changed at both ends");
         self.record(session, &conflict).await?;
-        Ok(source_won)
+        Ok(if is_written {
+            Outcome::Written
+        } else {
+            Outcome::LeftOut
+        })
     }
 
-    /// The row with this key, which stays locked.
-    async fn look(
+    /// The decision about the columns that are no counters; never `Undecided`.
+    fn judge(
         &self,
-        session: &mut Session,
         plan: &TablePlan,
-        (before, after): (Option<&Row>, Option<&Row>),
-        key: &Row,
-    ) -> Result<Option<Present>, Failure> {
-        let mut sql = b"SELECT ".to_vec();
-        for image in [before, after] {
-            match image {
-                Some(row) => statement::whole_row(&mut sql, plan, row)?,
-                None => sql.extend_from_slice(b"FALSE"),
+        change: KeyChange<'_>,
+        found: Option<&LockedRow>,
+        base: &Row,
+    ) -> Result<ConflictDecision, Failure> {
+        let rule = &plan.conflicts.rule;
+        let counts = !plan.conflicts.counters.is_empty() && change.kind() == ChangeKind::Update;
+        let decision = match found {
+            Some(row) if !row.holds_sums => {
+                ConflictDecision::Undecided("the sum of a counter is out of its column's range")
             }
-            sql.push(b',');
-        }
-        match (&self.rule, after) {
-            (ConflictRule::Newest { column, .. }, Some(row)) => {
-                let column = plan
-                    .column(column)
-                    .ok_or_else(|| impossible("the deciding column is gone"))?;
-                newer(&mut sql, plan, column, row)?;
+            Some(_) if change.only_counts(plan) => ConflictDecision::Agreed,
+            // The after image lacks this site's increments, so it does not bring the row back.
+            None if counts => ConflictDecision::Undecided("one end has deleted the row"),
+            _ => rule.judge(
+                found.map(|row| row.compared),
+                change.before.is_some(),
+                change.becomes().is_some(),
+            ),
+        };
+        match decision {
+            ConflictDecision::Undecided(why) if self.stops(plan) => {
+                let key = statement::key_parts(plan, base).join(", ");
+                let words = format!("{}: a row was changed at both ends (key {key}); {why}", plan.name);
+                Err(Failure::new(codes::apply::CONFLICT, words))
             }
-            _ => sql.extend_from_slice(b"FALSE,FALSE"),
+            ConflictDecision::Undecided(_) => Ok(ConflictDecision::DestinationWins),
+            decided => Ok(decided),
         }
-        for column in &plan.columns {
-            sql.push(b',');
-            shown(&mut sql, column);
-        }
-        sql.extend_from_slice(b" FROM ");
-        sql.extend_from_slice(&plan.target);
-        sql.extend_from_slice(b" WHERE ");
-        statement::condition(&mut sql, plan, key)?;
-        sql.extend_from_slice(b" FOR UPDATE");
-        let rows: Vec<mysql_async::Row> = session.rows(sql).await?;
-        let Some(row) = rows.first() else {
-            return Ok(None);
-        };
-        let flag = |at: usize| matches!(row.get_opt::<i64, _>(at), Some(Ok(n)) if n != 0);
-        let cell = |(at, column): (usize, &ColumnPlan)| {
-            let text = row.get_opt::<Vec<u8>, _>(4 + at).and_then(Result::ok);
-            let text = text.map_or_else(|| "NULL".into(), |t| String::from_utf8_lossy(&t).into_owned());
-            (column.label.clone(), text)
-        };
-        let compared = RowMatch {
-            as_before: flag(0),
-            as_after: flag(1),
-            newer: match (flag(2), flag(3)) {
-                (true, _) => Ordering::Greater,
-                (_, true) => Ordering::Equal,
-                _ => Ordering::Less,
-            },
-        };
-        Ok(Some((
-            compared,
-            plan.columns.iter().enumerate().map(cell).collect(),
-        )))
     }
 
-    /// Keeps a decision, as a part of the transaction.
     async fn record(&mut self, session: &mut Session, conflict: &RowConflict) -> Result<(), Failure> {
-        let content = serde_json::to_vec(conflict)
-            .map_err(|e| impossible("a decision about a conflict cannot be encoded").with_source(e))?;
-        self.last = conflict.number(self.lane, self.last);
-        let table = session.meta().record().to_owned();
-        let component = self.holder.component_literal();
-        let mut sql = format!(
-            "INSERT INTO {table} (component, list_name, item, epoch, content) \
-             VALUES ({component},'{CONFLICTS}',{},{},",
-            self.last, self.holder.epoch
-        )
-        .into_bytes();
-        literal::bytes(&mut sql, &content);
-        sql.push(b')');
-        session.run(&sql).await?;
-        self.recorded += 1;
-        if !self.recorded.is_multiple_of(TIDY_AFTER) {
-            return Ok(());
-        }
-        let list = format!("component={component} AND list_name='{CONFLICTS}'");
-        let newest_removed: Vec<(u64,)> = session
-            .rows(format!(
-                "SELECT item FROM {table} WHERE {list} ORDER BY item DESC LIMIT 1 OFFSET {KEPT}"
-            ))
-            .await?;
-        if let Some((item,)) = newest_removed.first() {
-            let sql = format!(
-                "DELETE FROM {table} WHERE {list} AND item<={item} ORDER BY item LIMIT {}",
-                2 * TIDY_AFTER
-            );
-            session.run(sql.as_bytes()).await?;
-        }
-        Ok(())
+        let (component, source_won) = (&self.holder.component, conflict.source_won);
+        tracing::warn!(%component, table = %conflict.table, source_won, "a row was changed at both ends");
+        self.log.record(session, conflict).await
     }
 }
 
@@ -380,12 +464,6 @@ fn one(op: &RowOp, before: Option<&Row>, after: Option<&Row>) -> RowOp {
         origin: None,
         cascades: false,
     }
-}
-
-/// Whether an update changes no column that is written.
-fn is_same(plan: &TablePlan, before: &Row, after: &Row) -> bool {
-    let mut columns = plan.columns.iter();
-    columns.all(|c| after.get(c.source).is_absent() || after.cell(c.source) == before.cell(c.source))
 }
 
 /// Where a row that was deleted comes back within the transaction, and what it is then.
@@ -409,25 +487,34 @@ fn now_us() -> u64 {
     u64::try_from(now.as_micros()).unwrap_or_default()
 }
 
-/// Makes the row what the source's change makes of it, whatever it is now.
+/// Makes the row what the source's change makes of it, whatever it is now. Counters of a row that is there are added from `base`.
 async fn force(
     session: &mut Session,
     plan: &TablePlan,
     is_there: bool,
-    key: &Row,
+    base: &Row,
     after: Option<&Row>,
 ) -> Result<(), Failure> {
-    super::invalid_dates::check(session, plan, Some(key), after).await?;
+    invalid_dates::check(session, plan, Some(base), after).await?;
     let made: Statement = match after {
-        Some(row) if is_there => statement::overwrite(plan, row)?,
+        Some(row) if is_there && plan.conflicts.counters.is_empty() => statement::overwrite(plan, row)?,
+        Some(row) if is_there => {
+            let assigns = |c: &ColumnPlan| !plan.conflicts.is_counter(c) || changes(c, base, row);
+            statement::set(plan, base, row, &plan.conflicts.counters, assigns)?
+        }
         Some(row) => {
             let rows = std::iter::once(row);
             statement::insert_rows(plan, InsertKind::Insert, rows, 1, usize::MAX)?.0
         }
-        None => statement::delete_keys(plan, std::iter::once(key), false)?,
+        None if is_there => statement::delete_keys(plan, std::iter::once(base), false)?,
+        None => return Ok(()),
     };
+    write_one(session, plan, &made).await
+}
+
+async fn write_one(session: &mut Session, plan: &TablePlan, made: &Statement) -> Result<(), Failure> {
     let outcome = session
-        .run_alone(&made)
+        .run_alone(made)
         .await
         .map_err(|e| e.failure.context(&plan.name))?;
     match outcome.affected {
@@ -437,85 +524,4 @@ async fn force(
             plan.name
         ))),
     }
-}
-
-/// Appends whether the row's value of a column is greater than the destination's, and whether it is equal. NULL is the least.
-fn newer(sql: &mut Vec<u8>, plan: &TablePlan, column: &ColumnPlan, row: &Row) -> Result<(), Failure> {
-    let mut value = Vec::new();
-    value::write(&mut value, column, row.get(column.source))
-        .map_err(|reason| statement::unfit(plan, column, reason))?;
-    let name = &column.name;
-    for part in [
-        b"IFNULL(",
-        name.as_slice(),
-        b"<",
-        &value,
-        b",",
-        name,
-        b" IS NULL AND ",
-        &value,
-        b" IS NOT NULL),",
-        name,
-        b"<=>",
-        &value,
-    ] {
-        sql.extend_from_slice(part);
-    }
-    Ok(())
-}
-
-/// Appends an expression that gives a column's value as a literal.
-fn shown(sql: &mut Vec<u8>, column: &ColumnPlan) {
-    use ColumnType as T;
-    let (before, after): (&[u8], &[u8]) = match column.to {
-        T::Binary { .. } | T::VarBinary { .. } | T::Blob { .. } | T::Geometry { .. } => {
-            (b"CONCAT('X''',HEX(", b"),'''')")
-        }
-        T::Integer { .. } | T::Decimal { .. } | T::Year => (b"CAST(", b" AS CHAR)"),
-        T::Bit { .. } => (b"CAST(", b"+0 AS CHAR)"),
-        // As it is printed a FLOAT has fewer digits than it holds.
-        T::Float | T::Double => (b"CAST(", b"*1e0 AS CHAR)"),
-        T::Json => (b"QUOTE(CAST(", b" AS CHAR))"),
-        _ => (b"QUOTE(", b")"),
-    };
-    let name = &column.name;
-    let longest = LONGEST_KEPT.to_string();
-    for part in [
-        b"IF(LENGTH(",
-        name.as_slice(),
-        b")>",
-        longest.as_bytes(),
-        b",CONCAT('(',LENGTH(",
-        name,
-        b"),' bytes)'),",
-        before,
-        name,
-        after,
-        b")",
-    ] {
-        sql.extend_from_slice(part);
-    }
-}
-
-/// Columns with their values in a row of the source, as literals of the destination.
-fn cells<'p>(columns: impl Iterator<Item = &'p ColumnPlan>, row: &Row) -> Vec<(String, String)> {
-    columns
-        .map(|column| {
-            let size = row.cell(column.source).len();
-            let mut text = Vec::new();
-            let written = match size > LONGEST_KEPT {
-                true => Ok(false),
-                false => value::write(&mut text, column, row.get(column.source)),
-            };
-            let text = match written {
-                Ok(_) if !text.is_empty() => String::from_utf8(text).unwrap_or_else(|e| {
-                    let mut hex = Vec::new();
-                    literal::hexadecimal(&mut hex, e.as_bytes());
-                    String::from_utf8_lossy(&hex).into_owned()
-                }),
-                _ => format!("({size} bytes)"),
-            };
-            (column.label.clone(), text)
-        })
-        .collect()
 }

@@ -300,7 +300,15 @@ impl Session {
     /// adjustment is refused as in strict mode.
     async fn run_relaxed(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
         self.run(RELAXED.as_bytes()).await?;
-        let outcome = self.run_statement(statement).await?;
+        let outcome = self.run_statement(statement).await;
+        // A session goes on after a duplicate key.
+        if outcome
+            .as_ref()
+            .is_err_and(|e| e.failure.code() == codes::apply::ROW_EXISTS)
+        {
+            self.run(STRICT.as_bytes()).await?;
+        }
+        let outcome = outcome?;
         if outcome.warnings > 0 {
             for (_, number, _) in self.warnings().await? {
                 if number != 1265 && ALTERED.contains(&number) {
@@ -350,6 +358,12 @@ impl Session {
                 number: None,
                 failure: impossible("a row of an unexpected form"),
             })
+    }
+
+    /// The rows of a query in the binary protocol. Not for a session of [`Session::open_for_bulk`].
+    pub(crate) async fn binary_rows(&mut self, sql: &[u8]) -> Result<Vec<mysql_async::Row>, SqlError> {
+        let rows = unless_lost(&self.shared.endpoint, self.conn.binary_rows(sql)).await?;
+        rows.map_err(|e| self.error(e, 0))
     }
 
     /// Numbers of sessions, from a query of the server's list of them.

@@ -5,7 +5,7 @@ use oms_core::{ColumnType, Failure, Row, Value, codes};
 
 use super::{
     batch::RowUpdate,
-    literal,
+    counter, literal,
     plan::{ColumnPlan, TablePlan},
     value::{self, UnfitValue},
 };
@@ -65,19 +65,23 @@ pub(crate) fn unfit(plan: &TablePlan, column: &ColumnPlan, reason: UnfitValue) -
     .about_column(&column.label)
 }
 
-/// [`unfit`], with the row's key as far as it consists of integers and UUIDs: errors are logged, and other keys may be personal.
-pub(super) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: UnfitValue) -> Failure {
-    let failure = unfit(plan, column, reason);
+/// A row's key for messages, as far as it consists of integers and UUIDs: errors are logged, and other keys may be personal.
+pub(super) fn key_parts(plan: &TablePlan, row: &Row) -> Vec<String> {
     let is_uuid = |text: &[u8]| text.len() == 36 && text.iter().all(|b| b.is_ascii_hexdigit() || *b == b'-');
-    let key: Vec<String> = plan
-        .key_plans()
+    plan.key_plans()
         .map(|part| match row.get(part.source) {
             Value::Int(number) => format!("{} = {number}", part.label),
             Value::UInt(number) => format!("{} = {number}", part.label),
             Value::Text(text) if is_uuid(text) => format!("{} = {}", part.label, text.escape_ascii()),
             _ => format!("{} = …", part.label),
         })
-        .collect();
+        .collect()
+}
+
+/// [`unfit`], with the row's [`key_parts`].
+pub(super) fn unfit_in(plan: &TablePlan, row: &Row, column: &ColumnPlan, reason: UnfitValue) -> Failure {
+    let failure = unfit(plan, column, reason);
+    let key = key_parts(plan, row);
     match key.is_empty() {
         true => failure,
         false => Failure::new(
@@ -115,6 +119,7 @@ impl RowsStatement {
             }
             sql.extend_from_slice(&column.name);
         }
+        sql.extend_from_slice(&plan.filled.names);
         sql.extend_from_slice(b")VALUES");
         Self {
             kind,
@@ -154,6 +159,7 @@ impl RowsStatement {
             relaxed |= lax;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));
         }
+        self.sql.extend_from_slice(&plan.filled.values);
         self.sql.push(b')');
         if self.rows > 0 && (relaxed || !appends.is_empty() || !values.is_empty()) {
             self.sql.truncate(start);
@@ -285,7 +291,17 @@ fn is_short_text(column: &ColumnPlan, value: Value<'_>) -> bool {
 /// # Errors
 /// `OMS-APPLY-0007` when the image lacks one.
 pub(crate) fn whole_row(sql: &mut Vec<u8>, plan: &TablePlan, row: &Row) -> Result<(), Failure> {
-    for (i, column) in plan.columns.iter().enumerate() {
+    alike(sql, plan, row, |_| true)
+}
+
+/// As [`whole_row`], for some of the columns; at least one.
+pub(super) fn alike(
+    sql: &mut Vec<u8>,
+    plan: &TablePlan,
+    row: &Row,
+    is_compared: impl Fn(&ColumnPlan) -> bool,
+) -> Result<(), Failure> {
+    for (i, column) in plan.columns.iter().filter(|c| is_compared(c)).enumerate() {
         sql.extend_from_slice(if i == 0 { b"(" } else { b" AND " });
         value::identical(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
     }
@@ -337,6 +353,8 @@ fn keys<'r>(
         }
         sql.push(b')');
     } else {
+        // In parentheses, because callers append further conditions.
+        sql.push(b'(');
         for (n, row) in rows.enumerate() {
             if n > 0 {
                 sql.extend_from_slice(b" OR ");
@@ -345,6 +363,7 @@ fn keys<'r>(
             condition(sql, plan, row)?;
             sql.push(b')');
         }
+        sql.push(b')');
     }
     Ok(())
 }
@@ -385,20 +404,22 @@ pub(crate) fn delete_identical(plan: &TablePlan, before: &Row) -> Result<Stateme
 /// `UPDATE` of one row: the columns that differ, and every time column, so that ON UPDATE
 /// CURRENT_TIMESTAMP does not fire.
 pub(crate) fn update(plan: &TablePlan, before: &Row, after: &Row) -> Result<Statement, Failure> {
-    set(plan, before, after, |column| {
+    set(plan, before, after, &[], |column| {
         before.cell(column.source) != after.cell(column.source)
     })
 }
 
 /// `UPDATE` of the row with the same key, in all columns.
 pub(crate) fn overwrite(plan: &TablePlan, row: &Row) -> Result<Statement, Failure> {
-    set(plan, row, row, |_| true)
+    set(plan, row, row, &[], |_| true)
 }
 
-fn set(
+/// `UPDATE` of one row in the columns that `changes` accepts. Those in `counters` get the difference of the images added.
+pub(super) fn set(
     plan: &TablePlan,
     before: &Row,
     after: &Row,
+    counters: &[usize],
     changes: impl Fn(&ColumnPlan) -> bool,
 ) -> Result<Statement, Failure> {
     let mut sql = b"UPDATE ".to_vec();
@@ -419,7 +440,9 @@ fn set(
         set += 1;
         sql.extend_from_slice(&column.name);
         sql.push(b'=');
-        if changed {
+        if changed && counters.contains(&column.source) {
+            counter::assigned(&mut sql, plan, column, before, after)?;
+        } else if changed {
             let (lax, pieces) = value::write_beginning(&mut sql, column, new, plan.longest_literal)
                 .map_err(|e| unfit_in(plan, before, column, e))?;
             relaxed |= lax;

@@ -8,6 +8,7 @@ use super::{
     form::{LiteralFormat, ValueFormat},
     literal,
     plan::{ColumnPlan, TextPath},
+    redefined,
 };
 use crate::connection::{Flavor, ServerInfo};
 
@@ -41,6 +42,11 @@ pub(crate) fn write_as<F: ValueFormat>(
     column: &ColumnPlan,
     value: Value<'_>,
 ) -> Result<bool, UnfitValue> {
+    if column.is_redefinable
+        && let Some(written) = redefined::write_retyped::<F>(out, column, value)
+    {
+        return written;
+    }
     match (value, &column.to) {
         (Value::Null, _) => F::null(out),
         (Value::Absent, _) => return Err(UnfitValue("absent in the row image")),
@@ -176,6 +182,15 @@ pub(crate) fn write_beginning(
     value: Value<'_>,
     longest: Option<usize>,
 ) -> Result<(bool, Vec<Vec<u8>>), UnfitValue> {
+    if column.is_redefinable
+        && column.members.is_some()
+        && let Some(labels) = redefined::labels(&column.from, value)
+    {
+        // By number first, which refuses a member that the destination lacks.
+        write(&mut Vec::new(), column, value)?;
+        literal::text(out, labels.as_bytes());
+        return Ok((false, Vec::new()));
+    }
     let bytes: Cow<'_, [u8]> = match (value, &column.to, longest) {
         (Value::Bytes(v), ColumnType::Blob { tier }, Some(most)) if v.len() > most => {
             fits_tier(v.len(), *tier)?;

@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use super::{sink_bed::Bed, values};
 use oms_core::{
-    CONFLICTS, ChangeKind, Claim, ClaimToken, ComponentId, ConflictRule, Epoch, Failure, Row, RowBuilder,
-    RowConflict, RowOp, SinkOptions, TableName, TablePair, Value, codes,
+    ApplyMode, CONFLICTS, Cascade, CascadeAction, ChangeKind, Claim, ClaimToken, ComponentId, ConflictCause,
+    ConflictRule, ConflictRules, Epoch, Failure, Row, RowBuilder, RowConflict, RowOp, SinkOptions, TableName,
+    TablePair, TableResolution, Value, codes,
     testing::{TableShape, sink::SinkFixture as _},
 };
 use values::{apply, change, common};
+
+const COMPONENT: &str = "p_conflicts.incr-sync";
 
 fn row(id: i64, u: i64, t: &'static str) -> Row {
     TableShape::row(id, Some(u), Some(t))
@@ -22,6 +25,15 @@ fn with_id(id: &Row, values: &Row) -> Row {
 }
 
 async fn claim(bed: &Bed, pair: &TablePair, component: &str, rule: ConflictRule) -> Arc<dyn Claim> {
+    claim_all(bed, vec![pair.clone()], component, ConflictRules::new(rule)).await
+}
+
+async fn claim_all(
+    bed: &Bed,
+    pairs: Vec<TablePair>,
+    component: &str,
+    rules: ConflictRules,
+) -> Arc<dyn Claim> {
     let component: ComponentId = component.parse().unwrap();
     bed.sink.forget(&component).await.unwrap();
     let token = ClaimToken {
@@ -29,9 +41,9 @@ async fn claim(bed: &Bed, pair: &TablePair, component: &str, rule: ConflictRule)
         epoch: Epoch(1),
     };
     let options = SinkOptions {
-        tables: Arc::new(vec![pair.clone()]),
+        tables: Arc::new(pairs),
         lanes: 1,
-        conflicts: Some(rule),
+        conflicts: Some(rules),
     };
     bed.sink.claim(token, options).await.unwrap()
 }
@@ -132,6 +144,8 @@ async fn rules(bed: &Bed) {
             let lost = conflict.lost.as_ref().unwrap();
             let text = if source_won { "'there\\'s'" } else { "'here'" };
             assert_eq!(lost.last().unwrap(), &("t".to_owned(), text.to_owned()));
+            let kept = conflict.kept.as_ref().unwrap();
+            assert_eq!(kept.last().unwrap().1 == "'here'", source_won);
         }
         absent_rows(bed, &name, claimed.as_ref(), &rule).await;
     }
@@ -149,11 +163,7 @@ async fn absent_rows(bed: &Bed, name: &TableName, claimed: &dyn Claim, rule: &Co
     };
     assert_eq!(found(bed, name, |id| id == 7).await, [inserted]);
     for op in [update, delete] {
-        let done = apply(claimed, &[op]).await;
-        match rule {
-            ConflictRule::Newest { .. } => assert_eq!(done.unwrap_err().code(), codes::apply::CONFLICT),
-            _ => done.unwrap(),
-        }
+        apply(claimed, &[op]).await.unwrap();
     }
     let left = found(bed, name, |id| id == 3 || id == 6).await;
     match rule {
@@ -173,10 +183,18 @@ async fn refusals(bed: &Bed) {
     let stop = claim(bed, &pair, "p_conflicts.incr-sync", ConflictRule::Stop).await;
     let stopped = apply(stop.as_ref(), &batch()).await.unwrap_err();
     assert_eq!(stopped.code(), codes::apply::CONFLICT);
-    let source = claim(bed, &pair, "p_conflicts.incr-sync", ConflictRule::Source).await;
+    assert!(stopped.detail().contains("(key id = 1)"), "{stopped}");
     // Another row has this value of the other unique key.
-    let taken = apply(source.as_ref(), &[change(None, Some(&row(500, 1_020, "here")))]).await;
-    assert_eq!(taken.unwrap_err().code(), codes::apply::ROW_EXISTS);
+    let taken = [change(None, Some(&row(500, 1_020, "here")))];
+    let stopped = apply(stop.as_ref(), &taken).await.unwrap_err();
+    assert_eq!(stopped.code(), codes::apply::ROW_EXISTS);
+    assert!(stopped.detail().contains("id = 500"), "{stopped}");
+    // Without anti-entropy nothing is left out undecided.
+    let mut rules = ConflictRules::new(ConflictRule::Source);
+    rules.is_provisional = false;
+    let source = claim_all(bed, vec![pair], COMPONENT, rules).await;
+    let stopped = apply(source.as_ref(), &taken).await.unwrap_err();
+    assert_eq!(stopped.code(), codes::apply::ROW_EXISTS);
     assert!(bed.rows(&name).await == before);
     let refused = |shape: TableShape, column: &str| {
         let rule = ConflictRule::Newest {
@@ -192,14 +210,13 @@ async fn refusals(bed: &Bed) {
             let options = SinkOptions {
                 tables: Arc::new(vec![pair]),
                 lanes: 1,
-                conflicts: Some(rule),
+                conflicts: Some(ConflictRules::new(rule)),
             };
             let failure: Failure = bed.sink.claim(token, options).await.unwrap_err();
             assert_eq!(failure.code(), codes::apply::CONFLICT);
             failure.text()
         }
     };
-    assert!(refused(TableShape::Keyless, "u").await.contains("primary key"));
     assert!(
         refused(TableShape::Keyed, "changed_at")
             .await
@@ -265,16 +282,16 @@ async fn rows_that_come_back(bed: &Bed) {
             change(Some(&row(3, 3, "x")), None),
             change(None, Some(&row(3, 4, "here"))),
         ];
-        let done = apply(claimed.as_ref(), &ops).await;
+        apply(claimed.as_ref(), &ops).await.unwrap();
         let left = found(bed, &name, |id| id == 3).await;
         match rule {
             ConflictRule::Source => assert_eq!(left, [row(3, 4, "here")]),
-            ConflictRule::Destination => assert!(done.is_ok() && left.is_empty()),
-            _ => assert_eq!(done.unwrap_err().code(), codes::apply::CONFLICT),
+            _ => assert!(left.is_empty()),
         }
         let told = decided(bed, component).await;
         assert!(told.iter().all(|c| c.change == ChangeKind::Update), "{told:?}");
-        assert!(told.iter().all(|c| c.source_won == source_wins), "{told:?}");
+        let won: Vec<bool> = told.iter().map(|c| c.source_won).collect();
+        assert_eq!(won, [source_wins, rule == ConflictRule::Source]);
     }
 }
 
@@ -287,11 +304,174 @@ async fn nothing_changed(bed: &Bed) {
     assert_eq!(found(bed, &name, |id| id == 1).await, [row(1, 51, "there's")]);
 }
 
+/// A change that would take another row's unique value is left out, and can be restored when that value is free.
+async fn unique_values(bed: &Bed) {
+    let (name, pair) = prepare(bed, TableShape::KeyedAndUnique).await;
+    let claimed = claim(bed, &pair, COMPONENT, ConflictRule::Source).await;
+    let ops = [
+        change(None, Some(&row(500, 1_020, "it's"))),
+        change(Some(&row(30, 1_030, "x")), Some(&row(30, 1_021, "x"))),
+        change(None, Some(&row(501, 7, "x"))),
+    ];
+    apply(claimed.as_ref(), &ops).await.unwrap();
+    let left = found(bed, &name, |id| id == 30 || id >= 500).await;
+    assert_eq!(left, [row(30, 1_030, "x"), row(501, 7, "x")]);
+    let told = decided(bed, COMPONENT).await;
+    let others: Vec<&str> = told
+        .iter()
+        .map(|c| c.kept.as_ref().unwrap()[0].1.as_str())
+        .collect();
+    assert_eq!(others, ["20", "21"]);
+    assert!(
+        told.iter()
+            .all(|c| c.cause == ConflictCause::UniqueKey && !c.source_won)
+    );
+    let refused = bed.sink.restore(&told[0], &[]).await.unwrap_err();
+    assert_eq!(refused.code(), codes::apply::NOT_RESTORABLE);
+    bed.execute(&format!("DELETE FROM {name} WHERE id IN (20, 21)"))
+        .await;
+    for conflict in told.iter().chain(&told) {
+        bed.sink.restore(conflict, &[]).await.unwrap();
+    }
+    let left = found(bed, &name, |id| id == 30 || id == 500).await;
+    assert_eq!(left, [row(30, 1_021, "x"), row(500, 1_020, "it's")]);
+}
+
+/// Each increment is added once, whoever wins the other columns, and however often the batch is halved.
+async fn counters(bed: &Bed) {
+    for (rule, source_wins) in [(ConflictRule::Source, true), (ConflictRule::Destination, false)] {
+        let (name, pair) = prepare(bed, TableShape::Keyed).await;
+        let resolution = TableResolution {
+            rule,
+            counters: vec!["U".to_owned()],
+        };
+        let rules = ConflictRules::new(ConflictRule::Stop).with_table("sink_contract.conflicts", resolution);
+        let claimed = claim_all(bed, vec![pair], COMPONENT, rules).await;
+        let add = |id, from, to| change(Some(&row(id, from, "x")), Some(&row(id, to, "x")));
+        let mut ops: Vec<RowOp> = (10..200).map(|id| add(id, 0, 1)).collect();
+        ops.extend([
+            // Only the counter changes: no conflict with the text that was changed there.
+            add(1, 1, 4),
+            change(Some(&row(2, 2, "x")), Some(&row(2, 0, "here"))),
+            // Deleted there.
+            add(3, 3, 4),
+            change(None, Some(&row(4, 6, "here"))),
+            // The sum would not fit.
+            add(6, 0, i64::from(i32::MAX)),
+            // The increments made there go with the row.
+            change(Some(&row(7, 0, "x")), None),
+        ]);
+        ops.extend((10..200).map(|id| add(id, 1, 3)));
+        apply(claimed.as_ref(), &ops).await.unwrap();
+        let text = if source_wins { "here" } else { "there's" };
+        let expected = [
+            row(1, 54, "there's"),
+            row(2, 50, text),
+            row(4, 60, text),
+            row(6, 1_006, "x"),
+        ];
+        assert_eq!(
+            found(bed, &name, |id| [1, 2, 3, 4, 6, 7].contains(&id)).await,
+            expected
+        );
+        let rest = found(bed, &name, |id| id >= 10).await;
+        assert!(rest.into_iter().eq((10..200).map(|id| row(id, 1_003 + id, "x"))));
+        let told = decided(bed, COMPONENT).await;
+        let keys: Vec<&str> = told.iter().map(|c| c.key[0].1.as_str()).collect();
+        assert_eq!(keys, ["2", "3", "4", "6", "7"]);
+        // A restored row keeps the sum.
+        bed.sink.restore(&told[0], &["u".to_owned()]).await.unwrap();
+        let lost = if source_wins { "there's" } else { "here" };
+        assert_eq!(found(bed, &name, |id| id == 2).await, [row(2, 50, lost)]);
+        // Safe mode replays changes that the rows may hold already, so it assigns.
+        let replayed = RowOp {
+            mode: ApplyMode::Safe,
+            ..add(10, 1, 3)
+        };
+        apply(claimed.as_ref(), &[replayed.clone(), replayed])
+            .await
+            .unwrap();
+        assert_eq!(found(bed, &name, |id| id == 10).await, [row(10, 3, "x")]);
+    }
+}
+
+/// The children of a deleted parent go with it, and stay with it.
+async fn cascades(bed: &Bed) {
+    for (rule, kept) in [(ConflictRule::Source, 0), (ConflictRule::Destination, 1)] {
+        let (parent, parents) = prepare(bed, TableShape::Keyed).await;
+        let child = TableName::new("sink_contract", "children");
+        bed.create_table(&child, TableShape::Keyed).await;
+        bed.execute(&format!(
+            "INSERT INTO {child} VALUES (1, 1, 'x'), (2, 10, 'x'), (3, 11, 'x')"
+        ))
+        .await;
+        let mut schema = values::load(bed, &child).await;
+        Arc::make_mut(&mut schema).cascades = vec![Cascade {
+            name: "fk".to_owned(),
+            columns: vec!["u".to_owned()],
+            parent,
+            parent_columns: vec!["id".to_owned()],
+            on_delete: Some(CascadeAction::Cascade),
+            on_update: None,
+        }];
+        let children = TablePair::by_name(schema.clone(), schema).unwrap();
+        let claimed = claim_all(bed, vec![parents, children], COMPONENT, ConflictRules::new(rule)).await;
+        let mut ops = Vec::new();
+        // The destination has changed parent 1.
+        for id in [10, 1, 11] {
+            let key = RowBuilder::build([Value::Absent, Value::Int(id), Value::Absent].into_iter()).unwrap();
+            ops.push(change(Some(&row(id, 1_000 + id, "x")), None));
+            ops.push(RowOp {
+                table: 1,
+                cascades: true,
+                ..change(Some(&key), None)
+            });
+        }
+        apply(claimed.as_ref(), &ops).await.unwrap();
+        assert_eq!(bed.rows(&child).await, [row(1, 1, "x")][..kept]);
+        assert_eq!(decided(bed, COMPONENT).await.len(), 1);
+    }
+}
+
+/// Inserts into a table without a key take effect once, and a change that finds no row is recorded.
+async fn keyless(bed: &Bed) {
+    let (name, pair) = prepare(bed, TableShape::Keyless).await;
+    let ops = [
+        change(None, Some(&row(500, 1, "twice"))),
+        change(None, Some(&row(500, 1, "twice"))),
+        change(Some(&row(10, 1_010, "x")), Some(&row(10, 1_010, "y"))),
+        change(Some(&row(1, 1, "x")), Some(&row(1, 1, "here"))),
+        change(Some(&row(11, 1_011, "x")), None),
+        change(Some(&row(11, 1_011, "x")), None),
+    ];
+    let stop = claim(bed, &pair, COMPONENT, ConflictRule::Stop).await;
+    let stopped = apply(stop.as_ref(), &ops).await.unwrap_err();
+    assert_eq!(stopped.code(), codes::apply::CONFLICT);
+    let claimed = claim(bed, &pair, COMPONENT, ConflictRule::Source).await;
+    apply(claimed.as_ref(), &ops).await.unwrap();
+    let left = found(bed, &name, |id| [1, 10, 11, 500].contains(&id)).await;
+    let twice = row(500, 1, "twice");
+    assert_eq!(
+        left,
+        [row(1, 51, "there's"), row(10, 1_010, "y"), twice.clone(), twice]
+    );
+    let told = decided(bed, COMPONENT).await;
+    let changes: Vec<(ChangeKind, &str)> = told.iter().map(|c| (c.change, c.key[0].1.as_str())).collect();
+    assert_eq!(changes, [(ChangeKind::Update, "1"), (ChangeKind::Delete, "11")]);
+    // The site that made the change would get the row a second time.
+    let refused = bed.sink.restore(&told[0], &[]).await.unwrap_err();
+    assert_eq!(refused.code(), codes::apply::NOT_RESTORABLE);
+}
+
 /// Everything that a rule promises, on the server of the bed.
 pub(crate) async fn all(bed: &Bed) {
     rules(bed).await;
     refusals(bed).await;
     rows_that_come_back(bed).await;
     nothing_changed(bed).await;
+    Box::pin(unique_values(bed)).await;
+    Box::pin(counters(bed)).await;
+    Box::pin(cascades(bed)).await;
+    Box::pin(keyless(bed)).await;
     equal_values_are_no_conflict(bed).await;
 }

@@ -153,7 +153,14 @@ pub(super) async fn first(
             format!("{name}: {reason}"),
         ));
     }
-    let unselected = |name: &TableName| !parts.selection.named.contains_key(name) && !rebuilt.contains(name);
+    // A group may have gained tables between the creation of this link and its start.
+    let gained = match &parts.group {
+        Some(link) => link.sites.tables()?,
+        None => BTreeSet::new(),
+    };
+    let unselected = |name: &TableName| {
+        !parts.selection.named.contains_key(name) && !rebuilt.contains(name) && !gained.contains(name)
+    };
     let excluded = read
         .tracker
         .tables()

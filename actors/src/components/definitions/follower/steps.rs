@@ -9,6 +9,7 @@ use super::{
     super::{
         entry::{DdlEntry, EntryState, EntryStep},
         followed::without_phase,
+        group::GroupMark,
         selection::TakenNames,
         verdict::{kind, shortened},
     },
@@ -129,9 +130,11 @@ impl DdlReplicator {
                 );
                 return Box::pin(self.refuse(entry, codes::apply::DDL_UNDECIDED.as_str(), reason)).await;
             }
+            let statements = step.statements(&mut session, self.judge.destination.flavor);
+            let statements = Box::pin(self.marked(&entry, statements)).await?;
             entry.begun = true;
             self.keep(&entry).await?;
-            for sql in step.statements(&mut session, self.judge.destination.flavor) {
+            for sql in statements {
                 if let Err(failure) = definer.execute(&sql).await {
                     // If the destination refused it, it did not run.
                     entry.begun = false;
@@ -157,6 +160,7 @@ impl DdlReplicator {
             return Err(failure.context(format!("statement {}", entry.number)));
         }
         definer.close().await;
+        let what = GroupMark::find(what).map_or(what, |(_, statement)| statement);
         let reason = format!("{}: {}", shortened(what), failure.text());
         Box::pin(self.refuse(entry, failure.code().as_str(), reason)).await
     }

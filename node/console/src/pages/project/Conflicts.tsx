@@ -1,4 +1,4 @@
-import { RowChange, type ColumnValue, type Project, type RowConflict } from "@api/project_pb";
+import { ConflictCause, type ColumnValue, type RowConflict } from "@api/project_pb";
 import { ConflictWinner } from "@api/spec_pb";
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
@@ -6,7 +6,8 @@ import { projects } from "../../api/clients";
 import { usePolled } from "../../api/queries";
 import { duration, objectName, time } from "../../text/format";
 import { label } from "../../text/labels";
-import { t } from "../../text/translate";
+import { t, type Text } from "../../text/translate";
+import { Action } from "../../ui/Action";
 import { Select } from "../../ui/Fields";
 import { Card } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
@@ -20,27 +21,44 @@ const HOURS = [1, 24, 168];
 const assignments = (values: ColumnValue[]): string =>
   values.map(({ column, value }) => `${column} = ${value}`).join("\n");
 
-/** What became of one end's change. Only the row that was given up is recorded. */
-function Outcome({ conflict, end }: { conflict: RowConflict; end: ConflictWinner }): ReactNode {
-  if (conflict.winner === end) return <Badge tone="good">{t("Kept")}</Badge>;
+const CAUSES: Partial<Record<ConflictCause, Text>> = {
+  [ConflictCause.UNSPECIFIED]: "Written at several sites",
+  [ConflictCause.UNIQUE_KEY]: "Another row has its unique value",
+  [ConflictCause.ORPHAN]: "Its parent row is gone",
+  [ConflictCause.DIVERGENCE]: "The sites differed",
+};
+
+function Row({ values, none }: { values: ColumnValue[]; none: string }): ReactNode {
+  return <small>{values.length ? <code className="lines">{assignments(values)}</code> : none}</small>;
+}
+
+function Restore({ id, conflict }: { id: string; conflict: RowConflict }): ReactNode {
+  if (conflict.incomplete) return <small>{t("Too long to be restored")}</small>;
   return (
-    <>
-      <Badge tone="warn">{t("Given up")}</Badge>
-      <small>
-        {conflict.lost.length ? <code className="lines">{assignments(conflict.lost)}</code> : t("The row was deleted.")}
-      </small>
-    </>
+    <Action label={t("Restore")} run={() => projects.restoreConflict({ project: id, conflict: conflict.id })}>
+      <p>
+        {conflict.lost.length
+          ? t("This row overwrites the present one at all sites, apart from its counters.")
+          : t("The present row is deleted at all sites.")}
+      </p>
+      <p>
+        {objectName(conflict)}
+        <br />
+        <code className="lines">{assignments(conflict.lost.length ? conflict.lost : conflict.key)}</code>
+      </p>
+    </Action>
   );
 }
 
-export function Conflicts({ project }: { project: Project }): ReactNode {
+/** The conflicts of a project or, with `isGroup`, of a group, which has no source or destination. */
+export function Conflicts({ id, isGroup }: { id: string; isGroup?: boolean }): ReactNode {
   const [range, setRange] = useState({ hours: "", sinceMs: 0n });
   // The numbers at which the pages after the first one begin, up to the present page.
   const [starts, setStarts] = useState<bigint[]>([]);
   const from = starts.at(-1) ?? 0n;
   const listed = usePolled(
-    ["conflicts", project.id, String(range.sinceMs), String(from)],
-    () => projects.listConflicts({ project: project.id, sinceMs: range.sinceMs, from, limit: LIMIT }),
+    ["conflicts", id, String(range.sinceMs), String(from)],
+    () => projects.listConflicts({ project: id, sinceMs: range.sinceMs, from, limit: LIMIT }),
     10_000,
   );
   const next = listed.data?.next ?? 0n;
@@ -50,7 +68,7 @@ export function Conflicts({ project }: { project: Project }): ReactNode {
   };
   return (
     <Card
-      title={t("Rows that were changed at both ends")}
+      title={isGroup ? t("Rows that lost a conflict") : t("Rows that were changed at both ends")}
       actions={
         <Select
           label={t("Range")}
@@ -67,7 +85,7 @@ export function Conflicts({ project }: { project: Project }): ReactNode {
         {({ conflicts }) => (
           <Table
             rows={conflicts}
-            id={({ number }) => String(number)}
+            id={(conflict) => conflict.id}
             empty={from ? t("No more conflicts.") : t("No conflicts in this time.")}
             columns={[
               [
@@ -81,10 +99,35 @@ export function Conflicts({ project }: { project: Project }): ReactNode {
                   </>
                 ),
               ],
-              [t("Source"), (conflict) => <Outcome conflict={conflict} end={ConflictWinner.SOURCE} />],
-              [t("Destination"), (conflict) => <Outcome conflict={conflict} end={ConflictWinner.DESTINATION} />],
-              [t("Change at the source"), ({ change }) => label(RowChange, change)],
+              [
+                t("Kept"),
+                ({ kept, winner }) => (
+                  <>
+                    <Badge tone="good">{t("Kept")}</Badge> {!isGroup && label(ConflictWinner, winner)}
+                    <Row values={kept} none={t("No row is recorded.")} />
+                  </>
+                ),
+              ],
+              [
+                t("Given up"),
+                ({ lost }) => (
+                  <>
+                    <Badge tone="warn">{t("Given up")}</Badge>
+                    <Row values={lost} none={t("The row was deleted.")} />
+                  </>
+                ),
+              ],
+              [
+                t("Cause"),
+                ({ cause, site }) => (
+                  <>
+                    {t(CAUSES[cause] ?? "Unknown")}
+                    <small>{t("Decided at {0}", site)}</small>
+                  </>
+                ),
+              ],
               [t("Time"), ({ atMs }) => time(atMs), "nowrap"],
+              [t("Actions"), (conflict) => <Restore id={id} conflict={conflict} />, "tools"],
             ]}
           />
         )}

@@ -34,7 +34,7 @@ export function PrecheckTable({
   items: PrecheckItem[];
   /** Keys that the next precheck skips. */
   skipped?: string[];
-  skip: (key: string) => Promise<unknown>;
+  skip?: (key: string) => Promise<unknown>;
 }): ReactNode {
   return (
     <Table
@@ -65,6 +65,7 @@ export function PrecheckTable({
         [
           t("Actions"),
           (item) =>
+            skip &&
             item.skippable &&
             item.status === PrecheckStatus.FAILED &&
             (skipped.includes(item.key) ? (

@@ -36,7 +36,7 @@ function views(project: Project, snapshot: ProjectSnapshot): [string, string, Re
     ["assessment", t("Assessment"), writesRows && <Assessment project={project.id} />],
     ["objects", t("Objects"), has(StepKind.STRUCT_TRANSFER) && writesRows && <Objects project={project} />],
     ["ddl", "DDL", has(StepKind.INCR_TRANSFER) && <Ddl project={project} />],
-    ["conflicts", t("Conflicts"), project.spec?.conflicts && <Conflicts project={project} />],
+    ["conflicts", t("Conflicts"), project.spec?.conflicts && <Conflicts id={project.id} />],
     ["verification", t("Verification"), has(StepKind.FULL_VERIFIER) && <Verification project={project} />],
     [
       "switchover",

@@ -48,7 +48,7 @@ area! {
         "Delete one, or raise the parameter that the message names with `omsnode parameter set`.";
     REPLICATION_CYCLE = "OMS-API-0016", StopAndAsk, "the projects would replicate in a cycle",
         "Changes of a table would come back to it, and be applied again without end.",
-        "For both directions between two databases, create the second project with `reverse_of: PROJECT`. Otherwise leave the table out, map it to another name, or release a project of the cycle.";
+        "If all of the databases take writes, replicate them as a group with `omsnode group apply`; for two, a project with `reverse_of: PROJECT` does, too. Otherwise leave the table out, map it to another name, or release a project of the cycle.";
     ADDITION_FAILED = "OMS-API-0017", StopAndAsk, "the addition of objects has failed",
         "The added tables are not replicated yet. The message has the cause.",
         "Remove the cause and run `omsnode project objects retry PROJECT`; after `OMS-IMPORT-0001` that accepts the rows at the destination. Or give the addition up with `omsnode project objects abort PROJECT`.";
@@ -61,4 +61,10 @@ area! {
     DATA_LOSS_NOT_ACCEPTED = "OMS-API-0021", StopAndAsk, "the action destroys data",
         "The action deletes or overwrites rows, or leaves changes out for good. Nothing was done.",
         "Read its consequence, and repeat the call with `accept_data_loss` if you accept it.";
+    LINK_OF_GROUP = "OMS-API-0024", StopAndAsk, "the project is a link of a replication group",
+        "Changing one direction alone would leave the sites different.",
+        "Change the group's file and run `omsnode group apply`, or end replication with `omsnode group delete`.";
+    JOIN_NOT_POSSIBLE = "OMS-API-0025", StopAndAsk, "the site cannot join while several sites take writes",
+        "Its copy and the other sites' changes overlap. Anti-entropy corrects that, but not in tables without a key or under the rule `stop`.",
+        "Give the tables a key, or choose another conflict rule until the site is active. Then run `omsnode group apply` again.";
 }

@@ -31,15 +31,21 @@ area! {
     DDL_UNDECIDED = "OMS-APPLY-0011", StopAndAsk, "a DDL statement waits for a decision",
         "The source executed a statement that changes what is migrated, and it cannot be carried over as it is, or the destination refused what it became.",
         "Look at it with `omsnode project ddl list`. Fix the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume. Or have the table created and copied again: `omsnode project rebuild PROJECT --table DB.TABLE`.";
+    DDL_AT_OTHER_SITE = "OMS-APPLY-0022", StopAndAsk, "DDL was run at a site that is not the group's DDL site",
+        "A replication group replicates DDL from one site, which the message names. This statement changed a table at another site, so the links from that site have stopped before it.",
+        "Run the same statement at the DDL site, or undo it where it was run. Then leave it out of each stopped link (`project ddl skip`), and resume. A statement that undoes it stops the links once more.";
+    DDL_AWAITED = "OMS-APPLY-0023", Retry, "a link waits until both of its sites have a schema change",
+        "One of the two sites has DDL that the other lacks. The link keeps its changes, and goes on when the DDL site's links have executed the statement.",
+        "If it lasts, look at the links from the DDL site: they may be paused, stopped, or executing a long statement. If none is behind, the table was changed by hand or a statement was skipped: make the table equal at all sites.";
     DDL_TOO_EARLY = "OMS-APPLY-0012", StopAndAsk, "a table was redefined before its changes could be applied",
         "The source executed a statement that changes the definition of a migrated table after capture began and before incremental synchronization did. Under which definition rows were copied cannot be told.",
-        "Apply the statement at the destination, or drop the table there, then `omsnode project recopy PROJECT --all`; to a queue, `omsnode project restart-capture PROJECT --resend`. Change no definitions until the project synchronizes incrementally.";
+        "Apply the statement at the destination, or drop the table there, then `omsnode project recopy PROJECT --all`; to a queue, `omsnode project restart-capture PROJECT --resend`. Change no definitions until the project synchronizes incrementally. In a replication group, remove the joining site, drop its tables, and add it again.";
     DDL_STATE_DAMAGED = "OMS-APPLY-0013", StopAndAsk, "the recorded definitions of the source cannot be read",
         "The records of incremental synchronization at the destination that hold the tracked table definitions are incomplete, changed, or were written by another version.",
         "Restore the hidden database of the destination together with its data, or `omsnode project recopy PROJECT --all`.";
     CONFLICT = "OMS-APPLY-0014", StopAndAsk, "a row was changed at both ends and no rule decides",
         "The project has a rule for conflicts that does not decide about this one, or that cannot be kept for one of its tables.",
-        "Make the row equal at both ends and resume. Where the rule fits no table, create the project with another one (`conflicts`), or without these tables.";
+        "Make the row that `omsnode project failed-change PROJECT` names equal at both ends, or choose another rule with `omsnode project set PROJECT conflicts.winner=RULE` (for single tables, `conflicts.tables`). Then resume.";
     STALLED = "OMS-APPLY-0015", Retry, "the component made no progress and was restarted",
         "It had work and did not advance for ten minutes. It continues from its last checkpoint, and gets twice as long each time.",
         "If it repeats, look for locks and long transactions at both databases (SHOW PROCESSLIST), and at the component's log.";
@@ -55,6 +61,9 @@ area! {
     TABLE_NOT_STREAMING = "OMS-APPLY-0019", StopAndAsk, "a table is not being replicated",
         "It is parked after an error, or its definition has changed and it is not rebuilt without your consent. `omsnode project show` names the cause.",
         "Remove the cause, then copy the table again. `omsnode project rebuild PROJECT --table DB.TABLE` takes the source's present definition; `omsnode project recopy PROJECT --table DB.TABLE` keeps the destination's. Or take it out with `omsnode project objects remove PROJECT --table DB.TABLE`.";
+    NOT_RESTORABLE = "OMS-APPLY-0020", StopAndAsk, "the losing row of a conflict cannot be restored",
+        "Its record lacks a value that was too long, or the database refuses the row: another row has its unique value, its parent is gone, or the table has changed. Nothing was written.",
+        "Remove the cause and repeat the command, or write the row yourself from the values that `omsnode project conflicts PROJECT -o json` shows.";
     CRASHED = "OMS-APPLY-0010", Bug, "the component crashed again and again",
         "Its worker ended abnormally several times in a row on this node.",
         "Another node takes the component over if there is one. Report it with the component's log.";

@@ -16,4 +16,10 @@ area! {
     RESULT_DIFFERS = "OMS-PRECHECK-0005", StopAndAsk, "a query has another result at the destination",
         "The rows differ, or the servers compare, sort or compute differently.",
         "Verify the project. If both sides are equal, look at the collations and functions that the query uses.";
+    TRIGGER_UNGUARDED = "OMS-PRECHECK-0007", StopAndAsk, "a trigger cannot be guarded",
+        "It would fire again for the rows that come from other sites, and the account may not see or replace it.",
+        "Grant what `omsnode grants site` prints, or put its body inside `IF @omsnode_writes IS NULL THEN ... END IF` yourself, then resume.";
+    TRIGGER_MISSING = "OMS-PRECHECK-0008", StopAndAsk, "a joining site lacks a trigger",
+        "The site refuses a trigger of the group, or lacks something that the trigger uses.",
+        "Create what is missing, or a trigger of that name, at the joining site, then resume.";
 }

@@ -25,4 +25,10 @@ area! {
     EXPIRED = "OMS-VERIFY-0008", StopAndAsk, "the verification has expired",
         "Since it began, a change was refused, skipped or lost, or a database went back in time. Rows that were equal may differ now.",
         "A new verification follows when the project runs: `omsnode project watch PROJECT --until verified`. While the project is FAILED, `omsnode project verify PROJECT --wait` compares both sides as they are.";
+    SITES_DIFFER = "OMS-VERIFY-0009", Retry, "the sites define a table differently",
+        "Anti-entropy compares and corrects a table only while it has the same columns and key at all sites. They differ for a moment while DDL is replicated.",
+        "If it lasts, give the table that the message names the same definition at all sites. It is then scanned and corrected.";
+    CORRECTION_BLOCKED = "OMS-VERIFY-0010", StopAndAsk, "a unique key on an expression refuses a correction",
+        "Two sites have different rows with the same value of the key, and the row in the way cannot be looked up by an expression.",
+        "Change or delete one of the two rows at its site, or put the key on a generated column at all sites. Then `omsnode project resume PROJECT`.";
 }

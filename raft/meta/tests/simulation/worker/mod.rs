@@ -195,7 +195,9 @@ impl Worker {
                 }
             }
             // These projects have no schema, and nobody switches them over.
-            ComponentKind::SchemaMigration | ComponentKind::Switchover => Ok(Vec::new()),
+            ComponentKind::SchemaMigration | ComponentKind::Switchover | ComponentKind::AntiEntropy => {
+                Ok(Vec::new())
+            }
         }
     }
 

@@ -227,6 +227,15 @@ impl DdlPorts for DdlSchemaReader {
         Ok(found)
     }
 
+    async fn required_columns(&self, table: &TableName) -> Result<Vec<String>, Failure> {
+        let query = "SELECT column_name FROM information_schema.columns WHERE table_schema = ? AND table_name = ? \
+                     AND is_nullable = 'NO' AND column_default IS NULL AND extra NOT LIKE '%auto_increment%'";
+        let mut conn = self.at_destination().await?;
+        let names = (table.database.as_str(), table.table.as_str());
+        let found: Result<Vec<String>, _> = conn.exec(query, names).await;
+        found.map_err(|e| failure(e, Side::Destination).context(format!("the columns of {table}")))
+    }
+
     fn options(&self) -> ConvertOptions {
         self.options.clone()
     }

@@ -6,7 +6,7 @@ mod reference_systems;
 use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, are_connected};
 use oms_mysql::precheck::run;
 
-use crate::database::MysqlFamilyDatabase;
+use crate::{database::MysqlFamilyDatabase, site::guard_advice};
 
 /// As [`oms_connector::Route::precheck`].
 pub(crate) async fn items(
@@ -33,6 +33,13 @@ pub(crate) async fn items(
                 && item.status == PrecheckStatus::Failed
             {
                 (item.status, item.code) = (PrecheckStatus::Warning, None);
+            }
+            if item.key == "DB_TRIGGER" && item.status == PrecheckStatus::Failed {
+                let tables: Vec<_> = plan.tables.iter().map(|(_, table)| table.clone()).collect();
+                // The item fails with its general advice if the triggers cannot be read.
+                if let Ok(Some(advice)) = Box::pin(guard_advice(to, &tables)).await {
+                    item.action = advice;
+                }
             }
         }
     }

@@ -6,6 +6,7 @@
 mod body;
 pub(crate) mod cascades;
 pub(crate) mod constructs;
+pub(crate) mod guarded_trigger;
 mod parts;
 #[cfg(test)]
 mod tests;

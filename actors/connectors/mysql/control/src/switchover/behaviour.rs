@@ -94,7 +94,7 @@ async fn lacks(
 }
 
 /// A routine among `missing` that the program calls, also through others.
-pub(super) fn missing_callee(
+pub(crate) fn missing_callee(
     program: &ProgramDefinition,
     programs: &[PlannedRoutine],
     missing: &BTreeSet<Construct>,

@@ -20,22 +20,22 @@ use crate::{
 };
 
 /// The switchover plan for one trigger, stored routine or event.
-pub(super) struct PlannedRoutine {
+pub(crate) struct PlannedRoutine {
     /// The name of its item.
     pub(super) name: String,
     /// What is created: the source's, or the one that the destination had before it was switched away from.
-    pub(super) program: ProgramDefinition,
+    pub(crate) program: ProgramDefinition,
     /// Its database at the destination.
-    pub(super) database: String,
+    pub(crate) database: String,
     /// How it is created, or why only the user can.
-    pub(super) rendered: Result<RenderedRoutine, String>,
+    pub(crate) rendered: Result<RenderedRoutine, String>,
     /// Of a trigger or an event: what is needed to take it out of the way at the source.
     pub(super) saved: Option<SavedProgram>,
 }
 
 impl PlannedRoutine {
     /// Of a function or procedure: how other programs call it.
-    pub(super) fn as_callee(&self) -> Option<Construct> {
+    pub(crate) fn as_callee(&self) -> Option<Construct> {
         let name = self.program.name.to_lowercase();
         match self.program.kind.as_str() {
             "function" => Some(Construct::Function(name)),
@@ -127,7 +127,7 @@ async fn target(
 }
 
 /// The routines, in the order in which they are created.
-pub(super) async fn programs(
+pub(crate) async fn programs(
     ends: &SwitchoverServers,
     source: &mut ServerSession,
     destination: &mut ServerSession,

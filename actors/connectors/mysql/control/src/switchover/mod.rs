@@ -5,16 +5,16 @@ mod account_login;
 mod account_privileges;
 mod accounts;
 mod activation;
-mod behaviour;
+pub(crate) mod behaviour;
 pub(crate) mod conversion_triggers;
 pub(crate) mod counters;
 mod creation;
-mod inventory;
+pub(crate) mod inventory;
 mod kept;
 mod listing;
 mod saved;
 pub(crate) mod scratch;
-mod triggers;
+pub(crate) mod triggers;
 
 use std::ops::Deref;
 

@@ -24,7 +24,7 @@ const ONE_TRIGGER_ONLY: u16 = 1235;
 const NO_TRIGGER: u16 = 1360;
 
 /// Drops a trigger if it exists.
-pub(super) async fn drop_trigger(
+pub(crate) async fn drop_trigger(
     server: &mut ServerSession,
     database: &str,
     name: &str,
@@ -44,7 +44,7 @@ async fn distrusts(server: &mut ServerSession) -> Result<bool, Failure> {
 }
 
 /// As [`needs_trust`], by queries alone. Some releases exempt other privileges than SUPER as well.
-pub(super) async fn may_need_trust(server: &mut ServerSession) -> Result<bool, Failure> {
+pub(crate) async fn may_need_trust(server: &mut ServerSession) -> Result<bool, Failure> {
     if !distrusts(server).await? {
         return Ok(false);
     }

@@ -4,9 +4,13 @@ use std::borrow::Cow;
 
 use oms_core::{Failure, RowOp, codes};
 
-use super::action::{KeyLiterals, ReferentialAction, condition, values};
+use super::{
+    action::{KeyLiterals, ReferentialAction, condition, values},
+    children,
+};
 use crate::sink::{
     applier::{RowMatching, add_all},
+    journal::Journal,
     packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue as _},
     plan::TablePlans,
     session::{Session, impossible},
@@ -20,11 +24,21 @@ const PAGE: usize = 256;
 const DEEPEST: usize = 64;
 
 /// Writes changes and actions with the result that they have in order. The transaction must have begun.
-pub(crate) async fn write(session: &mut Session, plans: &TablePlans, ops: &[RowOp]) -> Result<(), Failure> {
+///
+/// A journal gets the rows that the actions change, and not those of the other changes.
+pub(crate) async fn write(
+    session: &mut Session,
+    plans: &TablePlans,
+    ops: &[RowOp],
+    matching: RowMatching,
+    journal: Option<&mut Journal>,
+) -> Result<(), Failure> {
     let mut writer = Writer {
         packet: StatementPacket::new(session, None),
         session,
         plans,
+        matching,
+        journal,
     };
     let mut rest = ops;
     while let Some(first) = rest.iter().position(|op| op.cascades) {
@@ -76,6 +90,8 @@ struct Writer<'w> {
     session: &'w mut Session,
     plans: &'w TablePlans,
     packet: StatementPacket,
+    matching: RowMatching,
+    journal: Option<&'w mut Journal>,
 }
 
 impl Writer<'_> {
@@ -83,7 +99,7 @@ impl Writer<'_> {
         if ops.is_empty() {
             return Ok(());
         }
-        add_all(self.session, &mut self.packet, self.plans, ops, RowMatching::Key).await
+        add_all(self.session, &mut self.packet, self.plans, ops, self.matching).await
     }
 
     /// Executes an action and all that follow from it.
@@ -99,6 +115,7 @@ impl Writer<'_> {
             action.to_mut().keys =
                 keys.map_err(|e| e.context(format!("{name}: the children of a foreign key")))?;
         }
+        self.journal_rows(&action).await?;
         self.act_on_keys(&action, depth).await?;
         for variants in of_table {
             variants.note_action(&action);
@@ -106,7 +123,38 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// The same, of an action whose keys have all spellings.
+    /// Notes the rows that an action is about to change, if there is a journal.
+    async fn journal_rows(&mut self, action: &ReferentialAction) -> Result<(), Failure> {
+        let Some(journal) = self.journal.as_deref_mut() else {
+            return Ok(());
+        };
+        let plan = self.plans.get(action.table)?;
+        let mut offset = 0;
+        loop {
+            self.packet.send(self.session).await?;
+            let rows: Vec<mysql_async::Row> = self
+                .session
+                .rows(children::query(self.plans, action, offset)?)
+                .await
+                .map_err(|e| e.failure.context(&plan.name))?;
+            if rows.is_empty() {
+                return Ok(());
+            }
+            let mut changes = Vec::with_capacity(rows.len());
+            for row in &rows {
+                changes.push(children::change(plan, action, row)?);
+            }
+            for (statement, expect, origin) in journal.note(self.plans, &changes)? {
+                self.packet.add(self.session, statement, expect, origin).await?;
+            }
+            if rows.len() < children::PAGE {
+                return Ok(());
+            }
+            offset += rows.len();
+        }
+    }
+
+    /// As [`Writer::act`], of an action whose keys have all spellings.
     async fn act_on_keys(&mut self, action: &ReferentialAction, depth: usize) -> Result<(), Failure> {
         let plans = self.plans;
         let triggered = action.triggered(&plans.cascades);

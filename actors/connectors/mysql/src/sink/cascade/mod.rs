@@ -4,6 +4,7 @@
 //! their actions also enables their checks.
 
 mod action;
+mod children;
 mod execute;
 mod plan;
 mod variants;

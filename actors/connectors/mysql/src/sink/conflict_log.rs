@@ -1,0 +1,206 @@
+//! Records resolved conflicts at the destination, with both rows as SQL literals.
+
+use std::sync::Arc;
+
+use oms_core::{CONFLICTS, ColumnType, Failure, LaneId, Row, RowConflict, Value, json};
+
+use super::{
+    fence::ClaimHolder,
+    literal,
+    plan::ColumnPlan,
+    session::{Session, impossible},
+    value,
+};
+
+/// Decisions that are kept of a component, and after how many of a lane older ones are removed.
+const KEPT: u64 = 100_000;
+const TIDY_AFTER: u64 = 1_000;
+/// Longest value of a row that is kept with a decision, and longest record, in bytes.
+const LONGEST_KEPT: usize = 1 << 20;
+const LONGEST_RECORD: usize = 3 << 20;
+/// Values up to this length are never omitted to shorten a record.
+const SHORT: usize = 64;
+
+/// The name of the cell of [`no_single_row`].
+pub(super) const NO_SINGLE_ROW: &str = "*";
+
+/// A cell that says why a record identifies no single row, and so cannot be restored.
+pub(super) fn no_single_row(why: &str) -> (String, String) {
+    (NO_SINGLE_ROW.to_owned(), format!("({why})"))
+}
+
+/// Writes the conflict records of one lane.
+#[derive(Debug)]
+pub(crate) struct ConflictLog {
+    holder: Arc<ClaimHolder>,
+    lane: LaneId,
+    /// The number of the last record, which only rises.
+    last: u64,
+    recorded: u64,
+}
+
+impl ConflictLog {
+    pub(crate) fn new(holder: Arc<ClaimHolder>, lane: LaneId) -> Self {
+        Self {
+            holder,
+            lane,
+            last: 0,
+            recorded: 0,
+        }
+    }
+
+    /// Keeps a decision, as a part of the transaction.
+    pub(crate) async fn record(
+        &mut self,
+        session: &mut Session,
+        conflict: &RowConflict,
+    ) -> Result<(), Failure> {
+        // Escaping may double the length.
+        let content = encoded(conflict, LONGEST_RECORD.min(session.max_packet() / 3))?;
+        self.last = conflict.number(self.lane, self.last);
+        let table = session.meta().record().to_owned();
+        let component = self.holder.component_literal();
+        let mut sql = format!(
+            "INSERT INTO {table} (component, list_name, item, epoch, content) \
+             VALUES ({component},'{CONFLICTS}',{},{},",
+            self.last, self.holder.epoch
+        )
+        .into_bytes();
+        literal::bytes(&mut sql, &content);
+        sql.push(b')');
+        session.run(&sql).await?;
+        self.recorded += 1;
+        if !self.recorded.is_multiple_of(TIDY_AFTER) {
+            return Ok(());
+        }
+        let list = format!("component={component} AND list_name='{CONFLICTS}'");
+        let newest_removed: Vec<(u64,)> = session
+            .rows(format!(
+                "SELECT item FROM {table} WHERE {list} ORDER BY item DESC LIMIT 1 OFFSET {KEPT}"
+            ))
+            .await?;
+        if let Some((item,)) = newest_removed.first() {
+            let sql = format!(
+                "DELETE FROM {table} WHERE {list} AND item<={item} ORDER BY item LIMIT {}",
+                2 * TIDY_AFTER
+            );
+            session.run(sql.as_bytes()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A record's content. While it is longer than `most` bytes its longest values are omitted, those of the kept row first.
+fn encoded(conflict: &RowConflict, most: usize) -> Result<Vec<u8>, Failure> {
+    let mut conflict = conflict.clone();
+    loop {
+        let content = serde_json::to_vec(&conflict)
+            .map_err(|e| impossible("a decision about a conflict cannot be encoded").with_source(e))?;
+        // Without a key of its table, a record's key is a whole row.
+        let rows = [
+            conflict.kept.as_mut(),
+            conflict.lost.as_mut(),
+            Some(&mut conflict.key),
+        ];
+        if content.len() <= most || !rows.into_iter().flatten().any(|row| omit_longest(row)) {
+            return Ok(content);
+        }
+    }
+}
+
+/// Whether a value was long enough to be omitted.
+fn omit_longest(row: &mut [(String, String)]) -> bool {
+    let longest = row.iter_mut().max_by_key(|cell| cell.1.len());
+    let Some(cell) = longest.filter(|cell| cell.1.len() > SHORT) else {
+        return false;
+    };
+    cell.1 = RowConflict::omitted(cell.1.len());
+    true
+}
+
+/// Appends an expression that gives a column's value as a literal.
+pub(super) fn shown(sql: &mut Vec<u8>, column: &ColumnPlan) {
+    use ColumnType as T;
+    let (before, after): (&[u8], &[u8]) = match column.to {
+        T::Binary { .. } | T::VarBinary { .. } | T::Blob { .. } | T::Geometry { .. } => {
+            (b"CONCAT('X''',HEX(", b"),'''')")
+        }
+        T::Integer { .. } | T::Decimal { .. } | T::Year => (b"CAST(", b" AS CHAR)"),
+        T::Bit { .. } => (b"CAST(", b"+0 AS CHAR)"),
+        // As it is printed a FLOAT has fewer digits than it holds.
+        T::Float | T::Double => (b"CAST(", b"*1e0 AS CHAR)"),
+        T::Json => (b"QUOTE(CAST(", b" AS CHAR))"),
+        _ => (b"QUOTE(", b")"),
+    };
+    let name = &column.name;
+    let longest = LONGEST_KEPT.to_string();
+    for part in [
+        b"IF(LENGTH(",
+        name.as_slice(),
+        b")>",
+        longest.as_bytes(),
+        b",CONCAT('(',LENGTH(",
+        name,
+        b"),' bytes)'),",
+        before,
+        name,
+        after,
+        b")",
+    ] {
+        sql.extend_from_slice(part);
+    }
+}
+
+/// Columns with their values in a row of the source, as literals of the destination.
+pub(crate) fn cells<'p>(columns: impl Iterator<Item = &'p ColumnPlan>, row: &Row) -> Vec<(String, String)> {
+    columns
+        .map(|column| {
+            let size = row.cell(column.source).len();
+            let text = match size > LONGEST_KEPT {
+                true => None,
+                false => literal_of(column, row.get(column.source)),
+            };
+            (
+                column.label.clone(),
+                text.unwrap_or_else(|| RowConflict::omitted(size)),
+            )
+        })
+        .collect()
+}
+
+/// A value as one literal in UTF-8; `None` if its column cannot hold it.
+fn literal_of(column: &ColumnPlan, held: Value<'_>) -> Option<String> {
+    let mut text = Vec::new();
+    match held {
+        Value::Bytes(bytes) | Value::Geometry(bytes) if std::str::from_utf8(bytes).is_err() => {
+            literal::hexadecimal(&mut text, bytes);
+        }
+        // A document may otherwise be written as an expression.
+        Value::Json(document) => literal::text(&mut text, json::unmarked(document).as_bytes()),
+        _ => {
+            value::write(&mut text, column, held).ok()?;
+        }
+    }
+    String::from_utf8(text).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_record_is_read_and_a_long_one_keeps_its_losing_row_longest() {
+        let released = r#"{"at_us":1,"table":{"database":"d","table":"t"},"change":"update","source_won":true,
+            "key":[["id","1"]],"lost":[["id","1"]]}"#;
+        let mut conflict: RowConflict = serde_json::from_str(released).unwrap();
+        assert!(conflict.kept.is_none() && conflict.cause == oms_core::ConflictCause::Row);
+        let row = Some(vec![("t".to_owned(), format!("'{}'", "x".repeat(998)))]);
+        (conflict.lost, conflict.kept) = (row.clone(), row);
+        let within =
+            |most| serde_json::from_slice::<RowConflict>(&encoded(&conflict, most).unwrap()).unwrap();
+        assert_eq!(within(3_000), conflict);
+        assert!(within(1_500).is_complete());
+        assert_eq!(within(1_500).kept.unwrap()[0].1, "(1000 bytes)");
+        assert!(!within(10).is_complete());
+    }
+}

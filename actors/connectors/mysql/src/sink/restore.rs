@@ -1,0 +1,160 @@
+//! Writes the losing row of a recorded conflict as an application would.
+
+use oms_core::{Disposition, Failure, RowConflict, codes};
+
+use super::{
+    conflict_log::NO_SINGLE_ROW,
+    literal,
+    session::{Session, SqlError},
+};
+
+/// Undoes what sets a sink's session apart. Links replicate the transaction, because it changes no fence row.
+const AS_APPLICATION: &[u8] = b"SET foreign_key_checks = 1, @omsnode_writes = NULL";
+
+/// The start of a binary value in the records of feature levels 6 and 7, which hold the digits of its literal instead of its own.
+const ENCODED_TWICE: &str = "X'5F62696E61727927";
+
+/// The statements that restore a row.
+#[derive(Debug, PartialEq, Eq)]
+struct Restoration {
+    /// The UPDATE or DELETE.
+    change: String,
+    /// For a row that is not found.
+    insert: Option<String>,
+}
+
+/// Implements [`oms_core::Sink::restore`]. After an error the session must be dropped.
+pub(super) async fn write(
+    session: &mut Session,
+    conflict: &RowConflict,
+    counters: &[String],
+) -> Result<(), Failure> {
+    let table = &conflict.table;
+    let refused = |why: &str| Failure::new(codes::apply::NOT_RESTORABLE, format!("{table}: {why}"));
+    let explained = |error: SqlError| match error.failure.disposition() {
+        Disposition::Retry => error.failure,
+        _ => refused(error.failure.detail()),
+    };
+    let statements = restoration(conflict, counters).map_err(|why| refused(&why))?;
+    session.run(AS_APPLICATION).await?;
+    session.run(b"BEGIN").await?;
+    let mut outcome = session
+        .run(statements.change.as_bytes())
+        .await
+        .map_err(explained)?;
+    if let (0, Some(insert)) = (outcome.affected, &statements.insert) {
+        outcome = session.run(insert.as_bytes()).await.map_err(explained)?;
+    }
+    session.check_warnings(&outcome).await.map_err(explained)?;
+    if outcome.affected > 1 {
+        session.run(b"ROLLBACK").await?;
+        return Err(refused("the recorded key finds several rows"));
+    }
+    session.run(b"COMMIT").await?;
+    Ok(())
+}
+
+fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoration, String> {
+    for (column, value) in conflict.key.iter().chain(conflict.lost.iter().flatten()) {
+        if column == NO_SINGLE_ROW && RowConflict::is_omitted(value) {
+            return Err(format!("the record identifies no single row {value}"));
+        }
+        if RowConflict::is_omitted(value) {
+            return Err(format!("the value of column {column} was not recorded"));
+        }
+        // The record comes from a table of the destination, and must not become more than values.
+        if !is_literal(value) || conflict.kept.is_none() && value.starts_with(ENCODED_TWICE) {
+            return Err(format!("the recorded value of column {column} cannot be written"));
+        }
+    }
+    let equals = |(column, value): &(String, String)| format!("{}={value}", quoted(column));
+    let key: Vec<String> = conflict.key.iter().map(equals).collect();
+    if key.is_empty() {
+        return Err("the record has no key".to_owned());
+    }
+    let (table, key) = (&conflict.table, key.join(" AND "));
+    let Some(lost) = &conflict.lost else {
+        return Ok(Restoration {
+            change: format!("DELETE FROM {table} WHERE {key}"),
+            insert: None,
+        });
+    };
+    let is_counter = |column: &str| counters.iter().any(|c| c.eq_ignore_ascii_case(column));
+    let assigned: Vec<String> = lost.iter().filter(|c| !is_counter(&c.0)).map(equals).collect();
+    let columns: Vec<String> = lost.iter().map(|c| quoted(&c.0)).collect();
+    let values: Vec<&str> = lost.iter().map(|c| c.1.as_str()).collect();
+    Ok(Restoration {
+        change: format!("UPDATE {table} SET {} WHERE {key}", assigned.join(",")),
+        insert: Some(format!(
+            "INSERT INTO {table}({})VALUES({})",
+            columns.join(","),
+            values.join(",")
+        )),
+    })
+}
+
+fn quoted(name: &str) -> String {
+    let mut out = Vec::new();
+    literal::identifier(&mut out, name);
+    String::from_utf8_lossy(&out).into_owned()
+}
+
+/// Whether a text is exactly one literal: NULL, a number, or a string with an optional introducer.
+fn is_literal(text: &str) -> bool {
+    let Some((prefix, rest)) = text.split_once('\'') else {
+        let is_plain = text.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b));
+        return text == "NULL" || is_plain && text.parse::<f64>().is_ok();
+    };
+    let is_introducer =
+        |word: &str| word.starts_with('_') && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
+    if prefix == "X" || prefix.strip_suffix(" X").is_some_and(is_introducer) {
+        let digits = rest.strip_suffix('\'');
+        return digits.is_some_and(|digits| digits.bytes().all(|b| b.is_ascii_hexdigit()));
+    }
+    let mut bytes = rest.bytes();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => {
+                bytes.next();
+            }
+            b'\'' => return bytes.next().is_none() && matches!(prefix, "" | "_binary"),
+            _ => {}
+        }
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_single_literals_are_restored() {
+        for text in [
+            "NULL",
+            "-1.50",
+            "1e-7",
+            "''",
+            r"'it\'s \\'",
+            r"_binary'a\0'",
+            "X'00FF'",
+            "_gbk X'B0A1'",
+        ] {
+            assert!(is_literal(text), "{text}");
+        }
+        for text in [
+            "",
+            "e",
+            "1--1",
+            "inf",
+            "(9 bytes)",
+            "'a','b'",
+            r"'a\'",
+            r"X'\' OR 1 -- '",
+            "USER()",
+            "a'b'",
+        ] {
+            assert!(!is_literal(text), "{text}");
+        }
+    }
+}

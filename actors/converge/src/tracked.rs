@@ -1,0 +1,301 @@
+//! The keys whose rows are not yet known to be equal, within a limit of memory.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use serde::{Deserialize, Serialize};
+
+use crate::history::KeyHistory;
+use crate::{RowKey, RowWrite, SiteId};
+
+/// The number of a key's latest blockers that are kept.
+const BLOCKERS: usize = 16;
+
+/// A key's table and identity.
+pub(crate) type KeyId = (u32, Vec<u8>);
+
+pub(crate) fn key_id(key: &RowKey) -> KeyId {
+    (key.table, key.identity.clone())
+}
+
+/// The next step for a key. Numbers are barriers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// Its rows are compared once the barrier is applied.
+    Compare(u64),
+    /// Its rows were equal. It is forgotten once the barrier is read.
+    Equal { confirmed_by: u64, is_absent: bool },
+    /// Its rows differed or lacked a parent. It joins a batch once the barrier is applied.
+    Decide(u64),
+    /// It is in the batch, and has not been written since the batch was read.
+    InBatch,
+}
+
+impl Default for Stage {
+    fn default() -> Self {
+        Self::Compare(0)
+    }
+}
+
+/// A key that is tracked. Numbers are barriers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TrackedKey {
+    pub(crate) key: RowKey,
+    pub(crate) history: KeyHistory,
+    /// The barrier behind the event with which tracking began.
+    pub(crate) since: u64,
+    /// The barrier behind the last write; 0 without one.
+    pub(crate) written: u64,
+    /// The first barrier that is not settled while the key is tracked.
+    pub(crate) holds: u64,
+    /// A scan found it, and it has not been written since.
+    pub(crate) is_suspect: bool,
+    /// It is known to have had its parents while it is tracked, so it is no older orphan.
+    pub(crate) had_parents: bool,
+    pub(crate) is_corrected: bool,
+    #[serde(skip)]
+    pub(crate) stage: Stage,
+    /// A hash of its rows when they were last read, and the barrier behind the first read that found them so.
+    #[serde(skip)]
+    pub(crate) seen: Option<(u64, u64)>,
+    /// How often its decision has waited for that of a parent.
+    #[serde(skip)]
+    pub(crate) deferrals: u8,
+    /// Rows that held a unique value which it needed. They join its batch.
+    #[serde(skip)]
+    pub(crate) blockers: Vec<KeyId>,
+}
+
+impl TrackedKey {
+    /// Notes the hash of rows that were read before `barrier`. Returns the barrier behind the first read that found them so.
+    pub(crate) fn see(&mut self, rows: u64, barrier: u64) -> u64 {
+        self.seen.take_if(|(seen, _)| *seen != rows);
+        self.seen.get_or_insert((rows, barrier)).1
+    }
+
+    /// An estimate of the memory that it takes, with its entry in the map.
+    pub(crate) fn bytes(&self) -> usize {
+        let blockers = self.blockers.iter().map(|id| size_of::<KeyId>() + id.1.len());
+        size_of::<(KeyId, Self)>()
+            + 2 * self.key.identity.len()
+            + self.key.values.len()
+            + self.history.sites.len() * KeyHistory::BYTES_PER_SITE
+            + blockers.sum::<usize>()
+    }
+}
+
+/// Why a key is tracked. Later ones may use more memory, so that scans and corrections go on while writes overflow.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Admission {
+    Log,
+    Scan,
+    Blocker,
+}
+
+/// The tracked keys, and the tables with changes that are not tracked.
+#[derive(Debug)]
+pub(crate) struct TrackedKeys {
+    keys: BTreeMap<KeyId, TrackedKey>,
+    bytes: usize,
+    max_bytes: usize,
+    /// By table, the barriers behind the first and the last untracked change.
+    untracked: BTreeMap<u32, (u64, u64)>,
+    /// By table, the barrier behind the last untracked change, even if it was taken.
+    last_untracked: BTreeMap<u32, u64>,
+    /// For each distrusted site, the barrier behind all that it may have written before it lost commits.
+    distrusted: Vec<Option<u64>>,
+}
+
+impl TrackedKeys {
+    pub(crate) fn new(sites: usize, max_bytes: usize) -> Self {
+        Self {
+            keys: BTreeMap::new(),
+            bytes: 0,
+            max_bytes,
+            untracked: BTreeMap::new(),
+            last_untracked: BTreeMap::new(),
+            distrusted: vec![None; sites],
+        }
+    }
+
+    pub(crate) fn sites(&self) -> usize {
+        self.distrusted.len()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(crate) fn set_max_bytes(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
+    }
+
+    /// Whether at least half of the scans' reserve is free.
+    pub(crate) fn has_room(&self) -> bool {
+        self.bytes < self.max_bytes / 8 * 7
+    }
+
+    pub(crate) fn get(&self, id: &KeyId) -> Option<&TrackedKey> {
+        self.keys.get(id)
+    }
+
+    pub(crate) fn get_mut(&mut self, id: &KeyId) -> Option<&mut TrackedKey> {
+        self.keys.get_mut(id)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&KeyId, &TrackedKey)> {
+        self.keys.iter()
+    }
+
+    pub(crate) fn set_stage(&mut self, id: &KeyId, stage: Stage) {
+        if let Some(tracked) = self.keys.get_mut(id) {
+            tracked.stage = stage;
+        }
+    }
+
+    pub(crate) fn restore(&mut self, tracked: TrackedKey) {
+        if let Entry::Vacant(entry) = self.keys.entry(key_id(&tracked.key)) {
+            self.bytes += entry.insert(tracked).bytes();
+        }
+    }
+
+    pub(crate) fn remove(&mut self, id: &KeyId) -> Option<TrackedKey> {
+        let tracked = self.keys.remove(id)?;
+        self.bytes -= tracked.bytes();
+        Some(tracked)
+    }
+
+    /// Has a key's rows compared after `barrier`, whatever was read before. Without room, its table is marked for a scan instead.
+    pub(crate) fn track(
+        &mut self,
+        key: &RowKey,
+        barrier: u64,
+        admission: Admission,
+    ) -> Option<&mut TrackedKey> {
+        let id = key_id(key);
+        if !self.keys.contains_key(&id) {
+            let sixteenths = match admission {
+                Admission::Log => 13,
+                Admission::Scan => 15,
+                Admission::Blocker => 16,
+            };
+            if self.bytes >= self.max_bytes / 16 * sixteenths {
+                self.mark_untracked(key.table, barrier);
+                return None;
+            }
+            self.restore(TrackedKey {
+                key: key.clone(),
+                history: KeyHistory::new(self.distrusted.iter().map(Option::is_some)),
+                since: barrier,
+                written: 0,
+                holds: barrier,
+                is_suspect: false,
+                had_parents: false,
+                is_corrected: false,
+                stage: Stage::default(),
+                seen: None,
+                deferrals: 0,
+                blockers: Vec::new(),
+            });
+        }
+        let tracked = self.keys.get_mut(&id)?;
+        tracked.stage = Stage::Compare(barrier);
+        tracked.seen = None;
+        Some(tracked)
+    }
+
+    /// Tracks a write that lies before `barrier`.
+    pub(crate) fn record(&mut self, write: &RowWrite, barrier: u64) {
+        let doubtful_until = self.distrusted.get(write.site).copied().flatten();
+        if let Some(tracked) = self.track(&write.key, barrier, Admission::Log) {
+            tracked.history.record(
+                write,
+                barrier,
+                doubtful_until.is_some_and(|until| barrier <= until),
+            );
+            tracked.written = barrier;
+            tracked.holds = barrier;
+            tracked.is_suspect = false;
+        }
+    }
+
+    /// Has `blocker` decided together with the key `id`. Without room for it, both are left to a scan.
+    pub(crate) fn add_blocker(&mut self, id: &KeyId, blocker: &RowKey, barrier: u64) {
+        let blocker_id = key_id(blocker);
+        let blocker_holds = self.keys.get(&blocker_id).map(|blocker| blocker.holds);
+        let Some(holds) = self.keys.get(id).map(|tracked| tracked.holds) else {
+            return;
+        };
+        if blocker_holds.is_none() {
+            match self.track(blocker, barrier, Admission::Blocker) {
+                Some(blocker) => blocker.holds = holds,
+                None => drop(self.remove(id)),
+            }
+        }
+        let Some(tracked) = self.keys.get_mut(id) else {
+            return;
+        };
+        tracked.holds = holds.max(blocker_holds.unwrap_or(0));
+        self.bytes -= tracked.bytes();
+        tracked.blockers.retain(|known| *known != blocker_id);
+        if tracked.blockers.len() == BLOCKERS {
+            tracked.blockers.remove(0);
+        }
+        tracked.blockers.push(blocker_id);
+        self.bytes += tracked.bytes();
+    }
+
+    /// Distrusts a site, whose writes before barrier `doubtful_until` may have had successors that it lost. Returns whether it was trusted.
+    pub(crate) fn distrust(&mut self, site: SiteId, doubtful_until: u64) -> bool {
+        let Some(slot @ None) = self.distrusted.get_mut(site) else {
+            return false;
+        };
+        *slot = Some(doubtful_until);
+        self.keys
+            .values_mut()
+            .for_each(|tracked| tracked.history.distrust(site));
+        true
+    }
+
+    /// Trusts a site for the keys that are tracked from now on.
+    pub(crate) fn trust(&mut self, site: SiteId) {
+        if let Some(slot) = self.distrusted.get_mut(site) {
+            *slot = None;
+        }
+    }
+
+    /// Has a table scanned once `barrier` is applied.
+    pub(crate) fn mark_for_scan(&mut self, table: u32, barrier: u64) {
+        self.untracked.entry(table).or_insert((barrier, barrier)).1 = barrier;
+    }
+
+    /// Notes that a change of a table before `barrier` is not tracked.
+    pub(crate) fn mark_untracked(&mut self, table: u32, barrier: u64) {
+        self.mark_for_scan(table, barrier);
+        self.last_untracked.insert(table, barrier);
+    }
+
+    /// Whether all changes of a table were tracked since the barrier before this one.
+    pub(crate) fn is_complete_since(&self, table: u32, barrier: u64) -> bool {
+        self.last_untracked.get(&table).is_none_or(|last| *last < barrier)
+    }
+
+    /// The tables with untracked changes, each with the barrier behind the first.
+    pub(crate) fn untracked(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.untracked.iter().map(|(table, (first, _))| (*table, *first))
+    }
+
+    /// Takes the tables with untracked changes before barrier `applied`. An earlier scan could find rows equal that the links have yet
+    /// to make different.
+    pub(crate) fn take_untracked(&mut self, applied: u64) -> Vec<u32> {
+        let mut tables = Vec::new();
+        self.untracked.retain(|table, (first, last)| {
+            if *first <= applied {
+                tables.push(*table);
+                *first = *last;
+            }
+            *last > applied
+        });
+        tables
+    }
+}

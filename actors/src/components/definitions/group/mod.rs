@@ -1,0 +1,93 @@
+//! DDL in a replication group (`node/docs/design/group-ddl.md`).
+
+mod lineage;
+mod lookahead;
+mod mark;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use oms_core::{ComponentId, Failure, Sink, TableName, TableSchema};
+use parking_lot::Mutex;
+
+pub(super) use self::{
+    lineage::{Lineage, fitting_pairs},
+    lookahead::Lookahead,
+    mark::{DROP_NOTICE, GroupMark},
+};
+
+/// The destination's tables by name; `None` for one that it lacks.
+pub(super) type DestinationCatalog = BTreeMap<TableName, Option<Arc<TableSchema>>>;
+
+/// The present members of a group, seen from one of its links.
+pub(crate) trait GroupSites: Send + Sync {
+    /// The name of the DDL site, unless it is the link's source.
+    fn other_ddl_site(&self) -> Result<Option<String>, Failure>;
+
+    /// The incremental synchronization from this data source to the link's destination, with its project's name, if there is one.
+    fn link_from(&self, site: &str) -> Result<Option<(ComponentId, String)>, Failure>;
+
+    /// The tables that any link replicates now.
+    fn tables(&self) -> Result<BTreeSet<TableName>, Failure>;
+}
+
+/// The state of DDL replication that only a link has. It outlives the restarts of its component.
+pub(crate) struct GroupLink {
+    /// The ids of the group and of the link's source.
+    pub(super) group: String,
+    pub(super) site: String,
+    pub(super) sites: Box<dyn GroupSites>,
+    /// How long it waits for a statement before it reports `OMS-APPLY-0023`.
+    pub(super) patience: Duration,
+    pub(super) lookahead: Mutex<Lookahead>,
+    /// The tables with which the present run was paired.
+    pub(super) paired: Mutex<DestinationCatalog>,
+}
+
+impl GroupLink {
+    /// Below the time after which a run counts as healthy, so that a long wait stays visible.
+    const PATIENCE: Duration = Duration::from_secs(10);
+
+    pub(crate) fn new(group: String, site: String, sites: Box<dyn GroupSites>) -> Self {
+        Self {
+            group,
+            site,
+            sites,
+            patience: Self::PATIENCE,
+            lookahead: Mutex::default(),
+            paired: Mutex::default(),
+        }
+    }
+
+    /// Whether DDL has changed the destination since the run was paired, which may explain its failure. True once for each run.
+    pub(crate) async fn is_outdated(&self, sink: &dyn Sink, failure: &Failure) -> Result<bool, Failure> {
+        let paired = std::mem::take(&mut *self.paired.lock());
+        if paired.is_empty() || failure.is_transient() || failure.is_fenced() {
+            return Ok(false);
+        }
+        Ok(read_catalog(sink, paired.keys().cloned().collect()).await? != paired)
+    }
+}
+
+/// Reads tables without their estimates, so that two reads can be compared.
+pub(super) async fn read_catalog(
+    sink: &dyn Sink,
+    names: Vec<TableName>,
+) -> Result<DestinationCatalog, Failure> {
+    if names.is_empty() {
+        return Ok(DestinationCatalog::new());
+    }
+    let without_estimates = |table: TableSchema| {
+        Arc::new(TableSchema {
+            estimated_rows: 0,
+            estimated_bytes: 0,
+            ..table
+        })
+    };
+    let found = sink.load_tables(&names).await?;
+    let found = found.into_iter().map(|table| table.map(without_estimates));
+    Ok(names.into_iter().zip(found).collect())
+}

@@ -1,0 +1,83 @@
+//! Builds the DDL state of a link of a replication group.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, TableName, codes};
+use oms_plan::all_mappings;
+use oms_proto::{meta::ProjectRecord, v1::ProjectState};
+
+use super::Assignment;
+use crate::{
+    Metadata,
+    components::{GroupLink, GroupSites},
+};
+
+impl Assignment<'_> {
+    /// `None` unless the project is a link.
+    pub(super) fn group_link(&self) -> Option<Arc<GroupLink>> {
+        let project = self.project;
+        let group = &project.public.as_ref().filter(|p| !p.group.is_empty())?.group;
+        let sites = RecordedSites {
+            metadata: self.metadata(),
+            group: group.clone(),
+            source: project.source_id.clone(),
+            destination: project.destination_id.clone(),
+        };
+        let link = GroupLink::new(group.clone(), project.source_id.clone(), Box::new(sites));
+        Some(Arc::new(link))
+    }
+}
+
+/// Reads the group from the metadata at each call: sites join and leave while a link runs.
+struct RecordedSites {
+    metadata: Metadata,
+    group: String,
+    source: String,
+    destination: String,
+}
+
+impl GroupSites for RecordedSites {
+    fn other_ddl_site(&self) -> Result<Option<String>, Failure> {
+        let state = self.metadata.state()?;
+        let Some(group) = state.group(&self.group) else {
+            return Err(Failure::new(
+                codes::api::NOT_FOUND,
+                format!("the group {}", self.group),
+            ));
+        };
+        let site = state
+            .data_source(&group.ddl_site)
+            .and_then(|record| record.public.as_ref());
+        let name = site.map_or(&group.ddl_site, |site| &site.name);
+        Ok((group.ddl_site != self.source).then(|| name.clone()))
+    }
+
+    fn link_from(&self, site: &str) -> Result<Option<(ComponentId, String)>, Failure> {
+        let state = self.metadata.state()?;
+        let connects =
+            |link: &&ProjectRecord| link.source_id == site && link.destination_id == self.destination;
+        let link = state
+            .links(&self.group)
+            .filter(connects)
+            .filter_map(|link| link.public.as_ref())
+            .find(|link| !matches!(link.state(), ProjectState::Releasing | ProjectState::Released));
+        let Some(link) = link else { return Ok(None) };
+        let Ok(project) = link.id.parse::<ProjectId>() else {
+            return Err(Failure::new(
+                codes::api::INTERNAL,
+                format!("{:?} is not a project id", link.id),
+            ));
+        };
+        let name = link.spec.as_ref().map_or(&link.id, |spec| &spec.name);
+        Ok(Some((
+            ComponentId::new(project, ComponentKind::IncrSync),
+            name.clone(),
+        )))
+    }
+
+    fn tables(&self) -> Result<BTreeSet<TableName>, Failure> {
+        let state = self.metadata.state()?;
+        let tables = state.links(&self.group).flat_map(all_mappings);
+        Ok(tables.map(|table| table.source).collect())
+    }
+}

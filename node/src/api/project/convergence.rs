@@ -1,0 +1,143 @@
+//! Waits until anti-entropy has settled all that was written before the wait began.
+
+use std::time::Duration;
+
+use oms_core::{ComponentKind, ErrorCode, Failure, codes};
+use oms_proto::{
+    meta::Desired,
+    v1::{AntiEntropyProgress, ComponentState},
+};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use super::find;
+use crate::api::{Backend, status};
+
+const CHECK: Duration = Duration::from_millis(200);
+/// Progress from another node may be this old: the deadline of the question, and the time for which the answer is kept.
+const REMOTE_AGE: Duration = Duration::from_millis(1_250);
+/// One barrier may have been read since the progress was published, and the ends of the next may have been taken.
+const BARRIERS_AHEAD: u64 = 3;
+
+/// The state of a [`SettlementWait`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Settlement {
+    /// Also where there is no anti-entropy.
+    Settled,
+    Pending,
+    /// Anti-entropy does not run, usually because some link does not replicate.
+    Suspended,
+}
+
+/// A wait for the anti-entropy of a project's topology.
+pub(super) struct SettlementWait {
+    began: Instant,
+    /// The run, and its barrier that is behind all commits before the wait.
+    target: Option<(u32, u64)>,
+}
+
+impl SettlementWait {
+    pub(super) fn begin() -> Self {
+        Self {
+            began: Instant::now(),
+            target: None,
+        }
+    }
+
+    /// # Errors
+    /// That of anti-entropy, while it has failed.
+    pub(super) async fn check(&mut self, backend: &Backend, project: &str) -> Result<Settlement, Failure> {
+        let state = backend.metadata.state()?;
+        let topology = state.topology(find(&state, project)?);
+        let Some(topology) = topology.filter(|topology| state.anti_entropy_obstacle(topology).is_none())
+        else {
+            return Ok(Settlement::Settled);
+        };
+        if !state.runs_anti_entropy(&topology) {
+            return Ok(Settlement::Suspended);
+        }
+        let component = state.component(&topology.host, ComponentKind::AntiEntropy);
+        let Some(component) = component.filter(|c| c.desired() == Desired::Run || !c.waiting.is_empty())
+        else {
+            return Ok(Settlement::Pending);
+        };
+        let has_failed = component.state() == ComponentState::Failed;
+        // Without a rule, this may be a migration with a fallback, whose waits must not depend on anti-entropy.
+        let has_rule = oms_plan::spec_of(find(&state, &topology.host)?)
+            .conflicts
+            .is_some();
+        if !has_rule && (has_failed || !component.waiting.is_empty()) {
+            return Ok(Settlement::Suspended);
+        }
+        if has_failed {
+            let error = component.error.clone().unwrap_or_default();
+            let code = ErrorCode::find(&error.code).unwrap_or(codes::api::WRONG_STATE);
+            return Err(Failure::new(
+                code,
+                format!("anti-entropy has failed: {}", error.message),
+            ));
+        }
+        let may_be_stale = component.node != backend.metadata.node_id() && self.began.elapsed() < REMOTE_AGE;
+        if may_be_stale || !component.waiting.is_empty() {
+            return Ok(Settlement::Pending);
+        }
+        let observed = backend
+            .observer
+            .component(find(&state, &topology.host)?, component)
+            .await;
+        let progress = observed.and_then(|component| component.progress?.anti_entropy);
+        Ok(
+            match progress.is_some_and(|progress| self.is_reached(&progress)) {
+                true => Settlement::Settled,
+                false => Settlement::Pending,
+            },
+        )
+    }
+
+    fn is_reached(&mut self, progress: &AntiEntropyProgress) -> bool {
+        let target = self.target.filter(|(run, _)| *run == progress.run);
+        let target = target.unwrap_or((progress.run, progress.barrier.saturating_add(BARRIERS_AHEAD)));
+        self.target = Some(target);
+        progress.settled_barrier >= target.1
+    }
+}
+
+/// Returns when the rows that were written before the call, and not again, are equal at all sites of the project's topology or
+/// are reported as different. Returns at once if it has no anti-entropy.
+///
+/// # Errors
+/// `OMS-API-0004` when a link stops replicating; the error of anti-entropy if that has failed.
+pub(crate) async fn wait_settled(backend: &Backend, project_id: &str) -> Result<(), Status> {
+    let mut wait = SettlementWait::begin();
+    loop {
+        match Box::pin(wait.check(backend, project_id)).await.map_err(status)? {
+            Settlement::Settled => return Ok(()),
+            Settlement::Pending => sleep(CHECK).await,
+            Settlement::Suspended => {
+                let words = "the sites are made equal only while all links replicate, and one does not";
+                return Err(status(Failure::new(codes::api::WRONG_STATE, words)));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn barriers_count_within_one_run() {
+        let mut wait = SettlementWait::begin();
+        let mut is_reached = |run, barrier, settled_barrier| {
+            wait.is_reached(&AntiEntropyProgress {
+                run,
+                barrier,
+                settled_barrier,
+                ..Default::default()
+            })
+        };
+        assert!(!is_reached(1, 10, 10) && !is_reached(1, 20, 12));
+        assert!(!is_reached(2, 50, 50) && !is_reached(2, 60, 52));
+        assert!(is_reached(2, 70, 53));
+    }
+}

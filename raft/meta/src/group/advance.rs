@@ -1,0 +1,143 @@
+//! Carries out the moves that the leader proposes for a group.
+
+use std::sync::Arc;
+
+use oms_proto::{
+    meta::{AdvanceGroup, CreateProject, GroupRecord, GroupStep, ProjectRecord, SiteJoin, SiteJoinPhase},
+    v1::{ProjectState, SiteState},
+};
+use oms_types::{ProjectId, codes};
+
+use super::{GroupMove, LinkEnds, donor_of, group_id, history, sites_in, touches, unknown_group};
+use crate::{
+    MetaState,
+    project::bump,
+    state::{CommandResult, project_id, refuse},
+};
+
+impl MetaState {
+    pub(crate) fn advance_group(&mut self, now: i64, c: &AdvanceGroup) -> CommandResult {
+        let Some(group) = self.groups.get(&c.group) else {
+            return unknown_group(&c.group);
+        };
+        let mut group = GroupRecord::clone(group);
+        let is_meant = |due: &GroupMove| due.step == c.step() && group.version == c.expected_version;
+        let Some(due) = self.group_move(&group).filter(is_meant) else {
+            return refuse(codes::api::CONFLICT, "the group has changed");
+        };
+        if c.error.is_some() {
+            group.error.clone_from(&c.error);
+            self.groups.insert(c.group.clone(), Arc::new(group));
+            return Ok(c.expected_version);
+        }
+        if due.created.len() != c.links.len() {
+            return refuse(codes::api::INTERNAL, "the move has other links than are due");
+        }
+        self.atomically(|state| {
+            for (ends, link) in due.created.iter().zip(&c.links) {
+                state.create_link(now, &group, ends, link)?;
+            }
+            for id in &due.replayed {
+                let end = c
+                    .replay_ends
+                    .iter()
+                    .find(|end| end.project == *id && !end.position.is_empty());
+                let (Some(end), Some(link)) = (end, state.project_mut(id)) else {
+                    return refuse(
+                        codes::api::INTERNAL,
+                        format!("the move does not say how far {id} replays"),
+                    );
+                };
+                link.public
+                    .get_or_insert_default()
+                    .safe_mode_until
+                    .clone_from(&end.position);
+                bump(link, now)?;
+            }
+            state.take_step(now, group, due.step)
+        })
+    }
+
+    fn take_step(&mut self, now: i64, mut group: GroupRecord, step: GroupStep) -> CommandResult {
+        let (id, leaving) = (group_id(&group).to_owned(), sites_in(&group, SiteState::Leaving));
+        let enter = |group: &mut GroupRecord, phase: SiteJoinPhase| {
+            group.join.get_or_insert_default().set_phase(phase)
+        };
+        match step {
+            GroupStep::Unspecified => return refuse(codes::api::INTERNAL, "the step is not named"),
+            GroupStep::BeginJoin => {
+                group.join = Some(SiteJoin {
+                    sites: sites_in(&group, SiteState::Joining),
+                    donor: donor_of(&group).unwrap_or_default(),
+                    phase: SiteJoinPhase::Schema as i32,
+                });
+            }
+            GroupStep::StartCapture => enter(&mut group, SiteJoinPhase::Capture),
+            GroupStep::StartCopy => enter(&mut group, SiteJoinPhase::Copy),
+            GroupStep::StartCatchUp => enter(&mut group, SiteJoinPhase::CatchUp),
+            GroupStep::StartScan => enter(&mut group, SiteJoinPhase::Scan),
+            GroupStep::Activate => {
+                let joined = group.join.take().unwrap_or_default().sites;
+                for site in &mut group.public.get_or_insert_default().sites {
+                    if joined.contains(&site.data_source) {
+                        site.set_state(SiteState::Active);
+                    }
+                }
+                for site in joined {
+                    history::note_active(&mut group, site, now);
+                }
+            }
+            GroupStep::ReleaseSites => {
+                self.release_links(now, &id, &leaving, false)?;
+            }
+            GroupStep::RemoveSites => {
+                let removed: Vec<&ProjectRecord> =
+                    self.links(&id).filter(|link| touches(link, &leaving)).collect();
+                history::note_removed(&mut group, &removed);
+                for link in self.link_ids(&id, |link| touches(link, &leaving)) {
+                    self.delete_project(now, &link)?;
+                }
+                let sites = &mut group.public.get_or_insert_default().sites;
+                sites.retain(|site| site.state() != SiteState::Leaving);
+            }
+            GroupStep::RemoveGroup => {
+                for link in self.link_ids(&id, |_| true) {
+                    self.delete_project(now, &link)?;
+                }
+                self.groups.remove(&id);
+                return Ok(0);
+            }
+        }
+        self.store_group(group)
+    }
+
+    /// Creates a link and starts it.
+    fn create_link(
+        &mut self,
+        now: i64,
+        group: &GroupRecord,
+        ends: &LinkEnds,
+        link: &ProjectRecord,
+    ) -> CommandResult {
+        let id = project_id(link);
+        // Its writes would otherwise be replicated again.
+        let is_of_family = id
+            .parse::<ProjectId>()
+            .is_ok_and(|parsed| parsed.family() == group_id(group));
+        if !is_of_family || link.source_id != ends.source || link.destination_id != ends.destination {
+            return refuse(codes::api::INTERNAL, format!("{id} is not a link that is due"));
+        }
+        let mut record = link.clone();
+        if let (Some(project), Some(group)) = (record.public.as_mut(), &group.public) {
+            project.group.clone_from(&group.id);
+            project.owner.clone_from(&group.owner);
+            project.department.clone_from(&group.department);
+        }
+        self.create_project(now, &CreateProject { record: Some(record) })?;
+        if let Some(project) = self.project_mut(id).and_then(|record| record.public.as_mut()) {
+            project.set_state(ProjectState::Running);
+            project.started_at_ms = now;
+        }
+        Ok(0)
+    }
+}

@@ -1,0 +1,22 @@
+//! Records what a link of a replication group has found about the triggers and routines at its destination.
+
+use oms_proto::meta::ReportPrograms;
+use oms_types::ComponentKind;
+
+use crate::{MetaState, project::bump, state::CommandResult};
+
+/// How many names of programs a report keeps, of each list.
+pub const LISTED_PROGRAMS: usize = 100;
+
+impl MetaState {
+    pub(crate) fn report_programs(&mut self, now: i64, c: &ReportPrograms) -> CommandResult {
+        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        let programs = record.programs.get_or_insert_default();
+        if !c.unguarded.is_empty() {
+            programs.unguarded = c.unguarded.iter().take(LISTED_PROGRAMS).cloned().collect();
+            programs.unguarded_at_ms = now;
+        }
+        programs.differing = c.differing.iter().take(LISTED_PROGRAMS).cloned().collect();
+        bump(record, now)
+    }
+}

@@ -309,8 +309,10 @@ async fn components_spread_after_a_join() {
         let moves = component.epoch - was.epoch;
         assert_eq!(moves, u64::from(moved), "at most once: {component:?}");
         if moved {
-            // Not always to an empty node: one that is overloaded at that moment is passed over.
-            assert!(component.placed_because.contains(REBALANCED), "{component:?}");
+            assert!(
+                component.placed_because.contains(&format!("{REBALANCED} 0")),
+                "{component:?}"
+            );
         }
     }
 

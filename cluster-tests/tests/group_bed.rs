@@ -51,11 +51,11 @@ impl GroupClient {
     /// Returns when exactly these sites are active.
     pub(crate) fn apply(&self, sites: &str, options: &str) {
         self.write_spec(sites, options);
-        self.run("group apply -f shop.yaml --timeout 8m");
+        self.run("group apply -f shop.yaml --timeout 3m");
     }
 
     pub(crate) fn wait(&self) {
-        self.run("group wait shop --timeout 8m");
+        self.run("group wait shop --timeout 3m");
     }
 
     /// `None` while the node cannot answer.

@@ -140,9 +140,9 @@ async fn change(bed: &Bed) {
 
 async fn switch_over(bed: &Bed, name: &str) -> ProjectClient {
     let run = |words: &[&str]| bed.node.client(&[&["--yes", "project"], words].concat()).unwrap();
-    run(&["switchover", "start", name, "--watch", "--timeout", "5m"]);
+    run(&["switchover", "start", name, "--watch", "--timeout", "2m"]);
     run(&["switchover", "confirm", name, "writes-stopped"]);
-    run(&["watch", name, "--until", "finished", "--timeout", "5m"]);
+    run(&["watch", name, "--until", "finished", "--timeout", "2m"]);
     let project = ProjectClient {
         name: name.to_owned(),
     };

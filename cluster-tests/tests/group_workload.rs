@@ -59,8 +59,14 @@ pub(crate) async fn create_shop(server: &Server) {
     execute(server, &statements).await;
     if !server.kind().is_oceanbase() {
         let trigger = "CREATE TRIGGER audited AFTER UPDATE ON stock FOR EACH ROW \
-                       IF NEW.sold <> OLD.sold THEN INSERT INTO audit VALUES (UUID(), NEW.id); END IF";
-        execute(server, &["USE shop", trigger]).await;
+                       IF NEW.sold <> OLD.sold THEN INSERT INTO audit VALUES (UUID(), NEW.id); \
+                       INSERT INTO sales VALUES (NEW.id); END IF";
+        // Anti-entropy cannot repair a table without a key, so it shows a write that was missed or applied twice.
+        execute(
+            server,
+            &["USE shop", "CREATE TABLE sales (item INT NOT NULL)", trigger],
+        )
+        .await;
     }
 }
 
@@ -69,17 +75,8 @@ pub(crate) async fn replicates(from: &Server, to: &Server) {
     let id = unique();
     execute(from, &[format!("INSERT INTO shop.probes VALUES ({id})").as_str()]).await;
     let query = format!("SELECT id FROM shop.probes WHERE id = {id}");
-    let mut client = to.client().await.unwrap();
-    // seekdb keeps the locks of a killed node's transaction for up to 150 s.
-    let end = tokio::time::Instant::now() + Duration::from_secs(400);
-    while client.query_one(&query).await.unwrap().is_none() {
-        assert!(
-            tokio::time::Instant::now() < end,
-            "never: probe {id} at {}",
-            to.port()
-        );
-        sleep(Duration::from_millis(100)).await;
-    }
+    let probe = format!("probe {id} at {}", to.port());
+    until(&probe, async || !rows(to, &query).await.is_empty()).await;
 }
 
 /// What applications have committed.
@@ -116,6 +113,7 @@ impl History {
         for query in [
             "SELECT id, sold FROM shop.stock WHERE sold <> 0 ORDER BY 1",
             "SELECT item, COUNT(*) FROM shop.audit GROUP BY 1 ORDER BY 1",
+            "SELECT item, COUNT(*) FROM shop.sales GROUP BY 1 ORDER BY 1",
         ] {
             assert_same(&expected, &rows(server, query).await, query);
         }

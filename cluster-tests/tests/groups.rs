@@ -29,7 +29,9 @@ async fn finish(bed: &GroupBed, history: &mut History, writers: Vec<Writer>) {
     let servers: Vec<&Server> = bed.servers.iter().collect();
     assert_equal(&servers).await;
     if !servers[0].kind().is_oceanbase() {
-        history.assert_counted(servers[0]).await;
+        for server in &servers {
+            history.assert_counted(server).await;
+        }
     }
     history
         .assert_losses_listed(servers[0], &bed.shop.conflicts())
@@ -131,25 +133,8 @@ async fn sites_join_and_leave_under_writes() {
     bed.shop.apply("east, west", COUNTERS);
     let (a, b) = (Writer::start(east).await, Writer::start(west).await);
     advance(&[&a, &b], 20).await;
-    bed.shop.write_spec("east, west, north", COUNTERS);
-    bed.shop.run("group apply -f shop.yaml --no-wait");
-    until("the copy", async || {
-        let shown = bed.shop.run("project list --sub-projects");
-        let is_applying = |line: &str| line.contains(":north ") && line.contains("incr-sync");
-        shown.lines().any(is_applying)
-    })
-    .await;
-    advance(&[&a, &b], 20).await;
-    // Nearly all these writes conflict, and the new site would not catch up with them.
-    let mut history = History::default();
-    history.stop(a).await;
-    history.stop(b).await;
     bed.shop.apply("east, west, north", COUNTERS);
-    let (a, b, c) = (
-        Writer::start(east).await,
-        Writer::start(west).await,
-        Writer::start(north).await,
-    );
+    let (c, mut history) = (Writer::start(north).await, History::default());
     advance(&[&a, &b, &c], 50).await;
     Box::pin(finish(&bed, &mut history, vec![a, b, c])).await;
 

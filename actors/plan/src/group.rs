@@ -39,11 +39,6 @@ fn winners(rule: &ConflictOptions) -> impl Iterator<Item = ConflictWinner> {
         .chain([rule.winner()])
 }
 
-/// Whether any table has the rule `stop`.
-pub fn stops_at_conflicts(rule: &ConflictOptions) -> bool {
-    winners(rule).any(|winner| winner == ConflictWinner::Stop)
-}
-
 /// Checks a group as far as that needs no database. `sites` has the capabilities of its sites, in their order.
 ///
 /// # Errors

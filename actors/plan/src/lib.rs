@@ -30,7 +30,7 @@ pub use check::check_spec;
 pub use effective::effective_spec;
 pub use ends::{add_message_section, check_ends};
 pub use findings::{FindingEntry, Findings};
-pub use group::{check_group, default_group_rule, link_record, link_spec, stops_at_conflicts};
+pub use group::{check_group, default_group_rule, link_record, link_spec};
 pub use group_ddl::group_ddl_obstacle;
 pub use ids::{log_family, server_id};
 pub use messages::{

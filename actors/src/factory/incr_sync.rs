@@ -31,8 +31,9 @@ impl Assignment<'_> {
         let (id, project, spec, source) = (self.id.project(), self.project, &self.spec, &self.source);
         let filter = LoopFilter::of(id);
         let has_markers = source.capabilities().loop_prevention == LoopPrevention::LogMarker;
+        let relays = self.factory.metadata.state()?.relays(project);
         let server = source.as_source()?.source(SourceOptions {
-            loop_filter: has_markers.then(|| filter.clone()),
+            loop_filter: (has_markers && !relays).then(|| filter.clone()),
             ..self.source_options(id.as_str())
         })?;
         let history = self.history(&server)?;

@@ -33,8 +33,9 @@ impl Assignment<'_> {
         };
         let capabilities = self.source.capabilities();
         // A journal is read while changes are captured; markers only when they are decoded.
-        let reads_journal =
-            spec.is_bidirectional() && capabilities.loop_prevention == LoopPrevention::Journal;
+        let reads_journal = spec.is_bidirectional()
+            && capabilities.loop_prevention == LoopPrevention::Journal
+            && !self.factory.metadata.state()?.relays(project);
         let alters_tables = spec.incremental.is_some_and(|i| i.set_replica_identity);
         let destination = self.destination.record.connection.as_ref();
         let source = self.source.as_source()?.source(SourceOptions {

@@ -115,9 +115,10 @@ fn activity(group: &GroupRecord) -> LocalizedText {
         .as_ref()
         .map_or(SiteJoinPhase::Unspecified, |join| join.phase())
     {
-        SiteJoinPhase::Unspecified | SiteJoinPhase::Schema => ("the tables are created", "正在创建表"),
-        SiteJoinPhase::Capture => ("the copy waits for all active sites", "正在等待所有活动站点"),
-        SiteJoinPhase::Copy => ("the rows are copied", "正在复制数据"),
+        SiteJoinPhase::Unspecified | SiteJoinPhase::Copy => ("the tables are copied", "正在复制表"),
+        SiteJoinPhase::Hold | SiteJoinPhase::Handover => {
+            ("the other sites' links take over", "其他站点的链路正在接管")
+        }
         SiteJoinPhase::CatchUp => ("changes are applied", "正在追赶增量"),
         SiteJoinPhase::Scan => ("all rows are compared", "正在比较所有行"),
     };

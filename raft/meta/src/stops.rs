@@ -150,7 +150,7 @@ pub(crate) fn forget_blocker(record: &mut ProjectRecord) {
 fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
     let rules = project.spec.as_ref().and_then(|spec| spec.conflicts.as_ref());
     if rules.is_some_and(|rules| rules.tables.iter().any(|table| !table.counters.is_empty())) {
-        let words = "safe mode would overwrite the increments of counter columns; correct the row, or set another `conflicts.winner`";
+        let words = "safe mode would overwrite the increments of counter columns; correct the row at one site, and resume without it";
         return refuse(codes::api::WRONG_STATE, words);
     }
     let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());

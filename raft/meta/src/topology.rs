@@ -51,7 +51,8 @@ fn has_caught_up(record: &ProjectRecord) -> bool {
     steps.any(|step| step.kind() == StepKind::IncrTransfer && step.state() == StepState::Monitoring)
 }
 
-/// A switchover's verification does not see corrections in the logs, so none may happen beside it.
+/// A switchover's verification does not see corrections in the logs, and the handover of a join would lose them, so none may
+/// happen beside either.
 fn replicates(record: &ProjectRecord) -> bool {
     use ProjectState as S;
     let runs = |project: &Project| {
@@ -60,7 +61,7 @@ fn replicates(record: &ProjectRecord) -> bool {
             S::Running | S::RunningModifying | S::RunningMerging
         ) && under_way(project).is_none()
     };
-    record.public.as_ref().is_some_and(runs) && has_caught_up(record)
+    record.public.as_ref().is_some_and(runs) && has_caught_up(record) && !record.settle
 }
 
 fn has_component(record: &ProjectRecord) -> bool {

@@ -856,10 +856,6 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 expected_version: 2,
                 step: GroupStep::StartCatchUp as i32,
                 links: vec![project()],
-                replay_ends: vec![LinkPosition {
-                    project: "p_1r1".into(),
-                    position: "x".into(),
-                }],
                 error: Some(error()),
             }),
         ),

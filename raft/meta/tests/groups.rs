@@ -4,10 +4,10 @@ use oms_meta::{GroupMove, MetaCommand, MetaState, VisibilityScope, sites_in};
 use oms_proto::{
     meta::{
         AdvanceGroup, AntiEntropyState, ChangeGroup, ComponentFacts, CreateProject, DeleteDataSource,
-        GroupChange, GroupRecord, GroupStep, LinkPosition, ProjectChange, ProjectRecord, PutGroup,
-        QualifiedName, ReportComponent, SelectedObject, command::Body,
+        GroupChange, GroupRecord, GroupStep, ProjectChange, ProjectRecord, PutGroup, QualifiedName,
+        ReportComponent, SelectedObject, command::Body,
     },
-    v1::{Group, GroupSite, GroupSpec, ProjectState, SiteState, Steps},
+    v1::{ErrorInfo, Group, GroupSite, GroupSpec, ProjectState, SiteState, Steps},
 };
 use oms_types::{ComponentKind, codes};
 
@@ -103,16 +103,11 @@ fn advance(cluster: &mut Cluster, step: GroupStep) -> GroupMove {
             ends.copies,
         )
     });
-    let ends = next.replayed.iter().map(|id| LinkPosition {
-        project: id.clone(),
-        position: "end".into(),
-    });
     let command: MetaCommand = Body::AdvanceGroup(AdvanceGroup {
         group: GROUP.into(),
         expected_version: group(cluster).version,
         step: step as i32,
         links: links.collect(),
-        replay_ends: ends.collect(),
         error: None,
     });
     cluster.propose(command.clone()).unwrap();
@@ -150,13 +145,34 @@ fn finish_scan(cluster: &mut Cluster) {
     advance(cluster, GroupStep::Activate);
 }
 
-const UNTIL_SCAN: [GroupStep; 5] = [
-    GroupStep::BeginJoin,
-    GroupStep::StartCapture,
-    GroupStep::StartCopy,
-    GroupStep::StartCatchUp,
-    GroupStep::StartScan,
-];
+/// Reports that the links which are to settle have done so, at a position named like their source.
+fn settle_links(cluster: &mut Cluster) {
+    run(cluster);
+    let settling: Vec<ProjectRecord> = cluster.state.links(GROUP).filter(|l| l.settle).cloned().collect();
+    for record in settling {
+        let id = link(&record.source_id, &record.destination_id);
+        let report = ReportComponent {
+            epoch: cluster
+                .state
+                .component(&id, ComponentKind::IncrSync)
+                .unwrap()
+                .epoch,
+            project: id,
+            kind: ComponentKind::IncrSync.as_str().into(),
+            facts: Some(ComponentFacts {
+                settled: record.source_id,
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        cluster.propose(Body::ReportComponent(report)).unwrap();
+    }
+}
+
+fn held_links(cluster: &Cluster) -> Vec<String> {
+    let held = cluster.state.links(GROUP).filter(|l| l.settle);
+    held.map(|l| link(&l.source_id, &l.destination_id)).collect()
+}
 
 fn active_group(sites: &[&str]) -> Cluster {
     let mut cluster = Cluster::of("east", "1");
@@ -164,28 +180,48 @@ fn active_group(sites: &[&str]) -> Cluster {
         cluster.data_source(id, "east");
     }
     put(&mut cluster, sites, false).unwrap();
-    for step in UNTIL_SCAN {
-        advance(&mut cluster, step);
-    }
+    advance(&mut cluster, GroupStep::BeginJoin);
+    advance(&mut cluster, GroupStep::StartScan);
     finish_scan(&mut cluster);
     assert_eq!(sites_in(group(&cluster), SiteState::Active), sites);
     cluster
 }
 
-fn has_run(cluster: &mut Cluster, id: &str, kind: ComponentKind) -> bool {
-    run(cluster);
-    cluster.state.component(id, kind).is_some()
+#[test]
+fn a_handover_that_fails_or_is_given_up_releases_the_donor() {
+    let mut cluster = active_group(&["a", "b"]);
+    put(&mut cluster, &["a", "b", "c"], false).unwrap();
+    advance(&mut cluster, GroupStep::BeginJoin);
+    advance(&mut cluster, GroupStep::HoldDonor);
+    let mut given_up = cluster.clone();
+    put(&mut given_up, &["a", "b"], false).unwrap();
+    assert!(held_links(&given_up).is_empty());
+
+    let failure = AdvanceGroup {
+        group: GROUP.into(),
+        expected_version: group(&cluster).version,
+        step: GroupStep::HandOver as i32,
+        links: Vec::new(),
+        error: Some(ErrorInfo::default()),
+    };
+    cluster.propose(Body::AdvanceGroup(failure)).unwrap();
+    assert!(held_links(&cluster).is_empty() && group(&cluster).error.is_some());
+    assert!(
+        cluster
+            .state
+            .relays(cluster.state.project(&link("a", "c")).unwrap())
+    );
+    advance(&mut cluster, GroupStep::HoldDonor);
 }
 
 #[test]
-fn a_joining_site_is_copied_only_after_all_others_capture_for_it() {
+fn links_to_a_joining_site_start_where_the_donors_relay_ends() {
     let mut cluster = active_group(&["a", "b"]);
     let (copy, other) = (link("a", "c"), link("b", "c"));
+    let relays = |cluster: &Cluster, id: &str| cluster.state.relays(cluster.state.project(id).unwrap());
     put(&mut cluster, &["c", "a", "b"], false).unwrap();
     advance(&mut cluster, GroupStep::BeginJoin);
-    advance(&mut cluster, GroupStep::StartCapture);
-    assert!(has_run(&mut cluster, &other, ComponentKind::Store));
-    assert!(!has_run(&mut cluster, &copy, ComponentKind::FullImport));
+    assert!(relays(&cluster, &copy) && !relays(&cluster, &link("a", "b")));
     assert!(
         put(&mut cluster, &["c", "a"], true)
             .unwrap_err()
@@ -193,24 +229,27 @@ fn a_joining_site_is_copied_only_after_all_others_capture_for_it() {
     );
 
     assert_eq!(
-        advance(&mut cluster, GroupStep::StartCopy).awaited,
-        [link("b", "a")]
+        advance(&mut cluster, GroupStep::HoldDonor).awaited,
+        [copy.clone(), link("b", "a")]
     );
-    assert!(has_run(&mut cluster, &copy, ComponentKind::IncrSync));
-    assert!(!has_run(&mut cluster, &other, ComponentKind::IncrSync));
+    assert_eq!(held_links(&cluster), [link("b", "a")]);
+    run(&mut cluster);
+    assert!(!cluster.state.is_donor_held(group(&cluster)));
+    settle_links(&mut cluster);
+    assert!(cluster.state.is_donor_held(group(&cluster)));
+
+    assert_eq!(
+        advance(&mut cluster, GroupStep::HandOver).awaited,
+        [link("a", "c")]
+    );
+    assert_eq!(cluster.state.project(&other).unwrap().log_start, "b");
+    assert!(!relays(&cluster, &copy));
+    // The donor stays held until the relaying components have restarted.
+    assert_eq!(cluster.state.group_move(group(&cluster)), None);
+    assert_eq!(held_links(&cluster), [link("b", "a")]);
 
     advance(&mut cluster, GroupStep::StartCatchUp);
-    let replays = |id: &str| {
-        cluster
-            .state
-            .project(id)
-            .unwrap()
-            .public
-            .clone()
-            .unwrap()
-            .safe_mode_until
-    };
-    assert_eq!([replays(&copy), replays(&other)], ["", "end"]);
+    assert!(held_links(&cluster).is_empty());
     assert!(cluster.state.links(GROUP).all(|link| link.source_id != "c"));
 
     assert_eq!(advance(&mut cluster, GroupStep::StartScan).awaited, [copy, other]);
@@ -256,7 +295,10 @@ fn a_leaving_site_drains_unless_it_is_forced_or_incomplete() {
     }
 
     put(&mut cluster, &["b", "c", "x"], false).unwrap();
-    for step in UNTIL_SCAN {
+    advance(&mut cluster, GroupStep::BeginJoin);
+    advance(&mut cluster, GroupStep::HoldDonor);
+    settle_links(&mut cluster);
+    for step in [GroupStep::HandOver, GroupStep::StartCatchUp, GroupStep::StartScan] {
         advance(&mut cluster, step);
     }
     put(&mut cluster, &["b", "c"], false).unwrap();

@@ -11,7 +11,6 @@ use oms_types::{ProjectId, codes};
 use super::{GroupMove, LinkEnds, donor_of, group_id, history, sites_in, touches, unknown_group};
 use crate::{
     MetaState,
-    project::bump,
     state::{CommandResult, project_id, refuse},
 };
 
@@ -26,6 +25,11 @@ impl MetaState {
             return refuse(codes::api::CONFLICT, "the group has changed");
         };
         if c.error.is_some() {
+            if due.step == GroupStep::HandOver {
+                group.join.get_or_insert_default().set_phase(SiteJoinPhase::Copy);
+                group.version = group.version.saturating_add(1);
+                self.update_holds(now, &group)?;
+            }
             group.error.clone_from(&c.error);
             self.groups.insert(c.group.clone(), Arc::new(group));
             return Ok(c.expected_version);
@@ -36,23 +40,6 @@ impl MetaState {
         self.atomically(|state| {
             for (ends, link) in due.created.iter().zip(&c.links) {
                 state.create_link(now, &group, ends, link)?;
-            }
-            for id in &due.replayed {
-                let end = c
-                    .replay_ends
-                    .iter()
-                    .find(|end| end.project == *id && !end.position.is_empty());
-                let (Some(end), Some(link)) = (end, state.project_mut(id)) else {
-                    return refuse(
-                        codes::api::INTERNAL,
-                        format!("the move does not say how far {id} replays"),
-                    );
-                };
-                link.public
-                    .get_or_insert_default()
-                    .safe_mode_until
-                    .clone_from(&end.position);
-                bump(link, now)?;
             }
             state.take_step(now, group, due.step)
         })
@@ -69,11 +56,14 @@ impl MetaState {
                 group.join = Some(SiteJoin {
                     sites: sites_in(&group, SiteState::Joining),
                     donor: donor_of(&group).unwrap_or_default(),
-                    phase: SiteJoinPhase::Schema as i32,
+                    phase: SiteJoinPhase::Copy as i32,
                 });
             }
-            GroupStep::StartCapture => enter(&mut group, SiteJoinPhase::Capture),
-            GroupStep::StartCopy => enter(&mut group, SiteJoinPhase::Copy),
+            GroupStep::HoldDonor => enter(&mut group, SiteJoinPhase::Hold),
+            GroupStep::HandOver => {
+                self.hand_over(now, &group)?;
+                enter(&mut group, SiteJoinPhase::Handover);
+            }
             GroupStep::StartCatchUp => enter(&mut group, SiteJoinPhase::CatchUp),
             GroupStep::StartScan => enter(&mut group, SiteJoinPhase::Scan),
             GroupStep::Activate => {
@@ -108,6 +98,7 @@ impl MetaState {
                 return Ok(0);
             }
         }
+        self.update_holds(now, &group)?;
         self.store_group(group)
     }
 

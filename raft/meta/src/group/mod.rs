@@ -2,6 +2,7 @@
 
 mod advance;
 mod change;
+mod handover;
 mod history;
 mod next_move;
 mod protection;

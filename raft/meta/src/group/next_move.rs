@@ -5,7 +5,7 @@ use oms_proto::{
     v1::{ProjectState, SiteState, StepKind},
 };
 
-use super::{donor_of, group_id, has_ended, sites_in, state_of, touches};
+use super::{donor_of, group_id, handover::is_copy, has_ended, sites_in, state_of, touches};
 use crate::{MetaState, steps::is_passed};
 
 /// One direction between two sites.
@@ -24,12 +24,10 @@ pub struct LinkEnds {
 pub struct GroupMove {
     /// The step.
     pub step: GroupStep,
-    /// Links that must have applied all that their sources have committed by now.
+    /// Links that must have applied all that their sources have committed by now; in a handover, by the time the donor is held.
     pub awaited: Vec<String>,
     /// Links for which anti-entropy must have settled that, too.
     pub drained: Vec<String>,
-    /// Links that replay in safe mode up to the present end of their sources' logs.
-    pub replayed: Vec<String>,
     /// Links that are created.
     pub created: Vec<LinkEnds>,
 }
@@ -110,38 +108,39 @@ impl MetaState {
             .cloned()
             .collect();
         let is_incoming = |link: &ProjectRecord| join.sites.contains(&link.destination_id);
-        let is_copy = |link: &ProjectRecord| is_incoming(link) && link.source_id == join.donor;
+        let is_copy = |link: &ProjectRecord| is_copy(link, join);
         let all_passed = |is_meant: &dyn Fn(&ProjectRecord) -> bool, kind: StepKind| {
             self.links(id)
                 .all(|link| !is_meant(link) || has_passed(link, kind))
         };
         match join.phase() {
             SiteJoinPhase::Unspecified => None,
-            SiteJoinPhase::Schema => all_passed(&is_copy, StepKind::StructTransfer).then(|| GroupMove {
-                created: mesh(&others, &join.sites, false),
-                ..GroupMove::of(GroupStep::StartCapture)
-            }),
-            // What another site committed before its new link began to capture reaches the joining sites only in the copy.
-            SiteJoinPhase::Capture => {
-                all_passed(&is_incoming, StepKind::TransferIncrLogPull).then(|| GroupMove {
-                    awaited: self.link_ids(id, |link| link.destination_id == join.donor),
-                    ..GroupMove::of(GroupStep::StartCopy)
+            // The hold delays the active sites, so it begins only while all links keep up.
+            SiteJoinPhase::Copy if !others.is_empty() => {
+                all_passed(&is_copy, StepKind::IncrTransfer).then(|| GroupMove {
+                    awaited: self.link_ids(id, |link| is_copy(link) || link.destination_id == join.donor),
+                    ..GroupMove::of(GroupStep::HoldDonor)
                 })
             }
-            SiteJoinPhase::Copy => all_passed(&is_copy, StepKind::IncrTransfer).then(|| GroupMove {
-                replayed: self.link_ids(id, |link| is_incoming(link) && !is_copy(link)),
-                ..GroupMove::of(GroupStep::StartCatchUp)
+            SiteJoinPhase::Hold => Some(GroupMove {
+                awaited: self.link_ids(id, is_copy),
+                created: mesh(&others, &join.sites, false),
+                ..GroupMove::of(GroupStep::HandOver)
             }),
+            SiteJoinPhase::Handover => self
+                .has_relay_ended(group, join)
+                .then(|| GroupMove::of(GroupStep::StartCatchUp)),
             // Safe mode must have ended before a joining site is read: at a polled site it removes rows without a journal entry.
-            SiteJoinPhase::CatchUp => all_passed(&is_incoming, StepKind::IncrTransfer).then(|| GroupMove {
-                awaited: self.link_ids(id, is_incoming),
-                created: mesh(
-                    &join.sites,
-                    &[active.as_slice(), join.sites.as_slice()].concat(),
-                    false,
-                ),
-                ..GroupMove::of(GroupStep::StartScan)
-            }),
+            SiteJoinPhase::Copy | SiteJoinPhase::CatchUp => all_passed(&is_incoming, StepKind::IncrTransfer)
+                .then(|| GroupMove {
+                    awaited: self.link_ids(id, is_incoming),
+                    created: mesh(
+                        &join.sites,
+                        &[active.as_slice(), join.sites.as_slice()].concat(),
+                        false,
+                    ),
+                    ..GroupMove::of(GroupStep::StartScan)
+                }),
             SiteJoinPhase::Scan => {
                 let is_linked = all_passed(
                     &|link: &ProjectRecord| touches(link, &join.sites),
@@ -150,19 +149,6 @@ impl MetaState {
                 let is_scanned = join.sites.iter().all(|site| self.is_scanned(id, site));
                 (is_linked && is_scanned).then(|| GroupMove::of(GroupStep::Activate))
             }
-        }
-    }
-
-    /// Whether a link to a joining site must not begin this step yet.
-    pub(crate) fn holds_link(&self, link: &ProjectRecord, step: StepKind) -> bool {
-        let join = self.group_of(link).and_then(|group| group.join.as_ref());
-        let Some(join) = join.filter(|join| join.sites.contains(&link.destination_id)) else {
-            return false;
-        };
-        match step {
-            StepKind::FullTransfer => join.phase() < SiteJoinPhase::Copy,
-            StepKind::IncrTransfer => link.source_id != join.donor && join.phase() < SiteJoinPhase::CatchUp,
-            _ => false,
         }
     }
 }

@@ -166,6 +166,7 @@ impl MetaState {
             );
         }
         self.release_links(now, &wanted.id, &released, c.force)?;
+        self.update_holds(now, &group)?;
         let changes_scans = (&old_spec.conflicts, old_spec.verify) != (&spec.conflicts, spec.verify);
         for link in &c.links {
             self.update_link(now, &wanted.id, link, changes_scans)?;

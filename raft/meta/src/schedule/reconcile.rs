@@ -140,9 +140,6 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
         return (!endless && !changes).then(|| project_to(project, ProjectState::Finished, None));
     };
     let kind = step.kind();
-    if plan.state.holds_link(record, kind) {
-        return None;
-    }
     if matches!(step.state(), StepState::Init | StepState::Failed) {
         return Some(step_to(
             project,

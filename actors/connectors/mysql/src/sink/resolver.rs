@@ -38,6 +38,9 @@ pub(crate) struct ConflictResolver {
     log: ConflictLog,
     /// The last change was left out, and so are the actions of foreign keys that follow it, perhaps in the next call.
     skips_actions: bool,
+    /// Changes written since the last conflict. Half as many are tried at once.
+    clean_run: usize,
+    recorded: u64,
 }
 
 /// The result of a change, apart from its counters.
@@ -96,13 +99,15 @@ impl ConflictResolver {
             log: ConflictLog::new(holder.clone(), lane),
             holder,
             skips_actions: false,
+            clean_run: usize::MAX,
+            recorded: 0,
         }
     }
 
     /// Writes changes in order and decides about those that meet a conflict. The transaction must have begun.
     ///
     /// Changes are written in bulk. Where that finds a conflict they are undone and halved until the change is found, so each
-    /// takes effect once.
+    /// takes effect once. After a conflict the parts grow from one change, because a backlog of hot rows has many.
     ///
     /// Gives what was written instead; `None`: the changes as they are.
     ///
@@ -120,6 +125,8 @@ impl ConflictResolver {
         // Places of changes that were decided about together with an earlier one.
         let mut decided: Vec<usize> = Vec::new();
         let mut waiting: Vec<&[RowOp]> = ops.chunk_by(|a, b| a.mode == b.mode).rev().collect();
+        // A savepoint outlives the rollback to it.
+        let mut is_at_savepoint = false;
         while let Some(part) = waiting.pop() {
             let Some((first, rest)) = part.split_first() else {
                 continue;
@@ -137,10 +144,19 @@ impl ConflictResolver {
                 continue;
             }
             let is_safe = first.mode != ApplyMode::Strict;
+            let most = (self.clean_run / 2).max(1);
+            if !is_safe && part.len() > most {
+                let (ahead, behind) = part.split_at(most);
+                waiting.extend([behind, ahead]);
+                continue;
+            }
+            let has_savepoint = std::mem::take(&mut is_at_savepoint);
             let done = if is_safe {
                 execute(session, plans, part, None, RowMatching::Key).await
             } else {
-                session.run(BEGIN).await?;
+                if !has_savepoint {
+                    session.run(BEGIN).await?;
+                }
                 execute(session, plans, part, None, RowMatching::WholeRow).await
             };
             let Err(failure) = done else {
@@ -148,6 +164,7 @@ impl ConflictResolver {
                     written.extend_from_slice(part);
                 }
                 at += part.len();
+                self.clean_run = self.clean_run.saturating_add(part.len());
                 continue;
             };
             let is_conflict = [codes::apply::ROW_EXISTS, codes::apply::ROW_MISSING].contains(&failure.code());
@@ -156,10 +173,11 @@ impl ConflictResolver {
             }
             session.run(UNDO).await?;
             if !rest.is_empty() {
-                let (ahead, behind) = part.split_at(part.len() / 2);
-                waiting.extend([behind, ahead]);
+                (self.clean_run, is_at_savepoint) = (part.len(), true);
+                waiting.push(part);
                 continue;
             }
+            self.clean_run = 0;
             let written = written.get_or_insert_with(|| ops.get(..at).unwrap_or_default().to_vec());
             at += 1;
             let (plan, later) = (plans.get(first.table)?, ops.get(at..).unwrap_or_default());
@@ -449,7 +467,12 @@ impl ConflictResolver {
 
     async fn record(&mut self, session: &mut Session, conflict: &RowConflict) -> Result<(), Failure> {
         let (component, source_won) = (&self.holder.component, conflict.source_won);
-        tracing::warn!(%component, table = %conflict.table, source_won, "a row was changed at both ends");
+        self.recorded += 1;
+        // The records have them all.
+        if self.recorded.is_power_of_two() {
+            let conflicts = self.recorded;
+            tracing::warn!(%component, table = %conflict.table, source_won, conflicts, "a row was changed at both ends");
+        }
         self.log.record(session, conflict).await
     }
 }

@@ -1,13 +1,13 @@
 //! Creates a group from a spec, or makes an existing one like it.
 
 use oms_actors::{precheck_items, refuse_cycles};
-use oms_core::{Capabilities, ErrorCode, Failure, TableName, codes, listed};
+use oms_core::{Capabilities, ErrorCode, Failure, codes};
 use oms_meta::{
     LinkEnds, MetaCommand, MetaState, VERSION, donor_of, group_id, group_name, has_step, sites_in,
 };
 use oms_plan::{
     check_group, default_group_rule, group_ddl_obstacle, link_record, link_spec,
-    options::conflicts::check_rule_tables, spec_of, stops_at_conflicts, table_name,
+    options::conflicts::check_rule_tables, spec_of,
 };
 use oms_proto::{
     meta::{Command, GroupRecord, LinkSpec, ProjectRecord, PutGroup},
@@ -121,13 +121,6 @@ impl GroupApi {
         let mut added = sites_in(group, SiteState::Joining);
         added.retain(|site| state_in(old, site).is_none());
         let donor = donor_of(group).unwrap_or_default();
-        let overlaps = has_overlapping_join(group);
-        if overlaps && spec.conflicts.as_ref().is_some_and(stops_at_conflicts) {
-            return Err(Failure::new(
-                codes::api::JOIN_NOT_POSSIBLE,
-                "conflicts: a table has the rule `stop`",
-            ));
-        }
         let mut links = self.all_links(&visible, group, (&donor, &added))?;
         if let Some(copy) = links.iter().find(|link| is_copy(link)) {
             let source = self.0.data_source(&visible, &donor)?;
@@ -135,19 +128,6 @@ impl GroupApi {
                 .await?
                 .resolved
                 .selected;
-            if overlaps {
-                let tables = selection.iter().filter(|object| !object.view);
-                let tables: Vec<TableName> = tables
-                    .filter_map(|object| object.source.as_ref().map(table_name))
-                    .collect();
-                let schemas = source.reader()?.load_tables(&tables).await?;
-                let keyless = schemas.iter().filter(|schema| schema.row_key().is_none());
-                let keyless: Vec<String> = keyless.map(|schema| schema.name.to_string()).collect();
-                if !keyless.is_empty() {
-                    let words = format!("tables without a key: {}", listed(&keyless));
-                    return Err(Failure::new(codes::api::JOIN_NOT_POSSIBLE, words));
-                }
-            }
             links.retain(|link| added.contains(&link.source_id) || added.contains(&link.destination_id));
             for link in &mut links {
                 link.selection.clone_from(&selection);
@@ -367,16 +347,6 @@ fn link_specs(state: &MetaState, wanted: &GroupRecord) -> Vec<LinkSpec> {
         }
     }
     specs
-}
-
-/// Whether a site gets its copy while two or more others take writes, so that some changes reach it twice.
-fn has_overlapping_join(group: &GroupRecord) -> bool {
-    let joining = sites_in(group, SiteState::Joining);
-    let waits_for_others = group
-        .join
-        .as_ref()
-        .is_some_and(|join| joining.len() > join.sites.len());
-    waits_for_others || (!joining.is_empty() && sites_in(group, SiteState::Active).len() > 1)
 }
 
 fn wanted_ddl_site(group: &GroupRecord) -> &str {

@@ -7,7 +7,7 @@ use oms_meta::{GroupMove, MetaCommand, MetaState, group_id};
 use oms_plan::link_record;
 use oms_proto::{
     error_of,
-    meta::{AdvanceGroup, GroupRecord, LinkPosition, ProjectRecord},
+    meta::{AdvanceGroup, GroupRecord, GroupStep, ProjectRecord},
     v1::{ErrorInfo, Role},
 };
 use tokio::task::{AbortHandle, JoinSet};
@@ -23,6 +23,8 @@ use crate::{
 const IDLE: Duration = Duration::from_millis(500);
 /// The pause after a move that failed.
 const RETRY: Duration = Duration::from_secs(2);
+/// How long the handover of a join may delay the other sites' changes at the donor.
+const LONGEST_HOLD: Duration = Duration::from_secs(120);
 
 /// A group's id, its version, and the move that is due.
 type DueMove = (String, u64, GroupMove);
@@ -112,9 +114,32 @@ async fn attempt(backend: Backend, (group, expected_version, next): DueMove) {
     tokio::time::sleep(RETRY).await;
 }
 
-async fn make(backend: &Backend, mut command: AdvanceGroup, next: &GroupMove) -> Result<(), Failure> {
-    for link in &next.awaited {
+/// Returns when the joining sites have all that the group has written at the donor, and it writes nothing more there.
+async fn relayed(backend: &Backend, group: &str, copies: &[String]) -> Result<(), Failure> {
+    loop {
+        let state = backend.metadata.state()?;
+        if state.is_donor_held(find_group(&state, group)?) {
+            break;
+        }
+        tokio::time::sleep(CHECK).await;
+    }
+    for link in copies {
         Box::pin(wait::applied(backend, link)).await?;
+    }
+    Ok(())
+}
+
+async fn make(backend: &Backend, mut command: AdvanceGroup, next: &GroupMove) -> Result<(), Failure> {
+    if next.step == GroupStep::HandOver {
+        let waiting = Box::pin(relayed(backend, &command.group, &next.awaited));
+        tokio::time::timeout(LONGEST_HOLD, waiting).await.map_err(|_| {
+            let words = format!("the links did not settle within {} s", LONGEST_HOLD.as_secs());
+            Failure::new(codes::api::HANDOVER_TIMED_OUT, words)
+        })??;
+    } else {
+        for link in &next.awaited {
+            Box::pin(wait::applied(backend, link)).await?;
+        }
     }
     let cluster = Principal::named(Principal::LOCAL, Role::Root, None);
     let drained = cluster
@@ -124,13 +149,6 @@ async fn make(backend: &Backend, mut command: AdvanceGroup, next: &GroupMove) ->
         wait::failure_of(&error_of(&status))
             .context("the leaving site's last changes, which `omsnode group apply --force` gives up")
     })?;
-    for link in &next.replayed {
-        let position = wait::end_of_log(backend, link).await?.encode();
-        command.replay_ends.push(LinkPosition {
-            project: link.clone(),
-            position,
-        });
-    }
     let state = backend.metadata.state()?;
     command.links = new_links(&state, find_group(&state, &command.group)?, next)?;
     Box::pin(backend.metadata.propose(MetaCommand::AdvanceGroup(command))).await?;

@@ -23,7 +23,7 @@ pub(super) fn failure_of(error: &ErrorInfo) -> Failure {
 }
 
 /// The present end of the log of a link's source.
-pub(super) async fn end_of_log(backend: &Backend, link: &str) -> Result<Position, Failure> {
+async fn end_of_log(backend: &Backend, link: &str) -> Result<Position, Failure> {
     let state = backend.metadata.state()?;
     let source = backend
         .data_source(&state, &find(&state, link)?.source_id)?

@@ -64,7 +64,7 @@ area! {
     LINK_OF_GROUP = "OMS-API-0024", StopAndAsk, "the project is a link of a replication group",
         "Changing one direction alone would leave the sites different.",
         "Change the group's file and run `omsnode group apply`, or end replication with `omsnode group delete`.";
-    JOIN_NOT_POSSIBLE = "OMS-API-0025", StopAndAsk, "the site cannot join while several sites take writes",
-        "Its copy and the other sites' changes overlap. Anti-entropy corrects that, but not in tables without a key or under the rule `stop`.",
-        "Give the tables a key, or choose another conflict rule until the site is active. Then run `omsnode group apply` again.";
+    HANDOVER_TIMED_OUT = "OMS-API-0025", Retry, "the handover of a joining site took too long",
+        "The links to the site that gives the copy pause while the other sites' links to the joining site take over. They have been resumed.",
+        "It is tried again when all links keep up. `omsnode group show` names a link that is behind or has failed.";
 }

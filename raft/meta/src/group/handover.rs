@@ -1,0 +1,108 @@
+//! The handover of a join: joining sites stop getting the other sites' writes through the donor, and get them directly.
+
+use oms_proto::{
+    meta::{GroupRecord, ProjectRecord, SiteJoin, SiteJoinPhase},
+    v1::{ComponentState, SiteState},
+};
+use oms_types::{ComponentKind, codes};
+
+use super::{group_id, has_ended, sites_in};
+use crate::{
+    MetaState,
+    changes::{restart, restart_component, settled},
+    component::is_live,
+    project::bump,
+    state::{CommandResult, project_id, refuse},
+};
+
+/// The components that filter the group's own writes: the Store at a polled site, incremental synchronization at others.
+const FILTERS: [ComponentKind; 2] = [ComponentKind::Store, ComponentKind::IncrSync];
+
+/// Whether the link is from the donor to a joining site.
+pub(super) fn is_copy(link: &ProjectRecord, join: &SiteJoin) -> bool {
+    link.source_id == join.donor && join.sites.contains(&link.destination_id)
+}
+
+impl MetaState {
+    /// Whether a link replicates the group's own writes too, so that its joining site is an exact replica of the donor.
+    pub fn relays(&self, link: &ProjectRecord) -> bool {
+        self.group_of(link).is_some_and(|group| {
+            let is_before_handover =
+                |join: &SiteJoin| is_copy(link, join) && join.phase() < SiteJoinPhase::Handover;
+            group.join.as_ref().is_some_and(is_before_handover)
+                && sites_in(group, SiteState::Active).len() > 1
+        })
+    }
+
+    /// Whether the group writes nothing at the donor: the links to it have settled, and anti-entropy has stopped.
+    pub fn is_donor_held(&self, group: &GroupRecord) -> bool {
+        let Some(join) = &group.join else {
+            return false;
+        };
+        self.links(group_id(group)).all(|link| {
+            let anti_entropy = self.component(project_id(link), ComponentKind::AntiEntropy);
+            let may_apply = link.destination_id == join.donor && !has_ended(link) && settled(link).is_none();
+            !may_apply && !anti_entropy.is_some_and(|c| is_live(c) && !c.removed)
+        })
+    }
+
+    /// Whether no component that relayed can still be running.
+    pub(super) fn has_relay_ended(&self, group: &GroupRecord, join: &SiteJoin) -> bool {
+        let mut copies = self.links(group_id(group)).filter(|link| is_copy(link, join));
+        copies.all(|link| {
+            let mut filters = FILTERS
+                .iter()
+                .filter_map(|kind| self.component(project_id(link), *kind));
+            filters.all(|c| c.state() != ComponentState::Assigned)
+        })
+    }
+
+    /// Makes the links to the donor settle during a handover, and go on at any other time.
+    pub(super) fn update_holds(&mut self, now: i64, group: &GroupRecord) -> CommandResult {
+        let is_holding =
+            |join: &&SiteJoin| matches!(join.phase(), SiteJoinPhase::Hold | SiteJoinPhase::Handover);
+        let donor = group.join.as_ref().filter(is_holding).map(|join| &join.donor);
+        let is_outdated =
+            |link: &ProjectRecord| !has_ended(link) && link.settle != (Some(&link.destination_id) == donor);
+        for id in self.link_ids(group_id(group), is_outdated) {
+            if let Some(link) = self.project_mut(&id) {
+                let settles = !link.settle;
+                restart(link, now, settles, "");
+                bump(link, now)?;
+            }
+        }
+        Ok(0)
+    }
+
+    /// Ends the relay. The new links to the joining sites start where the links to the donor have settled.
+    pub(super) fn hand_over(&mut self, now: i64, group: &GroupRecord) -> CommandResult {
+        let Some(join) = group.join.as_ref().filter(|_| self.is_donor_held(group)) else {
+            return refuse(codes::api::CONFLICT, "the links to the donor have not settled");
+        };
+        let id = group_id(group);
+        let starts: Vec<(String, String)> = self
+            .links(id)
+            .filter(|link| link.destination_id == join.donor)
+            .filter_map(|link| Some((link.source_id.clone(), settled(link)?.clone())))
+            .collect();
+        for incoming in self.link_ids(id, |link| join.sites.contains(&link.destination_id)) {
+            let Some(link) = self.project_mut(&incoming) else {
+                continue;
+            };
+            if link.source_id == join.donor {
+                for component in &mut link.components {
+                    if FILTERS.iter().any(|kind| component.kind == kind.as_str()) {
+                        restart_component(component, now);
+                    }
+                }
+            } else if let Some((_, start)) = starts.iter().find(|(site, _)| *site == link.source_id) {
+                link.log_start.clone_from(start);
+            } else {
+                let words = format!("the source of {incoming} has no link to the donor");
+                return refuse(codes::api::INTERNAL, words);
+            }
+            bump(link, now)?;
+        }
+        Ok(0)
+    }
+}

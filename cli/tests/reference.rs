@@ -159,6 +159,15 @@ fn the_spec_is_current() {
         keys(&field, "", &mut page);
     }
     check("spec.md", &page);
+
+    let mut page = "# Group spec\n\nThe keys of a [replication group](../guide/bidirectional.md). Those below them are as in a \
+                    [project's spec](spec.md).\n\n| Key | |\n|---|---|\n"
+        .to_owned();
+    for field in pool.get_message_by_name("oms.v1.GroupSpec").unwrap().fields() {
+        let words = comment(&field.parent_file(), field.path());
+        writeln!(page, "| `{}` | {words} |", field.name()).unwrap();
+    }
+    check("group-spec.md", &page);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use oms_testbed::{OmsNode, Scenario, Server, ServerKind, ServerOptions};
 use reqwest::{RequestBuilder, Response};
 
 use crate::{
+    group_bed::GroupBed,
     operations::{
         get, http,
         receiver::Receiver,
@@ -37,6 +38,23 @@ pub(crate) fn browse(file: &str, url: &str, environment: &[(String, String)]) {
     assert!(status.success(), "{file} has failed; see Playwright's output");
 }
 
+/// The variables with which a browser test reaches two servers.
+fn addresses(source: &Server, destination: &Server) -> Vec<(String, String)> {
+    let mut variables = Vec::new();
+    for (side, server) in [("SOURCE", source), ("DESTINATION", destination)] {
+        let port = server.port().to_string();
+        let parts = [
+            ("HOST", server.host()),
+            ("PORT", &port),
+            ("ROOT", server.user()),
+            ("USER", server.oms_user()),
+            ("PASSWORD", server.password()),
+        ];
+        variables.extend(parts.map(|(part, value)| (format!("{side}_{part}"), value.to_owned())));
+    }
+    variables
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_whole_migration_is_done_in_the_browser() {
     let folder = tempfile::tempdir().unwrap();
@@ -62,17 +80,7 @@ async fn a_whole_migration_is_done_in_the_browser() {
             data.join("local.token").display().to_string(),
         ),
     ];
-    for (side, server) in [("SOURCE", &source), ("DESTINATION", &destination)] {
-        let port = server.port().to_string();
-        let parts = [
-            ("HOST", server.host()),
-            ("PORT", &port),
-            ("ROOT", server.user()),
-            ("USER", server.oms_user()),
-            ("PASSWORD", server.password()),
-        ];
-        environment.extend(parts.map(|(part, value)| (format!("{side}_{part}"), value.to_owned())));
-    }
+    environment.extend(addresses(&source, &destination));
     let url = format!("http://{}/", node.address());
     assert!(
         node.log().contains(&format!("{CONSOLE_ADDRESS} {url}")),
@@ -113,24 +121,19 @@ async fn stops_are_left_by_buttons_alone() {
         .unwrap();
     let binary = OmsNode::binary().unwrap().display().to_string();
     let mut environment = vec![("CONSOLE_BINARY".to_owned(), binary)];
-    for (side, server) in [
-        ("SOURCE", &scenario.source),
-        ("DESTINATION", &scenario.destination),
-    ] {
-        let port = server.port().to_string();
-        let parts = [
-            ("HOST", server.host()),
-            ("PORT", &port),
-            ("ROOT", server.user()),
-            ("PASSWORD", server.password()),
-        ];
-        environment.extend(parts.map(|(part, value)| (format!("{side}_{part}"), value.to_owned())));
-    }
+    environment.extend(addresses(&scenario.source, &scenario.destination));
     browse(
         "stops",
         &format!("http://{}/", scenario.node.address()),
         &environment,
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_is_created_and_a_losing_row_restored() {
+    let bed = Box::pin(GroupBed::start(ServerKind::MariaDb, 2)).await;
+    let url = format!("http://{}/", bed.node.address());
+    browse("groups", &url, &addresses(&bed.servers[0], &bed.servers[1]));
 }
 
 /// A call as a page of `origin` makes it. `fields` are the texts of the request's fields from the first on.

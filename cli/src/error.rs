@@ -8,7 +8,10 @@ use oms_types::{ErrorCode, codes};
 use thiserror::Error;
 use tonic::{Code, Status};
 
-use crate::{exit::Exit, object_list::ObjectListError, spec::SpecError, statements::StatementError};
+use crate::{
+    debezium::TakeoverError, exit::Exit, object_list::ObjectListError, spec::SpecError,
+    statements::StatementError,
+};
 
 /// Every way in which a command can fail.
 #[derive(Debug, Error)]
@@ -25,6 +28,9 @@ pub(crate) enum CliError {
     /// A list of objects.
     #[error(transparent)]
     ObjectList(#[from] ObjectListError),
+    /// A Debezium connector's configuration or offset.
+    #[error(transparent)]
+    Takeover(#[from] TakeoverError),
     /// A file of statements.
     #[error("{name}: {error}")]
     Statements { name: String, error: StatementError },
@@ -104,6 +110,7 @@ impl CliError {
             Self::Unreachable { .. } => Some(codes::api::UNAVAILABLE.as_str()),
             Self::Spec(_) | Self::ObjectList(_) => Some(codes::api::MALFORMED_SPEC.as_str()),
             Self::Statements { .. } => Some(codes::api::INVALID_ARGUMENT.as_str()),
+            Self::Takeover(_) => Some(codes::api::TAKEOVER_REFUSED.as_str()),
             Self::Config(error) => Some(error.code().as_str()),
             #[cfg(feature = "daemon")]
             Self::Daemon { code, .. } => Some(code.as_str()),

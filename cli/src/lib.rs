@@ -15,6 +15,7 @@ mod connection;
 mod connection_flags;
 mod connection_url;
 mod credentials;
+mod debezium;
 mod error;
 mod exit;
 mod login;

@@ -106,9 +106,15 @@ pub(crate) struct GroupBed {
 
 impl GroupBed {
     pub(crate) async fn start(kind: ServerKind, sites: usize) -> Self {
+        Box::pin(Self::of_kinds(&vec![kind; sites])).await
+    }
+
+    pub(crate) async fn of_kinds(kinds: &[ServerKind]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("node");
-        let starts = (0..sites).map(|_| Box::pin(Server::start(kind, ServerOptions::source())));
+        let starts = kinds
+            .iter()
+            .map(|kind| Box::pin(Server::start(*kind, ServerOptions::source())));
         let (servers, node) = tokio::join!(
             futures::future::try_join_all(starts),
             Box::pin(OmsNode::start(&data))
@@ -127,7 +133,7 @@ impl GroupBed {
             let request = CreateDataSourceRequest {
                 name: name.to_owned(),
                 connection: Some(Connection {
-                    kind: data_source_kind(kind) as i32,
+                    kind: data_source_kind(server.kind()) as i32,
                     host: server.host().to_owned(),
                     port: u32::from(port),
                     user: server.oms_user().to_owned(),

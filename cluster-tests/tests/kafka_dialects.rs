@@ -573,10 +573,11 @@ async fn the_registry_knows_every_schema() {
     for subject in ["items-key", "items-value"] {
         assert!(subjects.contains(subject), "{subjects}");
     }
+    bed.node.client(&["project", "verify", "avro", "--wait"]).unwrap();
 }
 
 /// Names every place where two values differ.
-fn differences(place: &str, ours: &Value, theirs: &Value, out: &mut Vec<String>) {
+pub(crate) fn differences(place: &str, ours: &Value, theirs: &Value, out: &mut Vec<String>) {
     match (ours, theirs) {
         (Value::Object(a), Value::Object(b)) if a.keys().eq(b.keys()) => {
             for (name, value) in a {

@@ -404,5 +404,7 @@ async fn capture_is_restarted_after_the_source_went_back() {
             .collect();
         ids.sort_unstable();
         assert_eq!(ids, wanted, "{}", project.name);
+        let is_stale = |project: &oms_proto::v1::Project| project.stale_topics.len() == 1;
+        project.wait(&bed.node, "a stale topic", is_stale).await.unwrap();
     }
 }

@@ -91,5 +91,8 @@ async fn every_source_is_sent() {
             .collect();
         assert_eq!(rows.len(), 162, "{kind}");
         assert!(rows == source, "{kind}: {rows:?}");
+        bed.node
+            .client(&["project", "verify", kind.name(), "--wait"])
+            .unwrap();
     }
 }

@@ -497,21 +497,6 @@ async fn what_is_wrong_is_named() {
         message.contains("MQ_TOPIC_EXIST") && message.contains("Topic_forbidden_notes"),
         "{code} {message}"
     );
-    // Of no use for messages.
-    let mut projects = bed.node.projects().await.unwrap();
-    let verified = spec(
-        "verified",
-        Steps {
-            verification: true,
-            ..ALL
-        },
-        KafkaOptions::default(),
-    );
-    let refused = projects
-        .create_project(CreateProjectRequest { spec: Some(verified) })
-        .await
-        .unwrap_err();
-    assert!(refused.message().contains("steps.verification"), "{refused}");
     // An account without rights, and one with a wrong password.
     let guest = |password: &str| {
         let connection = Connection {

@@ -324,6 +324,8 @@ async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent() {
     // Under `follow` its statements are sent between the rows.
     let more = "source: polled, databases: [{name: shop}], incremental: {ddl: follow}";
     let project = launch(&bed, "followed", more, "format: default").await;
+    let events = launch(&bed, "polled-events", more, "format: debezium_flatten").await;
+    bed.following(&events).await;
     bed.following(&project).await;
     let deployment = [
         "ALTER TABLE shop.items ADD note VARCHAR(9)",
@@ -343,4 +345,13 @@ async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent() {
         matches!(logged[..], [altered, created] if altered.contains("note") && created.contains("born")),
         "{logged:#?}"
     );
+
+    // A format without DDL gets a truncate event where polling cannot tell the deleted rows.
+    sql(&source, &["TRUNCATE TABLE shop.born"]).await;
+    until("the truncate event", async || {
+        messages(&bed, "polled-events")
+            .iter()
+            .any(|message| message["op"] == "t")
+    })
+    .await;
 }

@@ -180,8 +180,17 @@ async fn rows_of(client: &mut Client, table: &str) -> BTreeMap<i64, i64> {
 /// the table.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_table_is_rebuilt_whatever_dies() {
+    Box::pin(rebuild_under_kills(RocketmqRelease::V5)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_471_rebuilds_the_table_whatever_dies() {
+    Box::pin(rebuild_under_kills(RocketmqRelease::V4_7)).await;
+}
+
+async fn rebuild_under_kills(release: RocketmqRelease) {
     const ROWS: i64 = 5_000;
-    let mut cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
+    let mut cluster = RocketmqCluster::start(release, 1).await.unwrap();
     let mut bed = Bed::start().await;
     bed.register("dst", connection(&cluster, ""), "").await.unwrap();
     let mut client = bed.source.client().await.unwrap();

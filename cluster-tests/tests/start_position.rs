@@ -87,6 +87,9 @@ async fn from_a_binary_log(source: ServerKind, gtids: &str) -> Scenario {
 
     catches_up(&s, &format!("{file}:{offset}")).await;
     catches_up(&s, &set).await;
+    // Another reader's offset inside a transaction, and one of a server that has failed over.
+    catches_up(&s, &format!("resume={file}:{} gtids={set}", offset + 60)).await;
+    catches_up(&s, &format!("resume=other.000007:4 gtids={set}")).await;
     is_refused(&s, &format!("{file}:{}", offset + 60), "OMS-API-0001");
     is_refused(&s, &format!("{set}000"), "OMS-API-0001");
     is_refused(&s, "gone.000001:4", "OMS-SRC-0008");

@@ -41,8 +41,8 @@ kafka:
   # hash: by the key's values, order holds for each of them. table: by the table. one: all to `partition_number`.
   partition: hash
   partition_number: 0
-  # An update of columns of the key is sent as a delete and an insert.
-  split_key_change: false
+  # An update of columns of the key is sent as a delete and an insert. With false, the default, no message deletes the old key.
+  split_key_change: true
   # Do not create topics; all must be there.
   existing_topics_only: false
   # Of topics that are created. 0: 3 partitions, and as many copies as the brokers are set to keep.
@@ -51,6 +51,8 @@ kafka:
   topic_config: [{ name: min.insync.replicas, value: "2" }]
   # How the producer compresses batches: none, gzip, snappy, lz4, or from Kafka 2.1 on zstd.
   compression: lz4
+  # Send NULL for a value that no message can hold, such as malformed text, and name its column in a header.
+  replace_invalid_values: false
   # Only with dataworks_v2: name of the business system.
   business: ""
   # Only with shareplex: tell the place of each change in its transaction, and the zone of times. Empty: +08:00.
@@ -64,10 +66,33 @@ kafka:
   split_bytes: 900000
   oversized_topic: ""
   # Only with debezium, canal and maxwell: oms, or upstream, which is what the tool of that name writes itself.
+  # With debezium also debezium_3, which is what Debezium 3 writes.
   dialect: oms
+  # Only with `dialect: debezium_3`: the connector's settings.
+  # debezium:
+  #   topic_prefix: shop                # by default the project's name
+  #   decimal_handling: precise         # or double, string
+  #   time_precision: adaptive_time_microseconds  # or adaptive, connect, isostring, microseconds, nanoseconds
+  #   bigint_unsigned_handling: long    # or precise
+  #   binary_handling: bytes            # or base64, base64_url_safe, hex
+  #   interval_handling: numeric        # or string
+  #   send_truncates: true              # false, the default: TRUNCATE has no message
+  #   transaction_metadata: false
+  #   unavailable_value: __debezium_unavailable_value
+  #   key_without_schema: false
+  #   value_without_schema: false
+  #   keep_nulls: true                  # false, the default: NULL is sent as the column's default, if it has one
+  #   keep_early_years: true            # false, the default: the year 1 is sent as 2001
+  #   flatten:                          # ExtractNewRecordState; not with send_truncates
+  #     enabled: false
+  #     deletes: tombstone              # or drop, rewrite, rewrite_with_tombstone, delete_to_tombstone
+  #     add_fields: [op, source.ts_ms]
+  #     fields_prefix: __               # none: no prefix
+  #     add_headers: [table]
+  #     headers_prefix: __
   # send: a message without content follows that of a deleted row, so that compacted topics forget it. none: it does not.
   tombstones: none
-  # json; with debezium and `dialect: upstream` also avro, whose schemas go to the registry, such as http://registry:8081.
+  # json; with debezium and `dialect: upstream` or `debezium_3` also avro, whose schemas go to the registry, such as http://registry:8081.
   encoding: json
   registry: ""
   # Every partition is told so often up to when the source was read. 0: never.

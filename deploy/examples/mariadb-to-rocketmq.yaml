@@ -38,8 +38,8 @@ rocketmq:
     - { tables: orders.customers, topic: people, key_columns: [country] }
   # Which message queue: hash by the key's values, order holds for each of them. table: by the table.
   partition: hash
-  # An update of columns of the key is sent as a delete and an insert.
-  split_key_change: false
+  # An update of columns of the key is sent as a delete and an insert. With false, the default, no message deletes the old key.
+  split_key_change: true
   # Do not create topics; all must be there.
   existing_topics_only: false
   # Of topics that are created: message queues on each broker. 0: 4.
@@ -50,6 +50,8 @@ rocketmq:
   producer_group: ""
   # How long a broker may take to answer. 0: 3000.
   send_timeout_ms: 3000
+  # Send NULL for a value that no message can hold, such as malformed text, and name its column in a header.
+  replace_invalid_values: false
   # Only with dataworks_v2: name of the business system.
   business: ""
   # Only with shareplex: tell the place of each change in its transaction, and the zone of times. Empty: +08:00.

@@ -37,6 +37,7 @@ fn table() -> Arc<TableSchema> {
         nullable: false,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let key = |name: &str, column| Key {
         name: name.into(),

@@ -212,6 +212,7 @@ fn table() -> Arc<TableSchema> {
         nullable: false,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let integer = ColumnType::Integer {
         bytes: 8,

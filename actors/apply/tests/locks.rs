@@ -18,6 +18,7 @@ fn table(name: &str, columns: &[(&str, ColumnType)], keys: &[(&str, &[usize])]) 
         nullable: *name != "id",
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let key = |(name, columns): &(&str, &[usize])| Key {
         name: (*name).into(),

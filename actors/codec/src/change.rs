@@ -42,7 +42,7 @@ pub enum Change<'a> {
     /// Consumers must forget all rows of the table: Debezium's truncate event. Only for settings with
     /// [`crate::MessageSettings::has_truncate_event`].
     Truncate {
-        /// The table, from [`TablePlan::without_columns`].
+        /// The table; from [`TablePlan::without_columns`] if its columns are not known.
         table: &'a TablePlan,
     },
     /// A statement changed a definition.

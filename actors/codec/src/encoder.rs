@@ -3,7 +3,7 @@
 use oms_core::Row;
 
 use crate::{
-    Change, ChangeMetadata, CodecError, Format, MessageSettings, TablePlan,
+    Change, ChangeMetadata, CodecError, Format, MessageSettings, TablePlan, debezium3,
     format::{EnvelopeInput, RowImages, canal, dataworks, debezium, default, maxwell, shareplex, upstream},
     settings::UpstreamTool,
 };
@@ -60,6 +60,7 @@ impl Encoder {
             change,
         };
         let done = match (self.settings.tool(), self.settings.format) {
+            _ if self.settings.is_debezium_3() => debezium3::value(&input, out),
             (Some(UpstreamTool::Debezium), _) => upstream::debezium(&input, out),
             (Some(UpstreamTool::Canal), _) => upstream::canal(&input, out),
             (Some(UpstreamTool::Maxwell), _) => upstream::maxwell(&input, out),
@@ -97,11 +98,41 @@ impl Encoder {
         let Some(images) = RowImages::of(change) else {
             return Vec::new();
         };
+        // Debezium's consumers know that a delete from PostgreSQL may have only its key.
+        let is_postgres = self.settings.db_type == crate::DbType::Postgresql;
+        if is_postgres && self.settings.is_debezium_3() && images.after.is_none() {
+            return Vec::new();
+        }
         images
             .latest()
             .filter(|row| row.is_partial() || row.len() < images.table.columns.len())
             .map_or_else(Vec::new, |row| absent_columns(images.table, row))
     }
+
+    /// The columns whose values the message's schema cannot hold, so that it has others: for the header
+    /// [`Encoder::REPLACED_HEADER`].
+    pub fn replaced<'a>(&self, change: &Change<'a>) -> Vec<&'a str> {
+        let Some((table, row)) =
+            RowImages::of(change).and_then(|images| Some((images.table, images.latest()?)))
+        else {
+            return Vec::new();
+        };
+        let may_replace = match self.settings.db_type {
+            crate::DbType::Postgresql => table.fits_schema || self.settings.is_debezium_3(),
+            _ => table.fits_schema && table.tool.is_none(),
+        };
+        if !may_replace {
+            return Vec::new();
+        }
+        let replaced = table.sent().filter(|c| match table.mappings.get(c.index) {
+            Some(mapping) => mapping.replaces(row.get(c.index)),
+            None => crate::value::is_replaced(table, c, row.get(c.index)),
+        });
+        replaced.map(|c| c.column.name.as_str()).collect()
+    }
+
+    /// Name of the header that lists the columns of [`Encoder::replaced`], separated by commas.
+    pub const REPLACED_HEADER: &'static str = "oms-replaced-columns";
 
     /// Name of the header that lists the columns of [`Encoder::unchanged`], separated by commas.
     pub const UNCHANGED_HEADER: &'static str = "oms-unchanged-columns";

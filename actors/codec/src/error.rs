@@ -16,7 +16,7 @@ pub enum CodecError {
         /// Its character set.
         charset: String,
     },
-    /// An ENUM or SET value without a member of its number, or a number that is not finite.
+    /// An ENUM or SET value without a member of its number, or text that is no value of its type.
     #[error("{table}: column `{column}` holds a value that its type does not have")]
     NoSuchMember {
         /// The table.
@@ -96,6 +96,16 @@ pub enum CodecError {
 }
 
 impl CodecError {
+    /// The column, if the error is about its value.
+    pub fn invalid_column(&self) -> Option<&String> {
+        match self {
+            Self::NotText { column, .. }
+            | Self::NoSuchMember { column, .. }
+            | Self::WrongKind { column, .. } => Some(column),
+            _ => None,
+        }
+    }
+
     /// Its public code.
     pub fn code(&self) -> ErrorCode {
         match self {
@@ -114,6 +124,10 @@ impl CodecError {
 
 impl From<CodecError> for Failure {
     fn from(error: CodecError) -> Self {
-        Failure::new(error.code(), error.to_string())
+        let failure = Failure::new(error.code(), error.to_string());
+        match error.invalid_column() {
+            Some(column) => failure.about_column(column),
+            None => failure,
+        }
     }
 }

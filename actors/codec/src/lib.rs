@@ -8,12 +8,15 @@
 mod binary;
 mod change;
 mod connect;
+mod debezium3;
 mod encoder;
 mod error;
 mod format;
 mod json;
 mod metadata;
 mod number;
+mod postgres_text;
+mod replacement;
 mod route;
 mod settings;
 mod table_plan;
@@ -23,9 +26,18 @@ mod value;
 mod wkt;
 
 pub use change::{Change, Ddl, DdlKind};
+pub use debezium3::{AddedMember, DeleteMode, FlatSettings};
+pub use debezium3::{
+    BinaryMode, DebeziumSettings, DecimalMode, IntervalMode, TimeMode, UnsignedBigintMode, compact_json,
+    sanitized_topic,
+};
+pub use debezium3::{MetadataEncoder, MetadataMessage, SnapshotMarker, SourceMetadata, TransactionOrder};
 pub use encoder::{EncodeOutcome, Encoder};
 pub use error::CodecError;
 pub use metadata::{ChangeMetadata, Sequence};
+pub use replacement::ReplacementHeaders;
 pub use route::{HEARTBEAT_KEY, PartitionRule, PartitionTarget, Router, murmur2};
 pub use settings::{DbType, Dialect, Encoding, Format, MessageSettings, SchemaBlock, Unchanged};
 pub use table_plan::{AvroSchemas, TablePlan};
+
+pub use debezium3::postgres::{postgres_example, postgres_notes};

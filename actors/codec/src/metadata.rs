@@ -31,6 +31,8 @@ pub struct ChangeMetadata<'a> {
     pub last: bool,
     /// A number that no other message has.
     pub message_id: u128,
+    /// The dialect `debezium_3`: the change's exact place in the log and in its transaction.
+    pub source: Option<crate::SourceMetadata<'a>>,
 }
 
 /// Number of a change: Unix milliseconds and a counter within them, as one number of 18 digits.

@@ -166,6 +166,22 @@ pub(crate) enum FloatValue {
     Double(f64),
 }
 
+impl FloatValue {
+    /// Java's name of a value that JSON has no number for.
+    pub(crate) fn non_finite_name(self) -> Option<&'static str> {
+        let value = match self {
+            Self::Single(v) => f64::from(v),
+            Self::Double(v) => v,
+        };
+        match value {
+            _ if value.is_finite() => None,
+            _ if value.is_nan() => Some("NaN"),
+            _ if value > 0.0 => Some("Infinity"),
+            _ => Some("-Infinity"),
+        }
+    }
+}
+
 /// The digits of a mantissa without their point.
 struct Mantissa {
     digits: [u8; 24],

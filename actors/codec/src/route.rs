@@ -4,7 +4,7 @@ use oms_core::Row;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, CodecError, Encoding, TablePlan,
+    Change, CodecError, Dialect, Encoding, TablePlan,
     format::{
         RowImages,
         upstream::{MessagePart, debezium_key, maxwell_key},
@@ -95,6 +95,7 @@ impl Router {
         };
         if done.is_ok()
             && let Some(images) = RowImages::of(change)
+            && !self.hashes_whole_key(&images)
         {
             done = own_key(&images, start, key);
         }
@@ -148,6 +149,14 @@ impl Router {
         Ok(Some((name, key)))
     }
 
+    /// Whether the partition is that of Kafka's producer: the hash of the key's bytes, with its schema or the schema's id.
+    fn hashes_whole_key(&self, images: &RowImages<'_>) -> bool {
+        images.table.dialect == Dialect::Debezium3
+            && self.rule != PartitionRule::Table
+            && !images.table.sharding.is_empty()
+            && images.latest().is_some()
+    }
+
     fn key(&self, change: &Change<'_>, key: &mut Vec<u8>) -> Result<(), CodecError> {
         let Some(images) = RowImages::of(change) else {
             match change {
@@ -172,6 +181,7 @@ impl Router {
             return Ok(());
         }
         match images.before.or(images.after) {
+            Some(row) if self.hashes_whole_key(&images) => debezium_key(table, row, MessagePart::Key, key),
             // What Kafka's producer takes for Debezium's key without a schema.
             Some(row) if table.tool == Some(UpstreamTool::Debezium) => {
                 debezium_key(table, row, MessagePart::KeyValues(Encoding::Json), key)
@@ -192,11 +202,13 @@ fn own_key(images: &RowImages<'_>, start: usize, key: &mut Vec<u8>) -> Result<()
     match tool {
         UpstreamTool::Debezium => match images.before.or(images.after) {
             Some(row) => debezium_key(table, row, MessagePart::Key, key),
+            None if table.encoding == Encoding::Avro => Ok(()),
             // Debezium's truncate event has no key, which a compacted topic refuses. Kafka Connect reads these as none.
             None => {
-                key.extend_from_slice(match table.schemas {
-                    Some(_) => br#"{"schema":null,"payload":null}"#.as_slice(),
-                    None => b"null".as_slice(),
+                key.extend_from_slice(if table.key_has_schema {
+                    br#"{"schema":null,"payload":null}"#.as_slice()
+                } else {
+                    b"null".as_slice()
                 });
                 Ok(())
             }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::CodecError;
+use crate::{CodecError, DebeziumSettings};
 
 /// A message format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -119,6 +119,9 @@ pub enum Dialect {
     Oms,
     /// As the tool of its name writes it by itself: Debezium, Canal and Maxwell.
     Upstream,
+    /// As Debezium 3 writes it, with its settings.
+    #[serde(rename = "debezium_3")]
+    Debezium3,
 }
 
 /// The serialization of messages.
@@ -187,10 +190,14 @@ pub struct MessageSettings {
     pub encoding: Encoding,
     /// Whether a message without content follows that of a deleted row.
     pub tombstones: bool,
+    /// The dialect `debezium_3`: the database of a source whose tables are named by their schema.
+    pub database: String,
     /// Debezium's own dialect: whether its connector for MariaDB is followed, not that for MySQL.
     pub maria_db: bool,
     /// Debezium's own dialect: what its connectors call `topic.prefix`. Sources and schemas are named with it.
     pub server: String,
+    /// The settings of [`Dialect::Debezium3`].
+    pub debezium: DebeziumSettings,
 }
 
 /// [`MessageSettings::server`] where nothing else is said.
@@ -214,19 +221,39 @@ impl MessageSettings {
             dialect: Dialect::Oms,
             encoding: Encoding::Json,
             tombstones: false,
+            database: String::new(),
             maria_db: false,
             server: USUAL_SERVER.to_owned(),
+            debezium: DebeziumSettings::default(),
         }
     }
 
     /// The tool whose own messages are written; none where they are OMS's.
     pub(crate) fn tool(&self) -> Option<UpstreamTool> {
         match (self.dialect, self.format) {
-            (Dialect::Upstream, Format::Debezium) => Some(UpstreamTool::Debezium),
+            (Dialect::Upstream | Dialect::Debezium3, Format::Debezium) => Some(UpstreamTool::Debezium),
             (Dialect::Upstream, Format::Canal) => Some(UpstreamTool::Canal),
             (Dialect::Upstream, Format::Maxwell) => Some(UpstreamTool::Maxwell),
             _ => None,
         }
+    }
+
+    /// Whether the dialect is `debezium_3`.
+    pub fn is_debezium_3(&self) -> bool {
+        self.dialect == Dialect::Debezium3
+    }
+
+    /// The settings of flat messages, if the dialect `debezium_3` writes those.
+    pub fn flat(&self) -> Option<&crate::FlatSettings> {
+        self.debezium.flat.as_ref().filter(|_| self.is_debezium_3())
+    }
+
+    /// Whether a tombstone follows the message about a deleted row.
+    pub fn sends_tombstones(&self) -> bool {
+        self.tombstones
+            && self
+                .flat()
+                .is_none_or(|flat| flat.deletes == crate::DeleteMode::RewriteWithTombstone)
     }
 
     /// Whether there are messages for statements.
@@ -235,9 +262,16 @@ impl MessageSettings {
     }
 
     /// Whether [`crate::Change::Truncate`] has a message. It needs Debezium's envelope, and Avro has no key for it that a
-    /// compacted topic takes.
+    /// compacted topic takes, so there it is sent only on request.
     pub fn has_truncate_event(&self) -> bool {
-        matches!(self.format, Format::Debezium | Format::DebeziumFlatten) && self.encoding == Encoding::Json
+        matches!(self.format, Format::Debezium | Format::DebeziumFlatten)
+            && self.flat().is_none()
+            && (self.encoding == Encoding::Json || self.sends_truncates())
+    }
+
+    /// Whether a TRUNCATE of the source becomes a truncate event.
+    pub fn sends_truncates(&self) -> bool {
+        self.is_debezium_3() && self.debezium.send_truncates
     }
 
     /// Whether consumers can be told to forget a table's rows, by a statement or an event.
@@ -248,17 +282,18 @@ impl MessageSettings {
     /// Whether the old row must be known in all columns: the format states all of it, or a schema requires its values.
     pub fn needs_old_rows(&self) -> bool {
         match self.format {
-            Format::Canal => false,
+            Format::Canal | Format::Default | Format::DefaultWithSchema => false,
             Format::Maxwell => self.dialect != Dialect::Upstream,
+            Format::Debezium if self.is_debezium_3() => false,
             Format::Debezium | Format::DebeziumFlatten | Format::DebeziumSmt => {
                 self.schema != SchemaBlock::None || self.encoding != Encoding::Json
             }
-            Format::Default | Format::DefaultWithSchema | Format::DataworksV2 | Format::Shareplex => true,
+            Format::DataworksV2 | Format::Shareplex => true,
         }
     }
 
     /// What Debezium calls its connector for the source.
-    pub(crate) fn connector(&self) -> &'static str {
+    pub fn connector(&self) -> &'static str {
         match self.db_type {
             DbType::Postgresql => "postgresql",
             _ if self.maria_db => "mariadb",
@@ -289,6 +324,9 @@ impl MessageSettings {
         }
         if self.schema != SchemaBlock::None && self.format != Format::Debezium {
             return wrong("only the format DEBEZIUM can carry a schema");
+        }
+        if self.is_debezium_3() && self.format != Format::Debezium {
+            return wrong("the dialect debezium_3 belongs to the format DEBEZIUM");
         }
         if self.dialect == Dialect::Upstream && self.tool().is_none() {
             return wrong("only DEBEZIUM, CANAL and MAXWELL have a dialect of their tool");

@@ -6,8 +6,9 @@ use oms_charset::Decoder;
 use oms_core::{Column, ColumnType, TableName, TableSchema};
 
 use crate::{
-    CodecError, Encoding, Format, MessageSettings, SchemaBlock,
+    CodecError, Dialect, Encoding, Format, MessageSettings, SchemaBlock,
     connect::{MessageSchemas, avro_name},
+    debezium3::{self, ColumnMapping},
     json,
     settings::UpstreamTool,
     type_name::{TypeName, sql_type, type_name},
@@ -27,9 +28,16 @@ pub struct TablePlan {
     pub(crate) text: JsonFragments,
     /// The tool whose own messages are written.
     pub(crate) tool: Option<UpstreamTool>,
+    pub(crate) dialect: Dialect,
     pub(crate) encoding: Encoding,
+    /// One for each column in the dialect `debezium_3`, else none.
+    pub(crate) mappings: Vec<ColumnMapping>,
     /// Of Debezium's own messages, where their schemas are told.
     pub(crate) schemas: Option<MessageSchemas>,
+    /// Whether keys in JSON are wrapped with their schema.
+    pub(crate) key_has_schema: bool,
+    /// Whether consumers read the values by a schema of Kafka Connect.
+    pub(crate) fits_schema: bool,
     /// The registry's numbers of the schemas of keys and contents.
     pub(crate) registered: (u32, u32),
 }
@@ -102,7 +110,11 @@ impl TablePlan {
                 *slot = true;
             }
         }
-        let key = schema.row_key_columns().unwrap_or_default();
+        let key = if settings.is_debezium_3() {
+            debezium3::key_columns(&schema)
+        } else {
+            schema.row_key_columns().unwrap_or_default()
+        };
         let sharding = match sharding {
             [] => key.clone(),
             names => names.iter().map(find).collect::<Result<Vec<_>, _>>()?,
@@ -124,11 +136,26 @@ impl TablePlan {
             sharding,
             text: JsonFragments::default(),
             tool: settings.tool(),
+            dialect: settings.dialect,
             encoding: settings.encoding,
+            mappings: Vec::new(),
             schemas: None,
+            key_has_schema: if settings.is_debezium_3() {
+                settings.debezium.key_schema
+            } else {
+                settings.schema != SchemaBlock::None
+            },
+            fits_schema: settings.schema == SchemaBlock::Connect || settings.encoding == Encoding::Avro,
             registered: (0, 0),
         };
         plan.text = plan.texts(settings);
+        if settings.is_debezium_3() {
+            plan.mappings = plan
+                .columns
+                .iter()
+                .map(|c| ColumnMapping::new(&plan, c, settings))
+                .collect();
+        }
         plan.schemas = plan.connect_schemas(settings)?;
         Ok(plan)
     }
@@ -150,6 +177,13 @@ impl TablePlan {
         Self::new(Arc::new(schema), settings, None, &[])
     }
 
+    /// The places and names of the columns whose NULL is sent as their default.
+    pub fn defaulted_columns(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.sent()
+            .filter(|c| self.mappings.get(c.index).is_some_and(ColumnMapping::hides_null))
+            .map(|c| (c.index, c.column.name.as_str()))
+    }
+
     /// The schemas that a registry must know before messages are written; none where messages are JSON.
     pub fn avro_schemas(&self) -> Option<AvroSchemas<'_>> {
         let schemas = self
@@ -169,7 +203,8 @@ impl TablePlan {
 
     fn connect_schemas(&self, settings: &MessageSettings) -> Result<Option<MessageSchemas>, CodecError> {
         let avro = settings.encoding == Encoding::Avro;
-        if self.tool != Some(UpstreamTool::Debezium) || !avro && settings.schema == SchemaBlock::None {
+        let stated = avro || settings.schema != SchemaBlock::None || settings.is_debezium_3();
+        if self.tool != Some(UpstreamTool::Debezium) || !stated {
             return Ok(None);
         }
         if avro {
@@ -180,6 +215,10 @@ impl TablePlan {
                     column: twin.column.name.clone(),
                 });
             }
+        }
+        if settings.is_debezium_3() {
+            debezium3::check_names(self, settings)?;
+            return Ok(Some(debezium3::schemas(self, settings)));
         }
         let (server, table) = (settings.server.as_str(), self.name());
         let keys = self.sharding.iter().filter_map(|i| self.columns.get(*i));

@@ -35,11 +35,12 @@ fn plain(value: Avro) -> Json {
         Avro::Decimal(v) => json!(STANDARD.encode(Vec::<u8>::try_from(v).expect("bytes"))),
         Avro::Union(_, v) => plain(*v),
         Avro::Record(fields) => fields.into_iter().map(|(name, v)| (name, plain(v))).collect(),
+        Avro::Array(items) => items.into_iter().map(plain).collect(),
         other => panic!("{other:?}"),
     }
 }
 
-fn read(message: &[u8], number: u32, schema: &str) -> Json {
+pub(crate) fn read(message: &[u8], number: u32, schema: &str) -> Json {
     let (head, mut rest) = message.split_at_checked(5).expect("a head");
     assert_eq!((head[0], &head[1..]), (0, &number.to_be_bytes()[..]));
     let schema = Schema::parse_str(schema).expect("a schema");

@@ -83,8 +83,6 @@ fn the_same_change_gives_the_same_bytes_and_an_error_gives_none() {
             (16, Value::Text(b"\xff"), 0),
             (21, Value::Enum(3), 1),
             (22, Value::Set(8), 1),
-            (13, Value::Double(f64::NAN), 1),
-            (12, Value::Float(f32::INFINITY), 1),
             (0, Value::Enum(1), 2),
             (0, Value::Set(1), 2),
             (0, Value::Bit(1), 2),

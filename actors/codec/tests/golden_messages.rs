@@ -27,6 +27,7 @@ fn moment() -> ChangeMetadata<'static> {
         file: Some("binlog.000007"),
         last: true,
         message_id: 0x3f0c_2a52_6f0e_4a2f_9f53_0f5f_3e9d_7a11,
+        source: None,
     }
 }
 

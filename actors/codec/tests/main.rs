@@ -3,7 +3,11 @@
 
 mod avro;
 mod bed;
+mod debezium3_flat;
+mod debezium3_mysql;
+mod debezium3_postgres;
 mod every_format;
 mod examples;
 mod golden_messages;
 mod own_keys;
+mod replacement;

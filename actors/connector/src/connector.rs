@@ -101,6 +101,12 @@ pub trait Database: Any + Send + Sync {
         None
     }
 
+    /// Returns this data source with its own types in [`oms_core::Column::declared`], and values that lose nothing of them.
+    /// `None` if [`oms_core::ColumnType`] describes them already.
+    fn with_native_types(&self) -> Option<Arc<dyn Database>> {
+        None
+    }
+
     /// The source role: reading rows and changes.
     fn as_source(&self) -> Option<&dyn SourceDatabase> {
         None

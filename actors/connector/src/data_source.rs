@@ -32,10 +32,17 @@ impl DataSource {
         &self.descriptor.capabilities
     }
 
-    /// The data source as a project sees it: with the section `values` of its spec applied.
+    /// The data source as a project sees it: with the section `values` of its spec applied, and with its own types if the
+    /// messages show them.
     pub fn for_project(mut self, spec: &v1::ProjectSpec) -> Self {
         let options = spec.values.as_ref();
         if let Some(database) = options.and_then(|options| self.database.with_values(options)) {
+            self.database = database;
+        }
+        let dialect = spec.kafka.as_ref().map(v1::KafkaOptions::dialect);
+        if dialect == Some(v1::MessageDialect::Debezium3)
+            && let Some(database) = self.database.with_native_types()
+        {
             self.database = database;
         }
         self

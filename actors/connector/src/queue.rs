@@ -1,6 +1,9 @@
 //! A message queue as a destination.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use oms_core::{Failure, MessageSink, PrecheckItem, SchemaRegistry, TableNameMapping, codes};
@@ -23,6 +26,11 @@ pub trait Queue: Send + Sync {
     /// Whether the brokers delete a checkpoint that has not been renewed for a long time.
     fn may_forget_checkpoints(&self) -> bool {
         false
+    }
+
+    /// Returns whether each of these topics is compacted, leaving out those that do not exist. Empty if the queue compacts nothing.
+    async fn compaction(&self, _topics: &BTreeSet<String>) -> Result<BTreeMap<String, bool>, Failure> {
+        Ok(BTreeMap::new())
     }
 
     /// Runs the prechecks of the queue and of these tables' topics. Read-only.

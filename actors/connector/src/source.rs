@@ -28,6 +28,8 @@ pub struct SourceOptions {
     pub selection_changes: Vec<SelectionChange>,
     /// Rows become messages, so no table at a destination limits their values.
     pub for_messages: bool,
+    /// Decoders give [`oms_core::EventCoordinates`] where the log has them, and captures store what that takes. Feature level 8.
+    pub coordinates: bool,
     /// [`Source::prepare`] may alter tables so that they log these old values, until [`Source::release`].
     pub alters_tables_for: Option<OldRowNeeds>,
     /// Row images that lack columns are delivered instead of refused.
@@ -71,6 +73,7 @@ impl Default for SourceOptions {
             tables: CapturedTables::these([]),
             selection_changes: Vec::new(),
             for_messages: false,
+            coordinates: false,
             alters_tables_for: None,
             partial_rows: false,
             replicates_ddl: false,

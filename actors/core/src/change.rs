@@ -2,12 +2,12 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use crate::{Gtid, Position, Row, TableName, TableSchema};
+use crate::{EventCoordinates, Gtid, Position, Row, TableName, TableSchema};
 
 /// An event of a source's log, decoded.
 ///
-/// A transaction is `Begin`, any number of `Row`, then `Commit` or `Abort`. Nothing else lies
-/// between them. Tables outside the project give no `Row`, but their transactions still give
+/// A transaction is `Begin`, any number of `Row`, then `Commit` or `Abort`. Only `Coordinates`
+/// may lie between them. Tables outside the project give no `Row`, but their transactions still give
 /// `Begin` and `Commit`, so that counting commits gives every reader of a log the same numbers.
 #[derive(Clone, Debug)]
 pub enum LogEvent {
@@ -16,6 +16,8 @@ pub enum LogEvent {
         /// The source's name of it, if it has one.
         id: Option<Gtid>,
     },
+    /// The log event that the following rows of this transaction are from. Only from a source that was asked for it.
+    Coordinates(Box<EventCoordinates>),
     /// One row changed.
     Row(RowChange),
     /// The transaction is complete.
@@ -80,6 +82,8 @@ pub struct DdlContext {
     pub truncated: Vec<TableName>,
     /// It changes none of the decoder's tables, and is given only because of [`TableMap::following_definitions`].
     pub unrelated: bool,
+    /// Its log event. Only from a source that was asked for it.
+    pub coordinates: Option<Box<EventCoordinates>>,
 }
 
 impl DdlContext {

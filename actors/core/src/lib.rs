@@ -18,7 +18,9 @@ mod checkpoint;
 mod chunk_ends;
 mod condition;
 mod conflict_rule;
+mod coordinates;
 mod corrector;
+mod declaration;
 mod dialect;
 mod digest;
 mod engine;
@@ -28,10 +30,12 @@ pub mod json;
 mod loop_filter;
 mod mapping;
 mod members;
+mod message_reader;
 mod message_sink;
 mod name;
 mod peer_position;
 mod position;
+mod postgres_column;
 mod precheck;
 mod pressure;
 mod progress;
@@ -67,19 +71,23 @@ pub use conflict_rule::{
     CONFLICTS, ChangeKind, ConflictCause, ConflictDecision, ConflictRule, ConflictRules, RowConflict,
     RowMatch, TableResolution,
 };
+pub use coordinates::EventCoordinates;
 pub use corrector::{PairedRow, ReplacementOutcome, RowCorrector, RowReplacement};
+pub use declaration::{ColumnDeclaration, ColumnDefault};
 pub use dialect::SqlDialect;
 pub use digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};
 pub use engine::StorageEngineClass;
 pub use error::Failure;
 pub use gtid::{Gtid, GtidParseError, MariaDbGtidPosition, MysqlGtidSet};
-pub use loop_filter::{DDL_MARKER, LoopFilter};
+pub use loop_filter::{DDL_MARKER, LoopFilter, UNSEEN_WRITES};
 pub use mapping::TableNameMapping;
 pub use members::{enum_label, set_labels};
+pub use message_reader::{MessageReader, StoredMessage, TopicExtent};
 pub use message_sink::{Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan};
 pub use name::{ObjectKind, ObjectName, TableName};
 pub use peer_position::PeerPosition;
 pub use position::{BinlogPosition, GtidState, LsnPosition, Position, ScnPosition, ScnStatement};
+pub use postgres_column::{PostgresColumn, PostgresType, PostgresTypeClass};
 pub use precheck::{
     OldRowNeeds, PRECHECK_KEYS, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, PrecheckSteps,
     Projection, are_connected, listed,

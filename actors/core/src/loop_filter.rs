@@ -11,6 +11,10 @@ use crate::ProjectId;
 /// print themselves, such as that which drops a table.
 pub const DDL_MARKER: &str = "omsnode_ddl_";
 
+/// Begins a statement that a polled site of a replication group never ran. It names a table whose last writes before DDL may be in no
+/// polling cycle: links pass it, and anti-entropy scans the table.
+pub const UNSEEN_WRITES: &str = "/* omsnode_unseen_writes */";
+
 /// Tells a source to skip the transactions that a project or its reverse projects wrote, and counts them. Clones share
 /// the count.
 #[derive(Clone, Debug)]

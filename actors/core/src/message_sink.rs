@@ -42,6 +42,15 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
     /// name. The map is empty if the topic does not exist.
     async fn end_offsets(&self, topic: &str) -> Result<BTreeMap<String, u64>, Failure>;
 
+    /// Opens a reader of committed messages, for verification.
+    ///
+    /// # Errors
+    /// `OMS-VERIFY-0014` if this kind of queue is not read back.
+    async fn reader(&self) -> Result<Box<dyn crate::MessageReader>, Failure> {
+        let words = "its topics are not read back";
+        Err(Failure::new(codes::verify::QUEUE_NOT_VERIFIED, words))
+    }
+
     /// The name of the empty topic whose existence marks a project as ended. A topic is used because a record in a
     /// topic could expire.
     fn end_topic(&self, project: &ProjectId) -> String;

@@ -12,4 +12,12 @@ pub trait SchemaRegistry: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// `OMS-MESSAGE-0010` when the registry rejects the schema, `OMS-MESSAGE-0011` while it does not respond.
     async fn register(&self, subject: &str, schema: &str) -> Result<u32, Failure>;
+
+    /// Returns the schema with this id, or `None` if the registry does not have it.
+    ///
+    /// # Errors
+    /// As [`SchemaRegistry::register`].
+    async fn schema(&self, _id: u32) -> Result<Option<String>, Failure> {
+        Ok(None)
+    }
 }

@@ -217,6 +217,8 @@ pub struct DdlAnnouncement {
     pub position: Position,
     /// When the source executed it, in microseconds since the epoch.
     pub source_time_us: i64,
+    /// Its log event, where the source tells it.
+    pub coordinates: Option<Box<crate::EventCoordinates>>,
 }
 
 /// The right to write for a component, valid until a later claim is made.
@@ -299,6 +301,14 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         ))
     }
 
+    /// Whether the last row of an import is marked as such. The import then calls [`Claim::expect_no_rows`] first.
+    fn marks_last_row(&self) -> bool {
+        false
+    }
+
+    /// Notes that the table with this number was empty when the import began.
+    fn expect_no_rows(&self, _table: u32) {}
+
     /// Returns a table's chunk checkpoints, ordered by chunk number.
     async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure>;
 
@@ -357,6 +367,10 @@ pub struct TransactionOrigin {
     pub source_time_us: Option<i64>,
     /// The position in front of it.
     pub behind: Position,
+    /// The change's log event, where the source tells it. Changes of one event then share one origin, and no others do.
+    pub event: Option<Box<crate::EventCoordinates>>,
+    /// The position after it. Only beside `event` and `source_time_us`.
+    pub end: Option<Position>,
 }
 
 /// Writes the transactions of one lane.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cascade, TableName};
+use crate::{Cascade, ColumnDeclaration, TableName};
 
 /// The schema of a table at one point in time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +37,9 @@ pub struct Column {
     pub generated: Option<GeneratedKind>,
     /// Whether `SELECT *` leaves it out.
     pub invisible: bool,
+    /// Its default and other details, for the schemas of messages.
+    #[serde(default, skip_serializing_if = "ColumnDeclaration::is_empty")]
+    pub declared: ColumnDeclaration,
 }
 
 /// The storage kind of a generated column.
@@ -185,6 +188,23 @@ impl ColumnType {
         }
     }
 
+    /// Whether a value has the same bytes at every server, as the keys in the journal of a polled site must.
+    pub fn has_portable_bytes(&self) -> bool {
+        match self {
+            Self::Integer { .. }
+            | Self::Date
+            | Self::DateTime { .. }
+            | Self::Timestamp { .. }
+            | Self::Binary { .. }
+            | Self::VarBinary { .. } => true,
+            Self::Char { charset, .. } | Self::VarChar { charset, .. } => matches!(
+                charset.to_ascii_lowercase().as_str(),
+                "utf8" | "utf8mb3" | "utf8mb4" | "ascii"
+            ),
+            _ => false,
+        }
+    }
+
     /// Collation of a character column.
     pub fn collation(&self) -> Option<&str> {
         match self {
@@ -237,6 +257,14 @@ impl TableSchema {
             .find(|k| k.primary)
             .filter(usable)
             .or_else(|| self.keys.iter().find(usable))
+    }
+
+    /// Whether its columns have the defaults and PostgreSQL types of another definition of the table, which `==` ignores.
+    pub fn has_defaults_of(&self, other: &Self) -> bool {
+        let mut pairs = self.columns.iter().zip(&other.columns);
+        pairs.all(|(a, b)| {
+            a.declared.default == b.declared.default && a.declared.postgres == b.declared.postgres
+        })
     }
 
     /// Column indexes of [`TableSchema::row_key`].

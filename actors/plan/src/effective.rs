@@ -5,7 +5,7 @@ use oms_meta::has_step;
 use oms_proto::v1::{CommitOrder, ProjectSpec, StepKind, Steps};
 
 use crate::{
-    messages::{resolved_kafka, resolved_rocketmq},
+    messages::{resolved_kafka, resolved_rocketmq, with_topic_prefix},
     options::{full, incremental, or, schema, verify},
 };
 
@@ -20,7 +20,10 @@ pub fn effective_spec(spec: &ProjectSpec, source: &Capabilities) -> ProjectSpec 
     };
     let mut effective = ProjectSpec {
         steps: Some(steps),
-        kafka: spec.kafka.as_ref().map(resolved_kafka),
+        kafka: spec
+            .kafka
+            .clone()
+            .map(|options| resolved_kafka(&with_topic_prefix(options, &spec.name))),
         rocketmq: spec.rocketmq.as_ref().map(resolved_rocketmq),
         ..spec.clone()
     };

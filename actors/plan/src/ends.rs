@@ -5,6 +5,7 @@ use oms_proto::v1::{LostChanges, ProjectSpec};
 
 use crate::{
     Operation,
+    messages::with_topic_prefix,
     options::{hbase, incremental::replays_onto_backup},
     route_obstacle,
     support::copy_obstacle,
@@ -13,7 +14,13 @@ use crate::{
 /// Gives the spec of a project to a queue its section about messages, so that the spec alone tells that it publishes.
 pub fn add_message_section(spec: &mut ProjectSpec, destination: &Capabilities) {
     match destination.messages {
-        Some(MessageSection::Kafka) => spec.kafka = Some(spec.kafka.take().unwrap_or_default()),
+        Some(MessageSection::Kafka) => {
+            // Stored, so that topics and keys do not depend on the name later.
+            spec.kafka = Some(with_topic_prefix(
+                spec.kafka.take().unwrap_or_default(),
+                &spec.name,
+            ));
+        }
         Some(MessageSection::Rocketmq) => spec.rocketmq = Some(spec.rocketmq.take().unwrap_or_default()),
         None => {}
     }

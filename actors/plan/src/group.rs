@@ -90,21 +90,6 @@ fn check_sites(record: &GroupRecord, group: &Group, kinds: &[Capabilities], prob
     if !group.sites.is_empty() && group.sites.iter().all(|site| site.data_source != record.ddl_site) {
         problems.push("ddl_site: must be one of the sites".to_owned());
     }
-    let named: Vec<(&str, &Capabilities)> = group
-        .sites
-        .iter()
-        .map(|site| site.name.as_str())
-        .zip(kinds)
-        .collect();
-    if let Some(obstacle) = crate::group_ddl_obstacle(&named) {
-        if group.spec.as_ref().is_some_and(|spec| !spec.ddl_site.is_empty()) {
-            problems.push(obstacle);
-        } else if record.replicates_ddl {
-            problems.push(format!(
-                "sites: this group replicates DDL, so these sites need a new one ({obstacle})"
-            ));
-        }
-    }
 }
 
 fn check_options(spec: &GroupSpec, problems: &mut Vec<String>) {
@@ -210,10 +195,7 @@ pub fn link_spec(
             both_ways: needs_journal,
             // The destination's own links would take the DDL of a temporary index for a user's.
             scan_keyless_tables: true,
-            ddl: match record.replicates_ddl {
-                true => DdlSynchronization::Follow,
-                false => DdlSynchronization::Stop,
-            } as i32,
+            ddl: DdlSynchronization::Follow as i32,
             ..IncrementalOptions::default()
         }),
         conflicts: spec.conflicts.map(|rule| link_rule(rule, from < to)),
@@ -333,7 +315,7 @@ mod tests {
             ..WITH_LOG
         };
         check_group(&good, &[logged, logged]).unwrap();
-        check_group(&good, &[logged, WITHOUT_LOG]).unwrap_err();
+        check_group(&good, &[logged, WITHOUT_LOG]).unwrap();
         let bad = group(
             "{sites: [a, b, a], ddl_site: x, conflicts: {winner: source, ties: source}, full: {on_existing_rows: ignore}, \
              databases: [{name: mysql, rename_to: e, tables: [{name: t, filter: 'a > 1'}]}]}",

@@ -1,41 +1,35 @@
-//! Decides whether a replication group can replicate DDL.
+//! Validates the ends of a link, which replicates DDL although both of them take writes.
 
-use oms_core::Capabilities;
+use oms_core::{Capabilities, Failure};
+use oms_proto::v1::{DdlSynchronization, ProjectSpec};
 
-/// Why a group of these sites, given by name, replicates no DDL. Its links then have `incremental.ddl: stop`.
+use crate::check_ends;
+
+/// [`check_ends`] for a link of a replication group. Other projects may not combine `incremental.ddl: follow` with a journal or a
+/// polled source's conflicts, because they would echo statements and empty rebuilt tables.
 ///
-/// Each link must find the DDL of the other links in its source's log, with its comment and in order with the rows.
-pub fn group_ddl_obstacle(sites: &[(&str, &Capabilities)]) -> Option<String> {
-    let (name, site) = sites.iter().find(|(_, site)| !site.logs_ddl_comments)?;
-    let reason = match site.net_changes {
-        true => "is polled, which loses the rows written just before some DDL",
-        false => "does not log statements as they were sent, so replicated ones cannot be recognized",
-    };
-    Some(format!(
-        "ddl_site: the site {name} ({}) {reason}. A group with this site replicates no DDL and no new tables; leave `ddl_site` out, and change the schema at every site",
-        site.product
-    ))
+/// # Errors
+/// As [`check_ends`].
+pub fn check_link_ends(spec: &ProjectSpec, ends: (&Capabilities, &Capabilities)) -> Result<(), Failure> {
+    let mut spec = spec.clone();
+    if let Some(options) = &mut spec.incremental {
+        options.set_ddl(DdlSynchronization::Stop);
+    }
+    check_ends(&spec, ends)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::{WITH_LOG, WITHOUT_LOG};
 
     #[test]
-    fn a_group_replicates_ddl_only_if_all_sites_log_it() {
-        let logged = Capabilities {
-            logs_ddl_comments: true,
-            ..Capabilities::NONE
-        };
-        let polled = Capabilities {
-            net_changes: true,
-            ..Capabilities::NONE
-        };
-        assert_eq!(group_ddl_obstacle(&[("a", &logged), ("b", &logged)]), None);
-        let obstacle = group_ddl_obstacle(&[("a", &logged), ("b", &polled)]).unwrap();
-        assert!(
-            obstacle.contains("site b") && obstacle.contains("polled"),
-            "{obstacle}"
-        );
+    fn only_a_group_follows_ddl_in_both_directions_at_a_polled_site() {
+        let yaml = "{incremental: {ddl: follow, both_ways: true}, conflicts: {winner: source}}";
+        let spec: ProjectSpec = yaml_serde::from_str(yaml).unwrap();
+        for ends in [(&WITHOUT_LOG, &WITH_LOG), (&WITH_LOG, &WITHOUT_LOG)] {
+            check_link_ends(&spec, ends).unwrap();
+            check_ends(&spec, ends).unwrap_err();
+        }
     }
 }

@@ -31,12 +31,16 @@ pub use effective::effective_spec;
 pub use ends::{add_message_section, check_ends};
 pub use findings::{FindingEntry, Findings};
 pub use group::{check_group, default_group_rule, link_record, link_spec};
-pub use group_ddl::group_ddl_obstacle;
+pub use group_ddl::check_link_ends;
 pub use ids::{log_family, server_id};
+pub use messages::indistinct_tables;
 pub use messages::{
     MessageOrigin, creates_topics, in_common, message_options, message_settings, oversized, publication,
     published, published_tables, published_to_rocketmq, resolved_rocketmq, topic_plan, topics,
 };
+pub use messages::{RemovalMessages, follows_debezium};
+pub use messages::{check_topic_collisions, project_topics, rules_with_own_topic};
+pub use messages::{envelope_options, metadata_topics, names_log_events};
 pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use old_rows::old_row_needs;
 pub use options::conflicts::table_conflict_rule;

@@ -1,5 +1,6 @@
 //! Derives from a spec which old values the source must log.
 
+use oms_codec::Format;
 use oms_core::{OldRowNeeds, TableNameMapping};
 use oms_proto::{
     meta::SelectedObject,
@@ -38,6 +39,9 @@ pub fn old_row_needs(
     let has_headers = destination.is_none_or(|connection| connection.broker_version.is_empty());
     let settings = message_settings(&options, &MessageOrigin::default());
     needs.whole_rows |= !has_headers || settings.needs_old_rows();
+    // OMS's consumers get the whole old row where the project may ask for it.
+    needs.whole_rows |= matches!(settings.format, Format::Default | Format::DefaultWithSchema)
+        && spec.incremental.is_some_and(|i| i.set_replica_identity);
     let mapping = |object: &SelectedObject| {
         Some(TableNameMapping {
             source: table_name(object.source.as_ref()?),
@@ -79,7 +83,8 @@ mod tests {
             };
             old_row_needs(&spec, &[], Some(&connection)).whole_rows
         };
-        assert!(is_whole(MessageFormat::Default, "") && is_whole(MessageFormat::Canal, "0.10"));
+        assert!(!is_whole(MessageFormat::Default, ""));
+        assert!(is_whole(MessageFormat::Shareplex, "") && is_whole(MessageFormat::Canal, "0.10"));
         assert!(!is_whole(MessageFormat::Canal, "") && !is_whole(MessageFormat::Debezium, ""));
         assert!(old_row_needs(&ProjectSpec::default(), &[], None).is_empty());
     }

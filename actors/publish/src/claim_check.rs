@@ -17,7 +17,7 @@ use crate::composer::{PART_HEADER, PARTS_OF_HEADER};
 
 /// The header of a message whose content lies elsewhere. It holds what all parts of the content have in
 /// [`PARTS_OF_HEADER`].
-const HEADER: &str = "oms-claim-check";
+pub(crate) const HEADER: &str = "oms-claim-check";
 
 /// Moves oversized payloads to a separate topic.
 #[derive(Debug)]

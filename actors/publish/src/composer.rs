@@ -10,15 +10,18 @@ use std::{
 use bytes::Bytes;
 use oms_codec::{
     Change, ChangeMetadata, Ddl, DdlKind, EncodeOutcome, Encoder, PartitionRule, PartitionTarget, Router,
-    Sequence, TablePlan,
+    Sequence, SnapshotMarker, TablePlan,
 };
 use oms_core::{
-    DdlAnnouncement, DdlStatementKind, Failure, Message, MessageProducer, Position, Row, RowOp,
+    DdlAnnouncement, DdlStatementKind, Failure, LaneState, Message, MessageProducer, Position, Row, RowOp,
     SchemaRegistry, TableName, TablePair, TransactionOrigin, codes,
 };
 use parking_lot::Mutex;
 
-use crate::{OversizePolicy, Publication, claim_check::ClaimCheck, topic_sink::Clock};
+use crate::{
+    OversizePolicy, Publication, claim_check::ClaimCheck, envelope::DebeziumEnvelope,
+    largest_row::LargestRow, registration::register, topic_sink::Clock, transactions::TransactionTracker,
+};
 
 /// Bytes of keys and contents after which messages are handed on: the rest of a call follows in another portion. They
 /// are still in the processor's cache when the queue takes them.
@@ -32,9 +35,12 @@ pub(crate) const PARTS_OF_HEADER: &str = "oms-parts-of";
 /// A table's encoding plan, topic and partition count.
 #[derive(Debug)]
 pub(crate) struct PreparedTable {
+    /// Its name in transaction messages.
+    collection: Arc<str>,
     /// Its name at the source.
     source: TableName,
     plan: TablePlan,
+    key_columns: Vec<String>,
     topic: Arc<str>,
     partitions: u32,
 }
@@ -49,6 +55,8 @@ impl PreparedTable {
 #[derive(Debug)]
 pub(crate) struct ComposerContext {
     encoder: Encoder,
+    /// In the dialect `debezium_3`.
+    pub(crate) envelope: Option<DebeziumEnvelope>,
     router: Router,
     tables: Vec<PreparedTable>,
     /// What messages name as the stream they came by.
@@ -57,6 +65,9 @@ pub(crate) struct ComposerContext {
     last: Mutex<(i64, u32)>,
     split_bytes: Option<NonZeroUsize>,
     aside: Option<ClaimCheck>,
+    replaces_invalid_values: bool,
+    /// The names of the headers that flat messages get from their envelope.
+    added_headers: Vec<&'static str>,
 }
 
 impl ComposerContext {
@@ -93,14 +104,25 @@ impl ComposerContext {
                 return Err(missing(what));
             }
             tables.push(PreparedTable {
+                collection: collection(name).into(),
                 source: pair.source.name.clone(),
                 plan,
+                key_columns: table.key_columns.clone(),
                 topic: table.topic.as_str().into(),
                 partitions: count,
             });
         }
+        let added = publication
+            .settings
+            .flat()
+            .into_iter()
+            .flat_map(|flat| &flat.headers);
         Ok(Self {
+            added_headers: added
+                .map(|added| crate::header_names::interned(&added.name))
+                .collect(),
             encoder: Encoder::new(publication.settings.clone())?,
+            envelope: DebeziumEnvelope::new(&publication.settings),
             router: Router::new(publication.rule, publication.split_key_change),
             tables,
             stream,
@@ -110,6 +132,7 @@ impl ComposerContext {
                 OversizePolicy::Whole | OversizePolicy::PutAside { .. } => None,
             },
             aside: None,
+            replaces_invalid_values: publication.replaces_invalid_values,
         })
     }
 
@@ -124,22 +147,20 @@ impl ComposerContext {
     /// Those of the registry, naming the table.
     pub(crate) async fn register(&mut self, registry: &dyn SchemaRegistry) -> Result<(), Failure> {
         for subject in &mut self.tables {
-            let Some(schemas) = subject.plan.avro_schemas() else {
-                continue;
-            };
-            let table = &subject.plan.schema().name;
-            let source = &subject.source;
-            let named = |failure: Failure| failure.context(format_args!("table {table}")).of_table(source);
-            let key = match schemas.key {
-                Some(schema) => {
-                    let subject = format!("{}-key", subject.topic);
-                    registry.register(&subject, schema).await.map_err(named)?
-                }
-                None => 0,
-            };
-            let name = format!("{}-value", subject.topic);
-            let value = registry.register(&name, schemas.value).await.map_err(named)?;
-            subject.plan.set_registered(key, value);
+            let settings = self.encoder.settings();
+            let registering = register(
+                registry,
+                &subject.topic,
+                &mut subject.plan,
+                &subject.key_columns,
+                settings,
+            );
+            if let Err(failure) = registering.await {
+                let table = &subject.plan.schema().name;
+                return Err(failure
+                    .context(format_args!("table {table}"))
+                    .of_table(&subject.source));
+            }
         }
         Ok(())
     }
@@ -169,10 +190,23 @@ impl ComposerContext {
     ) -> Result<Vec<Message>, Failure> {
         let number = announcement.number.0.to_string();
         let settings = self.encoder.settings();
-        let truncated = (announcement.is_rebuild && settings.has_truncate_event())
+        let is_asked_for = announcement.kind == DdlStatementKind::TruncateTable && settings.sends_truncates();
+        let truncates = (announcement.is_rebuild || is_asked_for) && settings.has_truncate_event();
+        // Debezium's event has the table's schema. In Avro no other is registered.
+        let mut plans = self.tables.iter().map(|known| &known.plan);
+        let known = plans.find(|plan| truncates && self.envelope.is_some() && plan.schema().name == *table);
+        let bare = (truncates && known.is_none() && settings.encoding == oms_codec::Encoding::Json)
             .then(|| TablePlan::without_columns(table, settings))
             .transpose()?;
-        let change = match &truncated {
+        let truncated = known.or(bare.as_ref());
+        let mut id = String::new();
+        let (source, boundaries) = self
+            .envelope
+            .as_ref()
+            .filter(|_| truncated.is_some())
+            .map(|envelope| envelope.truncation(announcement, &collection(table), &mut id))
+            .unzip();
+        let change = match truncated {
             Some(table) => Change::Truncate { table },
             None => Change::Ddl(Ddl {
                 database: &table.database,
@@ -193,6 +227,7 @@ impl ComposerContext {
             offset: offset(&announcement.position),
             file: file(&announcement.position),
             message_id: (u128::from(announcement.number.0) << 64) | u128::from(announcement.number.1) << 48,
+            source,
             ..ChangeMetadata::default()
         };
         let mut draft = Draft::default();
@@ -203,7 +238,9 @@ impl ComposerContext {
             &moment,
             &mut draft,
         )?;
-        Ok(draft.finish())
+        let mut messages = draft.finish();
+        messages.extend(boundaries.into_iter().flatten());
+        Ok(messages)
     }
 
     /// Writes messages; large contents are put aside where that is wanted.
@@ -243,7 +280,11 @@ fn kind(kind: DdlStatementKind) -> DdlKind {
     }
 }
 
-fn offset(position: &Position) -> u64 {
+fn collection(table: &TableName) -> String {
+    format!("{}.{}", table.database, table.table)
+}
+
+pub(crate) fn offset(position: &Position) -> u64 {
     match position {
         Position::Binlog(at) => at.offset,
         Position::Lsn(at) => at.lsn,
@@ -252,7 +293,7 @@ fn offset(position: &Position) -> u64 {
     }
 }
 
-fn file(position: &Position) -> Option<&str> {
+pub(crate) fn file(position: &Position) -> Option<&str> {
     match position {
         Position::Binlog(at) => Some(&at.file),
         _ => None,
@@ -265,13 +306,14 @@ pub(crate) struct MessageComposer {
     clock: Clock,
     /// The transaction of the last change, and that change's place in it.
     place: Option<(u64, u32)>,
+    transaction: TransactionTracker,
     /// That transaction's number and the source's name of it, where messages tell them.
     number: String,
     id: Option<String>,
     /// Bytes that a change took last time.
     usual: usize,
-    /// Bytes of the largest change of each table in this transaction of the queue.
-    largest: BTreeMap<u32, usize>,
+    /// The largest change of each table in this transaction of the queue.
+    largest: BTreeMap<u32, LargestRow>,
 }
 
 /// Messages in the making: their bytes in one buffer.
@@ -285,7 +327,7 @@ struct Piece {
     topic: Arc<str>,
     partition: u32,
     key: Range<usize>,
-    /// None: the key is forgotten.
+    /// None or empty: the key is forgotten.
     value: Option<Range<usize>>,
     headers: Vec<(&'static str, Bytes)>,
 }
@@ -308,7 +350,10 @@ impl Draft {
                 topic: p.topic,
                 partition: p.partition,
                 key: bytes.slice(p.key),
-                value: p.value.map(|value| bytes.slice(value)),
+                value: p
+                    .value
+                    .filter(|value| !value.is_empty())
+                    .map(|value| bytes.slice(value)),
                 headers: p.headers,
             })
             .collect()
@@ -321,6 +366,7 @@ impl MessageComposer {
             subjects,
             clock,
             place: None,
+            transaction: TransactionTracker::default(),
             number: "0".to_owned(),
             id: None,
             usual: 0,
@@ -331,6 +377,7 @@ impl MessageComposer {
     /// Forgets the last transaction: one that the source aborted has the number of the one behind it.
     pub(crate) fn forget(&mut self) {
         self.place = None;
+        self.transaction = TransactionTracker::default();
         self.largest.clear();
     }
 
@@ -342,12 +389,27 @@ impl MessageComposer {
         }
         let written = self.largest.iter();
         let largest = written
-            .filter_map(|(number, bytes)| Some((self.subjects.table(*number).ok()?, *bytes)))
-            .max_by_key(|(table, bytes)| (failure.detail().contains(&format!("`{}`", table.topic)), *bytes));
+            .filter_map(|(number, row)| Some((self.subjects.table(*number).ok()?, row)))
+            .max_by_key(|(table, row)| {
+                (
+                    failure.detail().contains(&format!("`{}`", table.topic)),
+                    row.bytes,
+                )
+            });
         match largest {
-            Some((table, _)) => failure.of_table(&table.source),
+            Some((table, row)) => failure
+                .context(format_args!("a row of {}: {row}", table.source))
+                .of_table(&table.source),
             None => failure,
         }
+    }
+
+    /// Returns the END message of the last source transaction, which must be sent before the lane commits this state.
+    pub(crate) fn end_transaction(&mut self, state: &LaneState) -> Vec<Message> {
+        if let Some(envelope) = &self.subjects.envelope {
+            self.transaction.end(envelope, Some(state), (self.clock)());
+        }
+        std::mem::take(&mut self.transaction.boundaries)
     }
 
     /// What it shares with others of its claim.
@@ -388,6 +450,9 @@ impl MessageComposer {
                     "a change that does not tell its transaction",
                 )
             })?;
+            if let (Some(envelope), Some(shared)) = (&subjects.envelope, &op.origin) {
+                self.transaction.advance(envelope, shared, now_ms);
+            }
             let next = ops.get(i + 1).or(behind).and_then(|next| next.origin.as_deref());
             let last = next.is_none_or(|next| next.number != origin.number);
             let start = draft.bytes.len();
@@ -404,14 +469,22 @@ impl MessageComposer {
                 }
             }
             let largest = self.largest.entry(op.table).or_default();
-            *largest = (draft.bytes.len() - start).max(*largest);
+            let images = [op.before.as_ref(), op.after.as_ref()];
+            largest.note(
+                draft.bytes.len() - start,
+                table.schema(),
+                images,
+                Some(&origin.behind),
+            );
             done += 1;
             if draft.bytes.len() >= PORTION {
                 break;
             }
         }
         self.usual = draft.bytes.len() / done.max(1);
-        Ok((draft.finish(), done))
+        let mut messages = draft.finish();
+        messages.append(&mut self.transaction.boundaries);
+        Ok((messages, done))
     }
 
     fn change(
@@ -427,7 +500,7 @@ impl MessageComposer {
         {
             ordinal.saturating_add(1)
         } else {
-            if subjects.encoder.names_transactions() {
+            if subjects.encoder.names_transactions() && subjects.envelope.is_none() {
                 self.number = origin.number.to_string();
                 self.id = origin.id.as_ref().map(ToString::to_string);
             }
@@ -437,6 +510,10 @@ impl MessageComposer {
         let event_seconds = origin
             .source_time_us
             .map_or(now_ms.div_euclid(1_000), |us| us.div_euclid(1_000_000));
+        let source = subjects.envelope.as_ref().map(|envelope| {
+            self.transaction
+                .message(envelope, origin, &subject.collection, now_ms)
+        });
         let moment = ChangeMetadata {
             event_seconds,
             processed_ms: now_ms,
@@ -451,6 +528,7 @@ impl MessageComposer {
             file: file(&origin.behind),
             last,
             message_id: (u128::from(origin.number) << 32) | u128::from(ordinal),
+            source,
         };
         append(subjects, subject.place(), (change, twin), &moment, draft)
             .map_err(|failure| failure.of_table(&subject.source))
@@ -460,6 +538,9 @@ impl MessageComposer {
     pub(crate) fn heartbeats(&self, source_time_us: i64) -> Result<Vec<Message>, Failure> {
         let subjects = &self.subjects;
         let now_ms = (self.clock)();
+        if let Some(envelope) = &subjects.envelope {
+            return Ok(Vec::from_iter(envelope.heartbeat(now_ms)));
+        }
         // An idle source's word that there is nothing more is noted when it arrives, not when it was given.
         let seconds = source_time_us.div_euclid(1_000_000).saturating_sub(1);
         let mut draft = Draft::default();
@@ -491,7 +572,13 @@ impl MessageComposer {
     }
 
     /// The messages of the first rows that full import read of a table, and how many rows they are of: at least one.
-    pub(crate) fn rows(&mut self, table: u32, rows: &[Row]) -> Result<(Vec<Message>, usize), Failure> {
+    /// The first row gets the marker.
+    pub(crate) fn rows(
+        &mut self,
+        table: u32,
+        rows: &[Row],
+        mut marker: SnapshotMarker,
+    ) -> Result<(Vec<Message>, usize), Failure> {
         let subjects = self.subjects.clone();
         let subject = subjects.table(table)?;
         let mut draft = Draft::default();
@@ -499,7 +586,9 @@ impl MessageComposer {
         for row in rows {
             let now_ms = (self.clock)();
             let seconds = now_ms.div_euclid(1_000);
+            let (envelope, marker) = (subjects.envelope.as_ref(), std::mem::take(&mut marker));
             let moment = ChangeMetadata {
+                source: envelope.map(|envelope| envelope.snapshot_row(marker, now_ms)),
                 event_seconds: seconds,
                 processed_ms: now_ms,
                 checkpoint_seconds: seconds,
@@ -512,7 +601,16 @@ impl MessageComposer {
                 table: &subject.plan,
                 row,
             };
-            append(&subjects, subject.place(), (&change, None), &moment, &mut draft)?;
+            let start = draft.bytes.len();
+            append(&subjects, subject.place(), (&change, None), &moment, &mut draft)
+                .map_err(|failure| failure.of_table(&subject.source))?;
+            let largest = self.largest.entry(table).or_default();
+            largest.note(
+                draft.bytes.len() - start,
+                subject.plan.schema(),
+                [Some(row), None],
+                None,
+            );
             done += 1;
             if draft.bytes.len() >= PORTION {
                 break;
@@ -533,22 +631,47 @@ fn append(
     let start = draft.bytes.len();
     let target = subjects.router.route(change, partitions, &mut draft.bytes)?;
     let middle = draft.bytes.len();
-    if subjects.encoder.encode(change, moment, &mut draft.bytes)? == EncodeOutcome::Nothing {
+    let (outcome, replaced) = match subjects.encoder.encode(change, moment, &mut draft.bytes) {
+        Err(_) if subjects.replaces_invalid_values => {
+            subjects
+                .encoder
+                .encode_replacing(change, moment, &mut draft.bytes)?
+        }
+        encoded => (encoded?, Vec::new()),
+    };
+    if outcome == EncodeOutcome::Nothing {
         draft.bytes.truncate(start);
         return Ok(());
     }
     let end = draft.bytes.len();
     let mut headers = Vec::new();
+    headers.extend(
+        replaced
+            .into_iter()
+            .map(|(name, columns)| (name, Bytes::from(columns))),
+    );
     let unchanged = subjects.encoder.unchanged(change);
     if !unchanged.is_empty() {
         headers.push((Encoder::UNCHANGED_HEADER, Bytes::from(unchanged.join(","))));
+    }
+    let replaced = subjects.encoder.replaced(change);
+    if !replaced.is_empty() {
+        headers.push((Encoder::REPLACED_HEADER, Bytes::from(replaced.join(","))));
     }
     if let Some(twin) = twin
         && let Some((name, key)) = subjects.router.twin_header(change, twin)?
     {
         headers.push((name, Bytes::from(key)));
     }
-    let forgets = subjects.encoder.settings().tombstones && subjects.router.has_tombstone(change);
+    if let Some(envelope) = &subjects.envelope {
+        headers.extend_from_slice(&envelope.headers);
+    }
+    if !subjects.added_headers.is_empty() {
+        let values = subjects.encoder.added_headers(change, moment);
+        let added = subjects.added_headers.iter().zip(values);
+        headers.extend(added.filter_map(|(name, value)| Some((*name, Bytes::from(value?)))));
+    }
+    let forgets = subjects.encoder.settings().sends_tombstones() && subjects.router.has_tombstone(change);
     // Nearly every change is one message.
     if let (PartitionTarget::One(partition), None, false) = (target, subjects.split_bytes, forgets) {
         draft.pieces.push(Piece {

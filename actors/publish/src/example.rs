@@ -68,6 +68,8 @@ fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
             sequence,
         }),
         source_time_us: MOMENT.to_epoch_micros(),
+        event: None,
+        end: None,
         behind: Position::from(BinlogPosition {
             server: String::new(),
             file: "binlog.000001".to_owned(),
@@ -99,6 +101,10 @@ fn invented(table: &TableSchema) -> Result<Row, Failure> {
 }
 
 fn push(column: &Column, row: &mut RowBuilder) {
+    let declared = column.declared.postgres.as_ref();
+    if let Some(text) = declared.and_then(|declared| oms_codec::postgres_example(&declared.ty)) {
+        return row.push(Value::Text(text.as_bytes()));
+    }
     match &column.ty {
         ColumnType::Integer { unsigned: true, .. } => row.push(Value::UInt(1)),
         ColumnType::Integer { unsigned: false, .. } => row.push(Value::Int(1)),
@@ -158,7 +164,7 @@ fn text(charset: &str, length: u32) -> Vec<u8> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use oms_codec::{DbType, Format, MessageSettings, PartitionRule};
     use oms_core::{Key, KeyPart, TableName};
 
@@ -231,13 +237,14 @@ mod tests {
         ]
     }
 
-    fn table() -> Arc<TableSchema> {
+    pub(crate) fn table() -> Arc<TableSchema> {
         let columns = every_type().into_iter().enumerate().map(|(i, ty)| Column {
             name: format!("c{i}"),
             ty,
             nullable: i != 0,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         });
         Arc::new(TableSchema {
             name: TableName::new("d", "t"),
@@ -257,7 +264,7 @@ mod tests {
         })
     }
 
-    fn publication(format: Format, table: &TableSchema, published: &TableName) -> Publication {
+    pub(crate) fn publication(format: Format, table: &TableSchema, published: &TableName) -> Publication {
         Publication {
             settings: MessageSettings {
                 business: Some("b".into()),
@@ -272,6 +279,7 @@ mod tests {
                 key_columns: Vec::new(),
             }],
             oversized: crate::OversizePolicy::Whole,
+            replaces_invalid_values: false,
             follows: None,
             heartbeat: None,
             registry: None,

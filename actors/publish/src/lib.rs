@@ -7,20 +7,29 @@
 
 mod claim_check;
 mod composer;
+mod envelope;
 mod example;
+mod header_names;
 pub mod journal;
+mod largest_row;
 mod note_records;
 mod publication;
 mod receipt_note;
+mod registration;
+mod snapshot_markers;
 mod state_store;
 mod topic_applier;
 mod topic_chunk_writer;
 mod topic_claim;
 mod topic_sink;
+mod transactions;
+mod verify;
 
+pub use envelope::EnvelopeOptions;
 pub use example::example;
 pub use note_records::NoteRecords;
 pub use publication::{
     NewTableTopics, OversizePolicy, Publication, PublishedTable, TopicPlanner, TopicResolver,
 };
 pub use topic_sink::{Clock, TopicSink};
+pub use verify::{TopicComparer, topic_key};

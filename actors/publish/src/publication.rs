@@ -18,6 +18,8 @@ pub struct Publication {
     pub tables: Vec<PublishedTable>,
     /// What becomes of large contents.
     pub oversized: OversizePolicy,
+    /// Values that no message can hold are replaced, and named in a header.
+    pub replaces_invalid_values: bool,
     /// DDL statements are told, and tables may come while the project runs.
     pub follows: Option<NewTableTopics>,
     /// How often every partition is told up to when the source was read. `None`: never.
@@ -83,7 +85,7 @@ impl Publication {
     /// The table of these names at the source and in messages.
     ///
     /// # Errors
-    /// `OMS-APPLY-0008` for a table that the project does not have; `OMS-API-0001` for a name that no topic can have.
+    /// `OMS-APPLY-0008` for a table that the project does not have; `OMS-API-0001` for a pattern that gives no topic.
     pub(crate) fn table(
         &self,
         source: &TableName,

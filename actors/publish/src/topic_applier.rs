@@ -82,6 +82,11 @@ impl Applier for TopicApplier {
         if let Some(held) = self.held.take() {
             self.send(&[held], None).await?;
         }
+        let boundaries = self.composer.end_transaction(state);
+        if !boundaries.is_empty() {
+            let written = self.producer.write(boundaries).await;
+            written.map_err(|failure| self.composer.with_table(failure))?;
+        }
         let committed = self.producer.commit(state).await;
         committed.map_err(|failure| self.composer.with_table(failure))
     }

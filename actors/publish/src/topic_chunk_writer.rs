@@ -3,18 +3,21 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
+use oms_codec::SnapshotMarker;
 use oms_core::{
     ChunkReceipt, ChunkWriter, ExistingRows, Failure, LaneId, MessageProducer, Row, TableName, WriteOutcome,
 };
 use parking_lot::Mutex;
 
-use crate::{composer::MessageComposer, receipt_note};
+use crate::{composer::MessageComposer, receipt_note, snapshot_markers::SnapshotMarkers};
 
 /// The state that a claim's chunk writers share: the free lanes and the current chunk checkpoints.
 #[derive(Debug, Default)]
 pub(crate) struct ImportState {
     pub(crate) free: Mutex<Vec<LaneId>>,
     pub(crate) receipts: Mutex<BTreeMap<(TableName, u64), ChunkReceipt>>,
+    /// Where messages mark the first and last rows.
+    pub(crate) markers: Option<Mutex<SnapshotMarkers>>,
 }
 
 /// Writes chunks on one lane. Releases the lane when dropped, unless a transaction is open or its outcome is unknown.
@@ -26,11 +29,36 @@ pub(crate) struct TopicChunkWriter {
     pub(crate) table: u32,
     /// A transaction is under way, or its end is not known.
     pub(crate) open: bool,
+    /// Where messages mark the last row: the latest, until it is known whether others follow.
+    pub(crate) held: Option<Row>,
 }
 
 impl TopicChunkWriter {
     fn producer(&mut self) -> Result<&mut Box<dyn MessageProducer>, Failure> {
         self.producer.as_mut().ok_or_else(no_producer)
+    }
+
+    /// Sends rows, the first with this marker.
+    async fn send(&mut self, rows: &[Row], mut marker: SnapshotMarker) -> Result<(), Failure> {
+        let mut rest = rows;
+        while !rest.is_empty() {
+            let (messages, done) = self
+                .composer
+                .rows(self.table, rest, std::mem::take(&mut marker))?;
+            let producer = self.producer.as_mut().ok_or_else(no_producer)?;
+            let subjects = self.composer.subjects();
+            let written = subjects.write(messages, &mut **producer).await;
+            written.map_err(|failure| self.composer.with_table(failure))?;
+            rest = rest.get(done..).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    /// Sends rows that are not the table's last.
+    async fn send_front(&mut self, rows: &[Row]) -> Result<(), Failure> {
+        let markers = self.import.markers.as_ref().filter(|_| !rows.is_empty());
+        let marker = markers.map(|markers| markers.lock().next_row(self.table));
+        self.send(rows, marker.unwrap_or_default()).await
     }
 }
 
@@ -53,17 +81,23 @@ impl ChunkWriter for TopicChunkWriter {
     async fn begin(&mut self, table: u32, _existing: ExistingRows) -> Result<(), Failure> {
         self.table = table;
         self.open = true;
+        self.composer.forget();
+        self.held = self
+            .import
+            .markers
+            .as_ref()
+            .and_then(|markers| markers.lock().carried(table));
         self.producer()?.begin().await
     }
 
     async fn write(&mut self, rows: &[Row]) -> Result<WriteOutcome, Failure> {
-        let mut rest = rows;
-        while !rest.is_empty() {
-            let (messages, done) = self.composer.rows(self.table, rest)?;
-            let producer = self.producer.as_mut().ok_or_else(no_producer)?;
-            let subjects = self.composer.subjects();
-            subjects.write(messages, &mut **producer).await?;
-            rest = rest.get(done..).unwrap_or_default();
+        match rows.split_last().filter(|_| self.import.markers.is_some()) {
+            Some((last, front)) => {
+                let held = self.held.replace(last.clone());
+                self.send_front(held.as_slice()).await?;
+                self.send_front(front).await?;
+            }
+            None => self.send_front(rows).await?,
         }
         Ok(WriteOutcome {
             written: rows.len() as u64,
@@ -72,10 +106,21 @@ impl ChunkWriter for TopicChunkWriter {
     }
 
     async fn commit(&mut self, receipt: &ChunkReceipt) -> Result<(), Failure> {
+        let markers = self.import.markers.as_ref();
+        let marker =
+            markers.and_then(|markers| markers.lock().end_chunk(self.table, receipt, self.held.is_some()));
+        if let Some(marker) = marker {
+            let last = self.held.take();
+            self.send(last.as_slice(), marker).await?;
+        }
         let name = receipt_note::name(&receipt.table, receipt.number);
         let note = receipt_note::note(receipt)?;
-        self.producer()?.commit_notes(&[(name, Some(note))]).await?;
+        let committed = self.producer()?.commit_notes(&[(name, Some(note))]).await;
+        committed.map_err(|failure| self.composer.with_table(failure))?;
         self.open = false;
+        if let Some(markers) = &self.import.markers {
+            markers.lock().carry(self.table, self.held.take());
+        }
         let key = (receipt.table.clone(), receipt.number);
         self.import.receipts.lock().insert(key, receipt.clone());
         Ok(())

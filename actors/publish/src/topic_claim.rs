@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, DdlAnnouncement, Failure,
     LaneId, LaneState, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, SinkOptions, TableName,
-    codes,
+    TopicPlan, codes,
 };
 
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
     composer::{ComposerContext, MessageComposer},
     note_records::NoteRecordWriter,
     receipt_note,
+    snapshot_markers::SnapshotMarkers,
     state_store::StateStore,
     topic_applier::TopicApplier,
     topic_chunk_writer::{ImportState, TopicChunkWriter},
@@ -64,6 +65,9 @@ impl TopicClaim {
         if let Some(registry) = &sink.publication.registry {
             subjects.register(&**registry).await?;
         }
+        if let Some(envelope) = &mut subjects.envelope {
+            Box::pin(envelope.open(sink)).await?;
+        }
         if let OversizePolicy::PutAside { most, topic } = &sink.publication.oversized {
             let partitions = sink.queue.partitions(topic).await?.ok_or_else(|| {
                 let what = format!("topic `{topic}`, into which large contents are put");
@@ -78,7 +82,11 @@ impl TopicClaim {
                 receipts.insert((receipt.table.clone(), receipt.number), receipt);
             }
         }
+        // Tables that are sent again beside the stream are no snapshot that could begin or end.
+        let markers = (subjects.envelope.is_some() && !sink.is_for_copies)
+            .then(|| SnapshotMarkers::new(options.tables.iter().map(|pair| &pair.source.name), &receipts));
         let import = ImportState {
+            markers: markers.map(parking_lot::Mutex::new),
             free: (0..lanes).rev().map(LaneId).collect::<Vec<_>>().into(),
             receipts: receipts.into(),
         };
@@ -191,22 +199,10 @@ async fn used(
     note: Option<Bytes>,
 ) -> Result<(u32, bool), Failure> {
     let missing = |what: String| Failure::new(codes::message::TOPIC_MISSING, what);
-    let mut there = queue.partitions(topic).await?;
     let plan = publication.follows.as_ref().and_then(|new| new.plan.as_ref());
     // One that was written to and is gone is another matter.
-    if let (None, None, Some(plan)) = (there, &note, plan) {
-        queue.create_topic(&plan(topic)).await?;
-        let deadline = tokio::time::Instant::now() + KNOWN_WITHIN;
-        while there.is_none() {
-            if tokio::time::Instant::now() > deadline {
-                let what = format!("topic `{topic}` was created, and is not known yet");
-                return Err(Failure::new(codes::dst::TRANSIENT, what));
-            }
-            tokio::time::sleep(LOOK_AGAIN).await;
-            there = queue.partitions(topic).await?;
-        }
-    }
-    let there = there.ok_or_else(|| missing(format!("topic `{topic}` of table {table}")))?;
+    let creation = plan.filter(|_| note.is_none()).map(|plan| plan(topic));
+    let there = existing_topic(queue, topic, creation, &format!("table {table}")).await?;
     let Some(note) = note else {
         return Ok((there, true));
     };
@@ -225,6 +221,34 @@ async fn used(
         )));
     }
     Ok((used, false))
+}
+
+/// The number of partitions of a topic, which is created by `creation` if it is missing. `purpose` names what it is for.
+pub(crate) async fn existing_topic(
+    queue: &dyn MessageSink,
+    topic: &str,
+    creation: Option<TopicPlan>,
+    purpose: &str,
+) -> Result<u32, Failure> {
+    let mut there = queue.partitions(topic).await?;
+    if let (None, Some(plan)) = (there, creation) {
+        queue.create_topic(&plan).await?;
+        let deadline = tokio::time::Instant::now() + KNOWN_WITHIN;
+        while there.is_none() {
+            if tokio::time::Instant::now() > deadline {
+                let what = format!("topic `{topic}` was created, and is not known yet");
+                return Err(Failure::new(codes::dst::TRANSIENT, what));
+            }
+            tokio::time::sleep(LOOK_AGAIN).await;
+            there = queue.partitions(topic).await?;
+        }
+    }
+    there.ok_or_else(|| {
+        Failure::new(
+            codes::message::TOPIC_MISSING,
+            format!("topic `{topic}` of {purpose}"),
+        )
+    })
 }
 
 #[async_trait]
@@ -273,6 +297,7 @@ impl Claim for TopicClaim {
             composer: self.composer(),
             table: 0,
             open: false,
+            held: None,
         }))
     }
 
@@ -310,7 +335,8 @@ impl Claim for TopicClaim {
                 continue;
             }
             let note = known.get(&note_of(&topic)).cloned();
-            let (used, is_new) = used(&*self.queue, &self.publication, (&topic, published), note).await?;
+            let found = used(&*self.queue, &self.publication, (&topic, published), note).await;
+            let (used, is_new) = found.map_err(|failure| failure.about_table(source))?;
             if is_new {
                 notes.push((note_of(&topic), Some(Bytes::from(used.to_string()))));
             }
@@ -321,6 +347,16 @@ impl Claim for TopicClaim {
             done.push(topic);
         }
         state_store.write(messages, notes).await
+    }
+
+    fn marks_last_row(&self) -> bool {
+        self.import.markers.is_some()
+    }
+
+    fn expect_no_rows(&self, table: u32) {
+        if let Some(markers) = &self.import.markers {
+            markers.lock().expect_no_rows(table);
+        }
     }
 
     async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
@@ -336,6 +372,9 @@ impl Claim for TopicClaim {
                 format!("there is no table number {table}"),
             )
         })?;
+        if let Some(markers) = &self.import.markers {
+            markers.lock().clear(table);
+        }
         let name = &pair.source.name;
         let gone: Vec<_> = self
             .receipts(name)

@@ -9,7 +9,9 @@ use oms_core::{
 };
 use parking_lot::Mutex;
 
-use crate::{Publication, note_records::NoteRecords, state_store::StateStore, topic_claim::TopicClaim};
+use crate::{
+    EnvelopeOptions, Publication, note_records::NoteRecords, state_store::StateStore, topic_claim::TopicClaim,
+};
 
 /// The time now, in milliseconds since the epoch.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
@@ -22,6 +24,7 @@ pub struct TopicSink {
     pub(crate) queue: Arc<dyn MessageSink>,
     pub(crate) publication: Arc<Publication>,
     pub(crate) clock: Clock,
+    pub(crate) envelope: EnvelopeOptions,
     pub(crate) forerunners: Vec<ComponentId>,
     /// The component that writes to the same topics at the same time.
     pub(crate) peer: Option<ComponentId>,
@@ -44,6 +47,7 @@ impl TopicSink {
             queue,
             publication: Arc::new(publication),
             clock,
+            envelope: EnvelopeOptions::default(),
             forerunners: Vec::new(),
             peer: None,
             is_for_copies: false,
@@ -58,6 +62,12 @@ impl TopicSink {
         Self { forerunners, ..self }
     }
 
+    /// The same with what the dialect `debezium_3` needs besides its tables.
+    #[must_use]
+    pub fn with_envelope(self, envelope: EnvelopeOptions) -> Self {
+        Self { envelope, ..self }
+    }
+
     /// The same for the main stream of `main`, and another for the claims of `copies`, which send single tables beside it. Both
     /// use the same partitions, and their messages name one stream.
     pub fn with_copies(self, main: ComponentId, copies: ComponentId) -> (Self, Self) {
@@ -65,6 +75,7 @@ impl TopicSink {
             queue: self.queue.clone(),
             publication: self.publication.clone(),
             clock: self.clock.clone(),
+            envelope: self.envelope.clone(),
             forerunners: Vec::new(),
             peer: Some(main),
             is_for_copies: true,
@@ -115,7 +126,8 @@ impl Sink for TopicSink {
         let lane = LaneId(if has_own_lane { lanes } else { 0 });
         let state_store = Arc::new(StateStore::new(claim.clone(), lane));
         // An import must not keep its producers, or a copy of its receipts, beyond its claim.
-        *self.claimed.lock() = has_own_lane.then(|| (component, state_store.clone()));
+        let reads_records = has_own_lane || component.kind() == ComponentKind::FullVerification;
+        *self.claimed.lock() = reads_records.then(|| (component, state_store.clone()));
         Ok(Arc::new(
             TopicClaim::new(self, claim, options, lanes, (stream, run), state_store).await?,
         ))

@@ -529,6 +529,7 @@ mod tests {
                     nullable: *nullable,
                     generated: None,
                     invisible: false,
+                    declared: Default::default(),
                 })
                 .collect(),
             keys: keys

@@ -10,8 +10,9 @@ use oms_core::{
 use oms_proto::v1::TableStatus;
 use oms_types::{ComponentId, ComponentKind};
 use oms_verify::{
-    Charsets, ReplicationBarrier, RunScope, RunSummary, SourceAndSink, TableResult, TableStage, TableVerdict,
-    Verifier, VerifyOptions, VerifyOutcome, VerifyPlan, VerifyProgress, VerifyResults,
+    Charsets, ReplicationBarrier, RunScope, RunSummary, SourceAndSink, TableComparer, TableResult,
+    TableStage, TableVerdict, Verifier, VerifyOptions, VerifyOutcome, VerifyPlan, VerifyProgress,
+    VerifyResults,
 };
 
 use super::{LateSchemaChanges, ShardColumnWatch, pairs::load_pairs_each, plural::counted};
@@ -57,6 +58,7 @@ pub struct FullVerification {
     settings: FullVerificationSettings,
     shards: Option<ShardColumnWatch>,
     late_changes: Option<Box<LateSchemaChanges>>,
+    comparer: Option<Arc<dyn TableComparer>>,
 }
 
 /// The result of a verification run that has completed and been reported.
@@ -75,7 +77,14 @@ impl FullVerification {
             settings,
             shards: None,
             late_changes: None,
+            comparer: None,
         }
+    }
+
+    /// The same, whose tables are compared by `comparer` if there is one.
+    #[must_use]
+    pub(crate) fn comparing_by(self, comparer: Option<Arc<dyn TableComparer>>) -> Self {
+        Self { comparer, ..self }
     }
 
     /// The same, whose run expires if the columns of merged tables change under it.
@@ -175,7 +184,6 @@ impl FullVerification {
         found: &SchemaFindings,
     ) -> Result<VerifyPlan, Failure> {
         let s = &self.settings;
-        let results = VerifyResults::at(&*self.sink, &context.id)?;
         let token = ClaimToken {
             component: context.id.clone(),
             epoch: context.epoch,
@@ -187,6 +195,7 @@ impl FullVerification {
         };
         // Nothing of an earlier owner comes behind what is read from here on.
         let claim = self.sink.claim(token, options).await?;
+        let results = VerifyResults::at(&*self.sink, &context.id)?;
         let mut tables: Vec<TablePair> = Vec::new();
         let mut unpaired = Vec::new();
         let mut pairs = load_pairs_each(&*self.source, &*self.sink, &s.tables).await?;
@@ -236,6 +245,7 @@ impl FullVerification {
         plan.options = s.options.clone();
         plan.charsets = s.charsets.clone();
         plan.unordered = s.unordered.clone();
+        plan.comparer = self.comparer.clone();
         for (table, words) in &found.differing {
             let failure = Failure::new(codes::verify::DEFINITION_DIFFERS, words.clone());
             plan.misdefined.insert(table.clone(), Arc::new(failure));

@@ -36,11 +36,14 @@ mod table_sync;
 mod topic_creation;
 mod trigger_watch;
 mod truncation;
+mod unsent_tables;
 
 pub(crate) use anti_entropy::AntiEntropyComponent;
 pub use anti_entropy::DIVERGENCE_ALERT_MS;
 pub use assessment::assess;
-pub(crate) use definitions::{BaselineReader, GroupLink, GroupSites, HistorySettings, HistorySource};
+pub(crate) use definitions::{
+    BaselineReader, GroupLink, GroupSites, HistorySettings, HistorySource, LinkHistory,
+};
 pub use definitions::{
     DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewDatabases, NewTables,
     SchemaHistoryReader,
@@ -77,3 +80,4 @@ pub(crate) use table_sync::{
 };
 pub(crate) use topic_creation::TopicCreation;
 pub(crate) use trigger_watch::TriggerWatch;
+pub(crate) use unsent_tables::UnsentTables;

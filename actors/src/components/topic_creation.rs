@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{Failure, MessageSink, TableNameMapping, codes};
-use oms_plan::{published_tables, topic_plan, topics};
-use oms_proto::v1::KafkaOptions;
+use oms_plan::{project_topics, topic_plan, topics};
+use oms_proto::v1::{KafkaOptions, ProjectSpec};
 use oms_publish::PublishedTable;
 
 use super::plural::counted;
@@ -25,12 +25,13 @@ pub(crate) struct TopicCreation {
 impl TopicCreation {
     pub(crate) fn new(
         queue: Arc<dyn MessageSink>,
+        spec: &ProjectSpec,
         options: KafkaOptions,
         mappings: Vec<TableNameMapping>,
     ) -> Result<Self, Failure> {
         Ok(Self {
             queue,
-            tables: published_tables(&options, mappings)?,
+            tables: project_topics(spec, &options, mappings)?,
             options,
         })
     }
@@ -53,7 +54,14 @@ impl TopicCreation {
 impl Behavior for TopicCreation {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let (mut created, mut there) = (0, 0);
-        for (topic, table) in topics(&self.options, &self.tables) {
+        let of_tables = topics(&self.options, &self.tables).into_iter();
+        let mut plans: Vec<_> = of_tables
+            .map(|(topic, table)| (topic_plan(topic, &self.options), table))
+            .collect();
+        let of_metadata = oms_plan::metadata_topics(&self.options).into_iter().flatten();
+        plans.extend(of_metadata.map(|plan| (plan, "heartbeats or transactions".to_owned())));
+        for (plan, table) in &plans {
+            let topic = plan.name.as_str();
             if context.cancel.is_cancelled() {
                 return Ok(RunCompletion::Stopped);
             }
@@ -68,7 +76,12 @@ impl Behavior for TopicCreation {
                     format!("topic `{topic}` of {table}, and `existing_topics_only` is set"),
                 ));
             }
-            self.queue.create_topic(&topic_plan(topic, &self.options)).await?;
+            let first = self.tables.iter().find(|table| table.topic == topic);
+            let creation = self.queue.create_topic(plan).await;
+            creation.map_err(|failure| match first {
+                Some(table) => failure.about_table(&table.source),
+                None => failure,
+            })?;
             self.wait_for(topic).await?;
             context.log.info(format!("created topic {topic}"));
             created += 1;

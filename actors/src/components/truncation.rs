@@ -135,6 +135,7 @@ pub(super) async fn announce_truncation(
         tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
         position: ddl.position.clone(),
         source_time_us: ddl.source_time_us,
+        coordinates: ddl.context.coordinates.clone(),
     };
     claim.announce(&announcement).await
 }

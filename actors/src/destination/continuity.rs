@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use oms_core::{ApplyCheckpoint, ComponentId, ComponentKind, Failure, Position, codes};
 use oms_meta::direction_ended;
-use oms_plan::{facts, mappings, message_options, position, published_tables, spec_of, topics};
+use oms_plan::{facts, mappings, message_options, position, project_topics, spec_of, topics};
 use oms_proto::meta::{ProjectRecord, TopicEnd};
 
 use super::{ProjectDestination, Target};
@@ -32,10 +32,11 @@ pub(super) fn noted_position(record: &ProjectRecord) -> Result<Option<Position>,
 
 /// The project's topics, sorted.
 fn topics_of(record: &ProjectRecord) -> Result<Vec<String>, Failure> {
-    let Some(options) = message_options(&spec_of(record)) else {
+    let spec = spec_of(record);
+    let Some(options) = message_options(&spec) else {
         return Ok(Vec::new());
     };
-    let tables = published_tables(&options, mappings(record))?;
+    let tables = project_topics(&spec, &options, mappings(record))?;
     Ok(topics(&options, &tables).into_keys().map(str::to_owned).collect())
 }
 

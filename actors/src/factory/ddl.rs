@@ -98,6 +98,8 @@ pub(super) fn follow_settings(
             choices: table_transforms(spec, &project.selection),
         },
         decisions: decisions.collect(),
+        sends_only_changes: spec.publishes()
+            && spec.steps.is_some_and(|steps| steps.incremental && !steps.full),
         group: None,
     })
 }

@@ -2,14 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use oms_connector::SinkSettings;
 use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, TableName, codes};
-use oms_plan::all_mappings;
+use oms_plan::{all_mappings, spec_of};
 use oms_proto::{meta::ProjectRecord, v1::ProjectState};
 
 use super::Assignment;
 use crate::{
     Metadata,
-    components::{GroupLink, GroupSites},
+    components::{GroupLink, GroupSites, LinkHistory},
 };
 
 impl Assignment<'_> {
@@ -22,6 +23,7 @@ impl Assignment<'_> {
             group: group.clone(),
             source: project.source_id.clone(),
             destination: project.destination_id.clone(),
+            logs_comments: self.source.capabilities().logs_ddl_comments,
         };
         let link = GroupLink::new(group.clone(), project.source_id.clone(), Box::new(sites));
         Some(Arc::new(link))
@@ -34,6 +36,8 @@ struct RecordedSites {
     group: String,
     source: String,
     destination: String,
+    /// The source logs statements as they were sent.
+    logs_comments: bool,
 }
 
 impl GroupSites for RecordedSites {
@@ -79,5 +83,30 @@ impl GroupSites for RecordedSites {
         let state = self.metadata.state()?;
         let tables = state.links(&self.group).flat_map(all_mappings);
         Ok(tables.map(|table| table.source).collect())
+    }
+
+    fn histories_at_source(&self) -> Result<Vec<LinkHistory>, Failure> {
+        let mut histories = Vec::new();
+        if self.logs_comments {
+            return Ok(histories);
+        }
+        let state = self.metadata.state()?;
+        let source = self.metadata.data_source(&state, &self.source)?;
+        let sink = source.as_destination()?.sink(SinkSettings::default());
+        for link in state
+            .links(&self.group)
+            .filter(|link| link.destination_id == self.source)
+        {
+            let id = link.public.as_ref().and_then(|p| p.id.parse::<ProjectId>().ok());
+            let records = id.and_then(|id| sink.records(&ComponentId::new(id, ComponentKind::IncrSync)));
+            histories.extend(records.map(|records| (link.source_id.clone(), records)));
+        }
+        Ok(histories)
+    }
+
+    fn has_journal(&self) -> Result<bool, Failure> {
+        let state = self.metadata.state()?;
+        let mut links = state.links(&self.group);
+        Ok(links.any(|link| spec_of(link).is_bidirectional()))
     }
 }

@@ -6,7 +6,10 @@ use oms_core::{ComponentKind, Failure, Position, Source, TableName};
 use oms_plan::{all_mappings, facts, merged, position, steps_include, table_name};
 use oms_proto::{Feature, meta::ProjectRecord, v1::StepKind};
 
-use super::Assignment;
+use super::{
+    Assignment,
+    incr_sync::{shared_tables, snapshots},
+};
 use crate::{
     Live,
     components::{BaselineReader, HistorySettings, HistorySource},
@@ -25,7 +28,28 @@ impl Assignment<'_> {
             joined: joined_tables(project)?,
             imported: position(Some(&import.safe_until))?.map(|end| (imported, end)),
             is_stored: self.stores_history(),
+            sent_truncates: self.sent_truncates()?,
         })
+    }
+
+    /// See [`HistorySettings::sent_truncates`].
+    fn sent_truncates(&self) -> Result<BTreeMap<TableName, Option<Position>>, Failure> {
+        let (project, spec) = (self.project, &self.spec);
+        let debezium = spec.kafka.as_ref().and_then(|kafka| kafka.debezium.as_ref());
+        if !debezium.is_some_and(|options| options.send_truncates) {
+            return Ok(BTreeMap::new());
+        }
+        let import = facts(project, ComponentKind::FullImport).unwrap_or_default();
+        let mut copied: BTreeMap<_, _> = snapshots(project, &import)?.into_iter().collect();
+        let shared = shared_tables(project, spec);
+        let names = all_mappings(project).into_iter().map(|table| table.source);
+        Ok(names
+            .filter(|name| !shared.contains(name))
+            .map(|name| {
+                let snapshot = copied.remove(&name);
+                (name, snapshot)
+            })
+            .collect())
     }
 
     /// The baseline that full import stores; `None` if nothing will use it.

@@ -184,7 +184,7 @@ impl Assignment<'_> {
 }
 
 /// The tables whose rows at the destination hold all changes up to a position, with that position.
-fn snapshots(
+pub(super) fn snapshots(
     project: &ProjectRecord,
     import: &ComponentFacts,
 ) -> Result<Vec<(TableName, Position)>, Failure> {
@@ -224,7 +224,7 @@ fn interventions(project: &ProjectRecord) -> Result<UserInterventions, Failure> 
 }
 
 /// The tables whose destination may hold other rows than theirs.
-fn shared_tables(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
+pub(super) fn shared_tables(project: &ProjectRecord, spec: &ProjectSpec) -> Vec<TableName> {
     let (all, shapes) = (all_mappings(project), transforms(spec, &project.selection));
     // Where DDL is replicated, the merged tables are those of each run.
     let merged = match spec.replicates_ddl() {

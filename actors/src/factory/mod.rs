@@ -168,6 +168,7 @@ impl Assignment<'_> {
                 _ => Vec::new(),
             },
             for_messages: self.spec.publishes(),
+            coordinates: oms_plan::names_log_events(&self.spec),
             spill_dir: Some(self.factory.logs_dir.clone()),
             hbase: self.spec.hbase.clone().unwrap_or_default(),
             ..SourceOptions::default()
@@ -203,6 +204,7 @@ impl Assignment<'_> {
             let queue = self.destination.as_queue()?.sink(&self.spec);
             return Ok(Arc::new(TopicCreation::new(
                 queue,
+                &self.spec,
                 options,
                 mappings(self.project),
             )?));

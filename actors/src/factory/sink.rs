@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use oms_connector::SinkSettings;
 use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink};
-use oms_plan::{mappings, message_options, publication};
+use oms_plan::{envelope_options, facts, mappings, message_options, position, publication, steps_include};
 use oms_proto::{
     Feature,
     meta::ProjectRecord,
-    v1::{DdlSynchronization, ObjectChangeState},
+    v1::{DdlSynchronization, ObjectChangeState, StepKind},
 };
 use oms_publish::TopicSink;
 
@@ -45,7 +45,7 @@ impl Assignment<'_> {
     }
 
     /// `None` unless the destination is a queue.
-    fn topic_sink(&self) -> Result<Option<TopicSink>, Failure> {
+    pub(super) fn topic_sink(&self) -> Result<Option<TopicSink>, Failure> {
         let spec = &self.spec;
         let Some(options) = message_options(spec) else {
             return Ok(None);
@@ -66,7 +66,11 @@ impl Assignment<'_> {
         publication.registry = queue.schema_registry(spec)?;
         let metadata = self.metadata();
         let clock = Arc::new(move || metadata.now_ms());
-        let sink = TopicSink::new(queue.sink(spec), publication, clock);
+        let store = facts(self.project, ComponentKind::Store).unwrap_or_default();
+        let start = position(Some(&store.store_start))?;
+        let snapshot = start.filter(|_| steps_include(self.project, StepKind::FullTransfer));
+        let sink = TopicSink::new(queue.sink(spec), publication, clock)
+            .with_envelope(envelope_options(spec, &options, snapshot));
         Ok(Some(sink.after(predecessors(self.id, self.project))))
     }
 }

@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use oms_connector::{ColumnChanges, SourceOptions};
 use oms_core::{Failure, LoopFilter, LoopPrevention, Sink, TableName};
 use oms_plan::{
-    MessageOrigin, NewTables, Operation, captured_tables, filtered, message_options, message_settings,
+    MessageOrigin, NewTables, Operation, RemovalMessages, captured_tables, filtered, message_options,
+    message_settings,
     options::{full, incremental},
     transforms,
 };
@@ -13,7 +14,7 @@ use oms_plan::{
 use super::Assignment;
 use crate::{
     IncrSyncSettings,
-    components::{CopySourceFactory, TableStates, TableSyncSettings, cascade_scope},
+    components::{CopySourceFactory, TableStates, TableSyncSettings, cascade_scope, copy_component},
 };
 
 impl Assignment<'_> {
@@ -51,6 +52,10 @@ impl Assignment<'_> {
             None => Ok(incremental::max_rebuild_bytes(spec)),
         };
         let messages = message_options(spec).map(|o| message_settings(&o, &MessageOrigin::default()));
+        let copies = copy_component(self.id.project())?;
+        let topics = self
+            .topic_sink()?
+            .map(|sink| sink.with_copies(self.id.clone(), copies).1);
         let settings = TableSyncSettings {
             metadata: self.metadata(),
             project: self.id.project().clone(),
@@ -60,6 +65,7 @@ impl Assignment<'_> {
             catalog,
             sink,
             copy_sink,
+            topics: topics.map(|sink| (sink, self.factory.logs_dir.clone())),
             rebuilder,
             import: full::config(spec),
             tuning: self.import_tuning(),
@@ -78,6 +84,10 @@ impl Assignment<'_> {
             filtered: transforms(spec, &project.selection).into_keys().collect(),
             resendable: self.resendable_tables(),
             format_without_truncate: messages.filter(|m| !m.can_truncate()).map(|m| m.format.name()),
+            removals: message_options(spec)
+                .as_ref()
+                .map(RemovalMessages::of)
+                .unwrap_or_default(),
             new_tables: spec.replicates_ddl().then(|| NewTables::of(spec)).transpose()?,
         };
         Ok(Some(Arc::new(TableStates::new(settings))))

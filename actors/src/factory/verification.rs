@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use oms_connector::{DataSource, SourceOptions};
-use oms_core::Failure;
+use oms_connector::{DataSource, SchemaCheck, SourceOptions};
+use oms_core::{Failure, Sink};
 use oms_meta::{MetaState, verification_order, verifies_failed};
 use oms_plan::{
     SwitchoverScope, mappings, merged, options::verify, server_charsets, spec_of, steps_include, transformed,
@@ -12,12 +12,15 @@ use oms_proto::{
     meta::ProjectRecord,
     v1::{StepKind, TableStatus, VerifyScope},
 };
-use oms_verify::RunScope;
+use oms_publish::{TopicComparer, TopicSink};
+use oms_verify::{RunScope, TableComparer};
 
 use super::Assignment;
 use crate::{
     Behavior, FullVerification, FullVerificationSettings, Live,
-    components::{ContinuousVerification, LateSchemaChanges, ShardColumnWatch, VerificationFactory},
+    components::{
+        ContinuousVerification, LateSchemaChanges, ShardColumnWatch, UnsentTables, VerificationFactory,
+    },
 };
 
 /// What of a verification stays the same while its component runs.
@@ -27,6 +30,8 @@ struct Sides {
     destination: DataSource,
     options: SourceOptions,
     switches: bool,
+    /// The destination, if it is a queue.
+    topics: Option<Arc<TopicSink>>,
 }
 
 impl Assignment<'_> {
@@ -51,11 +56,12 @@ impl Assignment<'_> {
             source: self.source.clone(),
             destination: self.destination.clone(),
             options: SourceOptions {
-                // A switchover proves the rows of the primary.
-                standby: !switches,
+                // A switchover proves the rows of the primary, and a topic must not be ahead of the source.
+                standby: !switches && !self.spec.publishes(),
                 ..self.source_options(&self.id.to_string())
             },
             switches,
+            topics: self.topic_sink()?.map(Arc::new),
         };
         if switches && verification_order(self.project).is_some() {
             let verification_of: VerificationFactory =
@@ -89,6 +95,22 @@ impl Sides {
             VerifyScope::TablesWithDifferences => RunScope::TablesWithDifferences { of },
             VerifyScope::Differences => RunScope::Differences { of },
         };
+        let (sink, schema): (Arc<dyn Sink>, Arc<dyn SchemaCheck>) = match &self.topics {
+            Some(topics) => {
+                let unsent = UnsentTables {
+                    source: self.source.clone(),
+                    project: project.clone(),
+                };
+                (
+                    topics.clone() as Arc<dyn Sink>,
+                    Arc::new(unsent) as Arc<dyn SchemaCheck>,
+                )
+            }
+            None => {
+                let route = self.source.route_to(&self.destination)?;
+                (self.destination.sink()?, route.schema_check(project))
+            }
+        };
         let settings = FullVerificationSettings {
             tables: mappings(project),
             run,
@@ -102,7 +124,7 @@ impl Sides {
                 .is_some_and(|p| p.verification_expiry.is_some()),
             table_states: self.table_states.clone(),
             unordered: merged(project).iter().map(|(first, _)| first.clone()).collect(),
-            schema: self.source.route_to(&self.destination)?.schema_check(project),
+            schema,
         };
         let server = self.source.as_source()?.source(self.options.clone())?;
         let follows = spec_of(project).replicates_ddl();
@@ -116,7 +138,16 @@ impl Sides {
             ),
             false => None,
         };
-        Ok(FullVerification::new(source, self.destination.sink()?, settings)
+        let comparer = self.topics.clone().map(|sink| {
+            Arc::new(TopicComparer {
+                sink,
+                source: source.clone(),
+                has_snapshot: steps_include(project, StepKind::FullTransfer),
+                spill_dir: self.options.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
+            }) as Arc<dyn TableComparer>
+        });
+        Ok(FullVerification::new(source, sink, settings)
+            .comparing_by(comparer)
             .watching(shards)
             .applying(late_changes))
     }

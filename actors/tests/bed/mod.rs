@@ -61,6 +61,7 @@ fn table(name: &str, key: bool) -> Arc<TableSchema> {
         nullable: false,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let primary = Key {
         name: "PRIMARY".into(),

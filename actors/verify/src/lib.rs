@@ -41,10 +41,11 @@ pub use results::{
     Difference, DifferenceKey, DifferenceKind, DifferenceReader, RunResults, RunSummary, TableResult,
     TableVerdict, VerifyResults,
 };
+pub use scan::ReadThrottle;
 pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
 pub use sites::{DatabaseSites, LinkCheckpoint, SiteConnection, TableScanner, TopologyTable};
 pub use track::{
     Baseline, BaselineTask, ChangeLogs, ChangeTracker, IndirectTracking, SourceAsOf, TrackedTableTraits,
     UntrackedReason, untracked_beforehand,
 };
-pub use verifier::{RemainingRows, Verifier, VerifyOutcome, VerifyPlan};
+pub use verifier::{RemainingRows, TableComparer, TableComparison, Verifier, VerifyOutcome, VerifyPlan};

@@ -1,6 +1,6 @@
 //! Projects that read the Binlog Service.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use oms_proto::v1::{
     DdlSynchronization, DmlSelection, IncrementalOptions, ListComponentsRequest, PrecheckOptions,
@@ -13,14 +13,21 @@ use oms_testbed::{
 };
 use tokio::{sync::oneshot, task::JoinHandle};
 
-use super::{assert_item, prechecked, project, proxy::Proxy, service::Service, shell, verified};
+use super::{
+    assert_item, prechecked,
+    profile::{SERVICE_2_BEHIND_ODP_421, SERVICE_4_BEHIND_ODP_431, ServiceProfile},
+    project,
+    proxy::Proxy,
+    service::Service,
+    shell, verified,
+};
 use crate::{
     operations::{sql, until},
     wording::{BINLOG_SERVICE_HAS, SETTING_UNSUPPORTED},
 };
 
 const MARKERS: &str = "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON omsnode_meta.* TO oms";
-const TABLES: [&str; 2] = ["items", "keyless"];
+pub(super) const TABLES: [&str; 2] = ["items", "keyless"];
 const SHOP: [&str; 5] = [
     "CREATE DATABASE shop DEFAULT CHARSET utf8mb4",
     "CREATE TABLE shop.items (id INT PRIMARY KEY, n BIGINT NOT NULL, note VARCHAR(100), price DECIMAL(10,2), at DATETIME(3))",
@@ -31,14 +38,25 @@ const SHOP: [&str; 5] = [
 
 /// ODP with a service in front of a tenant that has the shop.
 async fn with_service(tenant: &Server) -> (Proxy, Client) {
-    let proxy = Proxy::before(tenant, &[], Some(Service::start().await)).await;
+    with_release(tenant, SERVICE_2_BEHIND_ODP_421).await
+}
+
+pub(super) async fn with_release(tenant: &Server, profile: ServiceProfile) -> (Proxy, Client) {
+    let proxy = Proxy::before(tenant, &[], Some(Service::start(profile).await)).await;
     let mut application = proxy.client(tenant).await;
+    // The stand-in's log has the clock's times, and the SCN is ahead of the clock after a restart.
+    until("the clock to reach the SCN", async || {
+        let scn = application.query_count("SELECT current_scn()").await.unwrap();
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+        (u128::from(scn) <= now.as_nanos()).then_some(())
+    })
+    .await;
     application.run_all(&SHOP).await.unwrap();
     (proxy, application)
 }
 
 /// Moves a data source to the proxy, and lets it read the service.
-async fn read_service(node: &OmsNode, name: &str, tenant: &Server, port: u16) {
+pub(super) async fn read_service(node: &OmsNode, name: &str, tenant: &Server, port: u16) {
     sql(tenant, &[MARKERS]).await;
     shell(node, tenant).ok(&format!(
         "datasource update {name} --port {port} --capture binlog"
@@ -76,7 +94,7 @@ impl Writer {
     }
 }
 
-fn without_verification() -> Option<Steps> {
+pub(super) fn without_verification() -> Option<Steps> {
     Some(Steps {
         schema: true,
         full: true,
@@ -85,7 +103,7 @@ fn without_verification() -> Option<Steps> {
     })
 }
 
-async fn follows(project: &ProjectClient, node: &OmsNode) {
+pub(super) async fn follows(project: &ProjectClient, node: &OmsNode) {
     let following = project.wait_step(node, StepKind::IncrTransfer, &[StepState::Monitoring]);
     following.await.unwrap();
 }
@@ -99,6 +117,15 @@ async fn lag_ms(node: &OmsNode) -> Option<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_and_ddl_arrive_through_a_service_that_lags_and_leaves() {
+    Box::pin(rows_and_ddl_arrive(SERVICE_2_BEHIND_ODP_421)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_and_ddl_arrive_through_service_4() {
+    Box::pin(rows_and_ddl_arrive(SERVICE_4_BEHIND_ODP_431)).await;
+}
+
+async fn rows_and_ddl_arrive(profile: ServiceProfile) {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
         .await
         .unwrap();
@@ -109,7 +136,7 @@ async fn rows_and_ddl_arrive_through_a_service_that_lags_and_leaves() {
         project,
         ..
     } = &scenario;
-    let (proxy, mut application) = with_service(source).await;
+    let (proxy, mut application) = with_release(source, profile).await;
     read_service(node, "src", source, proxy.port).await;
     let writer = Writer::start(proxy.client(source).await, 10);
     let mut spec = scenario.spec(&["shop"]);
@@ -130,7 +157,11 @@ async fn rows_and_ddl_arrive_through_a_service_that_lags_and_leaves() {
         "ALTER TABLE shop.added ADD COLUMN w INT NOT NULL DEFAULT 7",
         "INSERT INTO shop.added VALUES (2, 'b', 8)",
     ];
-    application.run_all(&in_its_dialect).await.unwrap();
+    let statements = in_its_dialect.map(|text| match text.split_once("/*OB") {
+        Some((convertible, _)) if profile.drops_unconvertible_ddl => convertible,
+        _ => text,
+    });
+    application.run_all(&statements).await.unwrap();
     project.wait_caught_up(node).await.unwrap();
     assert_eq!(scenario.assert_equal("shop", &["added"]).await.unwrap(), 2);
     let index =
@@ -309,6 +340,7 @@ async fn the_way_to_capture_is_probed_once_and_stays() {
         "CREATE TABLE odd.texts (id INT PRIMARY KEY, body TEXT)",
         "CREATE TABLE odd.later (id INT PRIMARY KEY)",
         "INSERT INTO odd.later VALUES (1)",
+        "CREATE TABLE odd.numbers (id INT PRIMARY KEY, n BIGINT UNSIGNED, wide BIT(33), narrow BIT(32))",
     ];
     application.run_all(&odd).await.unwrap();
     let of = |table: &str| {
@@ -327,6 +359,29 @@ async fn the_way_to_capture_is_probed_once_and_stays() {
         &["`twice` (virtual)", "--capture polling"],
     );
     assert!(!item.skippable);
+    let item = prechecked(node, of("numbers"), "DB_BINLOG_SERVICE", Side::Source).await;
+    assert_item(
+        &item,
+        PrecheckStatus::Warning,
+        &["`n` (BIGINT UNSIGNED)", "`wide`", "4.2"],
+    );
+    assert!(!item.message.contains("`narrow`"), "{item:?}");
+    let items = project("numbers").precheck_items(node).await.unwrap();
+    let log = items.iter().find(|item| item.key == "DB_INCR_LOG").unwrap();
+    assert_item(
+        log,
+        PrecheckStatus::Passed,
+        &["binlog_ddl_convert_ignore_unsupported_ddl", "4.2"],
+    );
+    // The damage that it warns of.
+    follows(&project("numbers"), node).await;
+    let largest = format!("INSERT INTO odd.numbers (id, n) VALUES (1, {})", u64::MAX);
+    application.query_drop(&largest).await.unwrap();
+    project("numbers").wait_caught_up(node).await.unwrap();
+    let mut there = destination.client().await.unwrap();
+    let clamped = there.query_one("SELECT n FROM odd.numbers").await.unwrap();
+    assert_eq!(clamped, Some(i64::MAX.to_string()));
+
     let mut texts = of("texts");
     texts.precheck = Some(PrecheckOptions {
         skip: vec!["DB_BINLOG_SERVICE".to_owned()],
@@ -351,7 +406,6 @@ async fn the_way_to_capture_is_probed_once_and_stays() {
     ];
     application.run_all(&passing).await.unwrap();
     project("texts").wait_caught_up(node).await.unwrap();
-    let mut there = destination.client().await.unwrap();
     let arrived = there.query_one("SELECT body FROM odd.texts").await.unwrap();
     assert_eq!(arrived.as_deref(), Some("passing"));
     shell.ok("project objects add texts --table odd.later");

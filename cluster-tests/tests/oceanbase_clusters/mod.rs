@@ -1,8 +1,10 @@
 //! OceanBase clusters: Binlog Service, releases and OCP. The tenant is a real seekdb; ODP, the service and OCP are stand-ins.
 
 mod binlog;
+mod dropped_ddl;
 mod ocp;
 mod ocp_stand_in;
+mod profile;
 mod proxy;
 mod rehearsal;
 mod releases;

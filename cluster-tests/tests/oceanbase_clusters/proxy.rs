@@ -23,6 +23,16 @@ use super::{
 const COM_QUIT: u8 = 0x01;
 const COM_BINLOG_DUMP: u8 = 0x12;
 const COM_REGISTER_SLAVE: u8 = 0x15;
+/// Statements with these texts are logged in the order of their commits.
+const ORDERED: [&str; 7] = [
+    "binlog_marker",
+    "INTO shop.keyless",
+    "CREATE TABLE",
+    "ALTER TABLE",
+    "DROP TABLE",
+    "RENAME TABLE",
+    "TRUNCATE TABLE",
+];
 
 /// Texts of statements, and what is sent in their place: mostly names that the server does not know either.
 pub(super) type Rewrites = &'static [(&'static str, &'static str)];
@@ -118,8 +128,11 @@ impl Shared {
             let left = self.service_left.notified();
             let answer = match &mut logged {
                 _ if command[0] == COM_QUIT => return Ok(()),
-                Some(_) if is_for_service && self.is_service_away.load(Ordering::SeqCst) => {
-                    vec![error(10102, "OBProxy connect binlog service failed")]
+                Some((service, _)) if is_for_service && self.is_service_away.load(Ordering::SeqCst) => {
+                    vec![error(
+                        service.profile.unreachable,
+                        "OBProxy connect binlog service failed",
+                    )]
                 }
                 Some((service, mysql)) if command[0] == COM_BINLOG_DUMP => {
                     mysql.send(&command).await?;
@@ -130,7 +143,9 @@ impl Shared {
                 }
                 Some((service, mysql)) if is_status => mysql.ask(&service.status()).await?,
                 Some((_, mysql)) if is_for_service => mysql.ask(&command).await?,
-                Some((_, mysql)) if may_write(&command) => self.at_both(command, &mut tenant, mysql).await?,
+                Some((service, mysql)) if may_write(&command) => {
+                    self.at_both(command, &mut tenant, service, mysql).await?
+                }
                 _ => tenant.ask(&command).await?,
             };
             client.write(&answer).await?;
@@ -155,9 +170,10 @@ impl Shared {
         &self,
         mut command: Packet,
         tenant: &mut Wire,
+        service: &Service,
         mysql: &mut Wire,
     ) -> io::Result<Vec<Packet>> {
-        let _turn = match contains(&command, "binlog_marker") || contains(&command, "INTO shop.keyless") {
+        let _turn = match ORDERED.iter().any(|text| contains(&command, text)) {
             true => Some(self.commit_order.lock().await),
             false => None,
         };
@@ -166,7 +182,7 @@ impl Shared {
         let answer = tenant.ask(&own).await?;
         replace(&mut command, "SET SESSION ob_", "SET @ob_");
         replace(&mut command, ", ob_trx_", ", @ob_trx_");
-        mysql.ask(&command).await?;
+        service.repeat(command, mysql).await?;
         Ok(answer)
     }
 }

@@ -3,6 +3,7 @@
 //! Its log is given the differences that the service's source code shows: it appears late, its listed end may be within a
 //! transaction, heartbeats follow all events and name a path, a description keeps its end, and statements have a made-up session.
 //! What a statement has between `/*OB` and `OB*/` is a comment to MySQL, and a part of it at the tenant and in the log.
+//! Such a statement counts as one that cannot be converted.
 
 use std::{
     io,
@@ -16,7 +17,10 @@ use std::{
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 use tokio::{sync::watch, task::JoinSet};
 
-use super::wire::{Packet, Wire, query, replace};
+use super::{
+    profile::ServiceProfile,
+    wire::{Packet, Wire, contains, query, replace},
+};
 
 const LAG: Duration = Duration::from_millis(150);
 const QUERY: u8 = 2;
@@ -37,13 +41,14 @@ struct Converted {
 
 pub(super) struct Service {
     pub(super) server: Server,
+    pub(super) profile: ServiceProfile,
     converted: watch::Receiver<Converted>,
     stalled: Arc<AtomicBool>,
     _converter: JoinSet<()>,
 }
 
 impl Service {
-    pub(super) async fn start() -> Self {
+    pub(super) async fn start(profile: ServiceProfile) -> Self {
         let server = Server::start(ServerKind::Mysql57, ServerOptions::source().gtid(true));
         let server = Box::pin(server).await.unwrap();
         let mut client = server.client().await.unwrap();
@@ -65,6 +70,7 @@ impl Service {
         });
         Self {
             server,
+            profile,
             converted,
             stalled,
             _converter: converter,
@@ -78,6 +84,19 @@ impl Service {
 
     pub(super) async fn connect(&self) -> io::Result<Wire> {
         Wire::log_in(self.server.port(), "relay").await
+    }
+
+    /// Repeats a statement of the tenant at MySQL, so that it is logged as this release would log it.
+    pub(super) async fn repeat(&self, mut command: Packet, mysql: &mut Wire) -> io::Result<()> {
+        if self.profile.clamps_unsigned {
+            replace(&mut command, &u64::MAX.to_string(), &i64::MAX.to_string());
+        }
+        if self.profile.drops_unconvertible_ddl && contains(&command, "/*OB") {
+            mysql.ask(&query("SET sql_log_bin = 0")).await?;
+            mysql.ask(&command).await?;
+            command = query("SET sql_log_bin = 1");
+        }
+        mysql.ask(&command).await.map(drop)
     }
 
     /// What makes MySQL answer like the service to SHOW MASTER STATUS.

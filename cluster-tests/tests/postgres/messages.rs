@@ -87,7 +87,7 @@ async fn send(queue: Connection, formats: &[&str]) {
         name: "keyed".to_owned(),
     };
     let more = format!(
-        "databases: [{{name: keyed}}], steps: {{schema: true, full: true, incremental: true}}, {section}: {{format: canal, topic: keyed, {one}: 1}}"
+        "databases: [{{name: keyed}}], steps: {{schema: true, full: true, incremental: true}}, {section}: {{format: default, topic: keyed, {one}: 1}}"
     );
     node.launch(ProjectSpec {
         name: keyed.name.clone(),
@@ -157,14 +157,15 @@ fn judge_deployment(messages: &[Value]) {
     assert_eq!(messages[6]["postStruct"]["w"], "old");
 }
 
-/// An update has the TOAST value that the log lacks.
+/// An update has the TOAST value that the log lacks, and no old value that was not logged.
 fn judge_default_identity(messages: &[Value]) {
     let update = messages.last().unwrap();
-    let body = update["data"][0]["body"].as_str();
+    let body = update["postStruct"]["body"].as_str();
     assert_eq!(
-        (update["type"].as_str(), body.map(str::len)),
+        (update["recordType"].as_str(), body.map(str::len)),
         (Some("UPDATE"), Some(9000))
     );
+    assert_eq!(update["prevStruct"], serde_json::json!({"id": 1}));
 }
 
 fn judge(format: &str, messages: &[Value]) {

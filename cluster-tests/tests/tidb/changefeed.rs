@@ -16,6 +16,7 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{
     cluster::{Change, Cluster, Event},
     encoder::{Format, Message},
+    profile::TicdcProfile,
 };
 
 const TICK: Duration = Duration::from_millis(100);
@@ -120,20 +121,27 @@ impl Topic {
     }
 
     /// Rows go by their place in the cluster's events, so that no partition orders a table or a key.
-    async fn publish(&self, format: Format, events: &[Event], first: usize, random: &mut StdRng) {
+    async fn publish(
+        &self,
+        (format, profile): (Format, TicdcProfile),
+        events: &[Event],
+        first: usize,
+        random: &mut StdRng,
+    ) {
         for partition in 0..self.partitions {
             let goes_here = |(event, number): &(&Event, usize)| match event.change {
                 Change::Ddl(_) => format != Format::Canal || partition == 0,
                 Change::Row { .. } => number % self.partitions == partition,
             };
-            let mut some: Vec<&Event> = events
+            let mut some: Vec<Event> = events
                 .iter()
                 .zip(first..)
                 .filter(goes_here)
-                .map(|(e, _)| e)
+                .flat_map(|(event, _)| profile.events(event))
                 .collect();
             some.shuffle(random);
-            self.send(partition, &format.messages(&some)).await;
+            self.send(partition, &format.messages(&Vec::from_iter(&some)))
+                .await;
         }
     }
 }
@@ -148,6 +156,16 @@ pub(crate) struct Changefeed {
 impl Changefeed {
     /// Sends what is committed after `start`. Returns when every partition has a mark.
     pub(crate) async fn start(cluster: &Arc<Cluster>, topic: &Topic, format: Format, start: u64) -> Self {
+        Self::start_as(cluster, topic, (format, TicdcProfile::Documented), start).await
+    }
+
+    /// The same, as one release does it.
+    pub(super) async fn start_as(
+        cluster: &Arc<Cluster>,
+        topic: &Topic,
+        (format, profile): (Format, TicdcProfile),
+        start: u64,
+    ) -> Self {
         topic.mark(format, start).await;
         let (cluster, topic) = (cluster.clone(), topic.clone());
         let (reached, checkpoint) = watch::channel(start);
@@ -173,7 +191,7 @@ impl Changefeed {
                 if restarts {
                     topic.mark(format, start).await;
                 }
-                topic.publish(format, &events, from, &mut random).await;
+                topic.publish((format, profile), &events, from, &mut random).await;
                 sent = from + events.len();
                 for partition in 0..topic.partitions {
                     if tick % 3 == 0 || random.random_bool(0.6) {

@@ -3,7 +3,10 @@
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
 
-use super::cluster::{Change, Column, Event, Row, Table};
+use super::{
+    cluster::{Change, Column, Event, Row, Table},
+    profile::AS_TEXT,
+};
 
 /// Rows above this size are sent by their keys.
 pub(super) const LARGE: usize = 100_000;
@@ -62,6 +65,11 @@ fn image(table: &Table, row: &Row, key_only: bool, cell: impl Fn(&Column, Option
     )
 }
 
+/// Go's JSON replaces what is not UTF-8.
+fn as_text(value: &[u8]) -> String {
+    String::from_utf8_lossy(&value[AS_TEXT.len()..]).into_owned()
+}
+
 fn is_binary(column: &Column) -> bool {
     column.data_type.ends_with("binary") || column.data_type.ends_with("blob")
 }
@@ -112,6 +120,7 @@ fn open_cell(column: &Column, value: Option<&[u8]>) -> Value {
         .nth(1);
     let code: u8 = code.unwrap().parse().unwrap();
     let value = value.map(|bytes| match code {
+        _ if bytes.starts_with(AS_TEXT) => Value::from(as_text(bytes)),
         1..=5 | 8 | 9 | 13 | 16 | 247 | 248 => serde_json::from_slice(bytes).unwrap(),
         249..=252 => STANDARD.encode(bytes).into(),
         _ if is_binary(column) => {
@@ -161,6 +170,7 @@ fn canal_event(event: &Event) -> Message {
     }
     let cell = |column: &Column, value: Option<&[u8]>| {
         Value::from(value.map(|bytes| match is_binary(column) {
+            _ if bytes.starts_with(AS_TEXT) => as_text(bytes),
             true => bytes.iter().copied().map(char::from).collect(),
             false => String::from_utf8(bytes.to_vec()).unwrap(),
         }))

@@ -10,6 +10,7 @@ use super::{
     bank::{self, Bank, table},
     changefeed::Changefeed,
     encoder::{Format, LARGE},
+    profile::TicdcProfile,
     spec, until,
 };
 use crate::kafka_bed::committed;
@@ -197,6 +198,15 @@ async fn switch_over_and_write(bed: &Bed) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_open_protocol_to_oceanbase_and_back() {
+    Box::pin(to_oceanbase_and_back(TicdcProfile::Documented)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ticdc_8_to_oceanbase_and_back() {
+    Box::pin(to_oceanbase_and_back(TicdcProfile::V8)).await;
+}
+
+async fn to_oceanbase_and_back(profile: TicdcProfile) {
     let bed = Box::pin(Bed::start(
         (8, 5),
         ServerKind::SeekDb,
@@ -204,7 +214,8 @@ async fn the_open_protocol_to_oceanbase_and_back() {
     ))
     .await;
     create(&bed).await;
-    let _changefeed = bed.changefeed(Format::Open).await;
+    let now = bed.tidb.now().await;
+    let _changefeed = Changefeed::start_as(&bed.tidb, &bed.topic, (Format::Open, profile), now).await;
     let bank = Bank::start(&bed.tidb);
     bed.node.launch(spec("full: {chunk_rows: 1000}")).await.unwrap();
     bed.verified().await;

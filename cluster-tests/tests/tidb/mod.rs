@@ -7,6 +7,8 @@ pub(crate) mod encoder;
 mod failover;
 mod follow;
 mod migration;
+mod profile;
+mod releases;
 mod stand_in;
 mod stops;
 

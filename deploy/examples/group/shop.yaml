@@ -11,7 +11,7 @@ sites: [east, west, north]
 # They have the same names at all sites. This list cannot be changed later.
 databases: [shop]
 
-# Run DDL only at this site. Default: the first. Leave it out if a site is OceanBase.
+# Run DDL only at this site. Default: the first.
 ddl_site: east
 
 conflicts:

@@ -19,11 +19,15 @@ test("a project to Kafka is made", async ({ page }) => {
   await page.getByRole("link", { name: "Continue" }).click();
   await expect(page.getByLabel("DDL of the source").locator("option:checked")).toHaveText("Replicate");
   await expect(page.getByLabel("After an error of one table").locator("option:checked")).toHaveText(/^Park/);
+  await fill(page, { Format: "debezium" });
+  expect(await page.evaluate(() => sessionStorage.getItem("draft"))).toContain('"sendTruncates":true');
   await fill(page, { Format: "canal", Topic: "changes", Compression: "lz4" });
   await page.getByRole("link", { name: "Continue" }).click();
   await expect(row(region(page, "Preview"), "shop.items")).toContainText("changes");
   await expect(region(page, "The project as YAML")).toContainText(/kafka:\s+format: canal\s+topic: changes/);
   await expect(region(page, "The project as YAML")).toContainText("compression: lz4");
+  await expect(region(page, "The project as YAML")).toContainText("split_key_change: true");
+  await expect(region(page, "The project as YAML")).not.toContainText("debezium");
   await inspect(page, "new-review-kafka");
   await button(page, "Create and start").click();
   await expect(row(page, "Full migration")).toContainText("Finished");

@@ -6,7 +6,10 @@ use oms_proto::v1::{
     SwitchoverDecision,
 };
 
-use super::call::{Call, Resumption, argument};
+use super::{
+    call::{Call, Resumption, argument},
+    streams::StreamOption,
+};
 
 /// Something that a user can do to a project. Tables have their names at the source.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,6 +24,12 @@ pub(super) enum Action {
     /// With the statement's position.
     DdlApplied(String),
     FollowDdl,
+    /// Sets an option of a project to a queue, given with its key and value.
+    SetOption {
+        option: StreamOption,
+        setting: (String, String),
+        resumes: bool,
+    },
     SkipDdl(u64),
     /// A statement that was not run at a group's DDL site.
     SkipLocalDdl(u64),
@@ -91,6 +100,7 @@ impl Action {
             Self::SkipTransaction(number) => format!("skip-transaction:{number}"),
             Self::DdlApplied(position) => format!("ddl-applied:{:08x}", oms_plan::server_id(position)),
             Self::FollowDdl => "follow-ddl".to_owned(),
+            Self::SetOption { option, .. } => option.id(),
             Self::SkipDdl(number) | Self::SkipLocalDdl(number) => format!("skip-ddl:{number}"),
             Self::AcceptDestination => "accept-destination".to_owned(),
             Self::KeepRows => "keep-rows".to_owned(),
@@ -147,6 +157,7 @@ impl Action {
             | Self::Remove { .. }
             | Self::RemoveObjects(_)
             | Self::SkipStep(..) => true,
+            Self::SetOption { option, .. } => option.destroys_data(),
             Self::RetryAddition { accepts_rows } => *accepts_rows,
             Self::Start
             | Self::Continue
@@ -190,6 +201,10 @@ impl Action {
             Self::SkipTransaction(number) => vec![Call::Resume(Resumption::SkipTransaction(*number))],
             Self::DdlApplied(_) => vec![Call::Resume(Resumption::DdlApplied)],
             Self::FollowDdl => and_resume(Call::FollowDdl),
+            Self::SetOption { setting, resumes, .. } => {
+                let call = Call::Set(setting.0.clone(), setting.1.clone());
+                if *resumes { and_resume(call) } else { vec![call] }
+            }
             Self::SkipDdl(number) | Self::SkipLocalDdl(number) => and_resume(Call::SkipDdl(*number)),
             Self::AcceptDestination => vec![Call::Resume(Resumption::AcceptDestination)],
             Self::Cancel => vec![Call::Release { force: false }],

@@ -27,6 +27,8 @@ pub(crate) enum Call {
     AddTables(Vec<TableName>),
     RemoveTables(Vec<TableName>),
     FollowDdl,
+    /// Sets the option of this key.
+    Set(String, String),
     /// With the whole list.
     SkipPrechecks(Vec<String>),
     /// For all objects that failed.
@@ -72,6 +74,7 @@ impl Call {
             Self::AddTables(named) => ("objects add".into(), tables(named)),
             Self::RemoveTables(named) => ("objects remove".into(), tables(named)),
             Self::FollowDdl => ("set".into(), word("incremental.ddl=follow")),
+            Self::Set(key, value) => ("set".into(), vec![format!("{key}={value}")]),
             Self::SkipPrechecks(keys) => ("set".into(), vec![format!("precheck.skip={}", keys.join(","))]),
             Self::DecideObjects(decision) => (format!("object {}", decision.name()), word("--all")),
             Self::SkipDdl(number) => ("ddl skip".into(), vec![number.to_string()]),

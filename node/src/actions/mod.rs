@@ -5,6 +5,7 @@ mod call;
 mod named_tables;
 mod running;
 mod stops;
+mod streams;
 mod switchover;
 #[cfg(test)]
 mod tests;
@@ -61,7 +62,9 @@ fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Action> {
             return vec![Action::ForceRelease];
         }
         ProjectState::Releasing => return Vec::new(),
-        ProjectState::Failed => stops::candidates(record, project),
+        ProjectState::Failed => {
+            streams::candidates(record, project).unwrap_or_else(|| stops::candidates(record, project))
+        }
         ProjectState::Suspend => vec![Action::Continue],
         ProjectState::Running
         | ProjectState::RunningModifying

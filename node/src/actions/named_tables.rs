@@ -70,7 +70,11 @@ pub(super) fn of_error(record: &ProjectRecord, error: &ErrorInfo) -> Vec<TableNa
 /// The tables in which the last verification found rows that differ.
 pub(super) fn differing(record: &ProjectRecord) -> Vec<TableName> {
     let tables = record.verified_tables.iter();
-    let differing = tables.filter(|t| t.source_only + t.destination_only + t.mismatched > 0);
+    let incomplete = oms_core::codes::verify::TOPIC_INCOMPLETE;
+    let differing = tables.filter(|t| {
+        t.source_only + t.destination_only + t.mismatched > 0
+            || t.error.as_ref().is_some_and(|e| e.code == incomplete.as_str())
+    });
     differing
         .take(MOST_TABLES)
         .map(|t| TableName::new(&t.database, &t.table))

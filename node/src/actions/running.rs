@@ -31,6 +31,18 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
     if differs && project.table_states.is_empty() {
         actions.extend(for_tables(differing(record), &[Action::Repair]));
     }
+    let stale = names(
+        project
+            .stale_topics
+            .iter()
+            .filter_map(|stale| stale.table.as_ref()),
+    );
+    if actions.is_empty() && project.table_states.is_empty() {
+        actions = match project.spec.as_ref().is_some_and(|spec| spec.kafka.is_some()) {
+            true => for_tables(stale, &[Action::Repair, Action::Rebuild]),
+            false => for_tables(stale, &[Action::Rebuild]),
+        };
+    }
     actions.extend(for_tables(names(project.new_tables.iter()), &[Action::Add]));
     if differs && project.table_states.is_empty() {
         actions.push(Action::Verify);
@@ -66,7 +78,12 @@ fn interrupted_tables(project: &Project) -> Vec<Action> {
     } else if all_have(&[codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS]) {
         for_tables(tables(&parked), &[Action::Repair, Action::Recopy, remove])
     } else {
-        for_tables(tables(&parked), &[Action::Rebuild, Action::Recopy, remove])
+        let mut actions = super::streams::for_parked(project, &parked);
+        actions.extend(for_tables(
+            tables(&parked),
+            &[Action::Rebuild, Action::Recopy, remove],
+        ));
+        actions
     }
 }
 

@@ -15,8 +15,9 @@ use super::{
 };
 
 /// After these, changes of any table may be missing.
-const CHANGES_LOST: [ErrorCode; 6] = [
+const CHANGES_LOST: [ErrorCode; 7] = [
     codes::src::LOG_PURGED,
+    codes::src::DDL_NOT_LOGGED,
     codes::src::LOG_DIVERGED,
     codes::src::REDEFINED,
     codes::apply::POSITION_BEHIND_STORE,
@@ -106,7 +107,7 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
     }
 }
 
-fn remove(tables: Vec<TableName>) -> Action {
+pub(super) fn remove(tables: Vec<TableName>) -> Action {
     Action::Remove {
         tables,
         resumes: true,

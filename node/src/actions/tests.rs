@@ -125,6 +125,42 @@ fn a_link_is_offered_only_what_its_group_allows() {
 }
 
 #[test]
+fn each_stop_of_a_stream_has_its_option() {
+    let of_stream = |code: &str| {
+        let mut record = failed(code, "`d`.`b`", None);
+        let project = record.public.as_mut().unwrap();
+        project.spec.as_mut().unwrap().rocketmq = Some(Default::default());
+        let project = project.clone();
+        let actions = candidates(&record, &project);
+        let calls = actions[0].calls();
+        (calls[0].command("shop"), actions.last().unwrap().id())
+    };
+    for (code, first, last) in [
+        (
+            "OMS-MESSAGE-0001",
+            "set shop rocketmq.replace_invalid_values=true",
+            "remove-table:d.b",
+        ),
+        (
+            "OMS-MESSAGE-0005",
+            "set shop rocketmq.oversized=split",
+            "remove-table:d.b",
+        ),
+        ("OMS-MESSAGE-0010", "resume shop", "remove-table:d.b"),
+        (
+            "OMS-SRC-0008",
+            "set shop incremental.lost_changes=reconcile",
+            "restart-capture",
+        ),
+    ] {
+        assert_eq!(
+            of_stream(code),
+            (format!("omsnode project {first}"), last.to_owned())
+        );
+    }
+}
+
+#[test]
 fn names_are_read_from_messages() {
     let found = named_tables::quoted_names("in database ``, `x`: `d`.`o``ld`, `d`.`a.b` and `open");
     assert_eq!(found, [name("o`ld"), name("a.b")]);

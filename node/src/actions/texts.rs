@@ -3,7 +3,7 @@
 use oms_core::TableName;
 use oms_proto::v1::LocalizedText;
 
-use super::{action::Action, call::argument};
+use super::{action::Action, call::argument, streams::StreamOption};
 
 /// Names in a sentence.
 const NAMED: usize = 10;
@@ -11,7 +11,7 @@ const NAMED: usize = 10;
 const DESCRIBED: usize = 300;
 
 /// English and Chinese, with `{0}` for the action's subject.
-type Template = (&'static str, &'static str);
+pub(super) type Template = (&'static str, &'static str);
 
 /// The label and the consequence. `to_queue`: the project's destination is a message queue.
 pub(super) fn of(action: &Action, to_queue: bool) -> (LocalizedText, LocalizedText) {
@@ -66,6 +66,10 @@ fn subject(action: &Action) -> LocalizedText {
         A::CompleteItem { what, .. } | A::AcceptItem { what, .. } => {
             same(what.chars().take(DESCRIBED).collect())
         }
+        A::SetOption {
+            option: StreamOption::OwnTopic(table),
+            ..
+        } => same(argument(table)),
         A::DeferItem(name) => same(name.clone()),
         A::SkipStep(step, _) => same(step.name().replace('_', "-")),
         _ => LocalizedText::default(),
@@ -128,6 +132,7 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
                 "该语句及之后的所有 DDL 都将同步到目标端，包括删除表或列（及其数据）的语句。开启后无法关闭。",
             ),
         ),
+        A::SetOption { option, .. } => option.templates(),
         A::SkipDdl(_) => (
             ("Skip the statement", "跳过该语句"),
             (
@@ -177,7 +182,14 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
                 "项目永久结束，已捕获的变更将被丢弃。无法从数据库中清理的内容会保留，并在项目中列出。",
             ),
         ),
-        A::Repair(_) | A::Recopy(_) | A::Rebuild(_) if to_queue => (
+        A::Repair(_) if to_queue => (
+            ("Repair", "修复"),
+            (
+                "Upserts and deletes are sent for the rows of {0} that differ. All rows are sent instead to RocketMQ, and of a table without a key. So are those of a parked table or a failed project, after a TRUNCATE message if the format has one, and their changes that were not sent yet are skipped.",
+                "为 {0} 中不一致的行发送写入和删除消息。目标端为 RocketMQ 或表没有键时，改为发送所有行。已搁置的表或失败的项目也会发送所有行（如果消息格式支持，先发送 TRUNCATE 消息），其尚未发送的变更将被跳过。",
+            ),
+        ),
+        A::Recopy(_) | A::Rebuild(_) if to_queue => (
             ("Send the rows again", "重新发送数据"),
             (
                 "All rows of {0} are sent again, after a TRUNCATE message if the format has one. Changes of these rows that were not sent yet are skipped.",

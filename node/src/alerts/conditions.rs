@@ -279,6 +279,7 @@ impl AlertConditions {
                 let message = format!("{summary} `omsnode project objects add` adds them.");
                 self.add("oms_table_not_replicated", subject, AT_ONCE, message);
             }
+            Cause::TopicsStale => self.add("oms_topic_stale", subject, AT_ONCE, summary.to_owned()),
             Cause::Differences => self.add(
                 "oms_verification_differences",
                 subject,

@@ -1,14 +1,18 @@
 //! Lists the databases, tables and views of a source, for object selection.
 
 use oms_connector::DataSource;
-use oms_core::{Failure, ObjectType, codes};
+use oms_core::{Failure, ObjectType, TableName, codes};
 use oms_proto::{
     did_you_mean,
     v1::{CatalogEntry, ListCatalogResponse},
 };
 
-/// The databases of a source, or with a name the tables and views of one.
-pub(super) async fn list(source: &DataSource, database: &str) -> Result<ListCatalogResponse, Failure> {
+/// The databases of a source, or with a name the tables and views of one, and the columns of the tables in `with_columns`.
+pub(super) async fn list(
+    source: &DataSource,
+    database: &str,
+    with_columns: &[String],
+) -> Result<ListCatalogResponse, Failure> {
     let catalog = source.as_source()?.catalog();
     let mut listed = ListCatalogResponse::default();
     if database.is_empty() {
@@ -32,8 +36,22 @@ pub(super) async fn list(source: &DataSource, database: &str) -> Result<ListCata
             name: object.name.table,
             estimated_rows: object.estimated_rows,
             estimated_bytes: object.estimated_bytes,
+            columns: Vec::new(),
+            partitioned: object.options.contains("partitioned"),
         }));
     listed.objects.sort_by(|a, b| a.name.cmp(&b.name));
+    if !with_columns.is_empty() {
+        let names: Vec<TableName> = with_columns
+            .iter()
+            .map(|table| TableName::new(database, table))
+            .collect();
+        let schemas = source.reader()?.load_tables(&names).await?;
+        for (name, schema) in with_columns.iter().zip(schemas) {
+            if let Ok(at) = listed.objects.binary_search_by(|entry| entry.name.cmp(name)) {
+                listed.objects[at].columns = schema.columns.into_iter().map(|column| column.name).collect();
+            }
+        }
+    }
     Ok(listed)
 }
 

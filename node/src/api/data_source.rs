@@ -304,7 +304,7 @@ impl DataSourceService for DataSourceApi {
         let r = request.into_inner();
         let listing = async {
             let source = self.0.data_source(&*self.0.visible().await?, &r.data_source)?;
-            catalog::list(&source, &r.database).await
+            catalog::list(&source, &r.database, &r.with_columns).await
         };
         answer(listing.await)
     }

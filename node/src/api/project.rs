@@ -11,6 +11,7 @@ mod create;
 mod ddl;
 mod failed_change;
 mod group;
+mod message_settings;
 mod positions;
 mod preview;
 mod preview_messages;
@@ -25,6 +26,7 @@ mod several;
 mod switchover;
 mod tables;
 mod take_action;
+mod topic_differences;
 mod watch;
 mod write_stop;
 

@@ -33,6 +33,8 @@ pub(crate) enum Cause {
     TablesParked,
     TablesIncomplete,
     TablesNotReplicated,
+    /// Rows have changed without a message.
+    TopicsStale,
     /// Triggers at a link's destination were found without their guard.
     TriggersUnguarded,
     ProgramsDiffer,
@@ -92,6 +94,7 @@ impl Finding {
             | Cause::TablesParked
             | Cause::TablesIncomplete
             | Cause::TablesNotReplicated
+            | Cause::TopicsStale
             | Cause::TriggersUnguarded
             | Cause::ProgramsDiffer
             | Cause::Differences
@@ -163,6 +166,7 @@ pub(crate) fn findings(
         found.extend(stopped_tables(project, TableState::Incomplete));
         found.extend(differences(state, project));
         found.extend(new_tables(state, project));
+        found.extend(super::stale_topics::finding(project));
         found.extend(super::programs::findings(record, now_ms));
         found.extend(failed_addition(project));
         found.extend(anti_entropy::findings(state, record, now_ms));

@@ -188,6 +188,7 @@ fn verdict(record: &ProjectRecord, project: &Project, found: &[Finding]) -> Verd
             Cause::TablesParked
                 | Cause::TablesIncomplete
                 | Cause::TablesNotReplicated
+                | Cause::TopicsStale
                 | Cause::OldDatabaseWritten
                 | Cause::SiteRestarted
         )

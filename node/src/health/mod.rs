@@ -6,6 +6,7 @@ mod group;
 mod judge;
 mod programs;
 mod progress;
+mod stale_topics;
 mod switchover;
 #[cfg(test)]
 mod tests;

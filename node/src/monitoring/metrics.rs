@@ -52,6 +52,11 @@ const METRICS: &[MetricDescription] = &[
         "1 while the project shows this error. The same on all nodes.",
     ),
     (
+        "project_stale_topics",
+        &["project"],
+        "Tables whose topics may hold other rows than the source, such as after a cascade that it does not log. The same on all nodes.",
+    ),
+    (
         "verification_expired",
         &["project"],
         "1 while the last verification has expired and no new one has finished. The same on all nodes.",
@@ -286,6 +291,7 @@ fn of_projects(state: &MetaState, values: &mut Values) {
                 (found.source_only + found.destination_only + found.mismatched + found.failed_tables) as f64,
             );
         }
+        values.put("project_stale_topics", &[name], project.stale_topics.len() as f64);
         let watch = project.switchovers.last().and_then(|s| s.source_watch.as_ref());
         let written = watch.map_or(0, |watch| watch.written.len());
         values.put("old_database_written_tables", &[name], written as f64);

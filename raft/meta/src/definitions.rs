@@ -98,6 +98,7 @@ impl MetaState {
                 None => record.selection.push(added.clone()),
             }
         }
+        crate::stale_topics::keep_selected(record);
         bump(record, now)
     }
 }

@@ -37,7 +37,10 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
 /// combinations that came later than their parts.
 fn of_spec(spec: &ProjectSpec) -> u32 {
     let replicates_ddl = spec.replicates_ddl();
-    let combined = if replicates_ddl && spec.merge_tables {
+    let verifies = spec.verify.is_some() || spec.steps.is_some_and(|steps| steps.verification);
+    let combined = if verifies && spec.kafka.is_some() {
+        Feature::LateVerification.level()
+    } else if replicates_ddl && spec.merge_tables {
         Feature::DdlWithMergedTables.level()
     } else if replicates_ddl && chooses_rows_or_columns(spec) {
         Feature::DdlWithFilters.level()
@@ -189,6 +192,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
             Feature::CaptureRestart.level()
         }
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
+        Body::ReportStaleTopics(_) => Feature::TableStates.level(),
         Body::ReportPrograms(_) => Feature::ReplicationGroups.level(),
         Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {
             Feature::TableStates.level()

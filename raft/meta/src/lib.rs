@@ -33,6 +33,7 @@ mod reverse;
 mod schedule;
 mod setting;
 mod shared_log;
+mod stale_topics;
 mod state;
 mod steps;
 mod stops;
@@ -60,6 +61,7 @@ pub use programs::LISTED_PROGRAMS;
 pub use recopy::combined_recopy;
 pub use schedule::{SchedulePolicy, schedule};
 pub use setting::{SETTINGS, SettingEffect};
+pub use stale_topics::stale_topic_command;
 pub use state::{MetaState, StateError};
 pub use steps::{component_of, has_step, steps_of};
 pub use switchover::{

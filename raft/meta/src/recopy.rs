@@ -259,6 +259,7 @@ impl MetaState {
             let words = format!("{tables}; this kind of copy is possible when all tables are streaming");
             return refuse(codes::api::WRONG_STATE, words);
         }
+        let is_queue = self.is_to_queue(record);
         let recopy = combined_recopy(record, wanted);
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(codes::api::INTERNAL, "the project is gone");
@@ -272,6 +273,13 @@ impl MetaState {
                 add_import(project);
             }
             note(project, wanted, now);
+        }
+        if is_queue && (recopy.capture_only || recopy.resend) {
+            crate::stale_topics::add_all(
+                record,
+                "capture began again, and earlier changes may have no message",
+                now,
+            );
         }
         // A shared log stays in the old history for its other readers.
         let left = (recopy.capture_only || recopy.resend).then(|| std::mem::take(&mut record.log_project));

@@ -31,6 +31,8 @@ pub enum SettingEffect {
     BeforeStart,
 }
 
+const RESTARTS_SYNC: SettingEffect = SettingEffect::Restarts(ComponentKind::IncrSync);
+
 /// Every option that may change, by the path of its field in the spec.
 pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("name", SettingEffect::AtOnce),
@@ -114,6 +116,34 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("schema.collations", SettingEffect::AtRest),
     ("values.rules", SettingEffect::Restarts(ComponentKind::IncrSync)),
     ("values.large_objects", SettingEffect::AtRest),
+    ("kafka.oversized", RESTARTS_SYNC),
+    ("kafka.split_bytes", RESTARTS_SYNC),
+    ("kafka.replace_invalid_values", RESTARTS_SYNC),
+    ("kafka.heartbeat_seconds", RESTARTS_SYNC),
+    ("kafka.split_key_change", RESTARTS_SYNC),
+    ("kafka.existing_topics_only", RESTARTS_SYNC),
+    ("kafka.oversized_topic", RESTARTS_SYNC),
+    ("kafka.compression", RESTARTS_SYNC),
+    ("kafka.tombstones", RESTARTS_SYNC),
+    ("kafka.debezium.send_truncates", RESTARTS_SYNC),
+    ("kafka.debezium.keep_nulls", RESTARTS_SYNC),
+    ("kafka.partitions", RESTARTS_SYNC),
+    ("kafka.replication", RESTARTS_SYNC),
+    ("kafka.topic_config", RESTARTS_SYNC),
+    ("kafka.topic", SettingEffect::AtRest),
+    ("kafka.topics", SettingEffect::AtRest),
+    ("kafka.registry", SettingEffect::AtRest),
+    ("rocketmq.oversized", RESTARTS_SYNC),
+    ("rocketmq.split_bytes", RESTARTS_SYNC),
+    ("rocketmq.replace_invalid_values", RESTARTS_SYNC),
+    ("rocketmq.heartbeat_seconds", RESTARTS_SYNC),
+    ("rocketmq.split_key_change", RESTARTS_SYNC),
+    ("rocketmq.existing_topics_only", RESTARTS_SYNC),
+    ("rocketmq.queues", RESTARTS_SYNC),
+    ("rocketmq.producer_group", RESTARTS_SYNC),
+    ("rocketmq.send_timeout_ms", RESTARTS_SYNC),
+    ("rocketmq.topic", SettingEffect::AtRest),
+    ("rocketmq.topics", SettingEffect::AtRest),
     ("hbase.receiver_port", SettingEffect::AtRest),
     ("hbase.drop_cell_tags", SettingEffect::AtRest),
     ("hbase.create_table", SettingEffect::BeforeStart),

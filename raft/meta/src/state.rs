@@ -131,6 +131,7 @@ impl MetaState {
             Some(Body::RequestTableCopy(c)) => self.request_table_copy(now, c),
             Some(Body::ReportTableStates(c)) => self.report_table_states(now, c),
             Some(Body::ReportNewTables(c)) => self.report_new_tables(now, c),
+            Some(Body::ReportStaleTopics(c)) => self.report_stale_topics(now, c),
             Some(Body::ReportPrograms(c)) => self.report_programs(now, c),
             Some(Body::ReportRecopy(c)) => self.report_recopy(now, c),
             Some(Body::ReportBlocker(c)) => self.report_blocker(now, c),

@@ -13,7 +13,7 @@ pub fn steps_of(spec: &ProjectSpec) -> Vec<Step> {
         chosen.schema = true;
         chosen.full = true;
         chosen.incremental = true;
-        // Messages cannot be compared with rows.
+        // Topics are verified on request: that takes the right to read them.
         chosen.verification = !spec.publishes();
     }
     let postponed = spec.schema.as_ref().is_some_and(|s| s.postpone_indexes);

@@ -25,6 +25,10 @@ pub(crate) fn begin(
     (fences, adds_step): (bool, bool),
     now: i64,
 ) -> CommandResult {
+    let spec = record.public.as_ref().and_then(|project| project.spec.as_ref());
+    if spec.is_some_and(|spec| spec.rocketmq.is_some()) {
+        return refuse(codes::verify::QUEUE_NOT_VERIFIED, "the project sends to RocketMQ");
+    }
     if !(adds_step && record.public.as_ref().is_some_and(may_add_step)) {
         return repeat(record, scope, fences, now);
     }
@@ -51,7 +55,7 @@ fn may_add_step(project: &Project) -> bool {
         && !has(StepKind::TransferAppSwitch)
         && (has(StepKind::FullTransfer) || has(StepKind::IncrTransfer))
         && !filters_dml(project)
-        && project.spec.as_ref().is_some_and(|spec| !spec.publishes())
+        && project.spec.as_ref().is_some_and(|spec| spec.rocketmq.is_none())
 }
 
 /// Begins another verification. A FAILED project stays so. `fences`: the cluster raises the epoch for that.

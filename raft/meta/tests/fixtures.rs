@@ -258,6 +258,7 @@ fn project() -> ProjectRecord {
             table_states: Vec::new(),
             unlisted_table_states: 0,
             new_tables: Vec::new(),
+            stale_topics: Vec::new(),
             health: None,
             safe_mode_until: String::new(),
             interventions: Vec::new(),
@@ -796,6 +797,25 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "report_stale_topics",
+            B::ReportStaleTopics(oms_proto::meta::ReportStaleTopics {
+                project: "p_1".into(),
+                epoch: 2,
+                stale: vec![v1::StaleTopic {
+                    table: Some(v1::ObjectName {
+                        database: "a".into(),
+                        table: "b".into(),
+                    }),
+                    reason: "r".into(),
+                    since_ms: 3,
+                }],
+                corrected: vec![v1::ObjectName {
+                    database: "a".into(),
+                    table: "c".into(),
+                }],
+            }),
+        ),
+        (
             "report_new_tables",
             B::ReportNewTables(ReportNewTables {
                 project: "p_1".into(),
@@ -825,7 +845,6 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                     paused: true,
                     deleted: true,
                     next_ddl_site: "e_2".into(),
-                    replicates_ddl: true,
                     error: Some(error()),
                     histories: vec![SiteHistory {
                         data_source: "e_1".into(),
@@ -933,7 +952,7 @@ fn shape(name: &str) -> u32 {
         | "set_followed_tables" => 4,
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
         "start_recopy" | "report_recopy" | "report_blocker" | "change_operations" => 7,
-        "report_programs" => 8,
+        "report_programs" | "report_stale_topics" => 8,
         "request_table_copy" | "report_table_states" | "report_new_tables" => 8,
         "keep_objects" | "put_group" | "change_group" | "advance_group" => 8,
         _ => 2,
@@ -1155,6 +1174,7 @@ fn rocketmq_options() -> v1::RocketmqOptions {
         heartbeat_seconds: 5,
         shareplex_sequence: true,
         shareplex_zone: "-05:30".into(),
+        replace_invalid_values: false,
     }
 }
 

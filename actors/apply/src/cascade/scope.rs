@@ -16,7 +16,7 @@ pub struct CascadeScope {
     pub choices: BTreeMap<TableName, TableTransform>,
     /// Tables that share their destination with others.
     pub merged: BTreeSet<TableName>,
-    /// Why no key at all can be reproduced.
+    /// Why no key at all can be reproduced. Such a project reports their actions instead.
     pub obstacle: Option<&'static str>,
     /// The user has accepted that keys which cannot be reproduced are not.
     pub accepted: bool,
@@ -40,10 +40,10 @@ impl CascadeScope {
     /// The pairs with just the keys that are to be reproduced, under the names that their columns have in the pairs.
     ///
     /// # Errors
-    /// `OMS-DST-0014` names the keys that cannot be, unless that is accepted.
+    /// `OMS-DST-0014` names the keys that cannot be, unless that is accepted or none can be.
     pub fn reproduced(&self, pairs: &[TablePair]) -> Result<Vec<TablePair>, Failure> {
         let refused = self.refused(pairs.iter().map(|pair| &*pair.source));
-        if !refused.is_empty() && !self.accepted {
+        if !refused.is_empty() && !self.accepted && self.obstacle.is_none() {
             return Err(Failure::new(
                 codes::dst::CASCADE_NOT_REPRODUCIBLE,
                 refused.join(", "),

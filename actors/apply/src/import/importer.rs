@@ -171,6 +171,11 @@ impl Importer {
             () = cancel.cancelled() => return Ok(()),
             groups = snapshot_groups(&self.tables, &self.config, (&*self.source, &*self.sink, &*claim)) => groups?,
         };
+        let probing = Box::pin(super::empty_tables::report(&self.tables, &*self.source, &*claim));
+        match cancel.run_until_cancelled(probing).await {
+            Some(reported) => reported?,
+            None => return Ok(()),
+        }
         for group in &groups {
             work.group(&group.tables);
         }

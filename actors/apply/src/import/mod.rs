@@ -4,6 +4,7 @@ mod back_pressure;
 mod config;
 mod copy_keyed;
 mod copy_snapshot;
+mod empty_tables;
 mod groups;
 mod importer;
 mod load;

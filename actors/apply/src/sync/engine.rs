@@ -176,7 +176,12 @@ impl Synchronizer {
     ) -> Result<SyncEnd, Failure> {
         let ApplyCheckpoint { watermark, above, .. } = checkpoint;
         let scope = self.config.reselect;
-        let database = source.database().filter(|_| scope != ReselectScope::Never);
+        let generated = super::generated::GeneratedColumnCheck::of(&self.plan.tables);
+        let database = source.database().filter(|_| match scope {
+            ReselectScope::Never => false,
+            ReselectScope::Generated => generated.is_some(),
+            ReselectScope::Tables | ReselectScope::Messages => true,
+        });
         let reselector = database.map(|database| Reselector::new(database, self.plan.tables.clone(), scope));
         let environment = RunContext {
             plan: &self.plan,
@@ -195,7 +200,8 @@ impl Synchronizer {
         intake.definitions = self.definitions.as_deref();
         intake.drain = self.drain.clone();
         intake.cascades = crate::cascade::CascadeActions::of(&self.plan.tables);
-        intake.generated = super::generated::GeneratedColumnCheck::of(&self.plan.tables);
+        // A message names the values that it lacks.
+        intake.generated = generated.filter(|_| scope != ReselectScope::Generated);
         let ended = Box::pin(intake.run(&mut running)).await;
         running.shut_down().await;
         match ended {

@@ -3,13 +3,15 @@
 use std::{collections::VecDeque, pin::Pin, sync::Arc};
 
 use oms_core::{
-    AppliedSet, ApplyMode, Failure, Gtid, LogEvent, LoggedDdl, Position, RowChange, RowOp, TransactionOrigin,
+    AppliedSet, ApplyMode, EventCoordinates, Failure, Gtid, LogEvent, LoggedDdl, Position, RowChange, RowOp,
+    TransactionOrigin,
 };
 
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{
     AfterDdl, DdlHandler, EventFeed, EventSource, SyncConfig, SyncEnd,
+    event_origins::CommittedOrigins,
     lane::QueuedTransaction,
     running::{RunDispatcher, RunInterruption},
     stream::StreamedTransaction,
@@ -46,7 +48,7 @@ struct Open {
     number: u64,
     /// The source's name of it.
     id: Option<Gtid>,
-    /// What its rows say of it once they are streamed.
+    /// What its rows say of it once they are streamed, or where the source tells their event.
     origin: Option<Arc<TransactionOrigin>>,
     rows: usize,
     bytes: usize,
@@ -138,6 +140,10 @@ impl<'a> TransactionAssembler<'a> {
             };
             let end = match event {
                 LogEvent::Begin { id } => self.on_begin(running, id)?,
+                LogEvent::Coordinates(event) => {
+                    self.on_coordinates(running, event);
+                    false
+                }
                 LogEvent::Row(change) => self.on_row(running, change).await?,
                 LogEvent::Abort => self.on_abort(running).await?,
                 LogEvent::Commit {
@@ -239,6 +245,21 @@ impl<'a> TransactionAssembler<'a> {
         Ok(false)
     }
 
+    fn on_coordinates(&mut self, running: &RunDispatcher<'_>, event: Box<EventCoordinates>) {
+        if self.config.origins
+            && let Some(open) = &mut self.open
+        {
+            open.origin = Some(Arc::new(TransactionOrigin {
+                number: open.number,
+                id: open.id.clone(),
+                source_time_us: None,
+                behind: running.tracker.last_position().clone(),
+                event: Some(event),
+                end: None,
+            }));
+        }
+    }
+
     /// Takes the leading rows that only have to be collected, as nearly all do. Others are left to
     /// [`TransactionAssembler::on_row`].
     fn collect_rows(&mut self) {
@@ -246,6 +267,7 @@ impl<'a> TransactionAssembler<'a> {
             stage: Stage::Collect(ops),
             rows,
             bytes,
+            origin,
             ..
         }) = &mut self.open
         else {
@@ -265,7 +287,7 @@ impl<'a> TransactionAssembler<'a> {
                 mode: ApplyMode::Strict,
                 before: change.before.take(),
                 after: change.after.take(),
-                origin: None,
+                origin: origin.clone(),
                 cascades: change.cascades && (self.cascades.is_some() || self.config.range_deletes),
             });
             self.events.pop_front();
@@ -334,20 +356,22 @@ impl<'a> TransactionAssembler<'a> {
             return Ok(());
         };
         let number = open.number;
-        open.origin = self.config.origins.then(|| {
-            Arc::new(TransactionOrigin {
+        if self.config.origins && open.origin.is_none() {
+            open.origin = Some(Arc::new(TransactionOrigin {
                 number,
-                id: open.id.take(),
+                id: open.id.clone(),
                 source_time_us: None,
                 behind: running.tracker.last_position().clone(),
-            })
-        });
+                event: None,
+                end: None,
+            }));
+        }
         let origin = open.origin.clone();
         let mut streaming =
             StreamedTransaction::begin(running, number, treatment, self.config.feed_bytes).await?;
         for op in ops {
             let bytes = change_bytes(op.before.as_ref(), op.after.as_ref());
-            let origin = origin.clone();
+            let origin = op.origin.clone().or_else(|| origin.clone());
             match self.window.mode(&streaming.treatment, op.table) {
                 Some(mode) => {
                     let op = RowOp { mode, origin, ..op };
@@ -416,12 +440,18 @@ impl<'a> TransactionAssembler<'a> {
                         id: open.id,
                         source_time_us: Some(time_us),
                         behind: running.tracker.last_position().clone(),
+                        event: None,
+                        end: None,
                     })
                 });
+                let mut events = CommittedOrigins::new(&position, time_us);
                 ops.retain_mut(|op| match self.window.mode(&treatment, op.table) {
                     Some(mode) => {
                         op.mode = mode;
-                        op.origin.clone_from(&origin);
+                        op.origin = match op.origin.take() {
+                            Some(of_event) => Some(events.complete(of_event)),
+                            None => origin.clone(),
+                        };
                         true
                     }
                     None => {

@@ -14,6 +14,8 @@ pub enum ReselectScope {
     Tables,
     /// All updates, because a message cannot leave a value as it is.
     Messages,
+    /// Those that lack only generated columns, which no queue computes.
+    Generated,
 }
 
 /// A table's number and the values of its row key.
@@ -30,6 +32,8 @@ pub(super) struct IncompleteChange {
     carriers: Vec<Option<usize>>,
     /// Whether no change carries some of the values.
     pub(super) needs_source: bool,
+    /// It lacks generated columns, whose values hold only for a row with the same other values.
+    is_generated: bool,
 }
 
 /// The written columns that the log carries unless they are unchanged.
@@ -65,7 +69,7 @@ fn is_incomplete(op: &RowOp, pair: &TablePair, scope: ReselectScope, is_ahead: b
     let mut key = key.iter().filter_map(|at| pair.columns.get(*at));
     let moves = key.any(|c| before.cell(c.source) != after.cell(c.source));
     match (scope, op.mode) {
-        (ReselectScope::Never, _) => false,
+        (ReselectScope::Never | ReselectScope::Generated, _) => false,
         (ReselectScope::Messages, _) => !has_whole_old_row(pair, before, after),
         // The import may have missed the row under both keys, or replaced it by another with one of its unique values.
         (ReselectScope::Tables, ApplyMode::Safe) => moves || pair.destination.keys.len() > 1,
@@ -82,6 +86,25 @@ fn has_whole_old_row(pair: &TablePair, before: &Row, after: &Row) -> bool {
         && logged_columns(pair).all(|at| has(before, at) == has(after, at))
 }
 
+/// The change, if its new row has a key and all values but those of generated columns.
+fn lacking_generated(at: usize, op: &RowOp, tables: &[TablePair]) -> Option<IncompleteChange> {
+    let after = op.after.as_ref().filter(|after| after.is_partial())?;
+    let pair = tables.get(op.table as usize)?;
+    if logged_columns(pair).any(|column| after.get(column).is_absent()) {
+        return None;
+    }
+    Some(IncompleteChange {
+        at,
+        row: (op.table, key_of(&pair.source.row_key_columns()?, after)?),
+        carriers: after
+            .iter()
+            .map(|value| (!value.is_absent()).then_some(at))
+            .collect(),
+        needs_source: true,
+        is_generated: true,
+    })
+}
+
 /// The incomplete changes, in their order.
 pub(super) fn incomplete_changes(
     ops: &[RowOp],
@@ -89,6 +112,12 @@ pub(super) fn incomplete_changes(
     scope: ReselectScope,
     is_ahead: bool,
 ) -> Vec<IncompleteChange> {
+    if scope == ReselectScope::Generated {
+        let numbered = ops.iter().enumerate();
+        return numbered
+            .filter_map(|(at, op)| lacking_generated(at, op, tables))
+            .collect();
+    }
     let pair_of = |op: &RowOp| tables.get(op.table as usize);
     let is_wanted = |op: &RowOp| pair_of(op).is_some_and(|pair| is_incomplete(op, pair, scope, is_ahead));
     let mut keys: HashMap<u32, Option<Vec<usize>>> = HashMap::new();
@@ -123,6 +152,7 @@ pub(super) fn incomplete_changes(
                 row: row.clone(),
                 needs_source: logged_columns(pair).any(|c| matches!(carriers.get(c), Some(None))),
                 carriers: carriers.clone(),
+                is_generated: false,
             });
         }
         rows.insert(row, carriers);
@@ -137,6 +167,11 @@ impl IncompleteChange {
     pub(super) fn complete(&self, ops: &[RowOp], current: Option<&Row>) -> Result<RowOp, Failure> {
         let internal = || Failure::new(codes::apply::INTERNAL, "completing a row");
         let mut op = ops.get(self.at).ok_or_else(internal)?.clone();
+        let is_unchanged = |now: &Row| {
+            let mut logged = op.after.iter().flat_map(|after| after.iter().enumerate());
+            logged.all(|(column, value)| value.is_absent() || value == now.get(column))
+        };
+        let current = current.filter(|now| !self.is_generated || is_unchanged(now));
         let values = self.carriers.iter().enumerate().map(|(column, carrier)| {
             let logged = carrier.and_then(|at| ops.get(at)?.after.as_ref());
             logged.or(current).map_or(Value::Absent, |row| row.get(column))
@@ -171,6 +206,7 @@ mod tests {
             nullable: false,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         };
         let key = |at: usize| Key {
             name: format!("k{at}"),
@@ -250,6 +286,29 @@ mod tests {
             let found = incomplete_changes(&[update], &[pair(1)], ReselectScope::Messages, false);
             assert_eq!(found.len(), expected, "{before:?} {after:?}");
         }
+    }
+
+    #[test]
+    fn a_generated_value_is_taken_only_from_a_row_that_is_as_logged() {
+        let mut table = TableSchema::clone(&pair(1).source);
+        let published = Arc::new(table.clone());
+        table.columns[2].generated = Some(oms_core::GeneratedKind::Stored);
+        let tables = [TablePair::by_name(Arc::new(table), published).unwrap()];
+        let ops = [
+            op(ApplyMode::Strict, None, Some([1, 4, 40])),
+            op(ApplyMode::Strict, Some(1), Some([1, 5, NOT_LOGGED])),
+            op(ApplyMode::Strict, Some(1), Some([1, 6, NOT_LOGGED])),
+            op(ApplyMode::Strict, Some(2), Some([2, NOT_LOGGED, NOT_LOGGED])),
+        ];
+        let found = incomplete_changes(&ops, &tables, ReselectScope::Generated, true);
+        let now = row([1, 6, 60]);
+        let completed = found
+            .iter()
+            .map(|change| change.complete(&ops, Some(&now)).unwrap().after.unwrap());
+        assert_eq!(
+            completed.collect::<Vec<_>>(),
+            [row([1, 5, NOT_LOGGED]), row([1, 6, 60])]
+        );
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod batch_size;
 mod config;
 mod definitions;
 mod engine;
+mod event_origins;
 mod failure_memory;
 mod feed;
 mod gauge;

@@ -35,6 +35,7 @@ fn column(name: &str, ty: ColumnType, nullable: bool) -> Column {
         nullable,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+
 use crate::json;
 
 /// A schema of Kafka Connect.
@@ -13,7 +15,8 @@ pub(crate) struct Schema {
     name: Option<(String, Option<u32>)>,
     doc: Option<&'static str>,
     parameters: Vec<(&'static str, String)>,
-    default: Option<&'static str>,
+    /// As `JsonConverter` writes it.
+    default: Option<String>,
 }
 
 /// The type of a Kafka Connect schema.
@@ -28,6 +31,7 @@ pub(crate) enum SchemaKind {
     Text,
     Bytes,
     Struct(Vec<(String, Schema)>),
+    Array(Box<Schema>),
 }
 
 impl Schema {
@@ -54,6 +58,13 @@ impl Schema {
         Self { optional, ..self }
     }
 
+    pub(crate) fn without_default(self) -> Self {
+        Self {
+            default: None,
+            ..self
+        }
+    }
+
     pub(crate) fn documented(self, doc: &'static str) -> Self {
         Self {
             doc: Some(doc),
@@ -67,9 +78,26 @@ impl Schema {
     }
 
     pub(crate) fn or_else(self, default: &'static str) -> Self {
+        let mut quoted = Vec::new();
+        json::string(default, &mut quoted);
+        self.with_default(String::from_utf8_lossy(&quoted))
+    }
+
+    /// Sets the default to a JSON value.
+    pub(crate) fn with_default(self, json: impl Into<String>) -> Self {
         Self {
-            default: Some(default),
+            default: Some(json.into()),
             ..self
+        }
+    }
+
+    /// Appends the default as Avro spells it: bytes are the characters U+0000 to U+00FF, not Base64.
+    fn avro_default(&self, default: &str, out: &mut Vec<u8>) {
+        match (&self.kind, STANDARD.decode(default.trim_matches('"'))) {
+            (SchemaKind::Bytes, Ok(bytes)) => {
+                json::string(&bytes.into_iter().map(char::from).collect::<String>(), out);
+            }
+            _ => json::raw(default, out),
         }
     }
 
@@ -88,6 +116,10 @@ impl Schema {
             }
             out.push(b']');
         }
+        if let SchemaKind::Array(items) = &self.kind {
+            json::raw(",\"items\":", out);
+            items.json(None, out);
+        }
         json::raw(",\"optional\":", out);
         json::raw(if self.optional { "true" } else { "false" }, out);
         if let Some((name, version)) = &self.name {
@@ -105,9 +137,9 @@ impl Schema {
             json::raw(",\"parameters\":", out);
             self.parameters(out);
         }
-        if let Some(default) = self.default {
+        if let Some(default) = &self.default {
             json::raw(",\"default\":", out);
-            json::string(default, out);
+            json::raw(default, out);
         }
         if let Some(field) = field {
             json::raw(",\"field\":", out);
@@ -132,7 +164,7 @@ impl Schema {
     /// As Confluent's `AvroConverter` registers it. A record is written where it is met first, and named from then on:
     /// `known` are those.
     pub(crate) fn avro(&self, known: &mut BTreeSet<String>, out: &mut Vec<u8>) {
-        match (self.optional, self.default) {
+        match (self.optional, &self.default) {
             (false, _) => self.avro_type(known, out),
             (true, None) => {
                 json::raw("[\"null\",", out);
@@ -152,7 +184,14 @@ impl Schema {
         if let SchemaKind::Struct(fields) = &self.kind {
             return self.avro_record(fields, known, out);
         }
-        let plain = self.name.is_none() && self.parameters.is_empty();
+        if let SchemaKind::Array(items) = &self.kind {
+            json::raw("{\"type\":\"array\",\"items\":", out);
+            items.avro(known, out);
+            self.avro_meaning(out);
+            out.push(b'}');
+            return;
+        }
+        let plain = self.name.is_none() && self.parameters.is_empty() && self.default.is_none();
         if plain && !matches!(self.kind, SchemaKind::Int16) {
             out.push(b'"');
             json::raw(self.kind.avro(), out);
@@ -175,6 +214,13 @@ impl Schema {
         self.avro_meaning(out);
         if decimal {
             json::raw(",\"logicalType\":\"decimal\"", out);
+        }
+        let name = self.name.as_ref().map_or("", |(name, _)| name.as_str());
+        match name.strip_prefix("org.apache.kafka.connect.data.") {
+            Some("Date") => json::raw(",\"logicalType\":\"date\"", out),
+            Some("Time") => json::raw(",\"logicalType\":\"time-millis\"", out),
+            Some("Timestamp") => json::raw(",\"logicalType\":\"timestamp-millis\"", out),
+            _ => {}
         }
         out.push(b'}');
     }
@@ -201,10 +247,10 @@ impl Schema {
             json::string(&avro_name(name), out);
             json::raw(",\"type\":", out);
             schema.avro(known, out);
-            match (schema.optional, schema.default) {
+            match (schema.optional, &schema.default) {
                 (_, Some(default)) => {
                     json::raw(",\"default\":", out);
-                    json::string(default, out);
+                    schema.avro_default(default, out);
                 }
                 (true, None) => json::raw(",\"default\":null", out),
                 (false, None) => {}
@@ -224,9 +270,9 @@ impl Schema {
             json::raw(",\"connect.parameters\":", out);
             self.parameters(out);
         }
-        if let Some(default) = self.default {
+        if let Some(default) = &self.default {
             json::raw(",\"connect.default\":", out);
-            json::string(default, out);
+            self.avro_default(default, out);
         }
         if let Some((name, _)) = &self.name {
             json::raw(",\"connect.name\":", out);
@@ -247,6 +293,7 @@ impl SchemaKind {
             Self::Text => "string",
             Self::Bytes => "bytes",
             Self::Struct(_) => "struct",
+            Self::Array(_) => "array",
         }
     }
 

@@ -13,6 +13,8 @@ pub(crate) struct MessageSchemas {
     pub(crate) key: String,
     /// Of contents.
     pub(crate) value: String,
+    /// Of the null that stands for a deleted row among flat messages in JSON.
+    pub(crate) null_value: String,
 }
 
 impl MessageSchemas {
@@ -35,6 +37,7 @@ impl MessageSchemas {
         Self {
             key: key.map(text).unwrap_or_default(),
             value: text(value),
+            null_value: String::new(),
         }
     }
 
@@ -61,55 +64,11 @@ impl MessageSchemas {
             None,
         )
         .optional(true);
-        let plain = |kind| Schema::new(kind);
-        let maybe = |kind| Schema::new(kind).optional(true);
-        let field = |name: &str, schema| (name.to_owned(), schema);
-        let marks = "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
-        let source = vec![
-            field("version", plain(SchemaKind::Text)),
-            field("connector", plain(SchemaKind::Text)),
-            field("name", plain(SchemaKind::Text)),
-            field("ts_ms", plain(SchemaKind::Int64)),
-            field(
-                "snapshot",
-                Schema::named(SchemaKind::Text, "io.debezium.data.Enum", Some(1))
-                    .optional(true)
-                    .with("allowed", marks)
-                    .or_else("false"),
-            ),
-            field("db", plain(SchemaKind::Text)),
-            field("sequence", maybe(SchemaKind::Text)),
-            field("ts_us", maybe(SchemaKind::Int64)),
-            field("ts_ns", maybe(SchemaKind::Int64)),
-            field("table", maybe(SchemaKind::Text)),
-            field("server_id", plain(SchemaKind::Int64)),
-            field("gtid", maybe(SchemaKind::Text)),
-            field("file", plain(SchemaKind::Text)),
-            field("pos", plain(SchemaKind::Int64)),
-            field("row", plain(SchemaKind::Int32)),
-            field("thread", maybe(SchemaKind::Int64)),
-            field("query", maybe(SchemaKind::Text)),
-        ];
-        let transaction = vec![
-            field("id", plain(SchemaKind::Text)),
-            field("total_order", plain(SchemaKind::Int64)),
-            field("data_collection_order", plain(SchemaKind::Int64)),
-        ];
         let envelope = vec![
             field("before", row.clone()),
             field("after", row),
-            field(
-                "source",
-                Schema::named(
-                    SchemaKind::Struct(source),
-                    format!("io.debezium.connector.{connector}.Source"),
-                    Some(1),
-                ),
-            ),
-            field(
-                "transaction",
-                Schema::named(SchemaKind::Struct(transaction), "event.block", Some(1)).optional(true),
-            ),
+            field("source", source_schema(connector)),
+            field("transaction", transaction_schema()),
             field("op", plain(SchemaKind::Text)),
             field("ts_ms", maybe(SchemaKind::Int64)),
             field("ts_us", maybe(SchemaKind::Int64)),
@@ -123,6 +82,62 @@ impl MessageSchemas {
     }
 }
 
+fn plain(kind: SchemaKind) -> Schema {
+    Schema::new(kind)
+}
+
+fn maybe(kind: SchemaKind) -> Schema {
+    Schema::new(kind).optional(true)
+}
+
+fn field(name: &str, schema: Schema) -> (String, Schema) {
+    (name.to_owned(), schema)
+}
+
+/// The schema of `source` in the connectors that read a binary log.
+pub(crate) fn source_schema(connector: &str) -> Schema {
+    let marks = "true,first,first_in_data_collection,last_in_data_collection,last,false,incremental";
+    let source = vec![
+        field("version", plain(SchemaKind::Text)),
+        field("connector", plain(SchemaKind::Text)),
+        field("name", plain(SchemaKind::Text)),
+        field("ts_ms", plain(SchemaKind::Int64)),
+        field(
+            "snapshot",
+            Schema::named(SchemaKind::Text, "io.debezium.data.Enum", Some(1))
+                .optional(true)
+                .with("allowed", marks)
+                .or_else("false"),
+        ),
+        field("db", plain(SchemaKind::Text)),
+        field("sequence", maybe(SchemaKind::Text)),
+        field("ts_us", maybe(SchemaKind::Int64)),
+        field("ts_ns", maybe(SchemaKind::Int64)),
+        field("table", maybe(SchemaKind::Text)),
+        field("server_id", plain(SchemaKind::Int64)),
+        field("gtid", maybe(SchemaKind::Text)),
+        field("file", plain(SchemaKind::Text)),
+        field("pos", plain(SchemaKind::Int64)),
+        field("row", plain(SchemaKind::Int32)),
+        field("thread", maybe(SchemaKind::Int64)),
+        field("query", maybe(SchemaKind::Text)),
+    ];
+    Schema::named(
+        SchemaKind::Struct(source),
+        format!("io.debezium.connector.{connector}.Source"),
+        Some(1),
+    )
+}
+
+pub(crate) fn transaction_schema() -> Schema {
+    let transaction = vec![
+        field("id", plain(SchemaKind::Text)),
+        field("total_order", plain(SchemaKind::Int64)),
+        field("data_collection_order", plain(SchemaKind::Int64)),
+    ];
+    Schema::named(SchemaKind::Struct(transaction), "event.block", Some(1)).optional(true)
+}
+
 fn fields<'a>(columns: impl Iterator<Item = &'a Column>) -> Vec<(String, Schema)> {
     columns
         .map(|c| (c.name.clone(), column_schema(&c.ty).optional(c.nullable)))
@@ -130,7 +145,7 @@ fn fields<'a>(columns: impl Iterator<Item = &'a Column>) -> Vec<(String, Schema)
 }
 
 /// What Debezium makes of a column by itself: exact numbers, times as fine as the column's.
-fn column_schema(ty: &ColumnType) -> Schema {
+pub(crate) fn column_schema(ty: &ColumnType) -> Schema {
     let of = Schema::new;
     let meaning = |kind, name: &str| Schema::named(kind, name, Some(1));
     match ty {

@@ -10,11 +10,17 @@ use crate::{
 pub(crate) struct ValueWriter<'a> {
     pub(crate) out: &'a mut Vec<u8>,
     encoding: Encoding,
+    /// Whether the values are those of a snapshot row, some of which Debezium spells differently.
+    pub(crate) in_snapshot: bool,
 }
 
 impl<'a> ValueWriter<'a> {
     pub(crate) fn new(out: &'a mut Vec<u8>, encoding: Encoding) -> Self {
-        Self { out, encoding }
+        Self {
+            out,
+            encoding,
+            in_snapshot: false,
+        }
     }
 
     pub(crate) fn is_avro(&self) -> bool {
@@ -84,10 +90,37 @@ impl<'a> ValueWriter<'a> {
         }
     }
 
-    /// A float; `false`: it is not finite, which JSON cannot say.
+    /// An array, whose items `write` writes. `None` as soon as that gives none.
+    pub(crate) fn array<T>(
+        &mut self,
+        items: &[T],
+        mut write: impl FnMut(&T, &mut Self) -> Option<()>,
+    ) -> Option<()> {
+        if !self.is_avro() {
+            self.out.push(b'[');
+        } else if !items.is_empty() {
+            long(items.len() as i64, self.out);
+        }
+        for (at, item) in items.iter().enumerate() {
+            if at > 0 && !self.is_avro() {
+                self.out.push(b',');
+            }
+            write(item, self)?;
+        }
+        // Avro ends an array with an empty block.
+        let end = if self.is_avro() { 0 } else { b']' };
+        self.out.push(end);
+        Some(())
+    }
+
+    /// A float; in JSON a string if it is not finite, as `JsonConverter` writes it. Returns whether it was written.
     pub(crate) fn float(&mut self, value: FloatValue) -> bool {
         if !self.is_avro() {
-            return number::shortest(value, self.out);
+            let Some(name) = value.non_finite_name() else {
+                return number::shortest(value, self.out);
+            };
+            json::string(name, self.out);
+            return true;
         }
         match value {
             FloatValue::Single(v) => self.out.extend_from_slice(&v.to_le_bytes()),

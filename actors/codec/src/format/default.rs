@@ -4,7 +4,7 @@ use oms_core::Row;
 
 use super::{EnvelopeInput, EnvelopeResult, RowImages, seconds_text};
 use crate::{
-    Change, CodecError, EncodeOutcome, Format, json, number,
+    Change, CodecError, DbType, EncodeOutcome, Format, Unchanged, json, number,
     value::{ValueOptions, ValueStyle, open_row},
 };
 
@@ -24,7 +24,18 @@ pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
         let table = images.table;
         let manner = images.manner(ValueStyle::Sheet, settings);
         json::raw("{\"prevStruct\":", out);
-        image(&images, images.before, manner, typed, out)?;
+        // Under PostgreSQL's default replica identity an update logs only the old key, and `null` would pass for an old value.
+        let unchanged = match (settings.db_type, images.after) {
+            (DbType::Postgresql, Some(_)) => Unchanged::Omit,
+            _ => manner.unchanged,
+        };
+        image(
+            &images,
+            images.before,
+            ValueOptions { unchanged, ..manner },
+            typed,
+            out,
+        )?;
         json::raw(",\"postStruct\":", out);
         image(&images, images.after, manner, typed, out)?;
         json::raw(",\"allMetaData\":{\"checkpoint\":", out);

@@ -18,6 +18,7 @@ pub(crate) fn canal(
     value: Value<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
+    let value = super::finite_or_name(value);
     if matches!(value, Value::Null | Value::Absent) {
         json::raw("null", out);
         return Ok(());

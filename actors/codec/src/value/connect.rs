@@ -3,8 +3,8 @@
 use oms_core::{CivilDateTime, ColumnType, Value};
 
 use super::{
-    characters, declared_bits, declared_fraction, enum_member, no_such_member, set_members, well_known,
-    wrong_kind,
+    characters, declared_bits, declared_fraction, enum_member, no_such_member, out_of_range, set_members,
+    well_known, wrong_kind,
 };
 use crate::{
     CodecError, TablePlan, binary,
@@ -24,6 +24,10 @@ pub(crate) fn connect(
 ) -> Result<(), CodecError> {
     let optional = column.column.nullable;
     let value = match value {
+        Value::Text(text) if plan.fits_schema && out_of_range::lacks_text(&column.column.ty) => {
+            let written = out_of_range::write_upstream(column, text, value_writer);
+            return written.ok_or_else(|| no_such_member(plan, column));
+        }
         Value::Date(date) if !date.exists() => None,
         Value::DateTime(at) if !at.date.exists() => None,
         Value::Null | Value::Absent if optional || !value_writer.is_avro() => {
@@ -51,7 +55,8 @@ pub(crate) fn connect(
     Ok(())
 }
 
-fn present(
+/// Writes a value that is neither NULL nor an invalid date.
+pub(crate) fn present(
     plan: &TablePlan,
     column: &ColumnPlan,
     value: Value<'_>,

@@ -20,6 +20,10 @@ pub(crate) fn debezium(
     full: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
+    if plan.fits_schema && super::out_of_range::write_oms(plan, column, value, out)? {
+        return Ok(());
+    }
+    let value = super::finite_or_name(value);
     let finite = |ok: bool| {
         if ok {
             Ok(())

@@ -18,6 +18,7 @@ pub(crate) fn maxwell(
     value: Value<'_>,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
+    let value = super::finite_or_name(value);
     let broken = || no_such_member(plan, column);
     let sure = |done: bool| if done { Ok(()) } else { Err(broken()) };
     let fraction = Fraction::Digits(declared_fraction(column));

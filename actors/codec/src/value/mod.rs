@@ -4,16 +4,22 @@ mod canal;
 mod connect;
 mod debezium;
 mod maxwell;
+mod out_of_range;
 mod sheet;
 
 use oms_core::{ColumnType, Row, Value};
 
-use crate::{CodecError, TablePlan, Unchanged, json, number, table_plan::ColumnPlan};
+use crate::{
+    CodecError, TablePlan, Unchanged, json,
+    number::{self, FloatValue},
+    table_plan::ColumnPlan,
+};
 
 pub(crate) use canal::{canal, canal_type};
-pub(crate) use connect::connect;
+pub(crate) use connect::{connect, present};
 pub(crate) use debezium::debezium;
 pub(crate) use maxwell::maxwell;
+pub(crate) use out_of_range::is_replaced;
 pub(crate) use sheet::{ValueForm, sheet};
 
 /// How the values of a message are written.
@@ -53,7 +59,7 @@ pub(crate) fn write(
             number::signed(integer, out);
             return Ok(());
         }
-        Value::Text(bytes) => {
+        Value::Text(bytes) if !plan.fits_schema => {
             out.push(b'"');
             characters(plan, column, bytes, true, out)?;
             out.push(b'"');
@@ -115,6 +121,16 @@ pub(crate) fn row(
     open_row(plan, row, manner, out)?;
     out.push(b'}');
     Ok(())
+}
+
+/// The value, or the name of a float that JSON has no number for.
+fn finite_or_name(value: Value<'_>) -> Value<'_> {
+    let name = match value {
+        Value::Float(v) => FloatValue::Single(v).non_finite_name(),
+        Value::Double(v) => FloatValue::Double(v).non_finite_name(),
+        _ => None,
+    };
+    name.map_or(value, |name| Value::Text(name.as_bytes()))
 }
 
 /// The error for a value that its column's type cannot have.

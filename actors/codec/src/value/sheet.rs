@@ -38,6 +38,7 @@ pub(crate) fn sheet(
     form: ValueForm,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
+    let value = super::finite_or_name(value);
     let (style, full, quoted, escaped) = match form {
         ValueForm::Json(manner) => (manner.style, manner.full, true, true),
         ValueForm::Text { full } => (ValueStyle::Sheet, full, false, false),

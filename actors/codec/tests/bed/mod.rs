@@ -27,6 +27,7 @@ pub(crate) fn table(name: &str, columns: &[(&str, ColumnType)], key: &[&str]) ->
                 nullable: !key.contains(n),
                 generated: None,
                 invisible: false,
+                declared: Default::default(),
             })
             .collect(),
         keys: (!key.is_empty())

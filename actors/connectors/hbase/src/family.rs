@@ -72,6 +72,7 @@ impl Family {
             nullable: false,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         };
         let [row, qualifier, value] = LENGTHS.map(|length| ColumnType::VarBinary { length });
         let version = ColumnType::Integer {

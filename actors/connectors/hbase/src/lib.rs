@@ -6,6 +6,7 @@ mod capture;
 mod cluster;
 mod connector;
 mod database;
+mod destination_precheck;
 mod family;
 mod peer;
 mod precheck;

@@ -14,6 +14,7 @@ use oms_proto::{
 
 use crate::{
     cluster::{Cluster, Endpoint},
+    destination_precheck,
     family::Family,
     precheck,
     schema::{self, HbaseSchemaSource},
@@ -34,6 +35,13 @@ impl Route for HbaseRoute {
                 .precheck(plan, families.iter().map(Family::schema).collect())
                 .await,
         );
+        if let Some(long) = destination_precheck::long_names(&plan.tables) {
+            items.retain(|item| (item.key, item.side) != (long.key, long.side));
+            items.push(long);
+        }
+        if families.iter().any(|family| family.ttl_seconds.is_some()) {
+            items.extend(Box::pin(destination_precheck::expiry(self.destination.endpoint())).await);
+        }
         items
     }
 

@@ -300,6 +300,7 @@ impl Source for MysqlSource {
         Ok(Box::new(
             BinlogDecoder::new(tables, from.clone())
                 .refuse_partial_rows(refuse)
+                .with_coordinates(self.inner.capture.coordinates)
                 .leaving_out(self.inner.capture.own_writes.clone()),
         ))
     }

@@ -131,10 +131,11 @@ impl MysqlFamilyMember for Tenant {
         options: SourceOptions,
     ) -> Result<Arc<dyn Source>, Failure> {
         if self.has_service {
-            let loop_filter = options.loop_filter;
             return Ok(Arc::new(BinlogSource {
                 endpoint,
-                loop_filter,
+                loop_filter: options.loop_filter,
+                coordinates: options.coordinates,
+                tables: options.tables,
             }));
         }
         let mut source =
@@ -177,6 +178,7 @@ impl MysqlFamilyMember for Tenant {
             db_type: DbType::ObMysql,
             mariadb: false,
             tenant: tenant_of(&endpoint.user),
+            database: String::new(),
         }
     }
 }

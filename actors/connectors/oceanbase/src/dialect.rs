@@ -78,27 +78,9 @@ impl Dialect for OceanBaseDialect {
         ))
     }
 
-    fn meaning(&self, number: u16, message: &str) -> Option<ErrorCode> {
-        let text = message.to_ascii_lowercase();
-        let has = |words: &str| text.contains(words);
-        // OceanBase's own numbers; some are MySQL's too, so the text decides for those.
-        Some(match number {
-            // Query or transaction time-out.
-            4012 if has("timeout") => codes::dst::TRANSIENT,
-            // No memory in the tenant; the write buffer is full and being flushed.
-            4013 | 4030 if has("memory") => codes::dst::TRANSIENT,
-            // Try again; a partition's leader is moving; the location cache is behind.
-            4019 | 4023 | 4038 | 4654 | 4721 | 4722 | 4725 => codes::dst::TRANSIENT,
-            // Disk full of the log or the data.
-            4184 | 4264 if has("disk") || has("space") => codes::dst::DISK_FULL,
-            // A schema is not yet everywhere.
-            4265 | 5019 | 5157 | 5158 | 5627 if has("schema") => codes::dst::TRANSIENT,
-            // The transaction was killed, timed out, must be rolled back, or met another's write.
-            6001..=6006 | 6210..=6213 | 6224..=6226 | 6235 => codes::dst::TRANSIENT,
-            // Spatial reference systems that are not loaded, and geometries of them.
-            1416 | 3548 => codes::dst::VALUE_NOT_REPRESENTABLE,
-            _ => return None,
-        })
+    fn meaning(&self, number: u16, _: &str) -> Option<ErrorCode> {
+        // Spatial reference systems that are not loaded, and geometries of them. All sessions know the transient errors.
+        matches!(number, 1416 | 3548).then_some(codes::dst::VALUE_NOT_REPRESENTABLE)
     }
 
     fn rows_per_insert(&self) -> usize {
@@ -175,28 +157,5 @@ mod tests {
                 "full statements need no filling"
             );
         }
-    }
-
-    #[test]
-    fn own_numbers_are_told_from_those_of_mysql() {
-        let meaning = |number, text| OceanBaseDialect::default().meaning(number, text);
-        assert_eq!(
-            meaning(4012, "Timeout, query has reached the maximum"),
-            Some(codes::dst::TRANSIENT)
-        );
-        assert_eq!(meaning(4012, "Multiple constraints exist with the name"), None);
-        assert_eq!(
-            meaning(4013, "No memory or reach tenant memory limit"),
-            Some(codes::dst::TRANSIENT)
-        );
-        assert_eq!(
-            meaning(6002, "transaction needs rollback"),
-            Some(codes::dst::TRANSIENT)
-        );
-        assert_eq!(
-            meaning(6235, "can't serialize access"),
-            Some(codes::dst::TRANSIENT)
-        );
-        assert_eq!(meaning(1062, "Duplicate entry"), None);
     }
 }

@@ -81,8 +81,9 @@ pub(crate) async fn is_kept(conn: &mut Conn, table: &TableName, scn: u64) -> Res
 ///
 /// OceanBase gives 4344 and 4138 for a moment that is not kept any more, 1210 for one that it cannot read, and 1412 for a
 /// table whose storage is younger than the moment. A table that was renamed has 4344 for what was before, also when it has
-/// its old name again. Only columns are asked for that were there: one that is not known (1054) was dropped or renamed meanwhile. 4725 stands for a storage
-/// that is gone.
+/// its old name again. Only columns are asked for that were there: one that is not known (1054) was dropped or renamed meanwhile.
+///
+/// 4725 stays transient: a tablet is also missing while it moves to another server. If DDL removed it, the next attempt shows that.
 pub(crate) fn explained(refused: Failure, scn: u64) -> Failure {
     if refused.code() != codes::src::STATEMENT_FAILED {
         return refused;
@@ -90,7 +91,7 @@ pub(crate) fn explained(refused: Failure, scn: u64) -> Failure {
     let is = |number: u32| refused.detail().contains(&format!("error {number} ("));
     let code = if is(4344) || is(4138) || is(1210) {
         codes::src::LOG_PURGED
-    } else if is(1412) || is(1054) || is(4725) {
+    } else if is(1412) || is(1054) {
         codes::src::REDEFINED
     } else {
         return refused;
@@ -123,6 +124,12 @@ mod tests {
             code("error 1064 (42000): near 4344"),
             codes::src::STATEMENT_FAILED
         );
+        let moving = Error::Server(mysql_async::ServerError {
+            code: 4725,
+            message: "tablet does not exist".to_owned(),
+            state: "HY000".to_owned(),
+        });
+        assert!(explained(failure(moving, Side::Source), 7).is_transient());
         let lost = Failure::new(codes::src::UNREACHABLE, "error 4344 (HY000)");
         assert_eq!(explained(lost, 7).code(), codes::src::UNREACHABLE);
     }

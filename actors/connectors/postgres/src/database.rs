@@ -83,6 +83,12 @@ impl Database for PostgresDatabase {
         Some(Arc::new(database))
     }
 
+    fn with_native_types(&self) -> Option<Arc<dyn Database>> {
+        let mut database = self.clone();
+        database.endpoint.values = Arc::new(self.endpoint.values.with_native_types());
+        Some(Arc::new(database))
+    }
+
     fn as_source(&self) -> Option<&dyn SourceDatabase> {
         Some(self)
     }
@@ -136,6 +142,7 @@ impl SourceDatabase for PostgresDatabase {
     fn message_origin(&self) -> MessageOrigin {
         MessageOrigin {
             db_type: DbType::Postgresql,
+            database: self.endpoint.database.clone(),
             ..MessageOrigin::default()
         }
     }

@@ -200,6 +200,7 @@ impl Source for PostgresSource {
             slot_use,
             wal::lsn_position(from)?,
             &self.options.tables,
+            self.options.coordinates,
         ))
         .await
     }

@@ -14,7 +14,11 @@ const SHORT_TEXT: u32 = 40;
 
 /// A project's conversions of columns and values. The default converts nothing.
 #[derive(Debug, Default)]
-pub(crate) struct ValuePolicy(ValueOptions);
+pub(crate) struct ValuePolicy {
+    options: ValueOptions,
+    /// Whether columns are declared with PostgreSQL's own types, and values lose nothing of them.
+    is_native: bool,
+}
 
 /// The name by which a rule selects columns of this kind.
 fn type_name(kind: &TypeKind) -> Option<&'static str> {
@@ -77,23 +81,37 @@ pub(crate) fn large_object_obstacle(table: &Table, column: &Attribute) -> Option
 
 impl ValuePolicy {
     pub(crate) fn new(options: ValueOptions) -> Self {
-        Self(options)
+        Self {
+            options,
+            is_native: false,
+        }
+    }
+
+    /// As [`oms_connector::Database::with_native_types`].
+    pub(crate) fn with_native_types(&self) -> Self {
+        Self {
+            options: self.options.clone(),
+            is_native: true,
+        }
     }
 
     pub(crate) fn has_large_objects(&self) -> bool {
-        !self.0.large_objects.is_empty()
+        !self.options.large_objects.is_empty()
     }
 
     pub(crate) fn is_large_object(&self, table: &TableName, column: &str) -> bool {
-        self.0.large_objects.contains(&column_name(table, column))
+        self.options.large_objects.contains(&column_name(table, column))
     }
 
     /// The column's own rule, and that of its type.
     fn rules(&self, table: &TableName, column: &str, kind: &TypeKind) -> [Option<&ValueRule>; 2] {
         let (name, ty) = (column_name(table, column), type_name(kind));
         [
-            self.0.rules.iter().find(|rule| rule.column == name),
-            self.0.rules.iter().find(|rule| Some(rule.r#type.as_str()) == ty),
+            self.options.rules.iter().find(|rule| rule.column == name),
+            self.options
+                .rules
+                .iter()
+                .find(|rule| Some(rule.r#type.as_str()) == ty),
         ]
     }
 
@@ -102,12 +120,17 @@ impl ValuePolicy {
     /// # Errors
     /// `OMS-SRC-0038` if the spec names a column that cannot have its rule.
     pub(crate) fn convert(&self, mut tables: Vec<Table>) -> Result<Vec<Table>, Failure> {
-        if self.0.rules.is_empty() && !self.has_large_objects() {
+        if self.options.rules.is_empty() && !self.has_large_objects() && !self.is_native {
             return Ok(tables);
         }
         for table in &mut tables {
             let columns = table.columns.iter().map(|column| {
-                self.column(table, column).map_err(|why| {
+                let converted = self.column(table, column).map(|mut converted| {
+                    let declare = || Box::new(table.declaration(column, &converted.ty.kind));
+                    converted.declaration = self.is_native.then(declare);
+                    converted
+                });
+                converted.map_err(|why| {
                     let detail = format!("{} {why}", column_name(table.name(), &column.name));
                     Failure::new(codes::src::VALUE_RULE_NOT_APPLICABLE, detail)
                 })
@@ -160,11 +183,15 @@ impl ValuePolicy {
 
     /// The rule for the values of a converted table's column. Those of the row key are never replaced: rows are looked up by them.
     pub(crate) fn substitution(&self, table: &TableSchema, at: usize, kind: &TypeKind) -> Substitution {
-        let Some(column) = table.columns.get(at).filter(|_| !self.0.rules.is_empty()) else {
-            return Substitution::default();
+        let no_rule = Substitution {
+            is_native: self.is_native,
+            ..Substitution::default()
+        };
+        let Some(column) = table.columns.get(at).filter(|_| !self.options.rules.is_empty()) else {
+            return no_rule;
         };
         if type_name(kind).is_none() || table.row_key_columns().is_some_and(|key| key.contains(&at)) {
-            return Substitution::default();
+            return no_rule;
         }
         let rules = self.rules(&table.name, &column.name, kind);
         let mut actions = rules.into_iter().flatten().map(ValueRule::action);
@@ -173,6 +200,7 @@ impl ValuePolicy {
                 .find(|action| *action != UnfitValueAction::Unspecified)
                 .unwrap_or_default(),
             is_nullable: column.nullable,
+            is_native: self.is_native,
         }
     }
 }

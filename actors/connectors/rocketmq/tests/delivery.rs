@@ -279,13 +279,27 @@ async fn release_4_keeps_every_message_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn release_471_keeps_every_message_in_order() {
+    one_after_the_other(RocketmqRelease::V4_7).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn release_5_keeps_every_message_in_order() {
     one_after_the_other(RocketmqRelease::V5).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn accounts_are_asked_for() {
-    for release in RocketmqRelease::ALL {
+    with_accounts(&RocketmqRelease::ALL).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn release_471_asks_for_accounts() {
+    with_accounts(&[RocketmqRelease::V4_7]).await;
+}
+
+async fn with_accounts(releases: &[RocketmqRelease]) {
+    for &release in releases {
         let cluster = RocketmqCluster::start_with_accounts(release).await.unwrap();
         let sink = |access_key: &str, secret_key: &str| {
             RocketmqSink::new(&RocketmqSettings {
@@ -319,7 +333,7 @@ async fn accounts_are_asked_for() {
             );
             assert!(!failure.text().contains(cluster.secret()));
         }
-        if release == RocketmqRelease::V4 {
+        if release != RocketmqRelease::V5 {
             let failure = sink("visitor", cluster.secret())
                 .claim(token(2), 1)
                 .await

@@ -4,6 +4,8 @@ use std::str::FromStr;
 
 use oms_core::{CivilDate, CivilDateTime, Column, ColumnType, Duration, Failure, RowBuilder, Value, codes};
 
+use crate::message::LABEL;
+
 /// Appends the value that a snapshot would give for this text.
 ///
 /// # Errors
@@ -36,8 +38,8 @@ fn push_bytes(row: &mut RowBuilder, ty: &ColumnType, bytes: &[u8]) -> Option<()>
         )),
         ColumnType::Bit { .. } => row.push(Value::Bit(digits(text()?)?)),
         ColumnType::Year => row.push(Value::Year(digits(text()?)?)),
-        ColumnType::Enum { .. } => row.push(Value::Enum(digits(text()?)?)),
-        ColumnType::Set { .. } => row.push(Value::Set(digits(text()?)?)),
+        ColumnType::Enum { members, .. } => row.push(Value::Enum(enum_number(members, text()?)?)),
+        ColumnType::Set { members, .. } => row.push(Value::Set(set_number(members, text()?)?)),
         ColumnType::Date => row.push(Value::Date(date(text()?)?)),
         ColumnType::DateTime { .. } => row.push(Value::DateTime(date_time(text()?)?)),
         ColumnType::Timestamp { .. } => row.push(Value::Timestamp(match date_time(text()?)? {
@@ -62,6 +64,38 @@ fn push_bytes(row: &mut RowBuilder, ty: &ColumnType, bytes: &[u8]) -> Option<()>
         }
     }
     Some(())
+}
+
+/// TiDB records a default as it was written, so its case may differ from the member's.
+fn member_index(members: &[String], label: &str) -> Option<usize> {
+    let label = label.trim_end_matches(' ');
+    let exact = members.iter().position(|member| member == label);
+    exact.or_else(|| {
+        members
+            .iter()
+            .position(|member| member.to_lowercase() == label.to_lowercase())
+    })
+}
+
+fn enum_number(members: &[String], text: &str) -> Option<u16> {
+    let Some(label) = text.strip_prefix(char::from(LABEL)) else {
+        return digits(text);
+    };
+    match member_index(members, label) {
+        Some(index) => u16::try_from(index + 1).ok(),
+        None => label.is_empty().then_some(0),
+    }
+}
+
+fn set_number(members: &[String], text: &str) -> Option<u64> {
+    let Some(labels) = text.strip_prefix(char::from(LABEL)) else {
+        return digits(text);
+    };
+    let mut labels = labels.split(',').filter(|label| !label.is_empty());
+    labels.try_fold(0u64, |number, label| {
+        let index = u32::try_from(member_index(members, label)?).ok()?;
+        Some(number | 1u64.checked_shl(index)?)
+    })
 }
 
 fn is_digits(text: &str) -> bool {
@@ -176,6 +210,25 @@ mod tests {
             ("", 0, None),
         ] {
             assert_eq!(decimal(text, scale).as_deref(), wanted, "{text}");
+        }
+    }
+
+    #[test]
+    fn labels_are_told_from_numbers() {
+        let members = ["2", "1", "Three"].map(str::to_owned);
+        for (text, of_enum, of_set) in [
+            ("2", Some(2), Some(2)),
+            ("'2", Some(1), Some(1)),
+            ("'three", Some(3), Some(4)),
+            ("'2,Three", None, Some(5)),
+            ("'", Some(0), Some(0)),
+            ("'four", None, None),
+        ] {
+            assert_eq!(
+                (enum_number(&members, text), set_number(&members, text)),
+                (of_enum, of_set),
+                "{text}"
+            );
         }
     }
 

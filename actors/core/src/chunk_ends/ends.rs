@@ -217,6 +217,7 @@ mod tests {
                     nullable: false,
                     generated: None,
                     invisible: false,
+                    declared: Default::default(),
                 }],
                 keys: vec![Key {
                     name: "PRIMARY".into(),

@@ -279,6 +279,7 @@ mod tests {
             nullable: false,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         })
     }
 

@@ -176,6 +176,7 @@ fn table(types: &[ColumnType]) -> TableSchema {
         nullable: false,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let part = |column| KeyPart {
         column: Some(column),

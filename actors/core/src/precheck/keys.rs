@@ -1,7 +1,7 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 64] = [
+pub const PRECHECK_KEYS: [&str; 66] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -53,11 +53,13 @@ pub const PRECHECK_KEYS: [&str; 64] = [
     "HBASE_FAMILY_OPTIONS",
     "HBASE_REPLICATION_SCOPE",
     "LOOP_TEST",
+    "MQ_COMPACTION",
     "MQ_COMPRESSION",
     "MQ_CONNECT",
     "MQ_DELIVERY",
     "MQ_FORMAT",
     "MQ_MESSAGE_SIZE",
+    "MQ_REBUILD",
     "MQ_REGISTRY",
     "MQ_TOPIC_EXIST",
     "MQ_TOPIC_SHARED",

@@ -29,6 +29,7 @@ impl TableShape {
             nullable,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         };
         let key = |name: &str, primary, column| Key {
             name: name.into(),

@@ -1,8 +1,10 @@
 //! Derives message settings and each table's topic from the `kafka` section of a spec.
 
-use std::{collections::BTreeMap, num::NonZeroUsize};
+use std::num::NonZeroUsize;
 
-use oms_codec::{DbType, Dialect, Encoding, Format, MessageSettings, PartitionRule, SchemaBlock};
+use oms_codec::{
+    DbType, Dialect, Encoding, Format, MessageSettings, PartitionRule, SchemaBlock, sanitized_topic,
+};
 use oms_core::{Failure, TableName, codes};
 use oms_proto::{
     SHAREPLEX_ZONE,
@@ -14,6 +16,8 @@ use oms_proto::{
 };
 use oms_publish::{OversizePolicy, PublishedTable};
 
+use super::debezium::{check_debezium, debezium_settings, topic_prefix};
+use super::topic_name::TopicNaming;
 use crate::{
     options::{full::MOST_PUBLISHING_WORKERS, or},
     selection::MatchRule,
@@ -32,7 +36,7 @@ const USUAL_PART: NonZeroUsize = NonZeroUsize::new(900_000).unwrap();
 /// A part of less is a slip; more than this no client takes.
 const PARTS: std::ops::RangeInclusive<u32> = 1_000..=50_000_000;
 /// Characters of a topic's name, which Kafka bounds.
-const LONGEST_TOPIC: usize = 249;
+pub(super) const LONGEST_TOPIC: usize = 249;
 /// Kafka's own bound is memory; this one catches a slip.
 const MOST_PARTITIONS: u32 = 10_000;
 
@@ -45,6 +49,8 @@ pub struct MessageOrigin {
     pub mariadb: bool,
     /// The tenant, where the source has tenants.
     pub tenant: Option<String>,
+    /// The database, where tables are named by their schema.
+    pub database: String,
 }
 
 impl Default for MessageOrigin {
@@ -53,14 +59,16 @@ impl Default for MessageOrigin {
             db_type: DbType::Mysql,
             mariadb: false,
             tenant: None,
+            database: String::new(),
         }
     }
 }
 
 /// The section with the defaults of all options that apply.
 pub(crate) fn resolved(options: &KafkaOptions) -> KafkaOptions {
-    let is_debezium =
-        options.format() == MessageFormat::Debezium && options.dialect() == MessageDialect::Upstream;
+    let is_debezium_3 = options.dialect() == MessageDialect::Debezium3;
+    let is_debezium = is_debezium_3
+        || options.format() == MessageFormat::Debezium && options.dialect() == MessageDialect::Upstream;
     let in_parts = matches!(
         options.oversized(),
         OversizedMessages::Split | OversizedMessages::ClaimCheck
@@ -73,14 +81,18 @@ pub(crate) fn resolved(options: &KafkaOptions) -> KafkaOptions {
     };
     KafkaOptions {
         format: or(options.format, MessageFormat::Default as i32),
-        topic: or(options.topic.as_str(), USUAL_TOPIC).to_owned(),
+        topic: topic_pattern(options),
         partition: or(options.partition, MessagePartition::Hash as i32),
         partitions: if options.existing_topics_only {
             options.partitions
         } else {
             partitions(options)
         },
-        debezium_schema: or(options.debezium_schema, DebeziumSchema::None as i32),
+        debezium_schema: if is_debezium_3 {
+            options.debezium_schema
+        } else {
+            or(options.debezium_schema, DebeziumSchema::None as i32)
+        },
         oversized: or(options.oversized, OversizedMessages::Fail as i32),
         split_bytes: or(options.split_bytes, if in_parts { part } else { 0 }),
         dialect: or(options.dialect, MessageDialect::Oms as i32),
@@ -95,6 +107,14 @@ pub(crate) fn resolved(options: &KafkaOptions) -> KafkaOptions {
         encoding: or(options.encoding, MessageEncoding::Json as i32),
         shareplex_zone: or(options.shareplex_zone.as_str(), zone).to_owned(),
         ..options.clone()
+    }
+}
+
+/// `kafka.topic`, or its default.
+fn topic_pattern(options: &KafkaOptions) -> String {
+    match topic_prefix(options) {
+        Some(prefix) if options.topic.is_empty() => format!("{prefix}.${{database}}.${{table}}"),
+        _ => or(options.topic.as_str(), USUAL_TOPIC).to_owned(),
     }
 }
 
@@ -130,14 +150,17 @@ pub fn message_settings(options: &KafkaOptions, origin: &MessageOrigin) -> Messa
         dialect: match options.dialect() {
             MessageDialect::Unspecified | MessageDialect::Oms => Dialect::Oms,
             MessageDialect::Upstream => Dialect::Upstream,
+            MessageDialect::Debezium3 => Dialect::Debezium3,
         },
         encoding: match options.encoding() {
             MessageEncoding::Unspecified | MessageEncoding::Json => Encoding::Json,
             MessageEncoding::Avro => Encoding::Avro,
         },
         tombstones: options.tombstones() == Tombstones::Send,
+        database: origin.database.clone(),
         maria_db: origin.mariadb,
-        server: server(&options.topic),
+        server: topic_prefix(options).map_or_else(|| server(&options.topic), str::to_owned),
+        debezium: debezium_settings(options, origin.db_type),
         number_in_transaction: options.shareplex_sequence,
         // What is no zone is refused before.
         zone_seconds: options.shareplex_zone_seconds().unwrap_or_default(),
@@ -204,7 +227,7 @@ fn topic_name(pattern: &str, table: &TableName) -> String {
     name
 }
 
-fn name_problem(name: &str) -> Option<&'static str> {
+pub(super) fn name_problem(name: &str) -> Option<&'static str> {
     let known = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     if name.is_empty() || name.len() > LONGEST_TOPIC {
         Some("a topic's name has 1 to 249 characters")
@@ -220,8 +243,17 @@ fn name_problem(name: &str) -> Option<&'static str> {
 /// The topic and key of each table, given as source and published names.
 ///
 /// # Errors
-/// `OMS-API-0001` with all names that no topic can have.
+/// `OMS-API-0001` with all rules and patterns that give no topic. A table's name is never the cause.
 pub fn published(
+    options: &KafkaOptions,
+    tables: impl IntoIterator<Item = (TableName, TableName)>,
+) -> Result<Vec<PublishedTable>, Failure> {
+    published_under(TopicNaming::Kafka, options, tables)
+}
+
+/// [`published`] for either kind of brokers.
+pub(super) fn published_under(
+    naming: TopicNaming,
     options: &KafkaOptions,
     tables: impl IntoIterator<Item = (TableName, TableName)>,
 ) -> Result<Vec<PublishedTable>, Failure> {
@@ -233,6 +265,7 @@ pub fn published(
             Err(error) => problems.push(format!("kafka.topics {:?}: {error}", rule.tables)),
         }
     }
+    let usual = topic_pattern(options);
     let mut all = Vec::new();
     for (source, published) in tables {
         let found = rules
@@ -240,29 +273,24 @@ pub fn published(
             .find(|(r, _)| r.matches(&source.database, &source.table))
             .map(|(_, rule)| *rule);
         let pattern = found.map(|r| r.topic.as_str()).filter(|t| !t.is_empty());
-        let topic = topic_name(pattern.unwrap_or(&options.topic), &published);
-        if let Some(problem) = name_problem(&topic) {
+        let named = |table: &TableName| {
+            let topic = topic_name(pattern.unwrap_or(&usual), table);
+            match options.dialect() {
+                MessageDialect::Debezium3 => sanitized_topic(&topic),
+                _ => topic,
+            }
+        };
+        let (topic, sample) = (named(&published), || named(&TableName::new("d", "t")));
+        if let Some(problem) = naming.problem(&topic).and_then(|_| naming.problem(&sample())) {
             problems.push(format!("{source}: topic {topic:?}: {problem}"));
         }
+        let topic = naming.usable(topic);
         all.push(PublishedTable {
             source,
             published,
             topic,
             key_columns: found.map(|r| r.key_columns.clone()).unwrap_or_default(),
         });
-    }
-    // Kafka names metrics with `_` for `.`: two topics that differ in that only are refused by it, one after the other.
-    let mut similar: BTreeMap<String, &str> = BTreeMap::new();
-    for table in &all {
-        let first = similar
-            .entry(table.topic.replace('.', "_"))
-            .or_insert(&table.topic);
-        if *first != table.topic {
-            problems.push(format!(
-                "topics {first:?} and {:?} differ only in `.` and `_`, which Kafka refuses",
-                table.topic
-            ));
-        }
     }
     if problems.is_empty() {
         Ok(all)
@@ -274,11 +302,8 @@ pub fn published(
 /// Checks what can be said of a project to Kafka without its tables.
 pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: &mut Vec<String>) {
     let mut problem = |text: &str| problems.push(text.to_owned());
-    if spec.steps.is_some_and(|s| s.verification) {
-        problem("steps.verification: messages cannot be compared with rows; leave the step out");
-    }
-    if spec.verify.is_some() {
-        problem("verify: has no effect on a project to Kafka");
+    if spec.merge_tables && spec.steps.is_some_and(|s| s.verification) {
+        problem("merge_tables: not to a queue; give the tables one topic instead");
     }
     if spec
         .schema
@@ -364,6 +389,7 @@ pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
         problems.push("kafka.business: counts only with `format: dataworks_v2`".to_owned());
     }
     check_beside_rows(options, problems);
+    check_debezium(options, problems);
     let says_shareplex = options.shareplex_sequence || !options.shareplex_zone.is_empty();
     if says_shareplex && options.format() != MessageFormat::Shareplex {
         problems.push(
@@ -416,6 +442,7 @@ fn check_beside_rows(options: &KafkaOptions, problems: &mut Vec<String>) {
     let mut problem = |text: &str| problems.push(text.to_owned());
     let upstream = options.dialect() == MessageDialect::Upstream;
     let keyed_by_table = options.partition() == MessagePartition::Table
+        && options.dialect() != MessageDialect::Debezium3
         && !(upstream && matches!(options.format(), MessageFormat::Debezium | MessageFormat::Maxwell));
     if options.tombstones() == Tombstones::Send && keyed_by_table {
         problem(
@@ -483,7 +510,7 @@ mod tests {
         let tables = ["orders", "log_1", "items"].map(|t| pair("shop", t));
         let found = published(&options, tables.into_iter().chain([pair("audit", "${table}x")]));
         // A name is not read for placeholders.
-        assert!(found.unwrap_err().detail().contains("Topic_audit_${table}x"));
+        assert!(found.unwrap()[3].topic.starts_with("Topic_audit___table_x-"));
         let tables = ["orders", "log_1", "items"].map(|t| pair("shop", t));
         let found = published(&options, tables.into_iter().chain([pair("audit", "t")])).unwrap();
         let brief: Vec<_> = found
@@ -499,12 +526,6 @@ mod tests {
                 ("Topic_audit_t", 0)
             ]
         );
-        let alike = KafkaOptions {
-            topic: "${database}.${table}".into(),
-            ..Default::default()
-        };
-        let refused = published(&alike, [pair("a_b", "c"), pair("a", "b.c"), pair("a", "b_c")]).unwrap_err();
-        assert!(refused.detail().contains("differ only in"), "{refused}");
     }
 
     #[test]
@@ -615,8 +636,6 @@ mod tests {
         check_kafka(&spec, &options, &mut problems);
         let all = problems.join("; ");
         for part in [
-            "steps.verification:",
-            "verify: has no effect",
             "full.max_conflicts",
             "full.max_replica_lag_seconds",
             "full.workers: at most",

@@ -8,8 +8,12 @@ use oms_proto::v1::{KafkaOptions, ProjectSpec, StepKind};
 use oms_publish::{NewTableTopics, Publication, PublishedTable, TopicPlanner};
 
 use super::{
-    kafka::{MessageOrigin, message_settings, oversized, partition_rule, partitions, published},
+    debezium::with_topic_prefix,
+    kafka::{
+        MessageOrigin, message_settings, oversized, partition_rule, partitions, published, published_under,
+    },
     rocketmq::in_common,
+    topic_name::TopicNaming,
 };
 use crate::options::full::MOST_PUBLISHING_WORKERS;
 
@@ -17,10 +21,11 @@ use crate::options::full::MOST_PUBLISHING_WORKERS;
 pub fn message_options(spec: &ProjectSpec) -> Option<KafkaOptions> {
     spec.kafka
         .clone()
+        .map(|options| with_topic_prefix(options, &spec.name))
         .or_else(|| spec.rocketmq.as_ref().map(in_common))
 }
 
-/// The topic and key of each table.
+/// The topic and key of each table, with the names that Kafka allows.
 ///
 /// # Errors
 /// As [`published`].
@@ -31,13 +36,26 @@ pub fn published_tables(
     published(options, mappings.into_iter().map(|m| (m.source, m.destination)))
 }
 
+/// The topic and key of each table, with the names that the project's kind of queue allows.
+///
+/// # Errors
+/// As [`published`].
+pub fn project_topics(
+    spec: &ProjectSpec,
+    options: &KafkaOptions,
+    mappings: Vec<TableNameMapping>,
+) -> Result<Vec<PublishedTable>, Failure> {
+    let names = mappings.into_iter().map(|m| (m.source, m.destination));
+    published_under(TopicNaming::of(spec), options, names)
+}
+
 /// What becomes of tables that come while the project runs; `creates` says whether their topics are created.
-fn new_topics(options: &KafkaOptions, creates: bool) -> NewTableTopics {
+fn new_topics(naming: TopicNaming, options: &KafkaOptions, creates: bool) -> NewTableTopics {
     let (for_topics, for_plans) = (options.clone(), options.clone());
     let plan_of: TopicPlanner = Arc::new(move |topic: &str| topic_plan(topic, &for_plans));
     NewTableTopics {
         topic_of: Arc::new(move |source: &TableName, table: &TableName| {
-            let found = published(&for_topics, [(source.clone(), table.clone())])?;
+            let found = published_under(naming, &for_topics, [(source.clone(), table.clone())])?;
             found
                 .into_iter()
                 .next()
@@ -65,9 +83,10 @@ pub fn publication(
         settings: message_settings(options, origin),
         rule: partition_rule(options),
         split_key_change: options.split_key_change,
-        tables: published_tables(options, mappings)?,
+        tables: project_topics(spec, options, mappings)?,
         oversized: oversized(options),
-        follows: follows.then(|| new_topics(options, creates_topics(spec, options))),
+        replaces_invalid_values: options.replace_invalid_values,
+        follows: follows.then(|| new_topics(TopicNaming::of(spec), options, creates_topics(spec, options))),
         heartbeat: (heartbeat != 0).then(|| Duration::from_secs(heartbeat)),
         registry: None,
         import_lanes: MOST_PUBLISHING_WORKERS,

@@ -1,13 +1,13 @@
 //! The `rocketmq` section of a spec: defaults, validation and topics.
 
-use oms_core::{Failure, TableName, codes};
+use oms_core::{Failure, TableName};
 use oms_proto::v1::{
     KafkaOptions, MessageFormat, MessagePartition, OversizedMessages, ProjectSpec, RocketmqOptions,
     Tombstones,
 };
 use oms_publish::PublishedTable;
 
-use super::kafka;
+use super::{kafka, topic_name::TopicNaming};
 use crate::options::or;
 
 /// Queues on each broker of topics that are created, where the spec says nothing.
@@ -15,7 +15,7 @@ const USUAL_QUEUES: u32 = 4;
 /// This one catches a slip.
 const MOST_QUEUES: u32 = 1_000;
 /// Characters of a topic's name, and of a group's, which RocketMQ bounds.
-const LONGEST_TOPIC: usize = 127;
+pub(super) const LONGEST_TOPIC: usize = 127;
 const LONGEST_GROUP: usize = 120;
 /// Milliseconds that a broker may be given to answer.
 const TIMEOUTS: std::ops::RangeInclusive<u32> = 100..=60_000;
@@ -40,6 +40,7 @@ pub fn in_common(options: &RocketmqOptions) -> KafkaOptions {
         split_bytes: options.split_bytes,
         dialect: options.dialect,
         heartbeat_seconds: options.heartbeat_seconds,
+        replace_invalid_values: options.replace_invalid_values,
         shareplex_sequence: options.shareplex_sequence,
         shareplex_zone: options.shareplex_zone.clone(),
         // Topics are not compacted, and take no message without content.
@@ -72,7 +73,7 @@ fn is_plain(text: &str) -> bool {
         .all(|c| c.is_ascii_alphanumeric() || matches!(c, '_' | '-'))
 }
 
-fn name_problem(topic: &str) -> Option<&'static str> {
+pub(super) fn name_problem(topic: &str) -> Option<&'static str> {
     if topic.len() > LONGEST_TOPIC {
         Some("a topic's name has 1 to 127 characters")
     } else if !is_plain(topic) {
@@ -99,28 +100,12 @@ fn reworded(problem: &str) -> String {
 /// The topic and key of each table, given as source and published names.
 ///
 /// # Errors
-/// `OMS-API-0001` with all names that no topic can have.
+/// `OMS-API-0001` with all rules and patterns that give no topic.
 pub fn published_to_rocketmq(
     options: &RocketmqOptions,
     tables: impl IntoIterator<Item = (TableName, TableName)>,
 ) -> Result<Vec<PublishedTable>, Failure> {
-    let all = kafka::published(&in_common(options), tables)?;
-    let problems: Vec<_> = all
-        .iter()
-        .filter_map(|t| {
-            Some(format!(
-                "{}: topic {:?}: {}",
-                t.source,
-                t.topic,
-                name_problem(&t.topic)?
-            ))
-        })
-        .collect();
-    if problems.is_empty() {
-        Ok(all)
-    } else {
-        Err(Failure::new(codes::api::INVALID_ARGUMENT, problems.join("; ")))
-    }
+    kafka::published_under(TopicNaming::Rocketmq, &in_common(options), tables)
 }
 
 /// Checks what can be said of a project to RocketMQ without its tables.
@@ -129,6 +114,12 @@ pub(crate) fn check_rocketmq(spec: &ProjectSpec, options: &RocketmqOptions, prob
     kafka::check_kafka(spec, &in_common(options), &mut common);
     problems.extend(common.iter().map(|p| reworded(p)));
     let mut problem = |text: String| problems.push(text);
+    if spec.steps.is_some_and(|s| s.verification) {
+        problem("steps.verification: RocketMQ's topics are not verified; leave the step out".to_owned());
+    }
+    if spec.verify.is_some() {
+        problem("verify: has no effect on a project to RocketMQ".to_owned());
+    }
     if options.oversized() == OversizedMessages::ClaimCheck {
         problem("rocketmq.oversized: `fail` or `split`".to_owned());
     }
@@ -137,6 +128,9 @@ pub(crate) fn check_rocketmq(spec: &ProjectSpec, options: &RocketmqOptions, prob
     }
     if options.format() == MessageFormat::Maxwell {
         problem("rocketmq.format: `maxwell` is for Kafka only".to_owned());
+    }
+    if options.dialect() == oms_proto::v1::MessageDialect::Debezium3 {
+        problem("rocketmq.dialect: `debezium_3` is for Kafka only".to_owned());
     }
     if options.partition() == MessagePartition::One {
         problem("rocketmq.partition: hash or table".to_owned());
@@ -247,8 +241,13 @@ mod tests {
                 topic: topic.into(),
                 ..Default::default()
             };
-            let refused = published_to_rocketmq(&options, tables(database)).unwrap_err();
-            assert!(refused.detail().contains(database), "{refused}");
+            let found = published_to_rocketmq(&options, tables(database)).unwrap();
+            assert_eq!(name_problem(&found[0].topic), None, "{database}");
         }
+        let dotted = RocketmqOptions {
+            topic: "cdc.${table}".into(),
+            ..Default::default()
+        };
+        assert!(published_to_rocketmq(&dotted, tables("shop")).is_err());
     }
 }

@@ -63,7 +63,8 @@ pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
         unlogged_keys: source.omits_unchanged,
         shares_rows: spec.conflicts.is_some(),
         reselect: match (source.omits_unchanged, spec.publishes()) {
-            (false, _) => oms_apply::ReselectScope::Never,
+            (false, false) => oms_apply::ReselectScope::Never,
+            (false, true) => oms_apply::ReselectScope::Generated,
             (true, false) => oms_apply::ReselectScope::Tables,
             (true, true) => oms_apply::ReselectScope::Messages,
         },

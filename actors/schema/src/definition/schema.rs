@@ -1,8 +1,13 @@
 //! Derives from a table definition the `TableSchema` that is used to read and write rows.
 
-use oms_core::{Cascade, CascadeAction, Column, Failure, Key, KeyPart, TableName, TableSchema, codes};
+use oms_core::{
+    Cascade, CascadeAction, Column, ColumnDeclaration, ColumnDefault, Failure, Key, KeyPart, TableName,
+    TableSchema, codes,
+};
 
-use super::{ColumnDefinition, IndexKind, IndexPartKey, ReferenceAction, TableDefinition};
+use super::{
+    ColumnDefinition, DataType, DefaultValue, IndexKind, IndexPartKey, ReferenceAction, TableDefinition,
+};
 
 impl TableDefinition {
     /// Character set and collation that character columns of this table have when they say nothing.
@@ -52,6 +57,7 @@ impl TableDefinition {
                 nullable: column.nullable,
                 generated: column.generated.as_ref().map(|g| g.kept),
                 invisible: column.invisible,
+                declared: declaration(column),
             });
         }
         let position = |wanted: &str| {
@@ -111,6 +117,28 @@ impl TableDefinition {
         });
         keys.filter(|key| key.on_delete.or(key.on_update).is_some())
             .collect()
+    }
+}
+
+fn declaration(column: &ColumnDefinition) -> ColumnDeclaration {
+    ColumnDeclaration {
+        default: match &column.default {
+            Some(DefaultValue::Text(text) | DefaultValue::Number(text)) => {
+                Some(ColumnDefault::Literal(text.clone()))
+            }
+            Some(DefaultValue::Bits(literal)) => ColumnDefault::from_bit_literal(literal),
+            Some(DefaultValue::Now(_)) => Some(ColumnDefault::Now),
+            Some(DefaultValue::Null | DefaultValue::Expression(_)) | None => None,
+        },
+        scaled_float: matches!(
+            column.ty,
+            DataType::Real {
+                double: false,
+                digits: Some(_),
+                ..
+            }
+        ),
+        postgres: None,
     }
 }
 

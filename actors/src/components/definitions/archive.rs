@@ -51,7 +51,7 @@ pub(super) struct SchemaSnapshot {
     pub(super) tracker: SchemaTracker,
     /// Statements up to here are in what was read first, but for those about tables in `born`.
     pub(super) read_at: Position,
-    /// Tables that came between the beginning of the log and `read_at`.
+    /// Tables that came between the beginning of the log and `read_at`, or whose statements of that time were undone.
     pub(super) born: BTreeSet<TableName>,
     /// Tables that were there when definitions were read first and are not selected.
     pub(super) excluded: BTreeSet<TableName>,

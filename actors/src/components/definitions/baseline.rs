@@ -75,7 +75,8 @@ impl CatalogTables {
     }
 
     pub(crate) fn has_schemas_of(&self, other: &Self) -> bool {
-        self.schemas == other.schemas
+        let mut pairs = self.schemas.values().zip(other.schemas.values());
+        self.schemas == other.schemas && pairs.all(|(a, b)| a.has_defaults_of(b))
     }
 
     /// Whether one of the tables lacks a column that it has in `earlier`.
@@ -182,7 +183,9 @@ pub(super) async fn for_each_ddl(
                     position
                 }
                 LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => position,
-                LogEvent::Begin { .. } | LogEvent::Row(_) | LogEvent::Abort => continue,
+                LogEvent::Begin { .. } | LogEvent::Coordinates(_) | LogEvent::Row(_) | LogEvent::Abort => {
+                    continue;
+                }
             };
             if !is_before(&reached, true, to)? {
                 return Ok(());

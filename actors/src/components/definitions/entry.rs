@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use oms_core::{LoggedDdl, Position, TableName, Watermark};
+use oms_core::{EventCoordinates, LoggedDdl, Position, TableName, Watermark};
 use oms_schema::{DdlPostcondition, DdlSession, DdlStep, Flavor, StatementContext};
 use serde::{Deserialize, Serialize};
 
@@ -169,6 +169,9 @@ pub struct DdlEntry {
     /// The definitions that were read first include it, so it was only sent to a queue.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_early: bool,
+    /// Its log event, where messages name it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) coordinates: Option<Box<EventCoordinates>>,
 }
 
 /// The part of an entry that only `incremental.ddl: stop` has.
@@ -214,6 +217,7 @@ impl DdlEntry {
             checkpoint: Some(checkpoint.clone()),
             manual: None,
             is_early: false,
+            coordinates: ddl.context.coordinates.clone(),
         }
     }
 

@@ -4,6 +4,7 @@ mod detached;
 mod fallback;
 mod in_group;
 mod reading;
+mod rewind;
 mod steps;
 
 use std::{
@@ -51,6 +52,8 @@ pub(crate) struct DdlReplicatorDeps {
     pub(crate) merged: Option<MergedSource>,
     pub(crate) selection: FollowedSelection,
     pub(crate) decisions: Vec<DdlDecision>,
+    /// The project sends changes to a queue, and no rows.
+    pub(crate) sends_only_changes: bool,
     /// `None` if single tables cannot be copied.
     pub(crate) table_states: Option<Arc<TableStates>>,
     /// `None` unless the project is a link of a replication group.
@@ -442,7 +445,7 @@ impl DdlReplicator {
             (entry.done, entry.begun) = (0, false);
             entry.outcome = "as the user wrote it".to_owned();
         } else if let Some(verdict) = judged {
-            if let Some(origin) = self.origin(&entry, &verdict)? {
+            if let Some(origin) = Box::pin(self.origin(&entry, &verdict)).await? {
                 return Box::pin(self.track(entry, verdict, origin)).await;
             }
             match verdict.verdict {
@@ -458,6 +461,10 @@ impl DdlReplicator {
                     return Box::pin(self.refuse(entry, &code, reason)).await;
                 }
                 DdlAction::Execute { steps, notes } => {
+                    if let Some(reason) = self.journal_obstacle(&entry, &verdict.concerned)? {
+                        let code = codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str();
+                        return Err(Box::pin(self.wait(entry, code, reason)).await);
+                    }
                     if let Some(note) = notes.iter().find(|note| note.contains(OTHER_FILL_TIME))
                         && let Some(states) = &self.parts.table_states
                         && Box::pin(states.rebuild_obstacle(&verdict.concerned))
@@ -509,7 +516,7 @@ impl DdlReplicator {
                 all.push((from.clone(), Vec::new()));
                 continue;
             };
-            if unusable_key(&shape).is_some() {
+            if unusable_key(&shape).is_some() || self.lacks_journal_key(&shape)? {
                 all.push((from.clone(), Vec::new()));
                 continue;
             }
@@ -651,7 +658,15 @@ impl DdlHandler for DdlReplicator {
             .last
             .as_ref()
             .is_some_and(|last| last.state == EntryState::Passed);
-        let same = self.shapes_now()? == *self.shapes.lock();
+        let same = {
+            let (now, before) = (self.shapes_now()?, self.shapes.lock());
+            // The schemas of messages state defaults.
+            let same_defaults = now
+                .iter()
+                .zip(before.iter())
+                .all(|(a, b)| a.2.has_defaults_of(&b.2));
+            now == *before && (same_defaults || !self.judge.announces)
+        };
         Ok(if same && (passed || truncates || !touches) {
             AfterDdl::Continue
         } else {

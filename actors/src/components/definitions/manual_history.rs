@@ -1,6 +1,7 @@
 //! The schema history of a project whose DDL the user applies by hand.
 
 mod statements;
+mod truncates;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,6 +42,9 @@ pub(crate) struct HistorySettings {
     pub(crate) imported: Option<(BTreeSet<TableName>, Position)>,
     /// Whether every node keeps the history up to date. Until then each run begins one in memory.
     pub(crate) is_stored: Live<bool>,
+    /// The tables whose TRUNCATE is sent to a queue instead of stopping the project, each with the position of the consistent
+    /// snapshot that it was copied in, if any.
+    pub(crate) sent_truncates: BTreeMap<TableName, Option<Position>>,
 }
 
 /// The dependencies of a [`ManualHistory`].

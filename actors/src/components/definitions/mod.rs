@@ -17,6 +17,7 @@ mod shards;
 mod table_list;
 #[cfg(test)]
 mod tests;
+mod unlogged_rows;
 mod verdict;
 
 pub use archive::SchemaHistoryReader;
@@ -24,10 +25,11 @@ pub(crate) use archive::{compressed_parts, forget_definitions, joined, pairs};
 pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables};
 pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
 pub(crate) use follower::{DdlReplicator, DdlReplicatorDeps};
-pub(crate) use group::{GroupLink, GroupSites};
+pub(crate) use group::{GroupLink, GroupSites, LinkHistory};
 pub(crate) use history_source::HistorySource;
 pub(crate) use manual_history::{HistorySettings, ManualHistory, ManualHistoryDeps};
 pub(crate) use parsed_ddl::ParsedDdl;
 pub use selection::{FollowedSelection, NewDatabases, NewTables};
 pub(crate) use table_list::TableList;
+pub(crate) use unlogged_rows::UnloggedRows;
 pub(crate) use verdict::shortened;

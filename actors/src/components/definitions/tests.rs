@@ -148,6 +148,7 @@ impl World {
                 choices: TableTransforms::default(),
             },
             decisions: self.decisions.lock().clone(),
+            sends_only_changes: false,
             table_states: None,
             group: self.group.lock().clone(),
             clock: Arc::new(SystemClock),

@@ -131,6 +131,8 @@ pub struct DdlReplicationSettings {
     pub selection: FollowedSelection,
     /// What the user decided about statements.
     pub decisions: Vec<DdlDecision>,
+    /// The project sends changes to a queue, and no rows.
+    pub sends_only_changes: bool,
     /// `None` unless the project is a link of a replication group.
     pub(crate) group: Option<Arc<GroupLink>>,
 }
@@ -640,6 +642,10 @@ impl IncrSync {
             None => return Ok(None),
         }
         let feed = self.feed(context, tables, marks.clone(), link.clone());
+        let feed: Box<dyn oms_apply::EventSource> = match &self.table_states {
+            Some(states) => states.watching_cascades(feed),
+            None => Box::new(feed),
+        };
         let progress = synchronizer.progress();
         let first = round.checkpoint.watermark.position.clone();
         let pause = match self.settings.source_awaits_apply {
@@ -666,7 +672,7 @@ impl IncrSync {
             None => round.claim,
         };
         tokio::select! {
-            end = synchronizer.run(&*claim, &feed, round.checkpoint, &context.cancel) => end.map(Some),
+            end = synchronizer.run(&*claim, &*feed, round.checkpoint, &context.cancel) => end.map(Some),
             failed = follow => failed.map(|()| None),
             failed = note => failed.map(|()| None),
             failed = attend => failed.map(|()| None),

@@ -67,6 +67,20 @@ impl IncrSync {
         }
     }
 
+    /// To a queue: the same handler, which reports the topics that a statement leaves stale.
+    fn watching_topics(&self, ddl: Arc<dyn DdlHandler>, definitions: &SchemaOrigin) -> Arc<dyn DdlHandler> {
+        let Some(states) = self.table_states.as_ref().filter(|_| self.settings.publishes) else {
+            return ddl;
+        };
+        match definitions {
+            SchemaOrigin::Replicated(follower, _) => {
+                states.watching_statements(ddl, Some(follower.facts()), true)
+            }
+            SchemaOrigin::Manual(history) => states.watching_statements(ddl, history.facts(), false),
+            SchemaOrigin::Catalog => states.watching_statements(ddl, None, false),
+        }
+    }
+
     /// Begins or ends a batch of copies at the checkpoint of a new claim. Says whether the tables must be read again.
     async fn advance_copies(
         &self,
@@ -296,7 +310,7 @@ impl IncrSync {
             if let Some(tables) = unsaved {
                 tables.save(&*round.claim.record_writer()?).await?;
             }
-            let ddl = self.ddl_handler(&round, &definitions, manual);
+            let ddl = self.watching_topics(self.ddl_handler(&round, &definitions, manual), &definitions);
             if let SchemaOrigin::Replicated(_, list) = &definitions {
                 list.report().await?;
             }

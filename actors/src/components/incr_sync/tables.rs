@@ -167,6 +167,7 @@ impl IncrSync {
             merged: follow.merged.clone(),
             selection: follow.selection.clone(),
             decisions: follow.decisions.clone(),
+            sends_only_changes: follow.sends_only_changes,
             table_states: self.table_states.clone(),
             group: follow.group.clone(),
             clock: context.clock.clone(),

@@ -1,7 +1,11 @@
 //! Prechecks foreign keys with CASCADE and SET NULL actions, and determines which the project can reproduce.
 
+use std::collections::BTreeSet;
+
 use oms_apply::CascadeScope;
-use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, codes, listed};
+use oms_core::{
+    Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed,
+};
 use oms_plan::{table_name, transforms};
 use oms_proto::{
     Feature,
@@ -10,9 +14,11 @@ use oms_proto::{
 };
 use oms_transform::MergedTables;
 
-const KEY: &str = "DB_NO_FOREIGN_KEY";
+pub(super) const KEY: &str = "DB_NO_FOREIGN_KEY";
 const REPRODUCED: &str =
     "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
+const REPORTED: &str =
+    "rows that these foreign keys change have no messages, because the source does not log them";
 
 /// Which keys the project can reproduce.
 pub(crate) fn scope(spec: &ProjectSpec, selection: &[SelectedObject]) -> CascadeScope {
@@ -50,7 +56,11 @@ pub(super) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[Ta
         }
         let tables = source.load_tables(tables).await?;
         let keys: usize = tables.iter().map(|table| table.cascades.len()).sum();
-        Ok::<_, Failure>(Some((keys, scope.refused(tables.iter()))))
+        let refused = match scope.obstacle {
+            Some(_) => unsent(scope, &tables),
+            None => scope.refused(tables.iter()),
+        };
+        Ok::<_, Failure>(Some((keys, refused)))
     };
     let mut item = PrecheckItem {
         key: KEY,
@@ -66,6 +76,12 @@ pub(super) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[Ta
         Ok(Some((0, _))) => "no foreign key changes rows by itself".to_owned(),
         Ok(Some((keys, refused))) if refused.is_empty() => {
             format!("{REPRODUCED}: {keys}")
+        }
+        Ok(Some((_, unsent))) if scope.obstacle.is_some() => {
+            item.status = PrecheckStatus::Warning;
+            "When a key acts, the alert `oms_topic_stale` names the child table and the command that corrects its topic."
+                .clone_into(&mut item.action);
+            format!("{REPORTED}: {}", listed(&unsent))
         }
         Ok(Some((_, refused))) => {
             let code = codes::dst::CASCADE_NOT_REPRODUCIBLE;
@@ -85,10 +101,33 @@ pub(super) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[Ta
     item
 }
 
+/// The keys of a project to a queue. Those whose actions it cannot even notice come first.
+fn unsent(scope: &CascadeScope, tables: &[TableSchema]) -> Vec<String> {
+    let selected: BTreeSet<&TableName> = tables.iter().map(|table| &table.name).collect();
+    let (mut unnoticed, mut reported) = (Vec::new(), Vec::new());
+    for table in tables {
+        for key in &table.cascades {
+            let (name, parent) = (format!("`{}` of {}", key.name, table.name), &key.parent);
+            let choice = scope.choices.get(parent);
+            if selected.contains(parent) && choice.is_none_or(|c| c.filter.is_none() && c.changes.is_all()) {
+                reported.push(name);
+            } else {
+                unnoticed.push(format!(
+                    "{name} (no alert unless all changes of {parent} are selected)"
+                ));
+            }
+        }
+    }
+    [unnoticed, reported].concat()
+}
+
 /// Fails the item while the project's components may run on a node that would leave the actions out.
 pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &CascadeScope) {
-    let needed = Feature::ForeignKeyActions.level();
-    let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(REPRODUCED);
+    let (needed, words, verb) = match scope.obstacle {
+        Some(_) => (Feature::TableStates.level(), REPORTED, "reported"),
+        None => (Feature::ForeignKeyActions.level(), REPRODUCED, "reproduced"),
+    };
+    let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(words);
     if let Some(item) = items
         .iter_mut()
         .find(relies)
@@ -102,7 +141,7 @@ pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &
             skippable: true,
             code: Some(code),
             message: format!(
-                "the actions of foreign keys are reproduced from feature level {needed} on, and the cluster has {level}"
+                "the actions of foreign keys are {verb} from feature level {needed} on, and the cluster has {level}"
             ),
             action: code.action().to_owned(),
         };

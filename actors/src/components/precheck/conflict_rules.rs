@@ -142,6 +142,7 @@ mod tests {
             nullable: false,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         };
         let int = || ColumnType::Integer {
             bytes: 4,

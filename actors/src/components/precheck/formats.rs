@@ -60,6 +60,15 @@ pub(super) async fn item(
             ..PrecheckItem::passed(key, PrecheckSide::Destination, message)
         };
     }
+    if refused.is_empty()
+        && let Some(message) = oms_plan::indistinct_tables(options, &tables)
+    {
+        return PrecheckItem {
+            status: PrecheckStatus::Warning,
+            action: "Give each of them its own topic in `kafka.topics`.".to_owned(),
+            ..PrecheckItem::passed(key, PrecheckSide::Destination, message)
+        };
+    }
     if refused.is_empty() {
         return PrecheckItem::passed(
             key,

@@ -71,10 +71,16 @@ pub async fn group_prechecks(
         let (end, name) = (&site.data_source, &site.data_source.record.name);
         let now_us = now_us.saturating_add(i64::try_from(began.elapsed().as_micros()).unwrap_or_default());
         let present = if site.has_tables { &selection[..] } else { &[][..] };
-        let mut own = end
-            .as_source()?
-            .precheck(&plan(&spec, present, end, now_us))
-            .await;
+        let mut site_plan = plan(&spec, present, end, now_us);
+        if end.capabilities().net_changes {
+            site_plan.steps.follows_ddl = true;
+            changes.push(format!(
+                "site {name} is polled: its last updates and deletes before a table is renamed or rebuilt by ALTER can be undone, \
+                 and are then listed as conflicts; a statement that leaves a table without a usable key stops with {}",
+                codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str()
+            ));
+        }
+        let mut own = end.as_source()?.precheck(&site_plan).await;
         if are_connected(&own) {
             generated.push((name.clone(), site_of(end)?.auto_increment(&tables).await?));
             if site.has_tables {

@@ -22,7 +22,9 @@ use oms_proto::{
 };
 use oms_transform::CompiledTransform;
 
-use super::{cascades, conflict_rules, existing_rows, formats, merged_tables, retry::PrecheckRetries};
+use super::{
+    cascades, conflict_rules, existing_rows, formats, merged_tables, retry::PrecheckRetries, topic_rows,
+};
 
 /// Runs all prechecks that change nothing of the user's, and gives their items as the API shows them.
 ///
@@ -74,7 +76,24 @@ async fn check_once(
                     .incremental
                     .is_some_and(|i| i.lost_changes() == LostChanges::Reconcile);
             items.push(formats::item(&options, rebuilds, &*reader, &plan.seen, &tables).await);
-            items.extend(destination.as_queue()?.precheck(spec, tables).await);
+            // No action is reproduced at a queue, so no table needs a snapshot at a known position.
+            items.retain(|item| item.key != cascades::KEY);
+            let queue = destination.as_queue()?;
+            items.extend(queue.precheck(spec, tables.clone()).await);
+            if items
+                .iter()
+                .all(|item| item.key != "MQ_CONNECT" || item.status == PrecheckStatus::Passed)
+            {
+                items.extend(
+                    Box::pin(topic_rows::items(
+                        (spec, &options),
+                        (&*reader, queue),
+                        &plan,
+                        &tables,
+                    ))
+                    .await,
+                );
+            }
             items
         }
         None => {

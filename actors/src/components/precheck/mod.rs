@@ -11,6 +11,7 @@ mod items;
 mod merged_tables;
 mod retry;
 mod shared_topics;
+mod topic_rows;
 mod values;
 
 use async_trait::async_trait;

@@ -82,7 +82,7 @@ impl WriteScan {
                 }
             }
             LogEvent::Ddl(ddl) => writes.push(LoggedWrite::Ddl(ddl)),
-            LogEvent::Heartbeat { .. } => {}
+            LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) => {}
         }
     }
 }

@@ -152,6 +152,11 @@ impl TableStates {
         if self.detach_tied(&ties).await? || self.park_unequal_shards(&present).await? {
             return Ok(());
         }
+        let has_keys = self.settings.publishes() && present.iter().any(|table| !table.cascades.is_empty());
+        if has_keys && !source.logs_cascades().await? {
+            self.update(|record| super::cascade_watch::replace_keys(&mut record.unlogged_keys, &present))
+                .await?;
+        }
         let has_key: BTreeMap<TableName, bool> = present
             .into_iter()
             .map(|t| (t.name.clone(), t.row_key().is_some()))
@@ -200,11 +205,18 @@ impl TableStates {
         }
         self.report_gone(unborn.clone()).await?;
         let publishes = self.settings.publishes();
+        let repairs_after_rebuild = !self.settings.removals.rebuilds && self.can_repair_topics()?;
         self.update(|record| {
             record
                 .tables
                 .retain(|name, _| !unborn.contains(name) && !given_back.contains(name));
             record.kept.extend(kept);
+            let new = record
+                .tables
+                .iter()
+                .filter(|(_, table)| publishes && table.is_new);
+            record.first_copies = new.map(|(name, _)| name.clone()).collect();
+            record.repaired_next.clear();
             let is_member = |name: &TableName| has_key.contains_key(name) || dropped.contains(name);
             for (name, table) in record.tables.iter_mut().filter(|(name, _)| is_member(name)) {
                 let has_key = has_key.get(name) == Some(&true);
@@ -220,6 +232,15 @@ impl TableStates {
                     table.mode = table.mode.max(CopyMode::Recopy);
                 } else if table.mode == CopyMode::Recopy && record.kept.contains(name) {
                     table.mode = CopyMode::Repair;
+                }
+                let has_all_changes = self
+                    .settings
+                    .cascades
+                    .choices
+                    .get(name)
+                    .is_none_or(|c| c.changes.is_all());
+                if repairs_after_rebuild && has_key && has_all_changes && table.mode == CopyMode::Rebuild {
+                    record.repaired_next.insert(name.clone());
                 }
                 (table.phase, table.is_streamed, table.must_be_empty) = (TablePhase::Copying, false, false);
                 // Consumers get rows of it now, so they must be told if it is dropped.

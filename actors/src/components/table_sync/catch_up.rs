@@ -10,7 +10,7 @@ use oms_core::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
-use super::{TableStates, worker::WorkerProgress};
+use super::{TableStates, stale_topics::TRUNCATED, worker::WorkerProgress};
 use crate::{
     Context,
     components::{
@@ -39,6 +39,7 @@ pub(super) struct CatchUp {
 /// Passes DDL, which the main stream has judged. It does not see a TRUNCATE that is logged as a change of rows: that is sent to a
 /// queue, and otherwise lets the copy begin again.
 struct TruncateOnly {
+    states: Arc<TableStates>,
     queue: Option<Arc<dyn Claim>>,
     pairs: Arc<Vec<TablePair>>,
     snapshots: Vec<(TableName, Position)>,
@@ -64,6 +65,11 @@ impl DdlHandler for TruncateOnly {
                 .any(|(table, at)| table == name && ddl.position <= *at);
             if truncated.contains(name) && !is_in_snapshot {
                 announce_truncation(&**claim, ddl, (number, pair)).await?;
+                if !self.states.settings.removals.truncates {
+                    self.states
+                        .report_stale([(name.clone(), TRUNCATED.to_owned())].into())
+                        .await?;
+                }
             }
         }
         Ok(AfterDdl::Continue)
@@ -149,24 +155,26 @@ impl CatchUp {
             always_safe: settings.always_safe.among(&tables),
             stop_at: Some(target.clone()),
         };
-        let log = LogEventSource {
+        let log = || LogEventSource {
             log_registry: settings.log_registry.clone(),
             project: settings.log_project.clone(),
             reader: settings.project.clone(),
             source: self.source.clone(),
-            tables,
+            tables: tables.clone(),
             marks: Arc::default(),
             link: Arc::default(),
             log: self.context.log.clone(),
         };
         let (held, checkpoint) = claim().await?;
         let ddl = Arc::new(TruncateOnly {
+            states: self.states.clone(),
             queue: settings.publishes().then(|| held.clone()),
             pairs: self.pairs.clone(),
             snapshots: self.snapshots.clone(),
         });
         let engine = Synchronizer::new(plan.clone(), config.clone()).following(ddl.clone());
-        let failure = match Box::pin(engine.run(&*held, &log, checkpoint, &self.context.cancel)).await {
+        let watched = self.states.watching_cascades(log());
+        let failure = match Box::pin(engine.run(&*held, &*watched, checkpoint, &self.context.cancel)).await {
             Ok(SyncEnd::Reached(reached)) => return Ok(reached.position),
             Ok(_) => return Err(Failure::new(codes::dst::TRANSIENT, "catching up was interrupted")),
             Err(failure) if is_about_a_row(&failure) && !settings.publishes() => failure,
@@ -180,7 +188,7 @@ impl CatchUp {
             claim,
             last_number: checkpoint.watermark.applied.saturating_add(config.window as u64),
             checkpoint,
-            log: &log,
+            log: &log(),
             key_format: None,
         };
         Err(Box::pin(search.run(&self.context)).await?.unwrap_or(failure))

@@ -74,6 +74,10 @@ impl TableCoordinator {
         if self.states.begin_replay(pairs, &ties).await? {
             return Ok(true);
         }
+        if self.states.settings.publishes() {
+            self.states.record_keys(pairs, has_ties).await?;
+            return Box::pin(self.states.detach_children()).await;
+        }
         Ok(!self.states.record().tables.is_empty() && self.states.detach_tied(&ties).await?)
     }
 

@@ -4,6 +4,7 @@
 mod addition;
 mod bad_values;
 mod batch;
+mod cascade_watch;
 mod catalog;
 mod catch_up;
 mod coordinator;
@@ -18,8 +19,10 @@ mod requests;
 mod selection;
 mod settings;
 mod shards;
+mod stale_topics;
 mod states;
 mod tied_repair;
+mod topic_repair;
 mod worker;
 
 pub use bad_values::SkippedChange;

@@ -170,6 +170,15 @@ pub(super) struct TableStateRecord {
     /// For a source that logs no DDL: the columns that only some of the merged tables have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) backfills: Vec<super::shards::Backfill>,
+    /// To a queue: the foreign keys whose actions the source does not log.
+    #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) unlogged_keys: super::cascade_watch::UnloggedKeys,
+    /// To a queue: the tables of the batch of which no row was sent before.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) first_copies: BTreeSet<TableName>,
+    /// To a queue: the tables of the batch that are rebuilt without a TRUNCATE message, and whose topics are repaired after it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) repaired_next: BTreeSet<TableName>,
 }
 
 impl TableStateRecord {
@@ -283,6 +292,13 @@ impl TableStateRecord {
 
     /// Ends the batch: its tables stream, or wait for their next copy.
     pub(super) fn end_batch(&mut self) {
+        for name in std::mem::take(&mut self.repaired_next) {
+            let table = self.tables.get_mut(&name);
+            if let Some(table) = table.filter(|t| t.phase == TablePhase::Copying && t.next_copy.is_none()) {
+                (table.next_copy, table.requested_at) = (Some(CopyMode::Repair), None);
+                "its topic may have rows from before its rebuild".clone_into(&mut table.reason);
+            }
+        }
         self.tables
             .retain(|_, table| table.phase != TablePhase::Copying || table.next_copy.is_some());
         for table in self.tables.values_mut() {
@@ -424,6 +440,19 @@ mod tests {
         record.detach(&name("a"), resent(CopyMode::Recopy));
         record.resend(&name("a"), resent(CopyMode::Recopy));
         assert_eq!(state(&record), Some((false, CopyMode::Recopy)));
+    }
+
+    #[test]
+    fn a_repair_follows_a_rebuild_without_a_truncate_message() {
+        let mut record = TableStateRecord {
+            tables: ["a", "b"].map(|t| in_phase(t, TablePhase::Copying)).into(),
+            repaired_next: [name("a")].into(),
+            ..Default::default()
+        };
+        record.end_batch();
+        let states: Vec<_> = record.tables.values().map(|t| (t.is_streamed, t.mode)).collect();
+        assert_eq!(states, [(true, CopyMode::Repair)]);
+        assert!(waiting(&record) == ["a"] && record.repaired_next.is_empty());
     }
 
     #[test]

@@ -112,13 +112,16 @@ impl TableStates {
                 is_view: record.tables.get(&name).is_some_and(|table| table.is_view),
                 requested_at: (mode != CopyMode::Changes).then(|| now.clone()),
                 // The rows that a failed attempt has left are the project's own.
-                must_be_empty: is_added && record.tables.get(&name).is_none_or(|table| table.must_be_empty),
+                must_be_empty: is_added
+                    && !self.was_published(&name)
+                    && record.tables.get(&name).is_none_or(|table| table.must_be_empty),
                 ..DetachedTable::waiting(selection.destination(&name)?, mode, reason.to_owned(), now_ms)
             };
             Some((name, table))
         };
         let is_resent = |(name, table): &(TableName, DetachedTable)| {
-            self.settings.publishes() && table.mode == CopyMode::Recopy && !added.contains(name)
+            let keeps_changes = matches!(table.mode, CopyMode::Repair | CopyMode::Recopy);
+            self.settings.publishes() && keeps_changes && !added.contains(name)
         };
         let (resent, requested): (Vec<_>, Vec<_>) = wanted.into_iter().filter_map(table).partition(is_resent);
         let is_given_up = |(name, table): &&(TableName, DetachedTable)| {

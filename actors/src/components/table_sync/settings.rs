@@ -7,7 +7,7 @@ use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_core::{
     ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableName, codes,
 };
-use oms_plan::{NewTables, server_id};
+use oms_plan::{NewTables, RemovalMessages, server_id};
 use oms_proto::meta::ProjectRecord;
 
 use super::selection::TableSelection;
@@ -32,6 +32,8 @@ pub(crate) struct TableSyncSettings {
     pub(crate) sink: Arc<dyn Sink>,
     /// For claims of the [`copy_component`].
     pub(crate) copy_sink: Arc<dyn Sink>,
+    /// The same if the destination is a queue, for repairs, with the directory of their temporary files.
+    pub(crate) topics: Option<(oms_publish::TopicSink, std::path::PathBuf)>,
     /// `None` if the destination's tables cannot be replaced.
     pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
     pub(crate) import: ImportConfig,
@@ -55,6 +57,8 @@ pub(crate) struct TableSyncSettings {
     pub(crate) resendable: BTreeSet<TableName>,
     /// The name of the queue's format, if it has no message that makes consumers forget a table's rows.
     pub(crate) format_without_truncate: Option<&'static str>,
+    /// To a queue: the messages that its format has for an emptied table.
+    pub(crate) removals: RemovalMessages,
     /// `None` unless DDL is replicated.
     pub(crate) new_tables: Option<NewTables>,
 }

@@ -312,6 +312,7 @@ mod tests {
             nullable: false,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         };
         let (mut schemas, mut values) = (Vec::new(), BackfillValues::new());
         for (number, value) in shards.iter().enumerate() {

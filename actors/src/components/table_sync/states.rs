@@ -93,7 +93,9 @@ impl TableStates {
         let record = self.record();
         let tables = record.tables.iter();
         tables
-            .filter(|(_, table)| table.is_streamed && table.mode == CopyMode::Repair)
+            .filter(|(_, table)| {
+                table.is_streamed && table.mode == CopyMode::Repair && !self.settings.publishes()
+            })
             .map(|(name, _)| name.clone())
             .collect()
     }
@@ -190,11 +192,12 @@ impl TableStates {
             self.settings.metadata.propose(command).await?;
         }
         if !added.is_empty() {
-            let gone = Vec::new();
+            let (gone, stale) = (Vec::new(), self.reused_topics(&added)?);
             context
                 .reporter
                 .facts(ReportedFact::Tables { added, gone })
                 .await?;
+            self.report_stale(stale).await?;
         }
         *reported = Some(report);
         Ok(())

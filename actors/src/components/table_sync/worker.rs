@@ -130,6 +130,9 @@ impl TableWorker {
                 errors = errors.saturating_add(1);
                 continue;
             }
+            if Box::pin(self.give_up_repair(&failure)).await? {
+                continue;
+            }
             // The cause may be DDL that the main stream has yet to see. It then ends this worker.
             if let Ok(now) = (self.states.settings.source)(None)?.current_position().await {
                 drop(self.main.wait_for(|main| *main >= now).await);
@@ -168,7 +171,7 @@ impl TableWorker {
         Ok(Arc::new(MergedSource::new(source, merged).with_backfill(follows)))
     }
 
-    fn token(&self) -> Result<ClaimToken, Failure> {
+    pub(super) fn token(&self) -> Result<ClaimToken, Failure> {
         Ok(ClaimToken {
             component: copy_component(&self.states.settings.project)?,
             epoch: self.context.epoch,
@@ -214,6 +217,7 @@ impl TableWorker {
         let pairs = load_pairs(&*source, &*settings.sink, &self.targets(|_| true)).await?;
         let pairs = with_reproduced_keys(pairs, &*source, Some(&settings.cascades)).await?;
         self.await_main_stream(&*source).await?;
+        Box::pin(self.repair_topics(&*source, &pairs)).await?;
         let is_copied = |pair: &&TablePair| {
             let name = &pair.source.name;
             self.record.tables.get(name).is_some_and(is_imported) && !tied.children.contains(name)
@@ -277,6 +281,7 @@ impl TableWorker {
         let rebuilt = self.record.rebuilt();
         if settings.publishes() {
             self.announce(claim, &rebuilt).await?;
+            Box::pin(self.states.report_copied_topics(&self.record)).await?;
         } else if !rebuilt.is_empty() {
             let project = settings.with_project(Clone::clone)?;
             let mut session = self.states.ddl_session(claim, &rebuilt, true).await?;
@@ -287,7 +292,7 @@ impl TableWorker {
             session.close().await;
             created?.into_iter().for_each(|warning| log.warn(warning));
         }
-        for table in self.targets(|table| table.mode == CopyMode::Repair) {
+        for table in self.targets(|table| table.mode == CopyMode::Repair && !settings.publishes()) {
             if self.repaired.contains(&table.source) || tied.children.contains(&table.source) {
                 continue;
             }
@@ -351,7 +356,7 @@ impl TableWorker {
             };
             if let Some(format) = self.states.settings.format_without_truncate {
                 self.context.log.warn(format!(
-                    "{} is rebuilt without a TRUNCATE message, which {format} lacks: consumers keep rows that the source no longer has",
+                    "{} is rebuilt without a TRUNCATE message, which {format} lacks: consumers keep deleted rows until its topic is repaired",
                     names.source
                 ));
             }
@@ -363,6 +368,7 @@ impl TableWorker {
                 tables: vec![(names.source.clone(), names.destination.clone())],
                 position: self.batch.from.clone(),
                 source_time_us: self.states.settings.metadata.now_ms().saturating_mul(1_000),
+                coordinates: None,
             };
             claim
                 .announce(&announcement)

@@ -14,6 +14,7 @@ fn column(name: &str, ty: ColumnType) -> Column {
         nullable: true,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     }
 }
 

@@ -100,6 +100,14 @@ impl ScalarValue<'_> {
             (ScalarValue::DateTime(a), ScalarValue::DateTime(b)) => a.cmp(b),
             (ScalarValue::Time(a), ScalarValue::Time(b))
             | (ScalarValue::Instant(a), ScalarValue::Instant(b)) => a.cmp(b),
+            (
+                ScalarValue::Text(text),
+                ScalarValue::Date(_) | ScalarValue::DateTime(_) | ScalarValue::Decimal(_),
+            ) => out_of_range_order(text, other),
+            (
+                ScalarValue::Date(_) | ScalarValue::DateTime(_) | ScalarValue::Decimal(_),
+                ScalarValue::Text(text),
+            ) => out_of_range_order(text, self).reverse(),
             _ => return None,
         })
     }
@@ -110,6 +118,46 @@ impl ScalarValue<'_> {
             ScalarValue::Truth(truth) => *truth,
             ScalarValue::Integer(n) => *n != 0,
             _ => false,
+        }
+    }
+}
+
+/// Orders PostgreSQL's text of a value that its column's type lacks against one that it has, as the server does: NaN is
+/// above all numbers.
+fn out_of_range_order(text: &str, other: &ScalarValue<'_>) -> Ordering {
+    match (super::decimal::read(text), other) {
+        (Some(number), ScalarValue::Decimal(other)) => super::decimal::compare(number, other),
+        _ if text.starts_with('-') || text.ends_with(" BC") => Ordering::Less,
+        _ => Ordering::Greater,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cmp::Ordering::{Greater, Less};
+
+    use super::*;
+
+    #[test]
+    fn values_beyond_a_type_have_the_order_of_postgresql() {
+        let date = ScalarValue::Date(CivilDate {
+            year: 2024,
+            month: 3,
+            day: 5,
+        });
+        let number = ScalarValue::Decimal("1.5".into());
+        for (text, other, order) in [
+            ("infinity", &date, Greater),
+            ("12345-01-01", &date, Greater),
+            ("-infinity", &date, Less),
+            ("0044-03-15 BC", &date, Less),
+            ("NaN", &number, Greater),
+            ("-Infinity", &number, Less),
+            ("0.33333333333333333333333333333333333", &number, Less),
+        ] {
+            let value = ScalarValue::Text(text.into());
+            assert_eq!(value.order(other), Some(order), "{text}");
+            assert_eq!(other.order(&value), Some(order.reverse()), "{text}");
         }
     }
 }

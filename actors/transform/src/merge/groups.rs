@@ -185,6 +185,7 @@ mod tests {
             nullable: false,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         }
     }
 

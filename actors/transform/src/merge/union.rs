@@ -110,6 +110,7 @@ mod tests {
             nullable: false,
             generated: None,
             invisible: false,
+            declared: Default::default(),
         };
         let key = |(number, letter): (usize, char)| Key {
             name: letter.to_string(),

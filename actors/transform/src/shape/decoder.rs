@@ -131,6 +131,7 @@ mod tests {
                 nullable: false,
                 generated: None,
                 invisible: false,
+                declared: Default::default(),
             }],
             keys: Vec::new(),
             estimated_rows: 0,

@@ -93,6 +93,7 @@ impl CompiledTransform {
                     nullable: true,
                     generated: None,
                     invisible: false,
+                    declared: Default::default(),
                 }),
             }
         }

@@ -15,6 +15,6 @@ pub(crate) use cursor::{ChunkCursor, ChunkPlan, NextChunk};
 pub(crate) use digesting::ChecksumHeuristic;
 pub(crate) use fetch::{FetchedRow, LookupKey, RowFetcher};
 pub(crate) use multiset::{RowSum, compare_multisets};
-pub(crate) use pace::ReadThrottle;
+pub use pace::ReadThrottle;
 pub(crate) use readers::{ReaderPair, RowStream};
 pub(crate) use recheck::{CandidateRechecker, RecheckRounds};

@@ -12,7 +12,7 @@ use crate::{ReadRateLimit, VerifyProgress};
 
 /// Counts the rows and bytes read, and delays readers that exceed the rate limit.
 #[derive(Debug)]
-pub(crate) struct ReadThrottle {
+pub struct ReadThrottle {
     pacing: ReadRateLimit,
     /// When what was read so far is paid for.
     free_at: Mutex<Option<Instant>>,
@@ -20,7 +20,8 @@ pub(crate) struct ReadThrottle {
 }
 
 impl ReadThrottle {
-    pub(crate) fn new(pacing: ReadRateLimit, progress: std::sync::Arc<VerifyProgress>) -> Self {
+    /// A throttle that counts into `progress`.
+    pub fn new(pacing: ReadRateLimit, progress: std::sync::Arc<VerifyProgress>) -> Self {
         Self {
             pacing,
             free_at: Mutex::new(None),
@@ -38,7 +39,7 @@ impl ReadThrottle {
     }
 
     /// Counts a batch and waits until it fits the rate.
-    pub(crate) async fn took(&self, rows: u64, bytes: u64) {
+    pub async fn took(&self, rows: u64, bytes: u64) {
         self.counters().add_rows(rows, bytes);
         self.wait(rows, bytes).await;
     }

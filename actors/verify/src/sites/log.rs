@@ -30,8 +30,9 @@ const REFERENCE_BYTES: usize = 320;
 /// The site may have lost commits.
 const REWOUND: [ErrorCode; 2] = [codes::src::LOG_DIVERGED, codes::src::SERVER_CHANGED];
 /// The log does not name the rows that changed after the position.
-const UNREADABLE: [ErrorCode; 4] = [
+const UNREADABLE: [ErrorCode; 5] = [
     codes::src::LOG_PURGED,
+    codes::src::DDL_NOT_LOGGED,
     codes::src::REDEFINED,
     codes::src::LOG_FORMAT,
     codes::src::ROW_IMAGE,
@@ -195,7 +196,7 @@ impl Stream {
                             return Ok(targets);
                         }
                     }
-                    LogEvent::Heartbeat { .. } => {}
+                    LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) => {}
                 }
             }
             if progress == DecodeProgress::Done {

@@ -14,7 +14,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    VerifyPlan, failed,
+    VerifyPlan,
+    comparer::compare_tables,
+    failed,
     table_run::{TableRun, TableStepOutcome},
 };
 use crate::{
@@ -159,7 +161,7 @@ pub(super) async fn run(
     let ended: Vec<TableResult> = recorder.results().tables().await?;
     let pace = Arc::new(ReadThrottle::new(plan.options.pacing, progress.clone()));
     let (sender, receiver) = mpsc::channel(chosen.len().max(1));
-    let (mut slots, mut equal) = (Vec::new(), Vec::new());
+    let (mut slots, mut equal, mut delegated) = (Vec::new(), Vec::new(), Vec::new());
     for (number, table) in chosen.into_iter().enumerate() {
         let (source, destination) = table.names();
         let estimate = match &table {
@@ -180,6 +182,7 @@ pub(super) async fn run(
                 let names = (source, destination);
                 refuse(&recorder, number, &cell, names, VerifyError::Database(copy)).await?;
             }
+            Chosen::Pair(pair, _) if plan.comparer.is_some() => delegated.push((number, pair, cell)),
             Chosen::Pair(_, Some(keys)) if keys.is_empty() && !plan.misdefined.contains_key(&source) => {
                 let result = TableResult {
                     verdict: TableVerdict::Consistent,
@@ -204,6 +207,13 @@ pub(super) async fn run(
         }
     }
     recorder.end_equal_tables(&equal).await?;
+    if let Some(comparer) = &plan.comparer {
+        let compared = Box::pin(compare_tables(plan, &**comparer, &recorder, &pace, delegated));
+        cancel
+            .run_until_cancelled(compared)
+            .await
+            .ok_or(VerifyError::Cancelled)??;
+    }
     let open = slots.len();
     let queue = Arc::new(Queue {
         tables: Mutex::new(slots),

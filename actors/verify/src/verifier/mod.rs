@@ -1,5 +1,6 @@
 //! Running a verification.
 
+mod comparer;
 mod engine;
 mod table_run;
 
@@ -16,6 +17,8 @@ use crate::{
     TableResult, TableVerdict, TokioPause, Utf8Charsets, VerifyError, VerifyOptions, VerifyProgress,
     VerifyResults,
 };
+
+pub use comparer::{TableComparer, TableComparison};
 
 /// The inputs of a verification run: tables, databases, options and result storage.
 #[derive(Clone)]
@@ -49,6 +52,8 @@ pub struct VerifyPlan {
     pub barrier: Option<Arc<dyn ReplicationBarrier>>,
     /// Waits between rounds.
     pub pause: Arc<dyn RoundPause>,
+    /// Compares the tables if the destination cannot be read by key. It always compares all rows of a table.
+    pub comparer: Option<Arc<dyn TableComparer>>,
 }
 
 /// The rows that remain to be compared in a table otherwise known to be equal.
@@ -84,6 +89,7 @@ impl VerifyPlan {
             unordered: BTreeSet::new(),
             barrier: None,
             pause: Arc::new(TokioPause),
+            comparer: None,
         }
     }
 }

@@ -68,6 +68,7 @@ pub(crate) fn schema(
         nullable: !key.contains(&number),
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let keys = (!key.is_empty()).then(|| Key {
         name: "PRIMARY".into(),

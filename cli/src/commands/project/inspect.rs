@@ -380,6 +380,17 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
             format!("{}.{}  since {since}  {why}", name.database, name.table),
         );
     }
+    for stale in &project.stale_topics {
+        let name = stale.table.clone().unwrap_or_default();
+        let since = timestamp(stale.since_ms);
+        table.property(
+            "Stale topic",
+            format!(
+                "{}.{}  since {since}  {}",
+                name.database, name.table, stale.reason
+            ),
+        );
+    }
     for name in &project.new_tables {
         table.property(
             "Not replicated",

@@ -4,6 +4,7 @@ mod changes;
 pub(super) mod conflicts;
 mod ddl;
 mod emergency;
+mod from_debezium;
 mod inspect;
 mod lifecycle;
 mod logs;
@@ -66,6 +67,8 @@ pub(crate) enum ProjectCommand {
         #[arg(long)]
         effective: bool,
     },
+    /// Print the spec that continues a Debezium connector's topics, and name the settings that it does not honour
+    FromDebezium(Box<from_debezium::FromDebeziumArgs>),
     /// Create a project from a spec file
     Create {
         #[command(flatten)]
@@ -312,6 +315,7 @@ pub(crate) async fn run(command: ProjectCommand, context: &Context) -> Result<Ex
         C::Validate { file, offline } => lifecycle::validate(context, &file, offline).await,
         C::Preview(arguments) => preview::preview(context, &arguments).await,
         C::Export { name, effective } => preview::export(context, name, effective).await,
+        C::FromDebezium(arguments) => Box::pin(from_debezium::run(context, *arguments)).await,
         C::Create {
             file,
             template,

@@ -167,6 +167,16 @@ fn consequences(plan: &RecopyTablesResponse) -> String {
     let spec = plan.project.as_ref().and_then(|project| project.spec.as_ref());
     if spec.is_some_and(ProjectSpec::publishes) {
         return match plan.rebuilt.is_empty() {
+            true if !plan.repaired.is_empty() => {
+                let resent = match plan.emptied.is_empty() {
+                    true => String::new(),
+                    false => format!(", and all rows of {}", listed(&plan.emptied)),
+                };
+                format!(
+                    "Upserts and deletes will be sent for the rows of {} that differ{resent}; no change is skipped",
+                    listed(&plan.repaired)
+                )
+            }
             true => format!(
                 "All rows of {} will be sent again; no change is skipped",
                 listed(&plan.emptied)

@@ -11,8 +11,8 @@ use oms_core::{Message, MessageSink as _, TopicPlan};
 use oms_kafka::{BareKafka, KafkaSettings, KafkaSink, ReadyMessage};
 use oms_proto::v1::{
     ComponentState, Connection, CreateDataSourceRequest, CreateProjectRequest, DataSourceKind, KafkaOptions,
-    ListComponentsRequest, MessageFormat, ProjectRequest, ProjectSpec, ProjectState, StepKind, StepState,
-    Steps,
+    ListComponentsRequest, MessageCompression, MessageDialect, MessageFormat, ProjectRequest, ProjectSpec,
+    ProjectState, StepKind, StepState, Steps, Tombstones,
 };
 use tempfile::TempDir;
 
@@ -76,6 +76,7 @@ impl Bed {
     pub(super) async fn start(
         rows: u64,
         with_debezium: bool,
+        dialect: MessageDialect,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
@@ -113,9 +114,9 @@ impl Bed {
             bed.create(&Straight::topic(&table), PARTITIONS).await?;
         }
         bed.create(Self::BARE, TABLES * PARTITIONS).await?;
-        bed.launch().await?;
+        bed.launch(dialect).await?;
         if with_debezium {
-            bed.begin_debezium(progress).await?;
+            bed.begin_debezium(dialect, progress).await?;
         }
         bed.pause().await?;
         bed.early = bed.committed(&bed.ours()).await?;
@@ -187,7 +188,7 @@ impl Bed {
     }
 
     /// Starts the project, which follows the log from now on.
-    async fn launch(&self) -> anyhow::Result<()> {
+    async fn launch(&self, dialect: MessageDialect) -> anyhow::Result<()> {
         let connection = Connection {
             kind: DataSourceKind::Mariadb as i32,
             host: self.source.host().to_owned(),
@@ -213,6 +214,12 @@ impl Bed {
             kafka: Some(KafkaOptions {
                 format: MessageFormat::Debezium as i32,
                 topic: "ours.${table}".to_owned(),
+                dialect: dialect as i32,
+                tombstones: Tombstones::None as i32,
+                compression: match dialect {
+                    MessageDialect::Debezium3 => MessageCompression::Lz4,
+                    _ => MessageCompression::Unspecified,
+                } as i32,
                 partitions: PARTITIONS,
                 ..Default::default()
             }),
@@ -254,12 +261,22 @@ impl Bed {
     }
 
     /// Lets Debezium begin: it knows the definitions, and where it stands is in its files.
-    async fn begin_debezium(&mut self, progress: &mut dyn FnMut(String)) -> anyhow::Result<()> {
+    async fn begin_debezium(
+        &mut self,
+        dialect: MessageDialect,
+        progress: &mut dyn FnMut(String),
+    ) -> anyhow::Result<()> {
         let begun = Instant::now();
-        let settings = [
+        let mut settings = vec![
             ("include.schema.changes", "false"),
             ("tombstones.on.delete", "false"),
         ];
+        if dialect == MessageDialect::Debezium3 {
+            // A converter that the connector names has its own defaults, which include schemas.
+            let json = "org.apache.kafka.connect.json.JsonConverter";
+            settings.extend([("key.converter", json), ("value.converter", json)]);
+            settings.push(("producer.override.compression.type", "lz4"));
+        }
         let mut debezium = Debezium::new(&self.source, &self.bootstrap(), DATABASE, &settings)?;
         debezium.start()?;
         // It stores nothing before its first message, and that must come behind its start.

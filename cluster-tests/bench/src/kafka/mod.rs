@@ -5,6 +5,7 @@ mod performance_tool;
 mod straight;
 
 use anyhow::{Context, ensure};
+use oms_proto::v1::MessageDialect;
 
 use self::bed::{Bed, DATABASE};
 use super::{
@@ -21,6 +22,7 @@ const READING: &str = "messages ready, log only read";
 const ALONE: &str = "librdkafka alone, messages ready";
 const RATE: &str = "oltp_write_only";
 const MEMORY: &str = "oltp_write_only, memory";
+const DEBEZIUM_3: &str = "debezium_3";
 /// What the issue of speed asks for.
 const GOAL_PEER: f64 = 5.0;
 const GOAL_MEMORY: f64 = 0.2;
@@ -36,6 +38,9 @@ const WARM_UP: usize = 8;
 /// without tombstones, which omsnode does not write. The limit is librdkafka's own performance tool: one message of the
 /// same size again and again, as many times, to one topic with as many partitions.
 ///
+/// `--case debezium_3` is the same contest in that dialect, with schemas in keys and values and LZ4 on both sides. Uncompressed,
+/// the schemas of all rounds would fill tens of gigabytes. It has no limit, whose tool would send other bytes.
+///
 /// `--case rdkafka` leaves Debezium out. Its place has the shortest way from a log to such messages ([`Straight`](straight::Straight)):
 /// what it does not reach of the tool's rate is what our decoding and making of messages cost. Another contestant decodes the log, too, but
 /// sends messages that lie ready: what it does not reach is not the price of making them. The next only reads the log, as whoever wants its changes
@@ -46,12 +51,33 @@ pub async fn kafka(
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
     let beside = options.wants(RATE) || options.wants(MEMORY);
+    let mut results = Vec::new();
+    if beside || options.wants(LIMIT) {
+        results.extend(Box::pin(contest(options, beside, MessageDialect::Oms, progress)).await?);
+    }
+    if options.wants(DEBEZIUM_3) {
+        results.extend(Box::pin(contest(options, true, MessageDialect::Debezium3, progress)).await?);
+    }
     ensure!(
-        beside || options.cases.iter().any(|case| LIMIT.contains(case.as_str())),
-        "cases are {RATE:?}, {MEMORY:?} and {LIMIT:?}"
+        !results.is_empty(),
+        "cases are {RATE:?}, {MEMORY:?}, {DEBEZIUM_3:?} and {LIMIT:?}"
     );
-    let mut bed = Bed::start(options.rows, beside, progress).await?;
-    let contestants: &[&'static str] = if beside {
+    Ok(results)
+}
+
+/// The contest in one dialect; `beside` says whether Debezium takes part.
+async fn contest(
+    options: &BenchOptions,
+    beside: bool,
+    dialect: MessageDialect,
+    progress: &mut dyn FnMut(String),
+) -> anyhow::Result<Vec<BenchResult>> {
+    let mut bed = Bed::start(options.rows, beside, dialect, progress).await?;
+    let has_limit = dialect != MessageDialect::Debezium3;
+    let warming: &[&'static str] = if has_limit { &[OURS, LIMIT] } else { &[OURS] };
+    let contestants: &[&'static str] = if !has_limit {
+        &[OURS, PEER]
+    } else if beside {
         &[OURS, PEER, LIMIT]
     } else {
         &[OURS, STRAIGHT, READY, READING, ALONE, LIMIT]
@@ -59,7 +85,7 @@ pub async fn kafka(
     let (mut figures, mut memory) = (Figures::new(), Figures::new());
     let mut used: Vec<ProcessUse> = Vec::new();
     // What a broker does for the first time it does slowly.
-    for turn in Contest::new(&[OURS, LIMIT], WARM_UP).turns() {
+    for turn in Contest::new(warming, WARM_UP).turns() {
         let rate = take(turn.name, &mut bed, &mut Vec::new(), progress).await?;
         progress(format!("not counted: {} {rate:.0} messages/s", turn.name));
     }
@@ -82,6 +108,10 @@ pub async fn kafka(
         BenchResult::new("kafka", case, unit, better, spread, options.rounds)
             .with_processes(used.clone(), &[OURS])
     };
+    if !has_limit {
+        let rate = result(DEBEZIUM_3, "messages/s", Better::Higher, spread(&figures)?);
+        return Ok(vec![rate.against(&figures, OURS, PEER, Some(GOAL_PEER))]);
+    }
     let rate = result(RATE, "messages/s", Better::Higher, spread(&figures)?);
     let rate = rate.within(&figures, OURS, LIMIT, None);
     if !beside {

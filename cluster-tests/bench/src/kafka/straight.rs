@@ -82,6 +82,7 @@ impl Straight {
             split_key_change: false,
             tables: self.tables.iter().map(published).collect(),
             oversized: OversizePolicy::Whole,
+            replaces_invalid_values: false,
             follows: None,
             heartbeat: None,
             registry: None,
@@ -216,6 +217,8 @@ impl Changes {
                     id,
                     source_time_us: Some(0),
                     behind: self.behind.clone(),
+                    event: None,
+                    end: None,
                 }));
             }
             LogEvent::Row(change) => {

@@ -1,4 +1,4 @@
-//! Debezium's connectors for MariaDB and PostgreSQL in a stand-alone Kafka Connect.
+//! Debezium's connectors for MariaDB, MySQL and PostgreSQL in a stand-alone Kafka Connect.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -20,9 +20,12 @@ const JAVA: [&str; 4] = ["-Xms256M", "-Xmx2G", "-XX:+UseG1GC", "-XX:MaxGCPauseMi
 pub struct Debezium {
     process: Option<ServerProcess>,
     jars: PathBuf,
+    /// The jars of the JDBC sink, if they are not among the others.
+    sink_jars: Option<PathBuf>,
     folder: TempDir,
     worker: PathBuf,
     connector: PathBuf,
+    further: Vec<PathBuf>,
     // Its REST interface, which nobody uses.
     _port: PortLease,
 }
@@ -34,11 +37,52 @@ impl Debezium {
     /// Sets one up. It reads no rows; it begins where the log ends when it is started for the first time. `more` are
     /// settings of the connector over those that it has by itself.
     pub fn new(source: &Server, bootstrap: &str, database: &str, more: &[(&str, &str)]) -> Result<Self> {
+        let connector = (NAME, "mariadb.MariaDbConnector", "disable");
+        Self::of_binlog(connector, source, bootstrap, database, more)
+    }
+
+    /// The same for MySQL. Its worker also has the JDBC sink.
+    pub fn of_mysql(source: &Server, bootstrap: &str, database: &str, more: &[(&str, &str)]) -> Result<Self> {
+        let connector = ("debeziummy", "mysql.MySqlConnector", "disabled");
+        Self::of_binlog(connector, source, bootstrap, database, more)
+    }
+
+    /// Gives the worker the JDBC sink before its start.
+    pub fn install_jdbc_sink(&mut self) -> Result<()> {
+        self.sink_jars = Some(jars("debeziummy")?);
+        Ok(())
+    }
+
+    /// Adds a connector to the worker before its start. `more` are settings over those of the first connector.
+    pub fn add_connector(&mut self, name: &str, more: &[(&str, &str)]) -> Result<()> {
+        let mut text =
+            std::fs::read_to_string(&self.connector).map_err(TestbedError::file(&self.connector))?;
+        text.push_str(&format!(
+            "name={name}\ndatabase.server.id={}\nschema.history.internal.file.filename={}\n",
+            800_000 + self.further.len(),
+            self.state_folder().join(format!("history-{name}")).display(),
+        ));
+        for (name, value) in more {
+            text.push_str(&format!("{name}={value}\n"));
+        }
+        let file = self.folder.path().join(format!("connector-{name}.properties"));
+        std::fs::write(&file, text).map_err(TestbedError::file(&file))?;
+        self.further.push(file);
+        Ok(())
+    }
+
+    fn of_binlog(
+        (installed, class, without_tls): (&'static str, &str, &str),
+        source: &Server,
+        bootstrap: &str,
+        database: &str,
+        more: &[(&str, &str)],
+    ) -> Result<Self> {
         let own = |state: &Path, number: u16| {
             format!(
-                "connector.class=io.debezium.connector.mariadb.MariaDbConnector\n\
+                "connector.class=io.debezium.connector.{class}\n\
                  database.hostname={}\ndatabase.port={}\ndatabase.user={}\ndatabase.password={}\ndatabase.server.id={}\n\
-                 database.ssl.mode=disable\ndatabase.include.list={database}\n\
+                 database.ssl.mode={without_tls}\ndatabase.include.list={database}\n\
                  schema.history.internal=io.debezium.storage.file.history.FileSchemaHistory\n\
                  schema.history.internal.file.filename={}\n",
                 source.host(),
@@ -49,7 +93,7 @@ impl Debezium {
                 state.join("history").display(),
             )
         };
-        Self::with(jars(NAME)?, bootstrap, own, more)
+        Self::with(jars(installed)?, bootstrap, own, more)
     }
 
     /// The same for PostgreSQL. It reads the slot `debezium` with the publication `dbz_publication`, which must exist.
@@ -102,8 +146,10 @@ impl Debezium {
         Ok(Self {
             process: None,
             jars,
+            sink_jars: None,
             worker: write("worker.properties", worker)?,
             connector: write("connector.properties", connector)?,
+            further: Vec::new(),
             folder,
             _port: port,
         })
@@ -122,9 +168,14 @@ impl Debezium {
     fn start_with(&mut self, options: &[&str]) -> Result<()> {
         let folder = self.folder.path();
         let mut command = Command::new("java");
-        command.args(options).arg("-cp").arg(self.jars.join("*"));
+        let mut class_path = self.jars.join("*").into_os_string();
+        if let Some(sink) = &self.sink_jars {
+            class_path.push(":");
+            class_path.push(sink.join("*"));
+        }
+        command.args(options).arg("-cp").arg(class_path);
         command.arg("org.apache.kafka.connect.cli.ConnectStandalone");
-        command.arg(&self.worker).arg(&self.connector);
+        command.arg(&self.worker).arg(&self.connector).args(&self.further);
         self.process = Some(ServerProcess::spawn(NAME, &command, folder, &self.log())?);
         Ok(())
     }

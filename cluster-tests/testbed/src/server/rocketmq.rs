@@ -43,6 +43,8 @@ const LOGBACK: &str = r#"<configuration>
 /// A release of RocketMQ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RocketmqRelease {
+    /// 4.7, which only the long tests use.
+    V4_7,
     /// 4.9.
     V4,
     /// 5.3. Its gRPC proxy is not started.
@@ -50,12 +52,13 @@ pub enum RocketmqRelease {
 }
 
 impl RocketmqRelease {
-    /// Both.
+    /// Those of the default tests.
     pub const ALL: [Self; 2] = [Self::V4, Self::V5];
 
     /// Where `deploy/servers rocketmq` puts the jars, below the directory of all servers.
     fn jars(self) -> Result<PathBuf> {
         let folder = servers_folder().join(match self {
+            Self::V4_7 => "rocketmq-4.7.1/libs",
             Self::V4 => "rocketmq-4.9.7/libs",
             Self::V5 => "rocketmq-5.3.3/libs",
         });
@@ -65,7 +68,7 @@ impl RocketmqRelease {
         Err(TestbedError::NotInstalled {
             kind: NAME,
             path: folder.display().to_string(),
-            argument: NAME,
+            argument: if self == Self::V4_7 { "rocketmq47" } else { NAME },
         })
     }
 }
@@ -269,7 +272,7 @@ impl RocketmqCluster {
         text.push_str("timerFlushIntervalMs=3600000\n");
         match (accounts, self.release) {
             (false, _) => {}
-            (true, RocketmqRelease::V4) => {
+            (true, RocketmqRelease::V4_7 | RocketmqRelease::V4) => {
                 text.push_str("aclEnable=true\n");
                 let accounts = format!(
                     "accounts:\n- accessKey: omsnode\n  secretKey: {0}\n  admin: true\n\

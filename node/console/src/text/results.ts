@@ -55,6 +55,7 @@ const EVENTS: Partial<Record<string, Text>> = {
   oms_sync_failed: "The synchronization has failed",
   oms_sync_status_inconsistent: "A component does not stop",
   oms_table_incomplete: "Changes of a table were skipped",
+  oms_topic_stale: "A topic is stale",
   oms_table_not_replicated: "A new table is not replicated",
   oms_table_parked: "A table is parked",
   oms_verification_differences: "The verification has found differences",

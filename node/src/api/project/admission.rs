@@ -90,6 +90,10 @@ fn command(state: &MetaState, record: &ProjectRecord, project: &Project, call: &
                 .set_ddl(DdlSynchronization::Follow);
             set(state, record, project, spec)?
         }
+        Call::Set(key, value) => {
+            let spec = super::setting::with(&spec_of(record), key, value).ok()?;
+            set(state, record, project, spec)?
+        }
         Call::SkipPrechecks(keys) => {
             let mut spec = spec_of(record);
             spec.precheck.get_or_insert_default().skip.clone_from(keys);

@@ -8,7 +8,7 @@ use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPreventi
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
 use oms_plan::{
     ResolvedObjects, ReverseProjectRequest, ReverseStart, add_message_section, check_against, check_ends,
-    check_expression_level, check_spec, databases, effective_spec, named_besides,
+    check_expression_level, check_link_ends, check_spec, databases, effective_spec, named_besides,
     options::{schema::choose_conversions, values::keeps_references},
     published, published_to_rocketmq, resolve, reverse_record, table_name, transforms,
 };
@@ -162,6 +162,24 @@ impl ProjectApi {
         state: &MetaState,
         spec: &ProjectSpec,
     ) -> Result<(DataSource, DataSource), Failure> {
+        self.checked_ends(state, spec, false)
+    }
+
+    /// The same for a link of a replication group.
+    pub(super) fn link_ends(
+        &self,
+        state: &MetaState,
+        spec: &ProjectSpec,
+    ) -> Result<(DataSource, DataSource), Failure> {
+        self.checked_ends(state, spec, true)
+    }
+
+    fn checked_ends(
+        &self,
+        state: &MetaState,
+        spec: &ProjectSpec,
+        is_link: bool,
+    ) -> Result<(DataSource, DataSource), Failure> {
         let source = self
             .0
             .data_source(state, &spec.source)
@@ -171,7 +189,11 @@ impl ProjectApi {
             .data_source(state, &spec.destination)
             .map_err(|f| f.context("destination"))?;
         source.as_source()?;
-        check_ends(spec, (source.capabilities(), destination.capabilities()))?;
+        let ends = (source.capabilities(), destination.capabilities());
+        match is_link {
+            true => check_link_ends(spec, ends)?,
+            false => check_ends(spec, ends)?,
+        }
         check_combination_level(state, spec, source.capabilities())?;
         if !spec.publishes() {
             source.route_to(&destination)?;
@@ -328,7 +350,7 @@ pub(super) async fn check_transforms(
         ))
     });
     if let Some(options) = &spec.kafka {
-        published(options, tables)?;
+        oms_plan::check_topic_collisions(&published(options, tables)?)?;
     } else if let Some(options) = &spec.rocketmq {
         published_to_rocketmq(options, tables)?;
     }

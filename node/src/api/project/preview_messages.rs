@@ -69,7 +69,9 @@ impl ProjectApi {
                 Arc::new(move || now_ms),
             );
             let choice = shape.and_then(|shape| Some(chosen(listed.get(&table.source)?, shape, &*dialect)));
-            items.push(item(&options, table, &schema, of_table, choice, &missing));
+            let mut notes = missing.clone();
+            notes.extend(oms_codec::postgres_notes(&schema, &publication.settings.debezium));
+            items.push(item(&options, table, &schema, of_table, choice, &notes));
         }
         let mut all: Vec<PreviewItem> = topics
             .into_values()
@@ -216,7 +218,10 @@ fn key_columns(options: &KafkaOptions, table: &PublishedTable, schema: &TableSch
     if !table.key_columns.is_empty() {
         return table.key_columns.clone();
     }
-    let columns = schema.row_key_columns().unwrap_or_default();
+    let columns = schema
+        .declared_key()
+        .or_else(|| schema.row_key_columns())
+        .unwrap_or_default();
     let names = columns.into_iter().filter_map(|i| schema.columns.get(i));
     names.map(|c| c.name.clone()).collect()
 }

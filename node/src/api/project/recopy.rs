@@ -181,6 +181,15 @@ impl ProjectApi {
             // Only a table that the stream can go on with stays in it until its rows are sent.
             match mode == RecopyMode::Rebuild || project.error.is_some() || !named.is_disjoint(&detached) {
                 true => request.rebuilt = recorded(named),
+                false if mode == RecopyMode::Repair && spec.kafka.is_some() => {
+                    // Rows without a key can only be sent again after a TRUNCATE.
+                    let (source, _) = filtered(source.reader()?, record);
+                    let schemas = source.load_tables(&Vec::from_iter(named & &present)).await?;
+                    let keyed = schemas.into_iter().filter(|t| t.row_key().is_some());
+                    let keyed: Tables = keyed.map(|t| t.name).collect();
+                    request.repaired = recorded(&keyed);
+                    request.emptied = recorded(&(named - &keyed));
+                }
                 false => request.emptied = recorded(named),
             }
             return Ok(Some(request));
@@ -351,6 +360,7 @@ pub(super) fn refuse_partial_copy(
         codes::src::SERVER_CHANGED,
         codes::src::LOG_DIVERGED,
         codes::src::REDEFINED,
+        codes::src::DDL_NOT_LOGGED,
         codes::apply::POSITION_BEHIND_STORE,
         codes::hbase::PEER_LOST,
         codes::hbase::BULK_LOAD,
@@ -377,10 +387,13 @@ pub(super) fn refuse_partial_copy(
 
 /// The table of the failed change, the parked and incomplete ones, and those in which the last verification found rows that differ.
 fn differing(record: &ProjectRecord) -> Result<Tables, Failure> {
-    let differs = record
-        .verified_tables
-        .iter()
-        .filter(|t| t.source_only + t.destination_only + t.mismatched > 0);
+    let differs = record.verified_tables.iter().filter(|t| {
+        let lacks_messages = t
+            .error
+            .as_ref()
+            .is_some_and(|e| e.code == codes::verify::TOPIC_INCOMPLETE.as_str());
+        lacks_messages || t.source_only + t.destination_only + t.mismatched > 0
+    });
     let mut tables: Tables = differs.map(|t| TableName::new(&t.database, &t.table)).collect();
     let failed = record
         .stops

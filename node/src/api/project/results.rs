@@ -48,13 +48,19 @@ impl ProjectApi {
             .0
             .data_source(&state, &record.destination_id)?
             .for_project(&spec);
-        let (sink, dialect) = (destination.sink()?, destination.as_destination()?.dialect());
         let id: ProjectId = project
             .id
             .parse()
             .map_err(|e| Failure::new(codes::api::INTERNAL, format!("{}: {e}", project.id)))?;
         // The destination keeps the results, so it does not matter which node is asked.
-        let results = VerifyResults::at(&*sink, &ComponentId::new(id, ComponentKind::FullVerification))?;
+        let component = ComponentId::new(id, ComponentKind::FullVerification);
+        let results = match spec.publishes() {
+            true => {
+                let queue = destination.as_queue()?.sink(&spec);
+                VerifyResults::new(Arc::new(oms_publish::NoteRecords::new(queue, component)))
+            }
+            false => VerifyResults::at(&*destination.sink()?, &component)?,
+        };
         let Some(number) = results.runs().await?.last().copied() else {
             return Err(Failure::new(
                 codes::api::NOT_FOUND,
@@ -83,6 +89,10 @@ impl ProjectApi {
             );
             return Err(Failure::new(codes::api::NOT_FOUND, words));
         }
+        if spec.publishes() {
+            return Ok(super::topic_differences::list(run, wanted, request));
+        }
+        let (sink, dialect) = (destination.sink()?, destination.as_destination()?.dialect());
         let tables = load_pairs_each(&*source, &*sink, &wanted).await?;
         let inspector = Inspector::new(
             Arc::new(SourceAndSink { source, sink }),
@@ -217,7 +227,7 @@ impl Listing {
     }
 }
 
-fn kind_of(kind: Kind) -> DifferenceKind {
+pub(super) fn kind_of(kind: Kind) -> DifferenceKind {
     match kind {
         Kind::SourceOnly => DifferenceKind::SourceOnly,
         Kind::DestinationOnly => DifferenceKind::DestinationOnly,

@@ -2,7 +2,7 @@
 
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
-use oms_plan::{check_ends, check_spec};
+use oms_plan::{check_ends, check_link_ends, check_spec, message_options};
 use oms_proto::{
     Feature,
     meta::SetProject,
@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use super::{
     ProjectApi, conflict_settings,
     create::{capabilities, check_combination_level},
-    find, public,
+    find, message_settings, public,
 };
 
 impl ProjectApi {
@@ -61,8 +61,18 @@ impl ProjectApi {
             restart.extend(conflict_settings::RESTARTED);
         }
         check_spec(&new, ends.0)?;
-        check_ends(&new, ends)?;
+        match project.group.is_empty() {
+            true => check_ends(&new, ends)?,
+            false => check_link_ends(&new, ends)?,
+        }
         check_combination_level(&state, &new, ends.0)?;
+        if message_options(&old) != message_options(&new) || old.rocketmq != new.rocketmq {
+            Box::pin(self.prepare_queue(&state, record, &new, request.dry_run)).await?;
+            if ends.0.omits_unchanged && changes.iter().any(|change| change.key.ends_with(".topics")) {
+                // The Store checks that the log has the old values of key columns.
+                restart.push(ComponentKind::Store);
+            }
+        }
         if sets_rules && !request.dry_run {
             self.set_reverse_rules(&state, record, &new).await?;
         }
@@ -107,7 +117,8 @@ fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Resu
     for (i, setting) in settings.iter().enumerate() {
         let key = setting.key.as_str();
         let Some((_, effect)) = SETTINGS.iter().find(|(known, _)| *known == key) else {
-            problems.push(format!("{key}: not an option of a project that exists"));
+            let reason = message_settings::why_fixed(key).unwrap_or("not an option of a project that exists");
+            problems.push(format!("{key}: {reason}"));
             continue;
         };
         if settings.iter().take(i).any(|s| s.key == key) {

@@ -100,6 +100,10 @@ impl ProjectApi {
                 let request = one_setting(project, "incremental.ddl", "follow".to_owned());
                 self.set_project(Request::new(request)).await.map(drop)
             }
+            Call::Set(key, value) => {
+                let request = one_setting(project, &key, value);
+                self.set_project(Request::new(request)).await.map(drop)
+            }
             Call::SkipPrechecks(keys) => {
                 let request = one_setting(project, "precheck.skip", keys.join(","));
                 self.set_project(Request::new(request)).await.map(drop)

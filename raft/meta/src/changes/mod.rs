@@ -419,6 +419,7 @@ impl MetaState {
             ..Default::default()
         };
         forget_objects(record, &wanted, restarts_store, now);
+        crate::stale_topics::keep_selected(record);
         let change = ObjectChange {
             kind: ObjectChangeKind::Remove as i32,
             state: ObjectChangeState::Succeeded as i32,

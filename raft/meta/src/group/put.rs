@@ -87,7 +87,6 @@ impl MetaState {
                 .map(|site| site.data_source.clone())
                 .unwrap_or_default(),
             next_ddl_site: record.ddl_site.clone(),
-            replicates_ddl: record.replicates_ddl,
             public: Some(group),
             selection: record.selection.clone(),
             ..GroupRecord::default()

@@ -3,15 +3,16 @@
 use oms_core::Row;
 
 use crate::{
-    Change, CodecError, EncodeOutcome, Encoding, TablePlan,
+    Change, CodecError, Dialect, EncodeOutcome, Encoding, TablePlan,
     connect::ValueWriter,
+    debezium3,
     format::{EnvelopeInput, EnvelopeResult, RowImages},
     json,
     value::connect,
 };
 
 /// The release whose messages these are, which they name.
-const VERSION: &str = "3.5.0.Final";
+pub(crate) const VERSION: &str = "3.5.0.Final";
 
 pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let Some(images) = RowImages::of(input.change) else {
@@ -34,7 +35,17 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
             }
         }
     }
-    source(input, &images, &mut value_writer);
+    after_rows(input, &images, &mut value_writer);
+    value_writer.close();
+    if wrapped {
+        out.push(b'}');
+    }
+    Ok(EncodeOutcome::Message)
+}
+
+/// Writes the members of the envelope that follow the row images.
+fn after_rows(input: &EnvelopeInput<'_>, images: &RowImages<'_>, value_writer: &mut ValueWriter<'_>) {
+    source(input, images, value_writer);
     value_writer.field(b"\"transaction\":");
     value_writer.null();
     value_writer.field(b"\"op\":");
@@ -45,12 +56,7 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
         Change::Truncate { .. } => "t",
         _ => "c",
     });
-    times(input.moment.processed_ms, &mut value_writer);
-    value_writer.close();
-    if wrapped {
-        out.push(b'}');
-    }
-    Ok(EncodeOutcome::Message)
+    times(input.moment.processed_ms, value_writer);
 }
 
 fn source(input: &EnvelopeInput<'_>, images: &RowImages<'_>, value_writer: &mut ValueWriter<'_>) {
@@ -107,7 +113,7 @@ fn source(input: &EnvelopeInput<'_>, images: &RowImages<'_>, value_writer: &mut 
     value_writer.close();
 }
 
-fn times(ms: i64, value_writer: &mut ValueWriter<'_>) {
+pub(crate) fn times(ms: i64, value_writer: &mut ValueWriter<'_>) {
     for (label, times) in [
         (&b"\"ts_ms\":"[..], 1),
         (b"\"ts_us\":", 1_000),
@@ -140,7 +146,7 @@ pub(crate) enum MessagePart {
 }
 
 /// What stands in front of a payload. Whether a brace must follow it.
-fn head(table: &TablePlan, part: MessagePart, out: &mut Vec<u8>) -> bool {
+pub(crate) fn head(table: &TablePlan, part: MessagePart, out: &mut Vec<u8>) -> bool {
     let Some(schemas) = &table.schemas else {
         return false;
     };
@@ -152,6 +158,9 @@ fn head(table: &TablePlan, part: MessagePart, out: &mut Vec<u8>) -> bool {
     if table.encoding == Encoding::Avro {
         out.push(0);
         out.extend_from_slice(&number.to_be_bytes());
+        return false;
+    }
+    if schema.is_empty() {
         return false;
     }
     json::raw("{\"schema\":", out);
@@ -174,12 +183,21 @@ pub(crate) fn debezium_key(
     if let Some(missing) = columns.clone().find(|c| row.get(c.index).is_absent()) {
         return Err(missing.key_absent(table));
     }
+    let start = out.len();
     let wrapped = head(table, part, out);
     let encoding = match part {
         MessagePart::KeyValues(encoding) => encoding,
         _ => table.encoding,
     };
-    struct_of(table, columns, row, &mut ValueWriter::new(out, encoding))?;
+    let value_writer = &mut ValueWriter::new(out, encoding);
+    if table.dialect == Dialect::Debezium3 {
+        debezium3::key(table, row, value_writer)?;
+        if encoding == Encoding::Json {
+            debezium3::escape_surrogates(start, out);
+        }
+    } else {
+        struct_of(table, columns, row, value_writer)?;
+    }
     if wrapped {
         out.push(b'}');
     }

@@ -5,5 +5,5 @@ mod debezium;
 mod maxwell;
 
 pub(crate) use canal::canal;
-pub(crate) use debezium::{MessagePart, debezium, debezium_key};
+pub(crate) use debezium::{MessagePart, VERSION, debezium, debezium_key, head, times};
 pub(crate) use maxwell::{maxwell, maxwell_key};

@@ -1,6 +1,9 @@
 //! The connector of Kafka.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, Queue, server_list};
@@ -87,6 +90,22 @@ impl Queue for Cluster {
             Some(_) => Arc::new(AtLeastOnceSink::new(settings)),
             None => Arc::new(KafkaSink::new(settings)),
         }
+    }
+
+    async fn compaction(&self, topics: &BTreeSet<String>) -> Result<BTreeMap<String, bool>, Failure> {
+        let (client, mut existing) = (self.client(), BTreeMap::new());
+        for topic in topics {
+            if client.partitions(topic).await?.is_some() {
+                let settings = client.topic_settings(topic).await?;
+                let policy = settings.iter().find(|entry| entry.name == "cleanup.policy");
+                let policy = policy.and_then(|entry| entry.value.as_deref());
+                existing.insert(
+                    topic.clone(),
+                    policy.is_some_and(|policy| policy.contains("compact")),
+                );
+            }
+        }
+        Ok(existing)
     }
 
     fn may_forget_checkpoints(&self) -> bool {

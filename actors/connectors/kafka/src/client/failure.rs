@@ -37,8 +37,8 @@ fn code_of(code: Code) -> ErrorCode {
         | Code::UnsupportedForMessageFormat
         | Code::UnsupportedSASLMechanism
         | Code::InvalidRequiredAcks
-        | Code::InvalidRecord
-        | Code::InvalidTopic => codes::message::BROKER_REFUSED,
+        | Code::InvalidRecord => codes::message::BROKER_REFUSED,
+        Code::InvalidTopic => codes::message::TOPIC_NAME,
         Code::BrokerTransportFailure | Code::AllBrokersDown | Code::Resolve => codes::dst::UNREACHABLE,
         // Elections, moving coordinators, time-outs: they pass.
         _ => codes::dst::TRANSIENT,

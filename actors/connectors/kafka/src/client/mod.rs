@@ -19,6 +19,7 @@ mod positions;
 mod precheck;
 mod probe;
 mod producer;
+mod reader;
 mod registry;
 mod sink;
 mod topic;

@@ -93,7 +93,12 @@ fn delivery(old: Option<OldBrokers>, facts: KafkaFacts, options: &KafkaOptions) 
     let mut words = "at least once: brokers before 0.11 have no transactions, so changes may be sent again after an error or \
                      a failover. They have no headers, so a change whose row is not logged in full stops the project"
         .to_owned();
-    if options.format() == MessageFormat::Debezium && options.dialect() == MessageDialect::Upstream {
+    if options.format() == MessageFormat::Debezium
+        && matches!(
+            options.dialect(),
+            MessageDialect::Upstream | MessageDialect::Debezium3
+        )
+    {
         words.push_str(", and `__debezium.oldkey` and `__debezium.newkey` are left out");
     }
     if old == OldBrokers::V0_9 {
@@ -134,10 +139,18 @@ async fn topics_exist(
 ) -> PrecheckItem {
     let key = "MQ_TOPIC_EXIST";
     let (mut missing, mut there, mut short) = (Vec::new(), 0, Vec::new());
-    for topic in topics(options, tables).into_keys() {
+    let metadata = oms_plan::metadata_topics(options);
+    let mut wanted: Vec<(&str, u32)> = Vec::new();
+    wanted.extend(
+        topics(options, tables)
+            .into_keys()
+            .map(|topic| (topic, options.partition_number)),
+    );
+    wanted.extend(metadata.iter().flatten().map(|plan| (plan.name.as_str(), 0)));
+    for (topic, partition) in wanted {
         match kafka.partitions(topic).await {
             Ok(None) => missing.push(topic.to_owned()),
-            Ok(Some(n)) if n <= options.partition_number => short.push(topic.to_owned()),
+            Ok(Some(n)) if n <= partition => short.push(topic.to_owned()),
             Ok(Some(_)) => there += 1,
             Err(failure) => {
                 return PrecheckItem::failed(

@@ -27,6 +27,11 @@ struct Registered {
 }
 
 #[derive(Deserialize)]
+struct StoredSchema {
+    schema: String,
+}
+
+#[derive(Deserialize)]
 struct Refusal {
     message: String,
 }
@@ -117,6 +122,19 @@ impl HttpRegistry {
 
 #[async_trait]
 impl SchemaRegistry for HttpRegistry {
+    async fn schema(&self, id: u32) -> Result<Option<String>, Failure> {
+        let request = self.request(Method::GET, &["schemas", "ids", &id.to_string()]);
+        let answer = request.send().await.map_err(|e| self.silent(e))?;
+        if answer.status() == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        if !answer.status().is_success() {
+            return Err(self.refused(&format!("reading schema {id}"), answer).await);
+        }
+        let stored: StoredSchema = answer.json().await.map_err(|e| self.silent(e))?;
+        Ok(Some(stored.schema))
+    }
+
     async fn register(&self, subject: &str, schema: &str) -> Result<u32, Failure> {
         let answer = self
             .request(Method::POST, &["subjects", subject, "versions"])

@@ -132,6 +132,7 @@ impl KafkaSink {
                 let what = format!("topic `{topic}` takes batches of {limit} bytes: smaller ones are made");
                 Failure::new(codes::dst::TRANSIENT, what)
             }
+            Ok(Some(limit)) => refusal.context(format_args!("the topic's max.message.bytes is {limit}")),
             Err(failure) if failure.is_transient() => failure,
             _ => refusal,
         }
@@ -519,6 +520,12 @@ impl MessageSink for KafkaSink {
             Ok(BTreeMap::from([(String::new(), sum)]))
         })
         .await
+    }
+
+    async fn reader(&self) -> Result<Box<dyn oms_core::MessageReader>, Failure> {
+        Ok(Box::new(
+            super::reader::CommittedReader::open(self.clone()).await?,
+        ))
     }
 
     fn end_topic(&self, project: &ProjectId) -> String {

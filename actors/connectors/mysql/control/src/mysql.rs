@@ -89,6 +89,7 @@ impl MysqlFamilyMember for MysqlConnector {
         let capture = CaptureOptions {
             server_id: options.reader_id,
             refuse_partial_rows: !options.partial_rows,
+            coordinates: options.coordinates,
             own_writes: options.loop_filter.map(OwnWrites),
             ..CaptureOptions::default()
         };

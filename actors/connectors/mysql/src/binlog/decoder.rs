@@ -8,13 +8,14 @@ use std::{
 
 use bytes::Bytes;
 use oms_core::{
-    CapturedRecord, DdlContext, DecodeProgress, Failure, Gtid, LogDecoder, LogEvent, LoggedDdl, Position,
-    RecordFlags, RowChange, TableMap, TableName, codes,
+    CapturedRecord, DdlContext, DecodeProgress, EventCoordinates, Failure, Gtid, LogDecoder, LogEvent,
+    LoggedDdl, Position, RecordFlags, RowChange, TableMap, TableName, codes,
 };
 
 use super::{
     access::{ObjectAccess, emptied_at_start},
     bytes_reader::BytesReader,
+    coordinates,
     effects::IndirectWrites,
     error::EventError,
     event_header::{EventHeader, FLAG_IGNORABLE, HEADER_LENGTH},
@@ -60,6 +61,8 @@ pub struct BinlogDecoder {
     refuse_partial_rows: bool,
     /// Whose transactions are left out.
     own: Option<OwnWrites>,
+    /// Of the current event, if they are wanted.
+    coordinates: Option<EventCoordinates>,
 }
 
 /// The transaction that is being decoded.
@@ -127,6 +130,7 @@ impl BinlogDecoder {
             limit: (1 << 30) + (16 << 20),
             refuse_partial_rows: false,
             own: None,
+            coordinates: None,
         }
     }
 
@@ -146,6 +150,12 @@ impl BinlogDecoder {
         self
     }
 
+    /// Whether rows follow a [`LogEvent::Coordinates`], and statements have [`DdlContext::coordinates`].
+    pub fn with_coordinates(mut self, wanted: bool) -> Self {
+        self.coordinates = wanted.then(EventCoordinates::default);
+        self
+    }
+
     fn place(&self, kind: u8, end: u32) -> String {
         format!("event of type {kind} ending at {end}, after {}", self.last)
     }
@@ -154,6 +164,9 @@ impl BinlogDecoder {
     #[inline(always)]
     fn inside(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Option<Result<(), EventError>> {
         if record.flags != RecordFlags::default() || self.open.is_none() || self.payload.is_some() {
+            return None;
+        }
+        if self.coordinates.is_some() {
             return None;
         }
         let (head, body) = record.payload.split_at_checked(HEADER_LENGTH)?;
@@ -226,6 +239,9 @@ impl BinlogDecoder {
                 return Ok(DecodeProgress::Done);
             }
             let body: Bytes = record.payload.slice(HEADER_LENGTH..);
+            if let Some(at) = &mut self.coordinates {
+                coordinates::advance(at, header, &body);
+            }
             self.payload = Some(PayloadReader::open(&body, self.limit)?);
         }
         self.payload_events(out, max_bytes)
@@ -278,6 +294,9 @@ impl BinlogDecoder {
     fn begin_transaction(&mut self) {
         self.transaction += 1;
         self.open = Some(Open::default());
+        if let Some(at) = &mut self.coordinates {
+            *at = EventCoordinates::default();
+        }
         if self.maps.len() > KEPT_TABLE_MAPS {
             self.maps.clear();
         }
@@ -303,6 +322,9 @@ impl BinlogDecoder {
         last: bool,
         out: &mut Vec<LogEvent>,
     ) -> Result<(), EventError> {
+        if let Some(at) = &mut self.coordinates {
+            coordinates::advance(at, header, body);
+        }
         if let Some(result) = self.content(header.kind, body, out) {
             return result;
         }
@@ -408,6 +430,13 @@ impl BinlogDecoder {
             exact: read.exact,
             in_transaction: false,
             unrelated: meaning != StatementClass::Definition,
+            coordinates: self.coordinates.as_ref().map(|at| {
+                let id = self.open.as_ref().and_then(|open| open.id.as_ref());
+                Box::new(EventCoordinates {
+                    gtid: id.map(ToString::to_string),
+                    ..at.clone()
+                })
+            }),
         };
         let follows = self.tables.follows_definitions() && meaning == StatementClass::Other && defines;
         let begun = self.open.as_ref().is_some_and(|o| o.begun);
@@ -554,6 +583,9 @@ impl BinlogDecoder {
         if !open.begun && !marks {
             open.begun = true;
             out.extend(once_with(|| LogEvent::Begin { id: open.id.take() }));
+        }
+        if let Some(at) = self.coordinates.as_ref().filter(|_| !marks) {
+            out.push(LogEvent::Coordinates(Box::new(at.clone())));
         }
         let mut r = BytesReader::new(&event.rows);
         let mut before_rest = usize::MAX;

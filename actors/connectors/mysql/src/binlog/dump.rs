@@ -27,6 +27,8 @@ pub struct CaptureOptions {
     pub connect_timeout: Duration,
     /// Whether rows that lack columns (`binlog_row_image` is not FULL) stop decoding (`OMS-SRC-0015`).
     pub refuse_partial_rows: bool,
+    /// Decoders give the coordinates of rows and statements.
+    pub coordinates: bool,
     /// Whose transactions decoders leave out. Readers of rows judge all.
     pub own_writes: Option<OwnWrites>,
 }
@@ -41,6 +43,7 @@ impl Default for CaptureOptions {
             max_event: (1 << 30) + (16 << 20),
             connect_timeout: Duration::from_secs(10),
             refuse_partial_rows: false,
+            coordinates: false,
             own_writes: None,
         }
     }

@@ -15,6 +15,7 @@ mod client_charset;
 mod column_plan;
 mod compressed;
 mod continuity;
+mod coordinates;
 mod decimal;
 mod decoder;
 mod dump;

@@ -8,6 +8,19 @@ use oms_core::{Failure, GtidState, Position, codes};
 use super::{CaptureOptions, log_search::LogSearch, place::files_text};
 use crate::connection::Endpoint;
 
+/// Begins a position that may lie inside a transaction.
+const RESUME: &str = "resume=";
+
+/// Where an offset lies among the transactions of its file.
+struct OffsetPlace {
+    /// After the last transaction that ends at the offset or before it.
+    before: Position,
+    /// After the transaction that follows, if there is one.
+    next: Option<Position>,
+    /// Whether that one begins before the offset.
+    is_inside: bool,
+}
+
 /// See [`oms_core::Source::position_named`].
 pub(crate) async fn position_named(
     endpoint: &Endpoint,
@@ -15,25 +28,74 @@ pub(crate) async fn position_named(
     text: &str,
 ) -> Result<Position, Failure> {
     let mut search = LogSearch::open(endpoint, options).await?;
+    let found = match text.trim().strip_prefix(RESUME) {
+        Some(rest) => Box::pin(resumed(&mut search, rest)).await,
+        None => Box::pin(exact(&mut search, text)).await,
+    };
+    search.close().await;
+    found
+}
+
+async fn exact(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
+    let Some((file, offset)) = file_and_offset(text)? else {
+        return after_gtids(search, text).await;
+    };
+    match at_offset(search, file, offset).await? {
+        OffsetPlace {
+            before,
+            next: Some(after),
+            is_inside: true,
+        } => Err(invalid(format!(
+            "{file}:{offset} lies inside the transaction from {before} to {after}"
+        ))),
+        place => Ok(place.before),
+    }
+}
+
+/// Finds `FILE:OFFSET [gtids=SET]`, which another reader of the log has stored: the start of the transaction that it was in.
+///
+/// The offset goes first, because Debezium's set may already hold that transaction. The set shows whether the offset is one of
+/// this server's log, and takes its place after a failover.
+async fn resumed(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
+    let (place, gtids) = text
+        .split_once(" gtids=")
+        .map_or((text, None), |(place, gtids)| (place, Some(gtids)));
+    let (file, offset) =
+        file_and_offset(place)?.ok_or_else(|| invalid(format!("{place:?} is not FILE:OFFSET")))?;
+    let found = at_offset(search, file, offset).await;
+    let Some(gtids) = gtids else {
+        return found.map(|place| place.before);
+    };
+    let wanted = parse_gtids(search, gtids)?;
+    let is_wanted = |position: &Position| compare(position, &wanted) == Some(Ordering::Equal);
+    match found {
+        Ok(place) if is_wanted(&place.before) || place.next.as_ref().is_some_and(is_wanted) => {
+            Ok(place.before)
+        }
+        Err(failure) if failure.is_transient() => Err(failure),
+        _ => after_gtids(search, gtids).await,
+    }
+}
+
+/// `None` if the text names no file.
+fn file_and_offset(text: &str) -> Result<Option<(&str, u64)>, Failure> {
     // A GTID has no dot.
     let in_file = text
         .trim()
         .rsplit_once(':')
         .filter(|(file, _)| file.contains('.'));
-    let found = match in_file.map(|(file, offset)| (file, offset.parse())) {
-        Some((file, Ok(offset))) => at_offset(&mut search, file, offset).await,
+    match in_file.map(|(file, offset)| (file, offset.parse())) {
+        Some((file, Ok(offset))) => Ok(Some((file, offset))),
         Some(_) => Err(invalid(format!("{text:?} is not FILE:OFFSET"))),
-        None => after_gtids(&mut search, text).await,
-    };
-    search.close().await;
-    found
+        None => Ok(None),
+    }
 }
 
 fn invalid(words: String) -> Failure {
     Failure::new(codes::api::INVALID_ARGUMENT, words)
 }
 
-async fn at_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Result<Position, Failure> {
+async fn at_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Result<OffsetPlace, Failure> {
     let lacking = format!(
         "the log lacks {file}:{offset}; it has {}",
         files_text(&search.files)
@@ -53,16 +115,19 @@ async fn at_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Resul
             let length = scan
                 .began
                 .map(|began| end.wrapping_sub(began.into()) & u64::from(u32::MAX));
-            if length.is_none_or(|length| end.saturating_sub(length) < offset) {
-                return Err(invalid(format!(
-                    "{file}:{offset} lies inside the transaction from {before} to {after}"
-                )));
-            }
-            break;
+            return Ok(OffsetPlace {
+                before,
+                next: Some(after),
+                is_inside: length.is_none_or(|length| end.saturating_sub(length) < offset),
+            });
         }
         before = after;
     }
-    Ok(before)
+    Ok(OffsetPlace {
+        before,
+        next: None,
+        is_inside: false,
+    })
 }
 
 /// The order of a position's transactions and the wanted ones, as sets.
@@ -77,7 +142,7 @@ fn compare(position: &Position, wanted: &GtidState) -> Option<Ordering> {
     }
 }
 
-async fn after_gtids(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
+fn parse_gtids(search: &LogSearch<'_>, text: &str) -> Result<GtidState, Failure> {
     let compact: String = text.split_whitespace().collect();
     let wanted = match &search.end {
         Position::Binlog(end) if matches!(end.gtid, GtidState::Mysql(_)) => {
@@ -92,8 +157,12 @@ async fn after_gtids(search: &mut LogSearch<'_>, text: &str) -> Result<Position,
             )));
         }
     };
-    let wanted =
-        wanted.map_err(|e| invalid(format!("{text:?} is neither FILE:OFFSET nor a GTID set: {e}")))?;
+    wanted.map_err(|e| invalid(format!("{text:?} is neither FILE:OFFSET nor a GTID set: {e}")))
+}
+
+async fn after_gtids(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
+    let compact: String = text.split_whitespace().collect();
+    let wanted = parse_gtids(search, text)?;
     let is_covered = |position: &Position| compare(position, &wanted).is_some_and(Ordering::is_le);
     if !compare(&search.end, &wanted).is_some_and(Ordering::is_ge) {
         return Err(invalid(format!(

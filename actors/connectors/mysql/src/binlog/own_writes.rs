@@ -76,6 +76,7 @@ fn fence_table() -> TableSchema {
         nullable,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let number = || ColumnType::Integer {
         bytes: 8,

@@ -2,6 +2,7 @@
 
 mod backfill;
 mod cascades;
+mod column_default;
 mod column_type;
 mod definitions;
 mod members;

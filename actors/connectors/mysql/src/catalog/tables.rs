@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use mysql_async::{Error, Row, prelude::Queryable};
-use oms_core::{Column, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes};
+use oms_core::{
+    Column, ColumnDeclaration, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes,
+};
 
 use super::{
     Catalog,
+    column_default::parse_default,
     column_type::{ColumnTypeInfo, parse},
     number, optional_text, quoted, text,
 };
@@ -21,7 +24,7 @@ const UNKNOWN_COLUMN: u16 = 1054;
 
 const COLUMNS: &str = "SELECT table_name AS a, column_name AS b, data_type AS c, column_type AS d, \
     character_maximum_length AS e, numeric_precision AS f, numeric_scale AS g, datetime_precision AS h, \
-    character_set_name AS i, collation_name AS j, is_nullable AS k, extra AS l \
+    character_set_name AS i, collation_name AS j, is_nullable AS k, extra AS l, column_default AS m \
     FROM information_schema.columns WHERE table_schema = ?";
 const TABLES: &str = "SELECT table_name AS a, engine AS b, table_rows AS c, data_length AS d, table_type AS e \
     FROM information_schema.tables WHERE table_schema = ?";
@@ -250,6 +253,12 @@ impl Catalog<'_> {
         };
         let ty = parse(&kind, self.flavor);
         let unreadable = ty.is_none().then(|| kind.column_type.clone());
+        let declared = ColumnDeclaration {
+            default: optional_text(row, 12)
+                .and_then(|default| parse_default(&default, ty.as_ref()?, &extra, self.flavor)),
+            scaled_float: kind.data_type.eq_ignore_ascii_case("float") && kind.column_type.contains(','),
+            postgres: None,
+        };
         let column = Column {
             name: text(row, 1),
             // Never used when unreadable: such a table is not returned.
@@ -257,6 +266,7 @@ impl Catalog<'_> {
             nullable: text(row, 10).eq_ignore_ascii_case("YES"),
             generated,
             invisible: extra.contains("INVISIBLE"),
+            declared,
         };
         (column, unreadable)
     }

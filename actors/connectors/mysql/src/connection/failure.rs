@@ -5,7 +5,7 @@ use std::io;
 use mysql_async::{DriverError, Error, IoError, ServerError, TlsError};
 use oms_core::{ErrorCode, Failure, codes};
 
-use super::Side;
+use super::{Side, oceanbase_errors};
 
 /// The class of an error, independent of whether it occurred at the source or the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,7 +127,7 @@ pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
         1049 | 1051 | 1146 | 1109 => ErrorClass::TableMissing,
         1021 | 1114 => ErrorClass::DiskFull,
         1030 | 1026 | 1034 | 1598 | 3019 if has("28") || has("no space") => ErrorClass::DiskFull,
-        4184 if has("disk") => ErrorClass::DiskFull,
+        4184 | 4264 if has("disk") => ErrorClass::DiskFull,
         1264
         | 1265
         | 1292
@@ -155,21 +155,7 @@ pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
             ErrorClass::Transient
         }
         1047 | 1213..=1214 if has("wsrep") => ErrorClass::Transient,
-        // OceanBase.
-        4012 | 6212 if has("timeout") => ErrorClass::Transient,
-        4013 | 4030 if has("memory") => ErrorClass::Transient,
-        4023 if has("again") || has("eagain") => ErrorClass::Transient,
-        4038 | 4654 | 4721 | 4722 | 4725 if has("master") || has("leader") || has("location") => {
-            ErrorClass::Transient
-        }
-        4265 | 5158 | 5627 if has("schema") => ErrorClass::Transient,
-        // A server of the cluster starts, stops or does not answer another; a partition or a unit has moved.
-        8001 | 8002 if has("initializing") || has("stopping") => ErrorClass::Transient,
-        4012 | 4265 if has("rpc") => ErrorClass::Transient,
-        4225 if has("partition") => ErrorClass::Transient,
-        6231 if has("replica") => ErrorClass::Transient,
-        4653 | 4719 | 4723 | 5150 => ErrorClass::Transient,
-        6001 | 6002 | 6004..=6006 | 6210 | 6211 | 6213 | 6224..=6226 => ErrorClass::Transient,
+        number if oceanbase_errors::is_transient(number, &text) => ErrorClass::Transient,
         // TiDB: a write conflict, a schema that has just changed, or PD, TiKV or a region that does not answer.
         8002 | 8005 | 8022 | 8027 | 8028 | 9007 if has("retry") || has("conflict") || has("schema") => {
             ErrorClass::Transient
@@ -364,6 +350,26 @@ mod tests {
             (4653, "Location not exist"),
             (4719, "log stream does not exist"),
             (4723, "Mapping between tablet and ls not exist"),
+            (4013, "No memory or reach tenant memory limit"),
+            (4019, "Size overflow"),
+            (4023, "Try again"),
+            (4029, "Schema error"),
+            (4038, "The observer or zone is not the master"),
+            (4242, "Schema error"),
+            (4283, "gts is not ready"),
+            (4383, "transaction id is not ready"),
+            (4390, "Schema of remote server is not refreshed yet"),
+            (4392, "disk is hung"),
+            (4550, "rootservice is shutdown"),
+            (4638, "The RootServer is not the master"),
+            (4688, "standby tenant is read only"),
+            (4721, "log stream location does not exist"),
+            (4725, "tablet does not exist"),
+            (5827, "objects have been modified, please check and retry"),
+            (6229, "Partition has been blocked"),
+            (6235, "can't serialize access for this transaction"),
+            (6241, "transaction statement need retry"),
+            (11048, "The tenant ddl resource is not enough, please retry"),
         ] {
             for side in [Side::Source, Side::Destination] {
                 let error = ServerError {
@@ -378,7 +384,7 @@ mod tests {
             }
         }
         // Other servers use some of the numbers for other things.
-        for code in [8001, 4225, 4265, 6231] {
+        for code in [8001, 4019, 4029, 4038, 4225, 4242, 4265, 6231] {
             assert!(!server(code, "Something else").is_transient(), "{code}");
         }
     }

@@ -4,6 +4,7 @@ mod endpoint;
 mod failure;
 mod greeting;
 mod identity;
+mod oceanbase_errors;
 mod open;
 mod reach;
 mod server_info;

@@ -142,7 +142,13 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
         side,
         format!("{float} tables have a key on FLOAT or DOUBLE; such keys are compared exactly"),
     );
-    if !generated.is_empty() && (plan.steps.full || plan.steps.incr) {
+    if plan.needs_old_rows.for_messages {
+        ledger.passed(
+            "DB_GENERATED_KEY",
+            side,
+            "messages carry generated columns, also in their keys",
+        );
+    } else if !generated.is_empty() && (plan.steps.full || plan.steps.incr) {
         ledger.failed_skippable(
             "DB_GENERATED_KEY",
             side,

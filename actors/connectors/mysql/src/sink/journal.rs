@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use oms_core::{ApplyMode, ColumnType, ComponentId, Failure, Row, RowBuilder, RowOp, TableName, codes};
+use oms_core::{ApplyMode, ComponentId, Failure, Row, RowBuilder, RowOp, TableName, codes};
 
 use super::{
     batch::moves,
@@ -277,7 +277,7 @@ pub(crate) fn check(plans: &TablePlans) -> Result<(), Failure> {
         }
         let unfit = plan
             .key_plans()
-            .find(|column| !(is_plain(&column.from) && is_plain(&column.to)))?;
+            .find(|column| !(column.from.has_portable_bytes() && column.to.has_portable_bytes()))?;
         Some(format!(
             "{}: its key has column {}, whose values are not the same bytes everywhere",
             plan.name, unfit.label
@@ -292,24 +292,4 @@ pub(crate) fn check(plans: &TablePlans) -> Result<(), Failure> {
         problems.join("; ")
     );
     Err(Failure::new(codes::apply::CONFLICT, words))
-}
-
-/// Whether values of the type are the same bytes at both ends.
-fn is_plain(ty: &ColumnType) -> bool {
-    use ColumnType as T;
-    match ty {
-        T::Integer { .. }
-        | T::Date
-        | T::DateTime { .. }
-        | T::Timestamp { .. }
-        | T::Binary { .. }
-        | T::VarBinary { .. } => true,
-        T::Char { charset, .. } | T::VarChar { charset, .. } => {
-            matches!(
-                charset.to_ascii_lowercase().as_str(),
-                "utf8" | "utf8mb3" | "utf8mb4" | "ascii"
-            )
-        }
-        _ => false,
-    }
 }

@@ -282,6 +282,7 @@ mod tests {
             nullable: name != "i`",
             generated: None,
             invisible: false,
+            declared: Default::default(),
         };
         let integer = ColumnType::Integer {
             bytes: 4,

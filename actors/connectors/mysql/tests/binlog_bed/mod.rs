@@ -168,6 +168,7 @@ pub fn apply(content: &mut Content, events: &[LogEvent]) {
             LogEvent::Abort => panic!("an abort"),
             LogEvent::Ddl(ddl) => panic!("unexpected: {}", ddl.statement),
             LogEvent::Heartbeat { .. } => assert!(!inside),
+            LogEvent::Coordinates(_) => assert!(inside),
         }
     }
     content.retain(|_, n| *n != 0);

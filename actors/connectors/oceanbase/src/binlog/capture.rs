@@ -11,10 +11,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{
-    marker,
-    stream::{DumpItem, DumpStream},
-};
+use super::{audited_stream::AuditedStream, marker, stream::DumpItem};
 
 /// Between two heartbeats, written or given.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -26,7 +23,7 @@ const RETRY: Duration = Duration::from_secs(10);
 /// An idle service does not imply an idle tenant. So heartbeats carry the time of the last transaction, and one is
 /// written every second: the reported lag includes that of the service.
 pub(super) struct ServiceCapture {
-    stream: DumpStream,
+    stream: AuditedStream,
     /// Position and time of the last transaction.
     last: Option<(Position, i64)>,
     next_heartbeat: Instant,
@@ -35,7 +32,7 @@ pub(super) struct ServiceCapture {
 }
 
 impl ServiceCapture {
-    pub(super) fn new(stream: DumpStream, endpoint: Endpoint) -> Self {
+    pub(super) fn new(stream: AuditedStream, endpoint: Endpoint) -> Self {
         let mut writer = JoinSet::new();
         writer.spawn(async move {
             loop {

@@ -1,7 +1,9 @@
 //! OceanBase as a source, read from its Binlog Service through ODP. The argument is in `node/docs/design/oceanbase-source.md`.
 
+mod audited_stream;
 mod capture;
 mod decoder;
+mod dropped_ddl;
 mod marker;
 mod named_position;
 pub(crate) mod service;
@@ -10,12 +12,14 @@ mod stream;
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
+use audited_stream::AuditedStream;
 use capture::ServiceCapture;
 use decoder::ServiceDecoder;
+use dropped_ddl::DdlAudit;
 pub(crate) use marker::missing_privileges;
 use oms_core::{
-    BackfillValues, Capture, Failure, LogDecoder, LoopFilter, Position, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, codes,
+    BackfillValues, Capture, CapturedTables, Failure, LogDecoder, LoopFilter, Position, SnapshotReader,
+    Source, TableMap, TableName, TableSchema, codes,
 };
 use oms_mysql::{
     binlog::{BinlogDecoder, OwnWrites, check_proof},
@@ -39,6 +43,10 @@ pub(crate) struct BinlogSource {
     pub(crate) endpoint: Endpoint,
     /// Whose transactions its decoders leave out.
     pub(crate) loop_filter: Option<LoopFilter>,
+    /// Its decoders give the coordinates of rows and statements.
+    pub(crate) coordinates: bool,
+    /// Tells its decoders which new tables are selected.
+    pub(crate) tables: CapturedTables,
 }
 
 #[async_trait]
@@ -99,13 +107,21 @@ impl Source for BinlogSource {
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         self.check_position(from).await?;
         let stream = Box::pin(DumpStream::after(&self.endpoint, from)).await?;
+        let audit = Box::pin(DdlAudit::after(&self.endpoint, from)).await?;
+        let stream = AuditedStream::new(stream, audit);
         Ok(Box::new(ServiceCapture::new(stream, self.endpoint.clone())))
     }
 
     fn decoder(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
         let own = self.loop_filter.clone().map(OwnWrites);
-        let inner = BinlogDecoder::new(tables, from.clone()).leaving_out(own);
-        Ok(Box::new(ServiceDecoder(inner)))
+        let inner = BinlogDecoder::new(tables.clone(), from.clone())
+            .leaving_out(own)
+            .with_coordinates(self.coordinates);
+        Ok(Box::new(ServiceDecoder {
+            inner,
+            tables,
+            selected: self.tables.clone(),
+        }))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {

@@ -8,6 +8,8 @@ use oms_mysql::connection::{ServerInfo, Side, failure};
 
 /// ODP knows of a service and cannot reach it, or the service has no log of this tenant.
 const NOT_CONNECTED: u16 = 10102;
+/// Its number in ODP 4.2.1. From 4.2.3 on that is another error.
+const NOT_CONNECTED_421: u16 = 10025;
 /// How often, and after what pause, the list of files is asked for again. The service sends events before it lists them.
 const LOOKS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(300);
@@ -16,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(300);
 pub(super) fn explained(refused: Failure) -> Failure {
     let is = |number: u16| refused.detail().contains(&format!("error {number} ("));
     // A tenant without a service does not know the statements (1064, 1235) or the commands (1047).
-    let code = if is(NOT_CONNECTED) {
+    let code = if is(NOT_CONNECTED) || is(NOT_CONNECTED_421) && refused.detail().contains("binlog service") {
         codes::src::BINLOG_SERVICE_BEHIND
     } else if is(1064) || is(1235) || is(1047) {
         codes::src::NO_BINLOG_SERVICE
@@ -100,4 +102,22 @@ pub(super) fn lacking(listed: &[(String, u64)], file: &str, offset: u64) -> Stri
         _ => "no files".to_owned(),
     };
     format!("{file}:{offset} is wanted, but the Binlog Service has {there}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_release_of_odp_waits_for_an_unreachable_service() {
+        let code = |text: &str| explained(Failure::new(codes::src::STATEMENT_FAILED, text.to_owned())).code();
+        for number in [10025, 10102] {
+            let text = format!("error {number} (HY000): OBProxy connect binlog service failed");
+            assert_eq!(code(&text), codes::src::BINLOG_SERVICE_BEHIND);
+        }
+        assert_eq!(
+            code("error 10025 (HY000): proxy id is over its limit"),
+            codes::src::STATEMENT_FAILED
+        );
+    }
 }

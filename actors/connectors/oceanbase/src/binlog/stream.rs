@@ -19,7 +19,7 @@ use uuid::Uuid;
 
 use super::service;
 
-const HEADER: usize = 19;
+pub(super) const HEADER: usize = 19;
 /// Where an event's header has its size.
 const SIZE: usize = 9;
 const ROTATE: u8 = 4;
@@ -64,6 +64,22 @@ impl GtidTransaction {
     pub(super) fn preceding(&self) -> GtidState {
         gtids_below(self.tenant, self.number)
     }
+}
+
+/// The greatest commit SCN that the transaction may have which a record begins; `None` for other records.
+pub(super) fn commit_scn(record: &CapturedRecord) -> Option<u64> {
+    if !record.flags.has(RecordFlags::TXN_FIRST) {
+        return None;
+    }
+    let time = GtidTransaction::of(&record.payload)?.commit_time;
+    let (seconds, micros) = (time.first_chunk()?, time.last_chunk()?);
+    let second = u64::try_from(record.source_time_us / 1_000_000).ok()?;
+    // Without the commit time in the event, only its second is known.
+    let micros = match u64::from_le_bytes(*seconds) == second {
+        true => u64::from_le_bytes(*micros).min(999_999),
+        false => 999_999,
+    };
+    Some((second * 1_000_000 + micros) * 1_000 + 999)
 }
 
 /// The next result of a binlog dump.

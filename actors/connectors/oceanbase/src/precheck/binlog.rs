@@ -6,18 +6,38 @@ use oms_core::{
 };
 use oms_mysql::connection::Endpoint;
 
-use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables};
+use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
 use crate::{
     binlog::{missing_privileges, service},
+    source::redefinitions_since,
     tenant::{close, open},
 };
 
 const POLL: &str = "release the projects that read this data source and run `omsnode datasource update NAME --capture polling`";
+const KEEP_DDL: &str = "From its release 3.2 the service leaves out DDL that it cannot convert, unless binlog_ddl_convert_ignore_unsupported_ddl is false there";
+const UPGRADE: &str = "Use the Binlog Service 4.2 or later.";
+/// An SCN that no tenant has reached.
+const FAR_FUTURE: u64 = 1 << 62;
 
 pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<PrecheckItem>, Failure> {
     let (mut conn, info) = open(endpoint).await?;
     let converted = service::converted(&mut conn, &info).await?;
     let log = format!("every change is read from the Binlog Service, which is at {converted}");
+    let log = match redefinitions_since(&mut conn, FAR_FUTURE, false).await {
+        Ok(_) => PrecheckItem::passed(
+            LOG,
+            SOURCE,
+            format!("{log}. {KEEP_DDL}; such a statement stops the project. {UPGRADE}"),
+        ),
+        Err(failure) => warning(
+            LOG,
+            format!(
+                "{log}. {KEEP_DDL}, and that cannot be noticed: {}",
+                failure.text()
+            ),
+            &format!("GRANT SELECT ON oceanbase.* TO the account, or change that setting. {UPGRADE}"),
+        ),
+    };
     let missing = missing_privileges(&mut conn).await?.join(", ");
     let privilege = match missing.is_empty() {
         true => PrecheckItem::passed(
@@ -46,7 +66,7 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
         },
     };
     close(conn).await;
-    Ok(vec![PrecheckItem::passed(LOG, SOURCE, log), privilege, columns])
+    Ok(vec![log, privilege, columns])
 }
 
 fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
@@ -60,7 +80,8 @@ fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
         PrecheckItem::failed(SERVICE, SOURCE, &failure, &action)
     };
     let (unlogged, long) = (named(unlogged), named(out_of_row));
-    if !unlogged.is_empty() {
+    let damaged = named(damaged_by_release_2);
+    let item = if !unlogged.is_empty() {
         failed(
             format!("it cannot log {}", listed(&unlogged)),
             format!("Leave these tables out, or {POLL}."),
@@ -81,6 +102,34 @@ fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
         let words =
             "the service logs all selected columns; it does not log rows that are written by direct load";
         PrecheckItem::passed(SERVICE, SOURCE, words)
+    };
+    if damaged.is_empty() {
+        return item;
+    }
+    // Nothing that the service sends through ODP tells its release.
+    let words = format!(
+        "its release 2.0 logs wrong values for large numbers in {}",
+        listed(&damaged)
+    );
+    match item.status {
+        PrecheckStatus::Passed => warning(SERVICE, words, &format!("{UPGRADE} Otherwise {POLL}.")),
+        _ => PrecheckItem {
+            message: format!("{}; {words}", item.message),
+            action: format!("{} {UPGRADE}", item.action),
+            ..item
+        },
+    }
+}
+
+/// Release 2.0 parses BIGINT as a signed number, and BIT as one of 32 bits.
+fn damaged_by_release_2(column: &Column) -> Option<&'static str> {
+    match column.ty {
+        ColumnType::Integer {
+            bytes: 8,
+            unsigned: true,
+        } => Some("BIGINT UNSIGNED"),
+        ColumnType::Bit { bits: 33.. } => Some("BIT above 32 bits"),
+        _ => None,
     }
 }
 

@@ -59,7 +59,12 @@ impl DiffChange {
 /// Stands for the columns of a table: rows can be read only by the columns they were written with.
 pub(super) fn columns_digest(table: &TableSchema) -> u64 {
     // Names, types and what is generated, in order; JSON of plain data cannot fail.
-    let text = serde_json::to_string(&table.columns).unwrap_or_default();
+    let mut columns = table.columns.clone();
+    for column in &mut columns {
+        // Defaults do not change rows, and stored digests were made without them.
+        column.declared = Default::default();
+    }
+    let text = serde_json::to_string(&columns).unwrap_or_default();
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })

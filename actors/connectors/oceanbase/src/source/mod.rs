@@ -5,6 +5,7 @@ mod baselines;
 mod batch;
 mod capture;
 mod continuity;
+mod crossing;
 mod decoder;
 mod definition;
 mod emitter;
@@ -13,6 +14,7 @@ mod own_writes;
 mod past;
 mod probe;
 mod record_encoder;
+mod redefinition;
 mod rewind;
 mod round;
 mod rounds;
@@ -37,6 +39,7 @@ use oms_mysql::{
     snapshot::MysqlSnapshotReader,
 };
 pub(crate) use operations::redefined_by_others;
+pub(crate) use redefinition::{Redefinition, redefinitions_since};
 use selection::SelectionHistory;
 pub(crate) use statement::{HIDDEN, WHOLE_WITH_HIDDEN, quoted};
 

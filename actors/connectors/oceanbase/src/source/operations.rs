@@ -44,7 +44,7 @@ pub(super) struct DdlOperation {
     /// Empty: the text is that of another step.
     pub(super) text: String,
     /// What the text says, if it can be read.
-    statement: Option<DdlStatement>,
+    pub(super) statement: Option<DdlStatement>,
 }
 
 /// Everything that was defined behind a moment, in the order in which it took effect.
@@ -257,6 +257,11 @@ impl DdlOperation {
     fn is_about_that_of(&self, other: &Self) -> bool {
         let named = other.statement.iter().flat_map(DdlStatement::objects);
         self.table == other.table || named.into_iter().any(|name| self.names(name))
+    }
+
+    /// The parsed text, if it can be read.
+    pub(super) fn statement(&self) -> Option<&DdlStatement> {
+        self.statement.as_ref()
     }
 
     /// Whether the statement names the table.

@@ -13,7 +13,7 @@ use oms_mysql::{
     },
 };
 
-use super::statement::ScnInterval;
+use super::{crossing::DdlCrossing, statement::ScnInterval};
 
 /// The writes that the project's replication topology made to this database between two SCNs.
 #[derive(Debug, Default)]
@@ -51,7 +51,12 @@ impl ReplicatedWrites {
     ///
     /// # Errors
     /// `OMS-SRC-0008` when entries of behind the first moment may have been removed.
-    pub(super) async fn read(conn: &mut Conn, project: &ProjectId, b: ScnInterval) -> Result<Self, Failure> {
+    pub(super) async fn read(
+        conn: &mut Conn,
+        project: &ProjectId,
+        b: ScnInterval,
+        crossing: &DdlCrossing,
+    ) -> Result<Self, Failure> {
         let kept = u64::try_from(journal::KEPT.as_nanos()).unwrap_or(u64::MAX);
         if b.to.saturating_sub(b.from) >= kept {
             let words = format!(
@@ -86,6 +91,9 @@ impl ReplicatedWrites {
                 let _ = write!(echoes.commits, "{comma}{scn}");
             }
             for written in journal::written_keys(Bytes::from(written))? {
+                let Some(written) = crossing.translate(scn, written) else {
+                    continue;
+                };
                 let key = canonical(written.key.iter());
                 let table = echoes.lookup_name(written.table);
                 let keys = echoes.keys.entry(table.clone()).or_default();

@@ -56,6 +56,8 @@ pub(super) struct PollConnections {
 /// Gives the changes of one scope between two moments: first the deletes, then the rest. `known`: how many rows there
 /// were at the beginning, where an earlier round told. The number of rows at the end, if it is known.
 ///
+/// `readable_from`: the first SCN at which the whole table can be read, if DDL has changed its storage.
+///
 /// `counts`: rows are counted, and their numbers must add up. Without a delta scan they always are, since that tells whether any
 /// is gone.
 ///
@@ -67,7 +69,7 @@ pub(super) struct PollConnections {
 pub(super) async fn compare(
     connections: &mut PollConnections,
     scope: &DiffScope,
-    between: ScnInterval,
+    (between, readable_from): (ScnInterval, Option<u64>),
     known: Option<u64>,
     counts: bool,
     echoes: &ReplicatedWrites,
@@ -99,7 +101,10 @@ pub(super) async fn compare(
         _ => None,
     };
     let mut emitter = ChangeEmitter::new(scope, record_encoder, baselines);
-    emitter.give_come_and_gone(between).await?;
+    let from = readable_from.unwrap_or(between.from);
+    emitter
+        .give_come_and_gone(ScnInterval { from, ..between })
+        .await?;
     let columns = &scope.table.columns;
     let mut builder = RowBuilder::new();
     let mut held: Vec<(DiffChange, bool)> = Vec::new();

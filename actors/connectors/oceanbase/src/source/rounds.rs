@@ -8,7 +8,7 @@ use std::{
 use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::{
     CapturedRecord, CapturedTables, ContinuityProof, Failure, ProjectId, ScnPosition, ScnProof, ScnStatement,
-    TableName, TableSchema, codes,
+    TableName, TableSchema, UNSEEN_WRITES, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 
 use super::{
     continuity,
+    crossing::DdlCrossing,
     definition::DdlPayload,
     operations::{self, DdlOperation, DdlWatermark},
     own_writes::ReplicatedWrites,
@@ -210,7 +211,7 @@ impl<'s> SnapshotPoller<'s> {
         }
         let Some(refused) = refused else { return Ok(false) };
         if refused.code() == codes::src::REDEFINED {
-            // A storage that is gone already, by a statement that takes effect in a moment.
+            // A storage that is replaced already, by a statement that takes effect in a moment.
             tracing::warn!("tables are being redefined: {refused}");
             return Ok(true);
         }
@@ -231,8 +232,9 @@ impl<'s> SnapshotPoller<'s> {
             to,
         };
         let counts = self.rounds % COUNTED == 1;
+        let crossing = DdlCrossing::default();
         let done = self
-            .compare_all(&mut compared, between, counts, &mut record_encoder)
+            .compare_all(&mut compared, (between, &crossing), counts, &mut record_encoder)
             .await;
         let failed = explicable(done)?;
         // Rows of a table that is redefined meanwhile do not add up, or are refused: that is the reason to tell then.
@@ -313,12 +315,12 @@ impl<'s> SnapshotPoller<'s> {
     async fn compare_all(
         &mut self,
         all: &mut [PolledScope],
-        between: ScnInterval,
+        (between, crossing): (ScnInterval, &DdlCrossing),
         counts: bool,
         record_encoder: &mut RecordEncoder<'_>,
     ) -> Result<(), PollAbort> {
         let echoes = match self.own {
-            Some(own) => ReplicatedWrites::read(&mut self.connections.other, own, between).await?,
+            Some(own) => ReplicatedWrites::read(&mut self.connections.other, own, between, crossing).await?,
             None => ReplicatedWrites::default(),
         };
         // The groups are fixed, so that the server keeps the plans of those in which nothing changes.
@@ -327,6 +329,7 @@ impl<'s> SnapshotPoller<'s> {
                 .iter()
                 .enumerate()
                 .filter(|(_, polled)| self.is_probed(polled, &echoes))
+                .filter(|(_, polled)| crossing.readable_from(&polled.scope.table.name).is_none())
                 .collect();
             let idle = probe::idle_scopes(&mut self.connections.other, &probed, between, counts).await?;
             for (number, polled) in group.iter_mut().enumerate() {
@@ -335,10 +338,12 @@ impl<'s> SnapshotPoller<'s> {
                 } else if !self.added.contains(&polled.scope.table.name) {
                     let changes = record_encoder.changes;
                     polled.scope.leave_out(echoes.commits());
+                    let name = &polled.scope.table.name;
+                    let interval = (crossing.interval(name, between), crossing.readable_from(name));
                     polled.rows = compare(
                         &mut self.connections,
                         &polled.scope,
-                        between,
+                        interval,
                         polled.rows,
                         counts,
                         &echoes,
@@ -406,6 +411,11 @@ impl<'s> SnapshotPoller<'s> {
                 pasts.insert(schema.name.clone(), past);
             }
         }
+        let mut crossing = DdlCrossing::default();
+        if self.own.is_some() {
+            crossing = DdlCrossing::new(&since, &tables);
+            Box::pin(crossing.find_starts(conn, self.tables, (&then, &now), to, &mut pasts)).await?;
+        }
         let record_encoder = RecordEncoder::new(self.records, to);
         for statement in statements.iter().filter(|statement| statement.at.scn <= to) {
             let definition = DdlPayload {
@@ -424,20 +434,25 @@ impl<'s> SnapshotPoller<'s> {
             // The places that were emitted may be those of removed tables. Truncating again does no harm.
             at = at.max(self.from.defined.unwrap_or(at));
         }
+        let unseen = crossing.with_unseen_writes().into_iter();
+        let mut added: Vec<String> = unseen
+            .map(|name| format!("{UNSEEN_WRITES} ALTER TABLE {name} FORCE"))
+            .collect();
         for (name, _) in pasts.iter().filter(|(_, past)| **past == RetainedRows::Lost) {
-            at.place += 1;
             tracing::warn!(table = %name, "its earlier rows cannot be compared any more: all of its rows are copied again");
-            let definition = DdlPayload {
-                database: String::new(),
-                statement: format!("TRUNCATE TABLE {name}"),
-            };
+            added.push(format!("TRUNCATE TABLE {name}"));
+        }
+        for statement in added {
+            at.place += 1;
+            let database = String::new();
+            let definition = DdlPayload { database, statement };
             self.define(&record_encoder, &definition, at).await?;
         }
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
-        if same && pasts.values().all(|past| *past == RetainedRows::Whole) {
+        if same && crossing.is_plain() && pasts.values().all(|past| *past == RetainedRows::Whole) {
             return self.round(to, &now).await;
         }
-        self.rows_behind(to, now, (&schemas, &tables), &pasts, record_encoder)
+        self.rows_behind(to, now, (&schemas, &tables), (&pasts, &crossing), record_encoder)
             .await
     }
 
@@ -495,7 +510,7 @@ impl<'s> SnapshotPoller<'s> {
         to: u64,
         now: CapturedLayout,
         (schemas, tables): (&[Arc<TableSchema>], &[Arc<TableSchema>]),
-        pasts: &BTreeMap<TableName, RetainedRows>,
+        (pasts, crossing): (&BTreeMap<TableName, RetainedRows>, &DdlCrossing),
         mut record_encoder: RecordEncoder<'_>,
     ) -> Result<PollOutcome, PollAbort> {
         let mut compared = Vec::new();
@@ -510,7 +525,7 @@ impl<'s> SnapshotPoller<'s> {
             to,
         };
         let done = self
-            .compare_all(&mut compared, between, true, &mut record_encoder)
+            .compare_all(&mut compared, (between, crossing), true, &mut record_encoder)
             .await;
         let failed = explicable(done)?;
         if self.was_defined(&now, failed.as_ref()).await? {

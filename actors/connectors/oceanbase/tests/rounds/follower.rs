@@ -71,6 +71,7 @@ impl Follower {
                 Err(stopped) => {
                     // A table that was renamed has no past any more.
                     let is_known = stopped.code() == codes::src::REDEFINED
+                        || stopped.detail().contains("error 4725 (")
                         || stopped.code() == codes::src::LOG_PURGED
                         || stopped.code() == codes::src::TABLE_MISSING
                         || stopped.code() == codes::schema::DEFINITION_DIFFERS;

@@ -108,6 +108,7 @@ fn with_more(tables: &TableMap, more: bool) -> Arc<TableMap> {
                     nullable: true,
                     generated: None,
                     invisible: false,
+                    declared: Default::default(),
                 });
             }
         }

@@ -3,9 +3,14 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::{Bytes, BytesMut};
-use oms_core::{CapturedRecord, Failure, LsnPosition, META_DATABASE, RecordFlags, TableName, codes};
+use oms_core::{
+    CapturedRecord, EventCoordinates, Failure, LsnPosition, META_DATABASE, RecordFlags, TableName, codes,
+};
 
-use super::frame::{self, FieldReader, Truncation};
+use super::{
+    coordinates::put_transaction,
+    frame::{self, FieldReader, Truncation},
+};
 use crate::slot::Redefinition;
 
 /// A record is ended when it has so many bytes.
@@ -21,6 +26,8 @@ struct Transaction {
     lsn: u64,
     time_us: i64,
     origin: Option<Bytes>,
+    /// If they are stored.
+    coordinates: Option<EventCoordinates>,
     /// The parts that are ended. Each TRUNCATE ends one of rows and one of its own.
     parts: u32,
     /// Whether the present part has frames, and whether a record of it was given.
@@ -46,6 +53,12 @@ pub(super) struct RecordAssembler {
     payload: BytesMut,
     redefinitions: Vec<Redefinition>,
     pub(super) records: Vec<CapturedRecord>,
+    /// Whether records hold transaction ids and the LSN of each change.
+    pub(super) with_coordinates: bool,
+    /// The LSN of the message that is taken next.
+    pub(super) message_lsn: u64,
+    /// The LSN after the last commit; at first, where capture began.
+    last_commit: u64,
 }
 
 impl RecordAssembler {
@@ -58,6 +71,9 @@ impl RecordAssembler {
             payload: BytesMut::new(),
             redefinitions: Vec::new(),
             records: Vec::new(),
+            with_coordinates: false,
+            message_lsn: 0,
+            last_commit: from.lsn,
         }
     }
 
@@ -101,8 +117,12 @@ impl RecordAssembler {
             b'B' => self.begin(FieldReader(body)),
             b'C' => self.commit(FieldReader(body)),
             b'O' => self.transaction.as_mut().and_then(|transaction| {
-                let mut fields = FieldReader(body.get(8..)?);
-                transaction.origin = Some(Bytes::copy_from_slice(fields.name()?.as_bytes()));
+                let mut fields = FieldReader(body);
+                let (lsn, name) = (fields.u64()?, fields.name()?);
+                transaction.origin = Some(Bytes::copy_from_slice(name.as_bytes()));
+                if let Some(at) = &mut transaction.coordinates {
+                    at.origin = Some((name.to_owned(), lsn));
+                }
                 Some(())
             }),
             b'R' => return self.relation(body, table_of),
@@ -136,6 +156,13 @@ impl RecordAssembler {
             lsn,
             time_us,
             origin: None,
+            coordinates: self.with_coordinates.then(|| EventCoordinates {
+                time_us,
+                begin_offset: self.message_lsn,
+                xid: fields.u32(),
+                previous_commit: Some(self.last_commit),
+                ..EventCoordinates::default()
+            }),
             parts: 0,
             is_open: false,
             is_begun: false,
@@ -152,6 +179,7 @@ impl RecordAssembler {
             ..self.last
         });
         self.transaction = None;
+        self.last_commit = end;
         Some(())
     }
 
@@ -208,6 +236,9 @@ impl RecordAssembler {
             if let Some(origin) = &transaction.origin {
                 frame::put(&mut self.payload, frame::ORIGIN, origin);
             }
+            if let Some(at) = &transaction.coordinates {
+                put_transaction(&mut self.payload, at);
+            }
         }
         if self.payload.len() >= RECORD_BYTES {
             let first = !std::mem::replace(&mut transaction.is_begun, true);
@@ -226,6 +257,9 @@ impl RecordAssembler {
         let described = self.relations.get_mut(&FieldReader(body).u32()?)?;
         if std::mem::replace(&mut described.part, self.part) != self.part {
             frame::put(&mut self.payload, frame::RELATION, &described.frame);
+        }
+        if self.with_coordinates {
+            frame::put(&mut self.payload, frame::LSN, &self.message_lsn.to_be_bytes());
         }
         frame::put(&mut self.payload, tag, body);
         Some(())
@@ -259,6 +293,14 @@ impl RecordAssembler {
         let time_us = transaction.time_us;
         if end > self.last {
             self.put_redefinitions();
+            if let Some(at) = self
+                .transaction
+                .as_ref()
+                .and_then(|open| open.coordinates.as_ref())
+            {
+                put_transaction(&mut self.payload, at);
+                frame::put(&mut self.payload, frame::LSN, &self.message_lsn.to_be_bytes());
+            }
             frame::put_json(&mut self.payload, frame::TRUNCATE, &truncation);
             self.give(RecordFlags::TXN_FIRST | RecordFlags::TXN_LAST, time_us, Some(end));
         }

@@ -40,7 +40,7 @@ pub(super) struct ReplicationWorker {
     session: Session,
     replication: ReplicationConnection,
     watch: SchemaWatcher,
-    assembler: RecordAssembler,
+    pub(super) assembler: RecordAssembler,
     generated: GeneratedValues,
     large_objects: LargeObjectReader,
     /// What is left of the last buffer of messages.
@@ -153,14 +153,14 @@ impl ReplicationWorker {
     }
 
     async fn take(&mut self, mut message: WalMessage) -> Result<(), Failure> {
-        if let WalMessage::Data(data) = &mut message
+        if let WalMessage::Data(data, _) = &mut message
             && !other_relations::remove(data, &self.other_relations)
         {
             return Ok(());
         }
         if let Some(overlap) = &mut self.overlap {
             match &message {
-                WalMessage::Data(data) if !overlap.ends_with(data)? => {
+                WalMessage::Data(data, _) if !overlap.ends_with(data)? => {
                     // A relation is described once. One that is no longer known stops capture only if it changes again.
                     if data.first() == Some(&b'R') {
                         let table_of = |relation| self.watch.table_of(relation, 0);
@@ -176,7 +176,7 @@ impl ReplicationWorker {
             }
         }
         match message {
-            WalMessage::Data(data) => {
+            WalMessage::Data(data, lsn) => {
                 let commit = self.assembler.receiving().unwrap_or_default();
                 // The server describes a relation before its first change, and again after each DDL on it.
                 if let [b'R', a, b, c, d, ..] = *data {
@@ -191,6 +191,7 @@ impl ReplicationWorker {
                 let table_of = |relation| self.watch.table_of(relation, commit);
                 self.large_objects
                     .describe(&data, &self.session.values, &table_of);
+                self.assembler.message_lsn = lsn;
                 self.assembler.take(&data, &table_of)?;
                 if let Some(record) = self.assembler.records.last() {
                     self.complete_us = self.complete_us.max(record.source_time_us);

@@ -20,6 +20,10 @@ pub(crate) const DELETE: u8 = b'D';
 pub(crate) const TRUNCATE: u8 = b'T';
 /// A [`crate::slot::Redefinition`] as JSON.
 pub(crate) const REDEFINITION: u8 = b'N';
+/// The id, first LSN and origin of the transaction whose changes or TRUNCATE follow. Feature level 8, and only on request.
+pub(crate) const TRANSACTION: u8 = b'X';
+/// The LSN of the change or TRUNCATE that follows. Only after a [`TRANSACTION`].
+pub(crate) const LSN: u8 = b'L';
 
 /// What one TRUNCATE has emptied.
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -90,7 +90,7 @@ impl GeneratedValues {
         self.transactions = Vec::from_iter(self.transactions.last().copied());
         let mut waiting: HashMap<u32, Vec<&mut Bytes>> = HashMap::new();
         for message in messages {
-            let WalMessage::Data(data) = message else {
+            let WalMessage::Data(data, _) = message else {
                 continue;
             };
             if let [b'B', .., a, b, c, d] = data[..] {

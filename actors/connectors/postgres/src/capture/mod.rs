@@ -2,6 +2,7 @@
 
 mod assembler;
 mod continuity;
+pub(crate) mod coordinates;
 mod follower;
 pub(crate) mod frame;
 mod generated;
@@ -60,6 +61,7 @@ pub(crate) async fn open(
     slot_use: SlotUse,
     mut from: LsnPosition,
     tables: &CapturedTables,
+    with_coordinates: bool,
 ) -> Result<Box<dyn Capture>, Failure> {
     let session = Session::open(endpoint, Side::Source).await?;
     slot.check(&session, from).await?;
@@ -126,6 +128,7 @@ pub(crate) async fn open(
     let followed = (slot_use == SlotUse::Own && tables.has_ddl()).then(|| tables.clone());
     let watch = SchemaWatcher::new(slot, followed);
     let mut follower = ReplicationWorker::new(session, replication, watch, from, overlap, confirmed.clone());
+    follower.assembler.with_coordinates = with_coordinates;
     let switches_at = adoption.as_ref().map(|adoption| adoption.until);
     follower.other_relations = adoption
         .map(|adoption| adoption.other_relations)

@@ -5,6 +5,7 @@
 
 mod behaviour;
 mod constraints;
+mod declaration;
 mod indexes;
 mod large_objects;
 mod listing;

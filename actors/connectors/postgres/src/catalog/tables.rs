@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::{Column, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes};
+use oms_core::{
+    Column, ColumnDeclaration, Failure, GeneratedKind, Key, KeyPart, PostgresColumn, TableName, TableSchema,
+    codes,
+};
 
 use super::{
     Index, Relation, RelationKind, ReplicaIdentity,
@@ -34,6 +37,8 @@ pub(crate) struct Attribute {
     /// Whether values with different bytes may be equal: `citext`, or a nondeterministic collation.
     pub(crate) folds: bool,
     pub(crate) comment: String,
+    /// Set for a project that keeps PostgreSQL's own types.
+    pub(crate) declaration: Option<Box<PostgresColumn>>,
 }
 
 impl Attribute {
@@ -122,6 +127,10 @@ impl Table {
             nullable: !column.not_null,
             generated: column.generated,
             invisible: false,
+            declared: ColumnDeclaration {
+                postgres: column.declaration.clone(),
+                ..ColumnDeclaration::default()
+            },
         };
         // Changes are ordered by the old values of every key that is listed, so only keys are listed of which these are logged.
         // A later partition does not inherit REPLICA IDENTITY FULL.
@@ -263,6 +272,7 @@ folds = session.since(120_000, "EXISTS (SELECT 1 FROM pg_collation c WHERE c.oid
             missing: session.get(row, 10)?,
             folds: session.get(row, 11)? || ty.name == "citext",
             comment: session.get::<Option<String>>(row, 12)?.unwrap_or_default(),
+            declaration: None,
             ty,
         });
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use oms_core::Failure;
+use oms_core::{Failure, PostgresType, PostgresTypeClass};
 
 use crate::{
     connection::Session,
@@ -22,6 +22,8 @@ struct Entry {
     element: u32,
     delimiter: i8,
     labels: Option<Vec<String>>,
+    /// Whether it is a base type, unlike a composite type or a range.
+    is_base: bool,
 }
 
 /// A column's type with its domains resolved.
@@ -33,6 +35,7 @@ pub(crate) struct ResolvedType {
     pub(crate) name: String,
     /// The domains above it, from the outside in.
     pub(crate) domains: Vec<u32>,
+    pub(super) native: PostgresType,
     pub(super) default: Option<String>,
     pub(super) not_null: bool,
 }
@@ -62,7 +65,7 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
         let query = format!(
             "SELECT t.oid, n.nspname, t.typname, t.typbasetype, t.typtypmod, pg_get_expr(t.typdefaultbin, 0), t.typnotnull, \
  CASE WHEN t.typoutput = 'array_out'::regproc THEN t.typelem ELSE 0::oid END, t.typdelim, \
- CASE WHEN t.typtype = 'e' THEN {labels} END \
+ CASE WHEN t.typtype = 'e' THEN {labels} END, t.typtype = 'b' \
  FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace WHERE t.oid = ANY ($1::oid[])"
         );
         let mut entries = BTreeMap::new();
@@ -80,6 +83,7 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
                     element: session.get(row, 7)?,
                     delimiter: session.get(row, 8)?,
                     labels: session.get(row, 9)?,
+                    is_base: session.get(row, 10)?,
                 };
                 wanted.extend([entry.base, entry.element]);
                 entries.insert(session.get(row, 0)?, entry);
@@ -98,6 +102,7 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
         if entry.base != 0 {
             let mut base = self.resolve(entry.base, modifier.max(entry.modifier))?;
             base.domains.insert(0, oid);
+            base.native.is_domain = true;
             return Some(ResolvedType {
                 default: entry.default.clone().or(base.default),
                 not_null: entry.not_null || base.not_null,
@@ -124,8 +129,41 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
             schema: entry.schema.clone(),
             name: entry.name.clone(),
             domains: Vec::new(),
+            native: self.native(entry, modifier)?,
             default: None,
             not_null: false,
+        })
+    }
+
+    /// Describes a type that is no domain.
+    fn native(&self, entry: &Entry, modifier: i32) -> Option<PostgresType> {
+        if entry.element != 0 && entry.delimiter.cast_unsigned() == b',' {
+            let element = self.resolve(entry.element, modifier)?.native;
+            return Some(PostgresType {
+                class: match element.is_array {
+                    true => PostgresTypeClass::Other,
+                    false => element.class,
+                },
+                is_array: true,
+                is_domain: false,
+                has_domain_elements: element.is_domain,
+                ..element
+            });
+        }
+        let class = match &entry.labels {
+            Some(labels) => PostgresTypeClass::Enum(labels.clone()),
+            None if entry.schema == "pg_catalog" => PostgresTypeClass::BuiltIn,
+            None if entry.is_base => PostgresTypeClass::Extension,
+            None => PostgresTypeClass::Other,
+        };
+        Some(PostgresType {
+            class,
+            name: entry.name.clone(),
+            modifier: match entry.name.as_str() {
+                "money" => self.money_scale.into(),
+                _ => modifier,
+            },
+            ..PostgresType::default()
         })
     }
 }

@@ -27,8 +27,8 @@ const LONGEST: usize = 1 << 30;
 
 /// A message of a running replication.
 pub(crate) enum WalMessage {
-    /// One message of the output plug-in.
-    Data(Bytes),
+    /// One message of the output plug-in, and the LSN of the record that it is about.
+    Data(Bytes, u64),
     /// The server has sent all transactions that commit before `sent`.
     Keepalive { sent: u64, wants_reply: bool },
 }
@@ -164,7 +164,13 @@ impl ReplicationConnection {
         };
         match body.try_get_u8().map_err(unexpected)? {
             // Two LSNs and the clock come first.
-            b'w' if body.len() > 24 => Ok(Some(WalMessage::Data(body.split_off(24)))),
+            b'w' if body.len() > 24 => {
+                let data = body.split_off(24);
+                Ok(Some(WalMessage::Data(
+                    data,
+                    body.try_get_u64().map_err(unexpected)?,
+                )))
+            }
             b'k' => {
                 let sent = body.try_get_u64().map_err(unexpected)?;
                 Ok(Some(WalMessage::Keepalive {

@@ -9,15 +9,18 @@ mod tests;
 use std::{collections::HashMap, sync::Arc};
 
 use oms_core::{
-    CapturedRecord, DdlContext, Failure, LogDecoder, LogEvent, LoggedDdl, LoopFilter, Position, ProjectId,
-    RecordFlags, RowBuilder, TableName, codes,
+    CapturedRecord, DdlContext, EventCoordinates, Failure, LogDecoder, LogEvent, LoggedDdl, LoopFilter,
+    Position, ProjectId, RecordFlags, RowBuilder, TableName, codes,
 };
 
 pub use self::any_payload::decode_any;
 use self::relation::{Relation, RelationRole};
 pub(crate) use self::table::DecodedTable;
 use crate::{
-    capture::frame::{self, FieldReader, Truncation},
+    capture::{
+        coordinates::read_transaction,
+        frame::{self, FieldReader, Truncation},
+    },
     slot::{Redefinition, RedefinitionKind},
     sql,
 };
@@ -46,6 +49,8 @@ pub(crate) struct PgoutputDecoder {
     relations: HashMap<u32, Relation>,
     loop_filter: Option<LoopFilter>,
     open: Option<Open>,
+    /// Of the next change, if its transaction was captured with them.
+    coordinates: Option<EventCoordinates>,
     builder: RowBuilder,
     scratch: Vec<u8>,
     /// Set if a later change of any table, also a new one, must make the reader load its tables again.
@@ -65,6 +70,7 @@ impl PgoutputDecoder {
             relations: HashMap::new(),
             loop_filter,
             open: None,
+            coordinates: None,
             builder: RowBuilder::new(),
             scratch: Vec::new(),
             catalog_read_at: None,
@@ -86,7 +92,13 @@ impl PgoutputDecoder {
                     is_echo: false,
                     has_rows: false,
                 });
+                self.coordinates = None;
                 out.push(LogEvent::Begin { id: None });
+            }
+            (frame::TRANSACTION, _) => self.coordinates = Some(read_transaction(body).ok_or_else(corrupt)?),
+            (frame::LSN, _) => {
+                let at = self.coordinates.as_mut().ok_or_else(corrupt)?;
+                at.offset = FieldReader(body).u64().ok_or_else(corrupt)?;
             }
             (frame::ORIGIN, Some(_)) => {
                 self.mark(body.strip_prefix(ORIGIN_PREFIX.as_bytes()).unwrap_or_default())?
@@ -164,6 +176,7 @@ impl PgoutputDecoder {
                     ..open
                 });
                 if !open.is_echo {
+                    out.extend(self.coordinates.clone().map(Box::new).map(LogEvent::Coordinates));
                     out.push(LogEvent::Row(
                         layout
                             .change(tag, fields, &mut self.builder, &mut self.scratch)
@@ -226,6 +239,7 @@ impl PgoutputDecoder {
             context: DdlContext {
                 exact: true,
                 truncated: tables,
+                coordinates: self.coordinates.clone().map(Box::new),
                 ..DdlContext::default()
             },
         })));

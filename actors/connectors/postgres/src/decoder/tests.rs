@@ -45,6 +45,21 @@ fn rows(frames: &[u8]) -> (Option<Row>, Option<Row>) {
 }
 
 #[test]
+fn a_change_follows_its_coordinates_where_they_were_captured() {
+    let mut frames = BytesMut::new();
+    let transaction = [&7u32.to_be_bytes()[..], &[0; 24][..]].concat();
+    frame::put(&mut frames, frame::TRANSACTION, &transaction);
+    frame::put(&mut frames, frame::LSN, &900u64.to_be_bytes());
+    frames.extend_from_slice(&change(b'I', &[tuple(b'N', &["1"])]));
+    match &decode_any(&frames).unwrap()[..] {
+        [_, LogEvent::Coordinates(at), LogEvent::Row(_), _] => {
+            assert_eq!((at.xid, at.offset), (Some(7), 900))
+        }
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
 fn what_is_not_sent_is_absent_and_never_null() {
     let second = |row: Option<Row>| row.map(|row| format!("{:?}", row.get(1)));
     let text = format!("{:?}", Value::Text(b"old"));

@@ -24,7 +24,7 @@ pub(super) struct TableQuery {
     from: String,
     columns: Vec<Attribute>,
     key: Vec<Attribute>,
-    /// By `attnum`, of the columns whose values may be replaced.
+    /// By `attnum`.
     substitutions: BTreeMap<i16, Substitution>,
     /// Schemas with the operators of the key's types, each behind a comma. Without them `>` on `citext` would compare as `text`
     /// while ORDER BY does not, and chunks would miss rows.
@@ -104,7 +104,6 @@ impl TableQuery {
             .iter()
             .enumerate()
             .map(|(at, column)| (column.number, policy.substitution(schema, at, &column.ty.kind)))
-            .filter(|(_, substitution)| substitution.is_active())
             .collect();
         Ok(Self {
             substitutions,
@@ -171,7 +170,10 @@ impl TableQuery {
             RowCondition::Compare { column, .. } | RowCondition::IsNull(column) => {
                 self.columns.iter().any(|c| {
                     c.name == *column
-                        && !self.substitutions.contains_key(&c.number)
+                        && !self
+                            .substitutions
+                            .get(&c.number)
+                            .is_some_and(|rule| rule.is_active())
                         && matches!(
                             c.ty.kind,
                             TypeKind::Integer(_)

@@ -13,6 +13,18 @@ pub(crate) fn push(row: &mut RowBuilder, kind: &TypeKind, text: &[u8], scratch: 
     row.push(value(kind, text, scratch).unwrap_or(Value::Text(text)));
 }
 
+/// As [`push`], but loses nothing of PostgreSQL's own type: arrays and geometries stay text, and a numeric without a constraint
+/// keeps its own scale.
+pub(super) fn push_native(row: &mut RowBuilder, kind: &TypeKind, text: &[u8], scratch: &mut Vec<u8>) {
+    match kind {
+        TypeKind::Array(_) | TypeKind::Point | TypeKind::PostGis => row.push(Value::Text(text)),
+        TypeKind::Numeric { bounded: false, .. } if text.last().is_some_and(u8::is_ascii_digit) => {
+            row.push(from_utf8(text).map_or(Value::Text(text), Value::Decimal));
+        }
+        _ => push(row, kind, text, scratch),
+    }
+}
+
 pub(super) fn value<'v>(kind: &TypeKind, text: &'v [u8], scratch: &'v mut Vec<u8>) -> Option<Value<'v>> {
     Some(match kind {
         TypeKind::Text(_) | TypeKind::Uuid | TypeKind::Enum(_) => Value::Text(text),

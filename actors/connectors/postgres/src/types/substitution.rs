@@ -14,6 +14,8 @@ pub(crate) struct Substitution {
     pub(crate) action: UnfitValueAction,
     /// Otherwise a value that would become NULL stays, and the destination refuses it with its reason.
     pub(crate) is_nullable: bool,
+    /// Whether values are read by [`parse::push_native`].
+    pub(crate) is_native: bool,
 }
 
 impl Substitution {
@@ -27,14 +29,20 @@ impl Substitution {
 
     /// As [`parse::push`], with the rule applied.
     pub(crate) fn push(self, row: &mut RowBuilder, kind: &TypeKind, text: &[u8], scratch: &mut Vec<u8>) {
+        let push = |row: &mut RowBuilder, kind: &TypeKind, text: &[u8], scratch: &mut Vec<u8>| match self
+            .is_native
+        {
+            true => parse::push_native(row, kind, text, scratch),
+            false => parse::push(row, kind, text, scratch),
+        };
         if !self.is_active() {
-            return parse::push(row, kind, text, scratch);
+            return push(row, kind, text, scratch);
         }
         if self.action == UnfitValueAction::Clamp && is_negative_zero(kind, text) {
-            return parse::push(row, kind, b"0", scratch);
+            return push(row, kind, b"0", scratch);
         }
         if fits(kind, text, scratch) {
-            return parse::push(row, kind, text, scratch);
+            return push(row, kind, text, scratch);
         }
         let replacement = match self.action {
             UnfitValueAction::Clamp => clamped(kind, &String::from_utf8_lossy(text)),
@@ -44,9 +52,9 @@ impl Substitution {
             _ => None,
         };
         match replacement {
-            Some(replacement) => parse::push(row, kind, replacement.as_bytes(), scratch),
+            Some(replacement) => push(row, kind, replacement.as_bytes(), scratch),
             None if self.is_nullable && self.action != UnfitValueAction::Latin1 => row.push(Value::Null),
-            None => parse::push(row, kind, text, scratch),
+            None => push(row, kind, text, scratch),
         }
     }
 }
@@ -160,7 +168,12 @@ mod tests {
     fn read(action: UnfitValueAction, is_nullable: bool, kind: &TypeKind, text: &[u8]) -> Option<String> {
         let mut row = RowBuilder::new();
         row.begin(1);
-        Substitution { action, is_nullable }.push(&mut row, kind, text, &mut Vec::new());
+        Substitution {
+            action,
+            is_nullable,
+            is_native: false,
+        }
+        .push(&mut row, kind, text, &mut Vec::new());
         let row = row.finish().unwrap();
         to_text(kind, row.get(0)).unwrap()
     }
@@ -221,6 +234,35 @@ mod tests {
                 read(action, is_nullable, &kind, text.as_bytes()).as_deref(),
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn native_values_lose_nothing() {
+        let (free, long) = (
+            TypeKind::built_in("numeric", -1, 2),
+            format!("0.{}", "3".repeat(70)),
+        );
+        for (kind, text, value) in [
+            (&free, "12.50", Value::Decimal("12.50")),
+            (&free, long.as_str(), Value::Decimal(&long)),
+            (&free, "NaN", Value::Text(b"NaN")),
+            (
+                &TypeKind::Array(ArrayElementKind::Integer),
+                "{1,NULL}",
+                Value::Text(b"{1,NULL}"),
+            ),
+            (&TypeKind::Point, "(1,2)", Value::Text(b"(1,2)")),
+            (&TypeKind::Boolean, "t", Value::Int(1)),
+        ] {
+            let mut row = RowBuilder::new();
+            row.begin(1);
+            let native = Substitution {
+                is_native: true,
+                ..Substitution::default()
+            };
+            native.push(&mut row, kind, text.as_bytes(), &mut Vec::new());
+            assert_eq!(row.finish().unwrap().get(0), value, "{text}");
         }
     }
 

@@ -88,8 +88,9 @@ impl ChangefeedConsumer {
 
     /// Whether a message came.
     fn read_one(&mut self) -> Result<bool, Failure> {
-        let zone = &self.changefeed.zone;
-        let read = |m: TopicMessage<'_>| (proof_of(m), message::events(m.key, m.value, zone));
+        let (zone, tables) = (&self.changefeed.zone, self.tables.as_ref());
+        let wanted = |table: &TableName| captures(tables, table);
+        let read = |m: TopicMessage<'_>| (proof_of(m), message::events_of(m.key, m.value, zone, &wanted));
         let Some((proof, events)) = self.reader.poll(POLL, read)? else {
             let waiting = self.partitions.iter_mut().filter(|reading| !reading.paused);
             waiting.for_each(|reading| reading.waited += POLL);
@@ -129,7 +130,9 @@ impl ChangefeedConsumer {
             }
             _ if !self.sorter.wants(tso, matches!(body, EventBody::Ddl { .. })) => return Ok(()),
             EventBody::Ddl { table, statement } => vec![entry::of_ddl(&table, &statement)],
-            EventBody::Row(row) if !self.captures(&row.table) => vec![entry::of_foreign_table()],
+            EventBody::Row(row) if !captures(self.tables.as_ref(), &row.table) => {
+                vec![entry::of_foreign_table()]
+            }
             EventBody::Row(mut row) => {
                 if row.is_incomplete {
                     self.runtime.block_on(async {
@@ -144,11 +147,6 @@ impl ChangefeedConsumer {
         };
         let mut entries = entries.into_iter();
         entries.try_for_each(|entry| self.sorter.hold(partition, tso, entry))
-    }
-
-    fn captures(&self, table: &TableName) -> bool {
-        let tables = self.tables.as_ref();
-        tables.is_none_or(|tables| tables.contains(&crate::decoder::folded(table)))
     }
 
     /// A partition that was added before the marks were written may hold rows below them.
@@ -183,6 +181,10 @@ impl ChangefeedConsumer {
         }
         Ok(())
     }
+}
+
+fn captures(tables: Option<&HashSet<TableName>>, table: &TableName) -> bool {
+    tables.is_none_or(|tables| tables.contains(&crate::decoder::folded(table)))
 }
 
 fn dropped() -> Failure {

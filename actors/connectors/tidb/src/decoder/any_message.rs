@@ -89,6 +89,7 @@ fn table() -> TableSchema {
         nullable: name != 'a',
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     TableSchema {
         name: TableName::new("d", "t"),

@@ -84,6 +84,42 @@ fn a_timestamp_in_the_repeated_hour_is_not_guessed() {
 }
 
 #[test]
+fn defaults_that_ticdc_61_sends_as_text_give_the_values_of_ticdc_8() {
+    let open = |old: &str| {
+        OPEN.replace(
+            r#""p":{"a":{"t":8,"h":true,"f":10,"v":1}}"#,
+            &format!(r#""p":{{{old}}}"#),
+        )
+    };
+    let canal = |old: &str| CANAL.replace(r#"[{"a":"1"}]"#, &format!("[{{{old}}}]"));
+    let typed = changes(&open(
+        r#""b":{"t":8,"f":192,"v":5},"e":{"t":5,"f":64,"v":-1.5},"f":{"t":16,"f":192,"v":258},"g":{"t":13,"f":64,"v":2001},"p":{"t":247,"f":64,"v":1}"#,
+    ));
+    let [(Some(before), Some(_))] = &typed[..] else {
+        panic!()
+    };
+    assert_eq!((before.get(5), before.get(15)), (Value::Bit(258), Value::Enum(1)));
+    for message in [
+        open(
+            r#""b":{"t":8,"f":192,"v":"5"},"e":{"t":5,"f":64,"v":"-1.5"},"f":{"t":16,"f":192,"v":"\u0001\u0002"},"g":{"t":13,"f":64,"v":"2001"},"p":{"t":247,"f":64,"v":"x"}"#,
+        ),
+        canal(r#""b":"5","e":"-1.5","f":"\u0001\u0002","g":"2001","p":"x""#),
+    ] {
+        assert_eq!(changes(&message), typed);
+    }
+}
+
+#[test]
+fn values_of_other_tables_are_not_parsed() {
+    let message = CANAL.replace("2024-07-01", "no date");
+    let read = |wanted: bool| {
+        crate::message::events_of(b"", message.as_bytes(), &jiff::tz::TimeZone::UTC, &|_| wanted)
+    };
+    assert!(read(true).is_err());
+    assert_eq!(read(false).unwrap().len(), 1);
+}
+
+#[test]
 fn a_delete_needs_only_its_key() {
     let key = r#"{"ts":1,"scm":"d","tbl":"t","t":1}"#;
     let deleted = changes(&format!("{key}\n{}", r#"{"d":{"a":{"t":8,"f":10,"v":5}}}"#));

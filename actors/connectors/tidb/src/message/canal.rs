@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 use oms_core::TableName;
 use serde::Deserialize;
 
-use super::{Event, EventBody, Image, RowEvent, Unreadable, completed, time_zone};
+use super::{Event, EventBody, Image, RowEvent, TableFilter, Unreadable, completed, text_default, time_zone};
 
 type Values = BTreeMap<String, Option<String>>;
 
@@ -41,7 +41,7 @@ struct Extension {
     claim_check_location: String,
 }
 
-pub(super) fn event(value: &[u8], zone: &TimeZone) -> Result<Event, Unreadable> {
+pub(super) fn event(value: &[u8], zone: &TimeZone, wanted: TableFilter<'_>) -> Result<Event, Unreadable> {
     const NO_TIME: Unreadable = "a message of canal-json has no commit time";
     let mut message: Message = serde_json::from_slice(value).map_err(|_| {
         "the message is neither of the open protocol nor of canal-json, or large-message-handle-compression has packed it"
@@ -54,11 +54,13 @@ pub(super) fn event(value: &[u8], zone: &TimeZone) -> Result<Event, Unreadable> 
         return Ok(Event { tso, body });
     }
     let tso = extension.commit_ts.ok_or(NO_TIME)?;
+    let table = TableName::new(message.database.clone(), message.table.clone());
     let body = match message.is_ddl {
         true => EventBody::Ddl {
-            table: TableName::new(message.database, message.table),
+            table,
             statement: message.sql,
         },
+        false if !wanted(&table) => EventBody::Row(RowEvent::without_images(table)),
         false => {
             let key_only = extension.only_handle_key || !extension.claim_check_location.is_empty();
             EventBody::Row(row(message, key_only, zone)?)
@@ -108,6 +110,7 @@ fn image(
         let ty = types.get(&name).ok_or("a column of canal-json has no type")?;
         // With content-compatible, lengths and members follow the name.
         let ty = ty.split(['(', ' ']).next().unwrap_or_default();
+        let is_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
         let value = match value {
             None => None,
             Some(text) if ty.ends_with("blob") || ty.ends_with("binary") => {
@@ -116,6 +119,16 @@ fn image(
             }
             Some(text) if ty == "timestamp" => match time_zone::to_utc(&text, zone)? {
                 Some(utc) => Some(utc.into_bytes()),
+                None => {
+                    *is_incomplete = true;
+                    continue;
+                }
+            },
+            Some(text) if matches!(ty, "enum" | "set") && !is_digits(&text) => {
+                Some(text_default::label(&text))
+            }
+            Some(text) if ty == "bit" && !is_digits(&text) => match text_default::bits(&text) {
+                Some(number) => Some(number),
                 None => {
                     *is_incomplete = true;
                     continue;

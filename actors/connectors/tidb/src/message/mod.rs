@@ -5,6 +5,7 @@ mod go_string;
 mod open;
 #[cfg(test)]
 mod tests;
+mod text_default;
 mod time_zone;
 
 use std::collections::BTreeMap;
@@ -12,10 +13,11 @@ use std::collections::BTreeMap;
 use jiff::tz::TimeZone;
 use oms_core::{Failure, TableName, codes};
 
+pub(crate) use text_default::LABEL;
 pub(crate) use time_zone::parse_zone;
 
 /// The values of a row by column name: numbers, dates and times as text, TIMESTAMP in UTC, ENUM, SET and BIT as numbers, text as
-/// UTF-8, binary strings as they are. `None` is NULL.
+/// UTF-8, binary strings as they are. `None` is NULL. ENUM and SET may also be labels after [`LABEL`].
 pub(crate) type Image = BTreeMap<String, Option<Vec<u8>>>;
 
 /// An event parsed from a message, with its commit time.
@@ -51,6 +53,22 @@ pub(crate) struct RowEvent {
     pub(crate) is_incomplete: bool,
 }
 
+impl RowEvent {
+    /// A change whose values are not needed.
+    fn without_images(table: TableName) -> Self {
+        Self {
+            table,
+            before: None,
+            after: None,
+            may_move: false,
+            is_incomplete: false,
+        }
+    }
+}
+
+/// Tells whether the rows of a table are needed.
+pub(crate) type TableFilter<'f> = &'f dyn Fn(&TableName) -> bool;
+
 /// The protocols that can be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
@@ -73,9 +91,19 @@ impl Protocol {
 /// # Errors
 /// `OMS-TIDB-0001` for whatever is not understood. It never quotes the message.
 pub(crate) fn events(key: &[u8], value: &[u8], zone: &TimeZone) -> Result<Vec<Event>, Failure> {
+    events_of(key, value, zone, &|_| true)
+}
+
+/// As [`events`], but rows of tables that are not wanted have no images: their values are not parsed, so they cannot fail.
+pub(crate) fn events_of(
+    key: &[u8],
+    value: &[u8],
+    zone: &TimeZone,
+    wanted: TableFilter<'_>,
+) -> Result<Vec<Event>, Failure> {
     let read = match Protocol::of(key) {
-        Protocol::Open => open::events(key, value, zone),
-        Protocol::CanalJson => canal::event(value, zone).map(|event| vec![event]),
+        Protocol::Open => open::events(key, value, zone, wanted),
+        Protocol::CanalJson => canal::event(value, zone, wanted).map(|event| vec![event]),
     };
     read.map_err(|words| Failure::new(codes::tidb::FOREIGN_MESSAGE, words))
 }

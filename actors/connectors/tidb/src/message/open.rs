@@ -8,7 +8,9 @@ use oms_core::TableName;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::{Event, EventBody, Image, RowEvent, Unreadable, completed, go_string, time_zone};
+use super::{
+    Event, EventBody, Image, RowEvent, TableFilter, Unreadable, completed, go_string, text_default, time_zone,
+};
 
 /// What every key begins with.
 pub(super) const VERSION: [u8; 8] = 1u64.to_be_bytes();
@@ -65,10 +67,16 @@ struct DdlValue {
 }
 
 /// The events of a batch.
-pub(super) fn events(key: &[u8], value: &[u8], zone: &TimeZone) -> Result<Vec<Event>, Unreadable> {
+pub(super) fn events(
+    key: &[u8],
+    value: &[u8],
+    zone: &TimeZone,
+    wanted: TableFilter<'_>,
+) -> Result<Vec<Event>, Unreadable> {
     let event = |(key, value): (Key, &[u8])| {
         let table = TableName::new(key.database, key.table);
         let body = match key.kind {
+            1 if !wanted(&table) => EventBody::Row(RowEvent::without_images(table)),
             1 => {
                 let key_only = key.only_handle_key || !key.claim_check_location.is_empty();
                 EventBody::Row(row(table, value, key_only, zone)?)
@@ -147,10 +155,25 @@ fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Re
         let value = match column.code {
             _ if raw == "null" => None,
             // Integers, FLOAT, DOUBLE, YEAR, BIT, ENUM and SET.
-            1..=5 | 8 | 9 | 13 | 16 | 247 | 248 => {
-                let is_number = raw.starts_with(|c: char| c == '-' || c.is_ascii_digit());
-                Some(is_number.then(|| raw.as_bytes().to_vec()).ok_or(WRONG)?)
+            1..=5 | 8 | 9 | 13 | 16 | 247 | 248 if text_default::is_number(raw) => {
+                Some(raw.as_bytes().to_vec())
             }
+            1..=5 | 8 | 9 | 13 => {
+                let quoted = text()?;
+                Some(
+                    text_default::is_number(&quoted)
+                        .then(|| quoted.into_bytes())
+                        .ok_or(WRONG)?,
+                )
+            }
+            247 | 248 => Some(text_default::label(&text()?)),
+            16 => match text_default::bits(&text()?) {
+                Some(number) => Some(number),
+                None => {
+                    *is_incomplete = true;
+                    continue;
+                }
+            },
             7 => match time_zone::to_utc(&text()?, zone)? {
                 Some(utc) => Some(utc.into_bytes()),
                 None => {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_apply::EventSource;
-use oms_core::{Failure, LoggedDdl, Position, TableName, TablePair, TableSchema, codes};
+use oms_core::{Failure, LoggedDdl, Position, TableName, TablePair, TableSchema, UNSEEN_WRITES, codes};
 use oms_schema::{DdlSelection as _, DdlStatement};
 use tokio::time::{Instant, sleep};
 
@@ -25,11 +25,13 @@ pub(super) enum StatementOrigin {
     Link(Option<GroupMark>),
     /// A user ran it, although the site of this name is the DDL site.
     OtherSite(String),
+    /// Polling added it, to have a table scanned.
+    Polling,
 }
 
 impl DdlReplicator {
     /// `None` if the statement is replicated as in any project.
-    pub(super) fn origin(
+    pub(super) async fn origin(
         &self,
         entry: &DdlEntry,
         verdict: &DdlVerdict,
@@ -40,6 +42,9 @@ impl DdlReplicator {
         let text = without_phase(&entry.statement);
         if let Some((mark, _)) = GroupMark::find(text).filter(|(mark, _)| mark.group == link.group) {
             return Ok(Some(StatementOrigin::Link(Some(mark))));
+        }
+        if text.starts_with(UNSEEN_WRITES) {
+            return Ok(Some(StatementOrigin::Polling));
         }
         let has_notice = |name: &TableName| {
             let state = self.state.lock();
@@ -53,7 +58,58 @@ impl DdlReplicator {
         if is_drop && !verdict.concerned.is_empty() && verdict.concerned.iter().all(has_notice) {
             return Ok(Some(StatementOrigin::Link(None)));
         }
+        if !verdict.concerned.is_empty()
+            && let Some(mark) = link.lost_mark(entry).await?
+        {
+            return Ok(Some(StatementOrigin::Link(Some(mark))));
+        }
         Ok(link.sites.other_ddl_site()?.map(StatementOrigin::OtherSite))
+    }
+
+    /// Whether the group has a polled site, whose journal cannot name the rows of this table.
+    pub(super) fn lacks_journal_key(&self, table: &TableSchema) -> Result<bool, Failure> {
+        let Some(link) = &self.parts.group else {
+            return Ok(false);
+        };
+        let is_portable = |index: &usize| {
+            table
+                .columns
+                .get(*index)
+                .is_some_and(|c| c.ty.has_portable_bytes())
+        };
+        let has_key = table
+            .row_key_columns()
+            .is_some_and(|key| key.iter().all(is_portable));
+        Ok(!has_key && link.sites.has_journal()?)
+    }
+
+    /// Why a statement that could be executed is not: it would leave a table that no link of a polled site can write.
+    pub(super) fn journal_obstacle(
+        &self,
+        entry: &DdlEntry,
+        concerned: &BTreeSet<TableName>,
+    ) -> Result<Option<String>, Failure> {
+        if self.parts.group.is_none() {
+            return Ok(None);
+        }
+        let mut after = self.state.lock().clone();
+        after.advance(DdlEntry {
+            state: EntryState::Done,
+            ..entry.clone()
+        })?;
+        let tables = after.tables(&self.parts.selection);
+        let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
+        for name in concerned.iter().filter(|name| tables.contains_key(*name)) {
+            if let Some(shape) = after.shape(name, &collation)?
+                && self.lacks_journal_key(&shape)?
+            {
+                return Ok(Some(format!(
+                    "{name} would have no key of integers, dates, binary or UTF-8 strings, which a polled site needs; skip the \
+                     statement to go on without the table, and copy its rows into a new one with such a key"
+                )));
+            }
+        }
+        Ok(None)
     }
 
     /// Applies a statement to the source's definitions only, or stops at it.
@@ -77,6 +133,17 @@ impl DdlReplicator {
                     true => EntryState::Done,
                     false => EntryState::Passed,
                 }
+            }
+            StatementOrigin::Polling => {
+                let tables: Vec<String> = verdict.concerned.iter().map(TableName::to_string).collect();
+                entry.outcome = format!(
+                    "polling cannot see the last writes to {} before it was rebuilt or renamed; anti-entropy scans it",
+                    tables.join(", ")
+                );
+                if is_selected {
+                    self.parts.log.warn(entry.outcome.clone());
+                }
+                EntryState::Passed
             }
             StatementOrigin::OtherSite(ddl_site) => {
                 // Servers log a view in their own words, so a link's cannot be told from a user's. It has no rows.

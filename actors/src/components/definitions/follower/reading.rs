@@ -1,13 +1,16 @@
 //! Reads from the source the definitions that DDL replication lacks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_apply::EventSource;
 use oms_connector::{SchemaChange, SchemaEffect};
 use oms_core::{Failure, Position, TableName, codes};
 use oms_schema::{DdlSelection as _, DdlStatement, SchemaTracker};
 
-use super::DdlReplicatorDeps;
+use super::{
+    DdlReplicatorDeps,
+    rewind::{EarlierTable, earlier_tables},
+};
 use crate::components::definitions::{
     archive::SchemaSnapshot,
     backlog::DdlBacklog,
@@ -126,7 +129,13 @@ pub(super) async fn first(
 ) -> Result<SchemaSnapshot, Failure> {
     let databases = parts.selection.source_databases(&*parts.ports).await?;
     let mut read = parts.ports.read_source(&databases, None).await?;
-    let (mut born, mut early) = (BTreeSet::new(), EarlyDdl::default());
+    // Without an import no row was read under a later definition, so these tables' statements are replayed like a new table's.
+    let rewound = match parts.sends_only_changes {
+        true => Box::pin(earlier_tables(judge, &read.tracker, log, (from, &read.read_at))).await?,
+        false => BTreeMap::new(),
+    };
+    let mut born: BTreeSet<TableName> = rewound.keys().cloned().collect();
+    let mut early = EarlyDdl::default();
     for_each_ddl(log, (from, &read.read_at), |ddl| {
         match judge.concerns(&read.tracker, &ddl) {
             true => judge
@@ -141,7 +150,13 @@ pub(super) async fn first(
     .await?;
     let rebuilt = early.hand_over(parts, &read.tracker, &mut born).await?;
     for name in &born {
-        read.tracker.forget(name);
+        match rewound.get(name) {
+            Some(EarlierTable::Defined(table)) => read
+                .tracker
+                .load_table(&name.database, table)
+                .map_err(|error| Failure::new(error.code(), error.to_string()))?,
+            Some(EarlierTable::Absent) | None => read.tracker.forget(name),
+        }
     }
     if let Some((name, reason)) = read
         .unreadable

@@ -55,10 +55,13 @@ impl DdlReplicator {
             number: (entry.number, 0),
             kind: statement.as_ref().map_or(DdlStatementKind::Other, kind),
             statement: String::new(),
-            is_rebuild: false,
+            // Polling empties a table that it cannot compare any more, and logs all its rows again.
+            is_rebuild: entry.position.ends_polling_cycle()
+                && matches!(statement, Ok(DdlStatement::TruncateTable { .. })),
             tables,
             position: entry.position.clone(),
             source_time_us: entry.source_time_us,
+            coordinates: entry.coordinates.clone(),
         };
         while let Some(step) = entry.steps.get(entry.done) {
             announcement.number.1 = entry.done as u64;

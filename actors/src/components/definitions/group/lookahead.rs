@@ -45,7 +45,12 @@ impl Lookahead {
         concerns: impl Fn(&LoggedDdl) -> bool,
     ) -> Result<(), Failure> {
         let is_usable = |(first, last): &(Position, Position)| {
-            first <= from && from <= last && last <= to && (self.statements.len() < KEPT || first == from)
+            // A polled site's log can be opened only where a cycle ended, and `last` is any SCN.
+            !matches!(last, Position::Scn(_))
+                && first <= from
+                && from <= last
+                && last <= to
+                && (self.statements.len() < KEPT || first == from)
         };
         let start = match self.range.take().filter(is_usable) {
             Some((_, last)) => last,

@@ -41,6 +41,12 @@ impl GroupMark {
 
     /// Whether a link from the statement's site has passed it at this checkpoint.
     pub(crate) fn is_passed_at(&self, checkpoint: &Position) -> bool {
+        // The links from a polled site end their cycles at different SCNs, so only the statement's own SCN compares.
+        if let (Position::Scn(marked), Position::Scn(reached)) = (&self.position, checkpoint)
+            && let Some(statement) = marked.defined
+        {
+            return reached.scn >= statement.scn || reached.defined >= Some(statement);
+        }
         match self.in_transaction {
             true => *checkpoint > self.position,
             false => *checkpoint >= self.position,
@@ -73,6 +79,27 @@ mod tests {
         );
         assert_eq!(GroupMark::find("/* omsnode_group { */ TRUNCATE t"), None);
         assert_eq!(GroupMark::find("/* open"), None);
+    }
+
+    #[test]
+    fn a_group_mark_of_a_polled_site_is_passed_by_its_statement() {
+        let position = |scn, statement: Option<u64>| {
+            Position::from(oms_core::ScnPosition {
+                server: "s".into(),
+                scn,
+                shape: String::new(),
+                defined: statement.map(|scn| oms_core::ScnStatement { scn, place: 1 }),
+                proof: oms_core::ContinuityProof::default(),
+            })
+        };
+        let mark = GroupMark {
+            position: position(10, Some(20)),
+            ..mark(false)
+        };
+        assert_eq!(GroupMark::find(&mark.apply("x")), Some((mark.clone(), "x")));
+        let passed = [(15, None), (15, Some(18)), (5, Some(20)), (20, None)]
+            .map(|(scn, statement)| mark.is_passed_at(&position(scn, statement)));
+        assert_eq!(passed, [false, false, true, true]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod lineage;
 mod lookahead;
 mod mark;
+mod unmarked;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use oms_core::{ComponentId, Failure, Sink, TableName, TableSchema};
+use oms_core::{ComponentId, Failure, RecordReader, Sink, TableName, TableSchema};
 use parking_lot::Mutex;
 
 pub(super) use self::{
@@ -22,6 +23,9 @@ pub(super) use self::{
 /// The destination's tables by name; `None` for one that it lacks.
 pub(super) type DestinationCatalog = BTreeMap<TableName, Option<Arc<TableSchema>>>;
 
+/// The records of a link's incremental synchronization, with the id of that link's source.
+pub(crate) type LinkHistory = (String, Arc<dyn RecordReader>);
+
 /// The present members of a group, seen from one of its links.
 pub(crate) trait GroupSites: Send + Sync {
     /// The name of the DDL site, unless it is the link's source.
@@ -32,6 +36,12 @@ pub(crate) trait GroupSites: Send + Sync {
 
     /// The tables that any link replicates now.
     fn tables(&self) -> Result<BTreeSet<TableName>, Failure>;
+
+    /// The histories of the links that write to this link's source. Empty if that source logs statements with their comments.
+    fn histories_at_source(&self) -> Result<Vec<LinkHistory>, Failure>;
+
+    /// Whether any site keeps a journal, which names rows by their keys.
+    fn has_journal(&self) -> Result<bool, Failure>;
 }
 
 /// The state of DDL replication that only a link has. It outlives the restarts of its component.
@@ -45,6 +55,7 @@ pub(crate) struct GroupLink {
     pub(super) lookahead: Mutex<Lookahead>,
     /// The tables with which the present run was paired.
     pub(super) paired: Mutex<DestinationCatalog>,
+    cursors: Mutex<unmarked::HistoryCursors>,
 }
 
 impl GroupLink {
@@ -59,6 +70,7 @@ impl GroupLink {
             patience: Self::PATIENCE,
             lookahead: Mutex::default(),
             paired: Mutex::default(),
+            cursors: Mutex::default(),
         }
     }
 

@@ -58,6 +58,15 @@ impl ManualHistory {
             EntryState::Done => "applied by hand",
             _ => "about nothing that is selected",
         };
+        self.close_as(entry, state, outcome).await
+    }
+
+    pub(super) async fn close_as(
+        &self,
+        entry: DdlEntry,
+        state: EntryState,
+        outcome: &str,
+    ) -> Result<(), Failure> {
         let is_due = entry.number.is_multiple_of(SAVE_AFTER);
         let ended_at_ms = self.parts.context.clock.now_ms();
         self.keep(DdlEntry {
@@ -224,6 +233,9 @@ impl DdlHandler for ManualHistory {
                 ));
             }
             self.close(entry, EntryState::Passed).await?;
+            return Ok(AfterDdl::Continue);
+        }
+        if Box::pin(self.send_truncate(&ddl, &entry)).await? {
             return Ok(AfterDdl::Continue);
         }
         if is_confirmed {

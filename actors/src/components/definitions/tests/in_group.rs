@@ -5,10 +5,13 @@ use std::time::Duration;
 use oms_core::{AppliedSet, TablePair};
 
 use super::*;
-use crate::components::definitions::GroupSites;
+use crate::components::definitions::{GroupSites, LinkHistory, SchemaHistoryReader};
 
 struct FakeSites {
     is_ddl_site: bool,
+    has_journal: bool,
+    /// The link that writes to this link's source, which logs no comments.
+    incoming: Option<Arc<World>>,
 }
 
 impl GroupSites for FakeSites {
@@ -23,10 +26,28 @@ impl GroupSites for FakeSites {
     fn tables(&self) -> Result<BTreeSet<TableName>, Failure> {
         Ok(BTreeSet::from([TableName::new("d", "joined")]))
     }
+
+    fn histories_at_source(&self) -> Result<Vec<LinkHistory>, Failure> {
+        let records = |world: &Arc<World>| ("east".to_owned(), world.records.reader(&component()));
+        Ok(self.incoming.iter().map(records).collect())
+    }
+
+    fn has_journal(&self) -> Result<bool, Failure> {
+        Ok(self.has_journal)
+    }
 }
 
 fn link(log: Vec<(u64, &'static str)>, is_ddl_site: bool) -> Arc<World> {
-    let mut link = GroupLink::new("g".into(), "site".into(), Box::new(FakeSites { is_ddl_site }));
+    let sites = FakeSites {
+        is_ddl_site,
+        has_journal: false,
+        incoming: None,
+    };
+    link_among(log, sites)
+}
+
+fn link_among(log: Vec<(u64, &'static str)>, sites: FakeSites) -> Arc<World> {
+    let mut link = GroupLink::new("g".into(), "site".into(), Box::new(sites));
     link.patience = Duration::ZERO;
     let world = World::new(log);
     *world.group.lock() = Some(Arc::new(link));
@@ -165,4 +186,67 @@ async fn a_group_link_takes_up_tables_that_the_group_gained_before_its_start() {
         Vec::from_iter(follower.tables().into_keys()),
         [TableName::new("d", "joined")]
     );
+}
+
+#[tokio::test]
+async fn a_group_link_passes_the_notice_of_unseen_writes() {
+    for is_ddl_site in [true, false] {
+        let world = link(
+            vec![(20, "/* omsnode_unseen_writes */ ALTER TABLE a FORCE")],
+            is_ddl_site,
+        );
+        world.follow().await.unwrap();
+        assert_eq!(world.states().await, [EntryState::Passed]);
+        assert!(world.executed.lock().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_group_with_a_polled_site_stops_at_a_table_without_a_key() {
+    let sites = FakeSites {
+        is_ddl_site: true,
+        has_journal: true,
+        incoming: None,
+    };
+    let log = vec![
+        (20, "CREATE TABLE n (id INT)"),
+        (40, "CREATE TABLE m (id INT PRIMARY KEY)"),
+    ];
+    let world = link_among(log, sites);
+    let failure = world.follow().await.unwrap_err();
+    let code = codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str();
+    assert!(failure.detail().contains(code), "{failure}");
+    assert!(world.executed.lock().is_empty());
+    world.decisions.lock().push(DdlDecision {
+        number: 1,
+        decided_at_ms: 1,
+        statements: Vec::new(),
+    });
+    world.follow().await.unwrap();
+    assert!(world.tables().contains(&TableName::new("d", "m")));
+}
+
+#[tokio::test]
+async fn a_group_link_finds_a_lost_mark_in_the_history_of_another() {
+    let incoming = link(vec![(20, "RENAME TABLE a TO c")], true);
+    incoming.follow().await.unwrap();
+    let history = SchemaHistoryReader::new(incoming.records.reader(&component()));
+    let executed = history.entries(1, 1).await.unwrap().remove(0);
+    let sites = FakeSites {
+        is_ddl_site: false,
+        has_journal: true,
+        incoming: Some(incoming),
+    };
+    let outgoing = GroupLink::new("g".into(), "west".into(), Box::new(sites));
+    for (statement, later_ms, position) in [
+        ("RENAME TABLE `d`.`a` TO `d`.`c`", 0, Some(at(20))),
+        ("RENAME TABLE `d`.`c` TO `d`.`a`", 0, None),
+        ("RENAME TABLE `d`.`a` TO `d`.`c`", 3_600_000, None),
+    ] {
+        let mut logged = executed.clone();
+        statement.clone_into(&mut logged.statement);
+        logged.source_time_us = (executed.started_at_ms + later_ms) * 1_000;
+        let mark = outgoing.lost_mark(&logged).await.unwrap();
+        assert_eq!(mark.map(|mark| mark.position), position, "{statement}");
+    }
 }

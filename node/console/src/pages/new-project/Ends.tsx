@@ -42,10 +42,12 @@ export function Ends({ spec, edit }: Draft): ReactNode {
   const setDestination = (name: string): void =>
     edit((spec) => {
       const { section } = kindOf(named(name));
+      // Without it no message deletes the old key of a row whose key changes.
+      const safe = { splitKeyChange: true };
       spec.destination = name;
-      spec.kafka = section === "kafka" ? (spec.kafka ?? create(KafkaOptionsSchema)) : undefined;
-      spec.rocketmq = section === "rocketmq" ? (spec.rocketmq ?? create(RocketmqOptionsSchema)) : undefined;
-      if (spec.steps && Boolean(section) !== toQueue) spec.steps.verification = !section;
+      spec.kafka = section === "kafka" ? (spec.kafka ?? create(KafkaOptionsSchema, safe)) : undefined;
+      spec.rocketmq = section === "rocketmq" ? (spec.rocketmq ?? create(RocketmqOptionsSchema, safe)) : undefined;
+      if (spec.steps && (Boolean(section) !== toQueue || spec.rocketmq)) spec.steps.verification = !section;
     });
   return (
     <>
@@ -82,7 +84,7 @@ export function Ends({ spec, edit }: Draft): ReactNode {
             key={step}
             label={t(text)}
             checked={spec.steps?.[step] ?? false}
-            disabled={toQueue && step === "verification"}
+            disabled={Boolean(spec.rocketmq) && step === "verification"}
             onChange={({ target }) => edit((spec) => ((spec.steps ??= create(StepsSchema))[step] = target.checked))}
           />
         ))}

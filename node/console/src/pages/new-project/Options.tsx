@@ -2,10 +2,12 @@ import {
   AlertLevel,
   Concurrency,
   DdlSynchronization,
+  DebeziumOptionsSchema,
   FullOptionsSchema,
   IncrementalOptionsSchema,
   LossyConversions,
   MessageCompression,
+  MessageDialect,
   MessageFormat,
   OnExistingRows,
   SchemaOptionsSchema,
@@ -26,6 +28,19 @@ import { MoreOptions } from "./MoreOptions";
 
 const schema = (spec: ProjectSpec): SchemaOptions => (spec.schema ??= create(SchemaOptionsSchema));
 const full = (spec: ProjectSpec): FullOptions => (spec.full ??= create(FullOptionsSchema));
+
+/** To Kafka, Debezium comes in the dialect that can send TRUNCATE. No other format takes that dialect. */
+function setFormat({ kafka, rocketmq }: ProjectSpec, format: MessageFormat): void {
+  Object.assign(kafka ?? rocketmq ?? {}, { format });
+  if (!kafka) return;
+  if (format === MessageFormat.DEBEZIUM && kafka.dialect === MessageDialect.UNSPECIFIED) {
+    kafka.dialect = MessageDialect.DEBEZIUM_3;
+    kafka.debezium = create(DebeziumOptionsSchema, { sendTruncates: true, keepNulls: true, keepEarlyYears: true });
+  } else if (format !== MessageFormat.DEBEZIUM && kafka.dialect === MessageDialect.DEBEZIUM_3) {
+    kafka.dialect = MessageDialect.UNSPECIFIED;
+    kafka.debezium = undefined;
+  }
+}
 
 export function Options({ spec, edit }: Draft): ReactNode {
   const choice = (
@@ -51,9 +66,7 @@ export function Options({ spec, edit }: Draft): ReactNode {
       {messages && (
         <Card title={t("Messages")}>
           <div className="columns">
-            {choice(t("Format"), defaulting(MessageFormat, MessageFormat.DEFAULT), messages.format, (spec, format) =>
-              Object.assign(spec.kafka ?? spec.rocketmq ?? {}, { format }),
-            )}
+            {choice(t("Format"), defaulting(MessageFormat, MessageFormat.DEFAULT), messages.format, setFormat)}
             <Field
               label={t("Topic")}
               value={messages.topic}

@@ -29,6 +29,8 @@ import { Verification } from "./Verification";
 function views(project: Project, snapshot: ProjectSnapshot): [string, string, ReactNode][] {
   const has = (kind: StepKind): boolean => project.steps.some((step) => step.kind === kind);
   const writesRows = !project.spec?.kafka && !project.spec?.rocketmq;
+  // A project to Kafka gets the step with its first verification.
+  const isVerifiable = has(StepKind.FULL_VERIFIER) || Boolean(project.spec?.kafka);
   const all: [string, string, ReactNode][] = [
     ["", t("Summary"), <Summary project={project} snapshot={snapshot} />],
     ["tables", t("Tables"), <Tables project={project} />],
@@ -37,7 +39,7 @@ function views(project: Project, snapshot: ProjectSnapshot): [string, string, Re
     ["objects", t("Objects"), has(StepKind.STRUCT_TRANSFER) && writesRows && <Objects project={project} />],
     ["ddl", "DDL", has(StepKind.INCR_TRANSFER) && <Ddl project={project} />],
     ["conflicts", t("Conflicts"), project.spec?.conflicts && <Conflicts id={project.id} />],
-    ["verification", t("Verification"), has(StepKind.FULL_VERIFIER) && <Verification project={project} />],
+    ["verification", t("Verification"), isVerifiable && <Verification project={project} />],
     [
       "switchover",
       t("Switchover"),

@@ -102,7 +102,7 @@ export function Verification({ project }: { project: Project }): ReactNode {
     <>
       <Verdict project={project} />
       {!isWorking && (step?.state !== StepState.INIT || project.verificationExpiry) && (
-        <Action label={t("Verify again")} run={() => projects.verifyProject(request)} />
+        <Action label={step ? t("Verify again") : t("Verify")} run={() => projects.verifyProject(request)} />
       )}
       {(isWorking || step?.state === StepState.FAILED) && (
         <Action

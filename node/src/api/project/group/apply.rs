@@ -6,8 +6,7 @@ use oms_meta::{
     LinkEnds, MetaCommand, MetaState, VERSION, donor_of, group_id, group_name, has_step, sites_in,
 };
 use oms_plan::{
-    check_group, default_group_rule, group_ddl_obstacle, link_record, link_spec,
-    options::conflicts::check_rule_tables, spec_of,
+    check_group, default_group_rule, link_record, link_spec, options::conflicts::check_rule_tables, spec_of,
 };
 use oms_proto::{
     meta::{Command, GroupRecord, LinkSpec, ProjectRecord, PutGroup},
@@ -207,12 +206,7 @@ impl GroupApi {
             None => new_id()?.to_string(),
         };
         let (owner, department) = Principal::current()?.ownership();
-        let named: Vec<(&str, &Capabilities)> =
-            sites.iter().map(|site| site.name.as_str()).zip(&kinds).collect();
-        let replicates_ddl =
-            old.map_or_else(|| group_ddl_obstacle(&named).is_none(), |old| old.replicates_ddl);
         let record = GroupRecord {
-            replicates_ddl,
             public: Some(Group {
                 id,
                 spec: Some(spec),
@@ -251,7 +245,7 @@ impl GroupApi {
                 };
                 let [from, to] = [source, destination].map(|id| capabilities(state, id));
                 let link = link_record(group, &ends, (&from, &to), &[], &link_suffix())?;
-                projects.ends(state, &spec_of(&link))?;
+                projects.link_ends(state, &spec_of(&link))?;
                 links.push(link);
             }
         }
@@ -282,7 +276,7 @@ impl GroupApi {
         let mut found = Vec::new();
         for copy in copies {
             let spec = spec_of(copy);
-            let (source, destination) = projects.ends(&state, &spec)?;
+            let (source, destination) = projects.link_ends(&state, &spec)?;
             let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
             let checking = precheck_items(&spec, &source, &destination, &copy.selection, now_us);
             let mut items = Box::pin(checking).await?;
@@ -367,10 +361,6 @@ fn changes(old: Option<&GroupRecord>, new: &GroupRecord, force: bool) -> Vec<Str
             "group {} is created with the rows of {donor}",
             group_name(new)
         ));
-        if !new.replicates_ddl {
-            lines
-                .push("DDL and new tables are not replicated between these sites; change the schema at each of them".to_owned());
-        }
     }
     for site in sites_of(new) {
         let name = &site.name;

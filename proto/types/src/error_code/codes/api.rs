@@ -67,4 +67,10 @@ area! {
     HANDOVER_TIMED_OUT = "OMS-API-0025", Retry, "the handover of a joining site took too long",
         "The links to the site that gives the copy pause while the other sites' links to the joining site take over. They have been resumed.",
         "It is tried again when all links keep up. `omsnode group show` names a link that is behind or has failed.";
+    TAKEOVER_REFUSED = "OMS-API-0026", StopAndAsk, "no spec can be written for this Debezium connector",
+        "Its configuration or its offset cannot be read, the offset is no safe start, or the source's tables are not known yet. Nothing was changed.",
+        "Do what the message says, and run the command again. Without a usable offset, --snapshot sends all rows again.";
+    TOPIC_IN_USE = "OMS-API-0027", StopAndAsk, "the table's topic has messages",
+        "The setting would give a table another topic or key. Consumers would find its rows in one place and its later changes in another.",
+        "Name only tables that have sent nothing. To move one that has, `omsnode project objects remove` it, set the option, and add it again, which sends all its rows.";
 }

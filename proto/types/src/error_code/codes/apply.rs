@@ -37,6 +37,9 @@ area! {
     DDL_AWAITED = "OMS-APPLY-0023", Retry, "a link waits until both of its sites have a schema change",
         "One of the two sites has DDL that the other lacks. The link keeps its changes, and goes on when the DDL site's links have executed the statement.",
         "If it lasts, look at the links from the DDL site: they may be paused, stopped, or executing a long statement. If none is behind, the table was changed by hand or a statement was skipped: make the table equal at all sites.";
+    DDL_WITHOUT_JOURNAL_KEY = "OMS-APPLY-0024", StopAndAsk, "DDL leaves a table without a key that a polled site can use",
+        "A polled OceanBase site tells replicated changes from its own by their keys. After this statement the table would have no key, or one with a column other than an integer, a date, or a binary or UTF-8 string. The links from the DDL site have stopped before it.",
+        "If the table had such a key, add it again at the DDL site. Leave the statement out of each stopped link (`project ddl skip`), and resume: these links go on without the table. Then create a new table with such a key at the DDL site, and copy the rows into it there. Change a key in one statement.";
     DDL_TOO_EARLY = "OMS-APPLY-0012", StopAndAsk, "a table was redefined before its changes could be applied",
         "The source executed a statement that changes the definition of a migrated table after capture began and before incremental synchronization did. Under which definition rows were copied cannot be told.",
         "Apply the statement at the destination, or drop the table there, then `omsnode project recopy PROJECT --all`; to a queue, `omsnode project restart-capture PROJECT --resend`. Change no definitions until the project synchronizes incrementally. In a replication group, remove the joining site, drop its tables, and add it again.";

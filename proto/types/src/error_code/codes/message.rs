@@ -3,7 +3,7 @@
 area! {
     VALUE = "OMS-MESSAGE-0001", StopAndAsk, "a value cannot be written into a message",
         "Text that is not of its column's character set, a number without an ENUM or SET member, or a value that the column's type does not have.",
-        "Correct the row at the source. The message names table and column.";
+        "The message names table and column. To send NULL instead: `omsnode project set PROJECT kafka.replace_invalid_values=true` (or `rocketmq.`), then resume. Or correct the row at the source and `omsnode project rebuild PROJECT --table DB.TABLE`; in the first import, resume. `incremental.on_table_error=park` lets the other tables flow meanwhile.";
     TABLE = "OMS-MESSAGE-0002", StopAndAsk, "a table cannot be sent in the selected format",
         "A column has a name that the format uses itself or a character set that cannot be written as UTF-8, a selected column does not exist, or a setting of the format is wrong.",
         "Take the table out with `omsnode project objects remove PROJECT --table DB.TABLE` and resume. To leave out the column, or to change the format or its settings, create the project again from `omsnode project export PROJECT`.";
@@ -15,14 +15,20 @@ area! {
         "Create the topic, or let the project create it, then resume.";
     TOO_LARGE = "OMS-MESSAGE-0005", StopAndAsk, "a message is larger than the destination takes",
         "The brokers' or the topic's bound on the size of a message is lower than the row needs.",
-        "Raise the topic's limit (`max.message.bytes` of Kafka), then `omsnode project resume PROJECT`. To split such rows or leave out columns, create the project again from `omsnode project export PROJECT`.";
+        "Raise the limit (`max.message.bytes` of the topic, RocketMQ's `maxMessageSize`), or `omsnode project set PROJECT kafka.oversized=split` (or `claim_check`, or `rocketmq.`); then `omsnode project resume PROJECT`. Or shorten the row at the source and `omsnode project rebuild PROJECT --table DB.TABLE`. `incremental.on_table_error=park` lets the other tables flow meanwhile.";
     BROKER_REFUSED = "OMS-MESSAGE-0006", StopAndAsk, "the brokers refuse a topic's settings or ours",
         "Number of partitions or copies, a topic's setting or a setting of the connection is not acceptable.",
         "The message holds the brokers' words. Correct the setting that it names.";
     REGISTRY_REFUSED = "OMS-MESSAGE-0010", StopAndAsk, "the schema registry refuses a schema",
         "The schema of a table's messages is not compatible with those that its subject has, or the registry takes none from us. The message holds the registry's words.",
-        "Change the subject's compatibility, or give the table a topic of its own, then resume. If the registry wants a login, give it with `omsnode datasource update NAME --registry URL --registry-user USER`.";
+        "Relax the subject's compatibility, then resume. Or move the table to a new topic: `omsnode project objects remove`, set `kafka.topics`, and add it again. `incremental.on_table_error=park` lets the other tables flow meanwhile. If the registry wants a login, give it with `omsnode datasource update NAME --registry URL --registry-user USER`.";
     REGISTRY_UNREACHABLE = "OMS-MESSAGE-0011", Retry, "the schema registry does not answer",
         "No connection could be opened, it broke, or the registry has a failure of its own.",
         "Check `kafka.registry`, the port and the network. A running component continues by itself when the registry is back.";
+    COMPACTED = "OMS-MESSAGE-0015", StopAndAsk, "a compacted topic would lose rows",
+        "Compaction keeps the last message of each key. All parts of a split message have one key, and the rows of a table without a key have one or none.",
+        "Use `kafka.oversized: claim_check` instead of `split`. For a table without a key, name unique `key_columns` in `kafka.topics`, or give it a topic with cleanup.policy=delete.";
+    TOPIC_NAME = "OMS-MESSAGE-0016", StopAndAsk, "the brokers refuse a topic's name",
+        "Kafka has a topic whose name differs from this one only in `.` and `_`, or keeps the name for itself.",
+        "Give the table another topic with a rule in `kafka.topics` (`omsnode project set`), then resume. `omsnode project show PROJECT` prints the commands.";
 }

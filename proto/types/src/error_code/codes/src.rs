@@ -24,7 +24,7 @@ area! {
         "If the message names a GRANT, run it and resume. Otherwise set binlog_format=ROW for all sessions at the source, then copy the tables that the statement changed again: `omsnode project recopy PROJECT --table DB.TABLE`, or `--all` if you cannot tell which.";
     LOG_PURGED = "OMS-SRC-0008", StopAndAsk, "the source no longer has the log after the position",
         "The binary log files that hold the next changes were purged, or the replication slot was lost.",
-        "Keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention; of PostgreSQL max_slot_wal_keep_size; of TiDB the topic's retention.ms), then `omsnode project recopy PROJECT --all`. A project from OceanBase or TiDB can instead compare all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
+        "Keep the log longer at the source (binlog_expire_logs_seconds, expire_logs_days; of OceanBase undo_retention; of PostgreSQL max_slot_wal_keep_size; of TiDB the topic's retention.ms), then `omsnode project recopy PROJECT --all` (to a queue: `omsnode project restart-capture PROJECT --resend`). A project from OceanBase or TiDB can instead compare all rows: `omsnode project set PROJECT incremental.lost_changes=reconcile`, then `omsnode project resume PROJECT`.";
     UNKNOWN_EVENT = "OMS-SRC-0009", StopAndAsk, "an event of the log is not known",
         "The log holds an event, a type or a flag that this version cannot decode; going on could lose rows.",
         "Report the position and the event type; exclude the table if the event belongs to one.";
@@ -115,4 +115,7 @@ area! {
     LARGE_OBJECTS_NOT_NAMED = "OMS-SRC-0039", StopAndAsk, "a table would move without its large objects",
         "A new or changed table has a column of type `oid` that refers to large objects or has no values yet, and `values.large_objects` does not name it.",
         "Pause the project, name all such columns in `omsnode project set PROJECT values.large_objects=…`, resume, and once the lag is gone run `omsnode project rebuild PROJECT --table DB.TABLE`. A rebuild without that setting moves only the numbers.";
+    DDL_NOT_LOGGED = "OMS-SRC-0041", StopAndAsk, "the Binlog Service of OceanBase has left out a DDL statement",
+        "The tenant has executed DDL on a selected table that is not in the binary log. From release 3.2 the service drops statements that it cannot convert. No later change was applied.",
+        "Set binlog_ddl_convert_ignore_unsupported_ddl to false at the service. Give the destination's table the source's definition, then `omsnode project recopy PROJECT --all`. For a queue: `omsnode project restart-capture PROJECT --resend`.";
 }

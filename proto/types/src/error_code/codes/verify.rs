@@ -31,4 +31,16 @@ area! {
     CORRECTION_BLOCKED = "OMS-VERIFY-0010", StopAndAsk, "a unique key on an expression refuses a correction",
         "Two sites have different rows with the same value of the key, and the row in the way cannot be looked up by an expression.",
         "Change or delete one of the two rows at its site, or put the key on a generated column at all sites. Then `omsnode project resume PROJECT`.";
+    TOPIC_INCOMPLETE = "OMS-VERIFY-0012", StopAndAsk, "the topic no longer holds the whole table",
+        "Retention has removed messages, or the project sent no snapshot. Rows without a message cannot be compared; all others were.",
+        "`omsnode project repair PROJECT --until verified` sends those rows. To keep the last message of every row, set `cleanup.policy=compact` on the topic.";
+    TOPIC_NOT_COMPARABLE = "OMS-VERIFY-0013", StopAndAsk, "the topic cannot be compared",
+        "A message cannot be assigned to a row, or the comparison's temporary file cannot be written.",
+        "If the error names a message, `omsnode project rebuild PROJECT --table DB.TABLE` sends a TRUNCATE after it, in formats that have one. If it names a file, make room on that node. Then verify again.";
+    QUEUE_NOT_VERIFIED = "OMS-VERIFY-0014", StopAndAsk, "this queue is not verified",
+        "Only Kafka's topics are compared with the source.",
+        "If consumers may lack rows, `omsnode project recopy PROJECT --table DB.TABLE` sends a table again.";
+    NULL_SENT_AS_DEFAULT = "OMS-VERIFY-0015", StopAndAsk, "the topic has defaults where the source has NULL",
+        "Like Debezium, the dialect `debezium_3` sends a column's default in place of NULL. All other values were compared.",
+        "If consumers need these NULLs, set `kafka.debezium.keep_nulls` with `omsnode project set`, and run `omsnode project repair PROJECT --until verified`.";
 }

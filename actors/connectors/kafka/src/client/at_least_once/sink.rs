@@ -211,6 +211,10 @@ impl MessageSink for AtLeastOnceSink {
         self.topics.end_offsets(topic).await
     }
 
+    async fn reader(&self) -> Result<Box<dyn oms_core::MessageReader>, Failure> {
+        self.topics.reader().await
+    }
+
     fn end_topic(&self, project: &ProjectId) -> String {
         self.topics.end_topic(project)
     }

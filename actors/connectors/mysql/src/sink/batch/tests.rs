@@ -23,6 +23,7 @@ fn plans_with(unique: bool, own: bool) -> TablePlans {
         nullable,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     let key = |name: &str, primary, column| Key {
         name: name.into(),

@@ -9,6 +9,7 @@ fn table() -> TableSchema {
         nullable: false,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     TableSchema {
         name: TableName::new("d", "t`"),

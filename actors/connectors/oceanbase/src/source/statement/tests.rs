@@ -12,6 +12,7 @@ fn table(keys: &[(&str, &[Option<usize>])]) -> Arc<TableSchema> {
         nullable: false,
         generated: None,
         invisible: false,
+        declared: Default::default(),
     };
     Arc::new(TableSchema {
         name: TableName::new("d", "t"),

@@ -1,0 +1,162 @@
+//! Converts the default of a MySQL column to a value of the column's type.
+
+use oms_core::{CivilDate, CivilDateTime, ColumnDefault, ColumnType, Duration, Value};
+
+use super::{mysql::MysqlForm, spelling::as_in_ddl, times::write_instant};
+use crate::{TablePlan, connect::ValueWriter, table_plan::ColumnPlan, temporal::Fraction};
+
+/// Writes a column's default. `None` if its schema has none.
+pub(crate) fn write_default(
+    form: MysqlForm,
+    plan: &TablePlan,
+    column: &ColumnPlan,
+    writer: &mut ValueWriter<'_>,
+) -> Option<()> {
+    let ty = &column.column.ty;
+    let default = column.column.declared.default.as_ref()?;
+    let text = match (default, ty) {
+        (ColumnDefault::Literal(text), _) => text.clone(),
+        (ColumnDefault::Now, _) => "1970-01-01 00:00:00".to_owned(),
+        (
+            ColumnDefault::Bytes(bytes),
+            ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. },
+        ) => {
+            return form
+                .write(plan, column, Value::Bytes(&padded(bytes, ty)), writer)
+                .ok();
+        }
+        (ColumnDefault::Bytes(bytes), _) if ty.charset().is_some() => {
+            String::from_utf8(bytes.clone()).ok()?
+        }
+        (ColumnDefault::Bytes(bytes), _) => {
+            let number = bytes
+                .iter()
+                .try_fold(0u64, |n, byte| Some(n.checked_mul(256)? | u64::from(*byte)));
+            number?.to_string()
+        }
+    };
+    let number = match text.trim() {
+        word if word.eq_ignore_ascii_case("true") => "1",
+        word if word.eq_ignore_ascii_case("false") => "0",
+        digits => digits,
+    };
+    let (digits, bytes);
+    let value = match ty {
+        ColumnType::Integer { unsigned: true, .. } => Value::UInt(rescaled(number, 0)?.parse().ok()?),
+        ColumnType::Integer { .. } => Value::Int(rescaled(number, 0)?.parse().ok()?),
+        ColumnType::Decimal { scale, .. } => {
+            digits = rescaled(number, usize::from(*scale))?;
+            Value::Decimal(&digits)
+        }
+        ColumnType::Float if !column.column.declared.scaled_float => Value::Float(number.parse().ok()?),
+        ColumnType::Float | ColumnType::Double => Value::Double(number.parse().ok()?),
+        ColumnType::Bit { .. } => Value::Bit(number.parse().ok()?),
+        ColumnType::Year => Value::Year(match number.parse().ok()? {
+            year @ 0..=69 => year + 2_000,
+            year @ 70..=99 => year + 1_900,
+            year => year,
+        }),
+        ColumnType::Date => Value::Date(date_time(number)?.date),
+        ColumnType::DateTime { .. } => Value::DateTime(date_time(number)?),
+        ColumnType::Timestamp { .. } => match date_time(number)?.to_epoch_micros() {
+            None | Some(0) if column.column.nullable => return None,
+            None | Some(0) => return write_instant(0, Fraction::Trimmed, writer),
+            Some(micros) => Value::Timestamp(micros),
+        },
+        ColumnType::Time { .. } => Value::Time(time(number)?),
+        ColumnType::Binary { .. } | ColumnType::VarBinary { .. } | ColumnType::Blob { .. } => {
+            bytes = padded(text.as_bytes(), ty);
+            Value::Bytes(&bytes)
+        }
+        ColumnType::Geometry { .. } => return None,
+        _ => {
+            writer.text(&as_in_ddl(&text));
+            return Some(());
+        }
+    };
+    if column.column.nullable && form.is_invalid(value, false) {
+        return None;
+    }
+    form.write(plan, column, value, writer).ok()
+}
+
+fn padded(bytes: &[u8], ty: &ColumnType) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    if let ColumnType::Binary { length } = ty {
+        bytes.resize(*length as usize, 0);
+    }
+    bytes
+}
+
+/// A number with exactly so many fractional digits, rounded half away from zero.
+fn rescaled(number: &str, scale: usize) -> Option<String> {
+    if number.contains(['e', 'E']) {
+        return rescaled(&number.parse::<f64>().ok()?.to_string(), scale);
+    }
+    let unsigned = number.trim_start_matches(['-', '+']);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let mut digits = format!("0{whole}{fraction:0<width$}", width = scale + 1).into_bytes();
+    if !digits.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    digits.truncate(whole.len() + scale + 2);
+    if digits.pop()? >= b'5' {
+        for digit in digits.iter_mut().rev() {
+            *digit = if *digit == b'9' { b'0' } else { *digit + 1 };
+            if *digit != b'0' {
+                break;
+            }
+        }
+    }
+    let negative = number.starts_with('-') && digits.iter().any(|digit| *digit != b'0');
+    let digits = String::from_utf8(digits).ok()?;
+    let (whole, fraction) = digits.split_at_checked(whole.len() + 1)?;
+    let (sign, point) = (if negative { "-" } else { "" }, if scale > 0 { "." } else { "" });
+    Some(format!(
+        "{sign}{:0>1}{point}{fraction}",
+        whole.trim_start_matches('0')
+    ))
+}
+
+/// Splits off the fraction of a second, in microseconds.
+fn split_micros(text: &str) -> Option<(&str, u32)> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    Some((whole, format!("{fraction:0<6}").get(..6)?.parse().ok()?))
+}
+
+fn date_time(text: &str) -> Option<CivilDateTime> {
+    if text == "0" {
+        return Some(CivilDateTime::default());
+    }
+    let (whole, micros) = split_micros(text)?;
+    let mut parts = whole.split(|c: char| !c.is_ascii_digit());
+    let year = parts.next()?.parse().ok()?;
+    let mut next = || parts.next().map_or(Some(0), |part| part.parse::<u8>().ok());
+    Some(CivilDateTime {
+        date: CivilDate {
+            year,
+            month: next()?,
+            day: next()?,
+        },
+        hour: next()?,
+        minute: next()?,
+        second: next()?,
+        micros,
+    })
+}
+
+fn time(text: &str) -> Option<Duration> {
+    let clock = text.rsplit(' ').next()?;
+    let (whole, micros) = split_micros(clock.trim_start_matches('-'))?;
+    let parts = whole
+        .split(':')
+        .map(|part| part.parse::<u32>().ok().map(i64::from));
+    let seconds = match *parts.collect::<Option<Vec<_>>>()?.as_slice() {
+        [packed] => packed / 10_000 * 3_600 + packed / 100 % 100 * 60 + packed % 100,
+        [hours, minutes] => hours * 3_600 + minutes * 60,
+        [hours, minutes, seconds] => hours * 3_600 + minutes * 60 + seconds,
+        _ => return None,
+    };
+    let micros = seconds.checked_mul(1_000_000)?.checked_add(micros.into())?;
+    Some(Duration(if clock.starts_with('-') { -micros } else { micros }))
+}

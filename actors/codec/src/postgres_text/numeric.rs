@@ -1,0 +1,111 @@
+//! Exact numbers of any length.
+
+use std::borrow::Cow;
+
+use crate::{binary, connect::ValueWriter};
+
+/// Whether the text is a number in plain notation, unlike NaN and the infinities.
+pub(crate) fn is_finite(text: &str) -> bool {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    !whole.is_empty() && whole.bytes().chain(fraction.bytes()).all(|b| b.is_ascii_digit())
+}
+
+/// The digits behind the point.
+pub(crate) fn scale(text: &str) -> usize {
+    text.split_once('.').map_or(0, |(_, fraction)| fraction.len())
+}
+
+/// The number without zeros at the end of its fraction.
+pub(crate) fn trimmed(text: &str) -> &str {
+    match text.contains('.') {
+        true => text.trim_end_matches('0').trim_end_matches('.'),
+        false => text,
+    }
+}
+
+/// A finite number with so many digits behind its point, rounded half away from zero.
+pub(crate) fn rescaled(text: &str, wanted: usize) -> Cow<'_, str> {
+    if scale(text) == wanted {
+        return Cow::Borrowed(text);
+    }
+    let unsigned = text.trim_start_matches('-');
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let kept = fraction.bytes().chain(std::iter::repeat(b'0')).take(wanted);
+    // The leading zero takes a carry.
+    let mut digits: Vec<u8> = std::iter::once(b'0').chain(whole.bytes()).chain(kept).collect();
+    let mut carries = fraction
+        .as_bytes()
+        .get(wanted)
+        .is_some_and(|digit| *digit >= b'5');
+    for digit in digits.iter_mut().rev() {
+        if !carries {
+            break;
+        }
+        carries = *digit == b'9';
+        *digit = if carries { b'0' } else { digit.saturating_add(1) };
+    }
+    Cow::Owned(with_point(
+        text.starts_with('-'),
+        &String::from_utf8_lossy(&digits),
+        wanted,
+    ))
+}
+
+/// The amount of `-$1,234.56`, whose digits are the stored integer wherever the application's locale has the point.
+pub(crate) fn money(text: &str, scale: usize) -> String {
+    let digits: String = text.chars().filter(char::is_ascii_digit).collect();
+    with_point(text.starts_with(['-', '(']), &digits, scale)
+}
+
+fn with_point(is_negative: bool, digits: &str, scale: usize) -> String {
+    let digits = digits.trim_start_matches('0');
+    let sign = if is_negative && !digits.is_empty() {
+        "-"
+    } else {
+        ""
+    };
+    let mut number = format!(
+        "{sign}{}{digits}",
+        "0".repeat((scale + 1).saturating_sub(digits.len()))
+    );
+    if scale > 0 {
+        number.insert(number.len() - scale, '.');
+    }
+    number
+}
+
+/// Writes the digits of a finite number as one integer in its shortest two's complement, the highest byte first.
+pub(crate) fn write_unscaled(text: &str, writer: &mut ValueWriter<'_>) -> Option<()> {
+    if let Some((bytes, start)) = binary::unscaled(text) {
+        writer.bytes(bytes.get(start..)?);
+        return Some(());
+    }
+    is_finite(text).then_some(())?;
+    let digits: Vec<u8> = text.bytes().filter(u8::is_ascii_digit).collect();
+    // The lowest first.
+    let mut limbs: Vec<u32> = Vec::new();
+    for chunk in digits.chunks(9) {
+        let factor = 10u64.pow(chunk.len() as u32);
+        let mut carry = chunk
+            .iter()
+            .fold(0u64, |sum, digit| sum * 10 + u64::from(digit - b'0'));
+        for limb in &mut limbs {
+            let wide = u64::from(*limb) * factor + carry;
+            (*limb, carry) = (wide as u32, wide >> 32);
+        }
+        limbs.extend((carry > 0).then_some(carry as u32));
+    }
+    // Room for the sign.
+    limbs.push(0);
+    if text.starts_with('-') {
+        let mut carries = true;
+        for limb in &mut limbs {
+            (*limb, carries) = (!*limb).overflowing_add(u32::from(carries));
+        }
+    }
+    let bytes: Vec<u8> = limbs.iter().rev().flat_map(|limb| limb.to_be_bytes()).collect();
+    let repeats_sign = |pair: &&[u8]| matches!(pair, [0, 0..=0x7f] | [0xff, 0x80..=0xff]);
+    writer.bytes(bytes.get(bytes.windows(2).take_while(repeats_sign).count()..)?);
+    Some(())
+}

@@ -1,0 +1,193 @@
+//! Finds the tables whose name, columns or rows a DDL statement changes, in the tenant's DDL history and in a log.
+
+use mysql_async::Conn;
+use oms_core::{Failure, ScnStatement, TableName};
+use oms_schema::{AlterClause, DdlStatement, IndexKind};
+use serde::{Deserialize, Serialize};
+
+use super::operations::{self, DdlOperation};
+
+/// How many characters of a statement are kept for messages.
+const SHOWN: usize = 200;
+
+/// A DDL statement, and one table that it names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Redefinition {
+    /// The SCN of its commit; 0 for a statement from a log.
+    pub(crate) scn: u64,
+    /// An empty database is unknown. An empty table stands for all tables of the database.
+    pub(crate) table: TableName,
+    /// Whether it changes the table's name, columns or rows; `None`: it cannot be parsed.
+    pub(crate) affects_rows: Option<bool>,
+    /// The start of its text.
+    pub(crate) statement: String,
+}
+
+impl Redefinition {
+    /// Those of a logged statement, given its default database.
+    pub(crate) fn of_logged(database: String, text: String, lower_case: bool) -> Vec<Self> {
+        let at = ScnStatement { scn: 0, place: 0 };
+        Self::of(&DdlOperation::new(at, database, (0, 0), text, lower_case))
+    }
+
+    fn of(operation: &DdlOperation) -> Vec<Self> {
+        let (tables, affects_rows): (Vec<TableName>, _) = match &operation.statement {
+            Some(DdlStatement::DropDatabase { name, .. }) => (vec![TableName::new(name, "")], Some(true)),
+            Some(statement) => (
+                statement.objects().into_iter().cloned().collect(),
+                Some(affects_rows(statement)),
+            ),
+            // The server's own words for a check that it takes back.
+            None if operation.text.contains(" DROP CHECK (`") => (Vec::new(), None),
+            None => (
+                Vec::from_iter(table_in(&operation.text, &operation.database)),
+                None,
+            ),
+        };
+        let of_table = |table| Self {
+            scn: operation.at.scn,
+            table,
+            affects_rows,
+            statement: operation.text.chars().take(SHOWN).collect(),
+        };
+        tables.into_iter().map(of_table).collect()
+    }
+
+    /// Whether it may be about this table, whatever the case of the names.
+    pub(crate) fn concerns(&self, table: &TableName) -> bool {
+        let same = |a: &str, b: &str| a.to_lowercase() == b.to_lowercase();
+        let own = &self.table;
+        (own.database.is_empty() || table.database.is_empty() || same(&own.database, &table.database))
+            && (own.table.is_empty() || same(&own.table, &table.table))
+    }
+}
+
+/// The statements after an SCN that may affect rows, in commit order, and the SCN of the last DDL of any kind, or else the given one.
+///
+/// # Errors
+/// `OMS-SRC-0005` when the account may not read the DDL history.
+pub(crate) async fn redefinitions_since(
+    conn: &mut Conn,
+    scn: u64,
+    lower_case: bool,
+) -> Result<(Vec<Redefinition>, u64), Failure> {
+    let mut all = operations::read(conn, scn, lower_case).await?;
+    let newest = all.last().map_or(scn, |operation| operation.at.scn);
+    all.retain(|operation| !operation.text.is_empty());
+    all.dedup_by(|a, b| a.at.scn == b.at.scn && a.text == b.text);
+    let found = all.iter().flat_map(Redefinition::of);
+    Ok((found.filter(|r| r.affects_rows != Some(false)).collect(), newest))
+}
+
+fn affects_rows(statement: &DdlStatement) -> bool {
+    match statement {
+        DdlStatement::AlterTable(alter) => alter.clauses.iter().any(clause_affects_rows),
+        DdlStatement::CreateTable(_)
+        | DdlStatement::CreateTableLike(_)
+        | DdlStatement::DropTable { .. }
+        | DdlStatement::RenameTable { .. }
+        | DdlStatement::TruncateTable { .. } => true,
+        _ => false,
+    }
+}
+
+fn clause_affects_rows(clause: &AlterClause) -> bool {
+    match clause {
+        AlterClause::AddIndex { index, .. } => index.kind == IndexKind::Primary,
+        AlterClause::AddColumn { .. }
+        | AlterClause::DropColumn { .. }
+        | AlterClause::ModifyColumn { .. }
+        | AlterClause::ChangeColumn { .. }
+        | AlterClause::RenameColumn { .. }
+        | AlterClause::ColumnVisibility { .. }
+        | AlterClause::DropPrimaryKey
+        | AlterClause::Rename { .. }
+        | AlterClause::ConvertCharset { .. }
+        | AlterClause::DropPartitions { .. }
+        | AlterClause::TruncatePartitions(_)
+        | AlterClause::ExchangePartition { .. }
+        | AlterClause::ConvertPartitionToTable { .. }
+        | AlterClause::ConvertTableToPartition { .. } => true,
+        _ => false,
+    }
+}
+
+/// The table of a statement that cannot be parsed: the name after the keyword TABLE.
+fn table_in(text: &str, database: &str) -> Option<TableName> {
+    let tokens = tokens(text);
+    let is = |token: &str, words: &[&str]| words.iter().any(|word| token.eq_ignore_ascii_case(word));
+    // After a verb and its modifiers, not in the body of a routine.
+    let keyword = tokens.iter().take(4).position(|token| is(token, &["TABLE"]))?;
+    let rest = tokens.into_iter().skip(keyword + 1);
+    let mut rest = rest.skip_while(|token| is(token, &["IF", "NOT", "EXISTS"]));
+    let name = |token: &str| token.strip_prefix('`').unwrap_or(token).to_owned();
+    let first = name(&rest.next()?);
+    Some(match rest.next().as_deref() {
+        Some(".") => TableName::new(first, name(&rest.next()?)),
+        _ => TableName::new(database, first),
+    })
+}
+
+/// The first words, signs and quoted names of a statement, without comments. A quoted name keeps a leading backquote.
+fn tokens(text: &str) -> Vec<String> {
+    const WANTED: usize = 12;
+    let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$';
+    let (mut found, mut chars) = (Vec::new(), text.chars().peekable());
+    while found.len() < WANTED
+        && let Some(first) = chars.next()
+    {
+        let mut token = String::from(first);
+        if first == '/' && chars.next_if_eq(&'*').is_some() {
+            while chars.any(|c| c == '*') && chars.next_if_eq(&'/').is_none() {}
+            continue;
+        } else if first == '#' || first == '-' && chars.next_if_eq(&'-').is_some() {
+            while chars.next().is_some_and(|c| c != '\n') {}
+            continue;
+        } else if first == '`' || first == '"' {
+            token = String::from('`');
+            while let Some(c) = chars.next() {
+                if c == first && chars.next_if_eq(&first).is_none() {
+                    break;
+                }
+                token.push(c);
+            }
+        } else if is_word(first) {
+            token.extend(std::iter::from_fn(|| chars.next_if(|c| is_word(*c))));
+        } else if first.is_whitespace() {
+            continue;
+        }
+        found.push(token);
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_name_their_tables_even_if_they_cannot_be_parsed() {
+        for (text, table, affects_rows) in [
+            ("ALTER TABLE t MODIFY n BIGINT UNSIGNED", ("d", "t"), Some(true)),
+            ("TRUNCATE TABLE e.t", ("e", "t"), Some(true)),
+            ("DROP DATABASE e", ("e", ""), Some(true)),
+            ("CREATE INDEX i ON t (n)", ("d", "t"), Some(false)),
+            ("ALTER TABLE t COMMENT 'x'", ("d", "t"), Some(false)),
+            (
+                "/* a ** b */ ALTER TABLE `e`.`a``b` SOMETHING NEW",
+                ("e", "a`b"),
+                None,
+            ),
+            ("-- why\nalter table t something new", ("d", "t"), None),
+        ] {
+            let found = Redefinition::of_logged("d".to_owned(), text.to_owned(), false);
+            let found: Vec<_> = found.into_iter().map(|r| (r.table, r.affects_rows)).collect();
+            assert_eq!(
+                found,
+                [(TableName::new(table.0, table.1), affects_rows)],
+                "{text}"
+            );
+        }
+        assert_eq!(table_in("CREATE OUTLINE o ON SELECT * FROM TABLE t", "d"), None);
+    }
+}

@@ -1,0 +1,18 @@
+//! Compares topics with their source tables, and repairs them. `node/docs/design/topic-verification.md` has the argument.
+
+mod avro;
+mod comparer;
+mod comparison;
+mod decoder;
+mod envelope;
+mod fingerprint;
+mod fold;
+mod json_object;
+mod repair;
+mod spill;
+#[cfg(test)]
+mod tests;
+mod units;
+mod whole_messages;
+
+pub use comparer::{TopicComparer, topic_key};

@@ -1,0 +1,98 @@
+//! Makes values comparable whose unit is given by their message's schema, and changes when a column is widened.
+
+use std::collections::HashMap;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde_json::Value;
+
+/// Decimals of more bytes are compared as they are written.
+const LONGEST_DECIMAL: usize = 128;
+
+/// The unit of a column's values in a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ValueUnit {
+    /// A big-endian integer in base64, with this many digits behind the point.
+    Decimal(usize),
+    /// A time, which these zeros turn into nanoseconds.
+    Time(&'static str),
+}
+
+/// Units by the names of fields.
+pub(super) type ColumnUnits = HashMap<String, ValueUnit>;
+
+/// The units that the Kafka Connect schema of an envelope or a flat row gives.
+pub(super) fn units_of(schema: &str) -> ColumnUnits {
+    let schema: Value = serde_json::from_str(schema).unwrap_or_default();
+    let unit = |field: &Value| {
+        let unit = match field["name"].as_str()? {
+            "org.apache.kafka.connect.data.Decimal" => ValueUnit::Decimal(usize::from(
+                field["parameters"]["scale"].as_str()?.parse::<u16>().ok()?,
+            )),
+            "io.debezium.time.Timestamp" | "io.debezium.time.Time" => ValueUnit::Time("000000"),
+            "io.debezium.time.MicroTimestamp" | "io.debezium.time.MicroTime" => ValueUnit::Time("000"),
+            _ => return None,
+        };
+        Some((field["field"].as_str()?.to_owned(), unit))
+    };
+    let is_flat = schema["name"]
+        .as_str()
+        .is_some_and(|name| name.ends_with(".Value"));
+    let row = if is_flat { &schema } else { &schema["fields"][0] };
+    let fields = row["fields"].as_array().into_iter().flatten();
+    fields.filter_map(unit).collect()
+}
+
+impl ValueUnit {
+    /// A JSON value as a number that does not depend on the unit. `None` if it has no other form.
+    pub(super) fn absolute(self, text: &str) -> Option<String> {
+        match self {
+            Self::Time(zeros) => text
+                .parse::<i64>()
+                .ok()
+                .filter(|n| *n != 0)
+                .map(|n| format!("{n}{zeros}")),
+            Self::Decimal(scale) => {
+                let bytes = STANDARD.decode(text.strip_prefix('"')?.strip_suffix('"')?).ok()?;
+                (bytes.len() <= LONGEST_DECIMAL).then(|| decimal(bytes, scale))
+            }
+        }
+    }
+}
+
+/// The text of a two's complement integer with a point before its last `scale` digits.
+fn decimal(mut bytes: Vec<u8>, scale: usize) -> String {
+    let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
+    if is_negative {
+        let mut carry = true;
+        for byte in bytes.iter_mut().rev() {
+            (*byte, carry) = (!*byte).overflowing_add(u8::from(carry));
+        }
+    }
+    let mut reversed = Vec::new();
+    while reversed.len() <= scale || bytes.iter().any(|byte| *byte != 0) {
+        let mut rest = 0u16;
+        for byte in &mut bytes {
+            let value = (rest << 8) | u16::from(*byte);
+            (*byte, rest) = ((value / 10) as u8, value % 10);
+        }
+        reversed.push(char::from(b'0' + rest as u8));
+    }
+    if scale > 0 {
+        reversed.insert(scale, '.');
+    }
+    reversed.extend(is_negative.then_some('-'));
+    reversed.into_iter().rev().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn decimals_are_read_with_sign_and_scale() {
+        assert_eq!(decimal(vec![0x04, 0xd2], 2), "12.34");
+        assert_eq!(decimal(vec![0xfb, 0x2e], 5), "-0.01234");
+        assert_eq!(decimal(vec![0x80], 0), "-128");
+        assert_eq!(decimal(vec![0], 1), "0.0");
+    }
+}

@@ -1,0 +1,5 @@
+//! The dialect `debezium_3` beside a running Debezium.
+
+mod compare;
+mod mysql;
+mod postgres;

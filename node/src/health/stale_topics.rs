@@ -1,0 +1,34 @@
+//! Finds the tables whose topics may hold other rows than the source.
+
+use oms_core::listed;
+use oms_meta::stale_topic_command;
+use oms_proto::v1::Project;
+
+use super::finding::{Cause, Finding, listed_zh};
+
+/// Tables that the command in a summary names.
+const NAMED: usize = 10;
+
+pub(super) fn finding(project: &Project) -> Option<Finding> {
+    let since_ms = project.stale_topics.iter().map(|stale| stale.since_ms).min()?;
+    let tables = project
+        .stale_topics
+        .iter()
+        .filter_map(|stale| stale.table.as_ref());
+    let names: Vec<String> = tables
+        .map(|name| format!("{}.{}", name.database, name.table))
+        .collect();
+    let command = stale_topic_command(project.spec.as_ref()?, names.get(..NAMED).unwrap_or(&names));
+    Some(Finding::new(
+        Cause::TopicsStale,
+        since_ms,
+        format!(
+            "The topics of these tables are stale: {}. Run `{command}`.",
+            listed(&names)
+        ),
+        format!(
+            "以下表的 Topic 已与源端不一致：{}。请运行 `{command}`。",
+            listed_zh(&names)
+        ),
+    ))
+}

@@ -144,15 +144,16 @@ async fn streams_get_past_names_values_sizes_and_ddl() {
     assert_eq!(invalid.fields.unwrap().column, "v");
     counting.end().await;
 
-    sql(
-        &bed.source,
-        &["INSERT INTO shop.notes VALUES (1, REPEAT('x', 2000000))"],
-    )
-    .await;
+    // Digests, because the brokers' limit counts compressed bytes.
+    let large = [
+        "SET group_concat_max_len = 2000000",
+        "INSERT INTO shop.notes SELECT 1, GROUP_CONCAT(MD5(seq) SEPARATOR '') FROM shop.seq_1_to_62500",
+    ];
+    sql(&bed.source, &large).await;
     let large = take(&bed, &shop, "split-messages").await;
     for part in ["`shop`.`notes`", "`body`", "2000000", "max.message.bytes"] {
         assert!(
-            large.message.contains(part) && !large.message.contains("xxx"),
+            large.message.contains(part) && !large.message.contains("c4ca4238"),
             "{part}: {large:?}"
         );
     }

@@ -31,7 +31,7 @@ incremental:
 
 kafka:
   # default, default_with_schema, canal, dataworks_v2, shareplex, debezium, debezium_flatten, debezium_smt or maxwell
-  # (node/docs/design/message-formats.md).
+  # (node/docs/reference/message-formats.md).
   format: default
   # Names at the destination stand for the placeholders. Without placeholders all tables have one topic.
   topic: Topic_${database}_${table}

@@ -29,7 +29,7 @@ incremental:
 
 rocketmq:
   # default, default_with_schema, canal, dataworks_v2, shareplex, debezium, debezium_flatten or debezium_smt
-  # (node/docs/design/message-formats.md).
+  # (node/docs/reference/message-formats.md).
   format: default
   # Names at the destination stand for the placeholders. Without placeholders all tables have one topic.
   topic: Topic_${database}_${table}

@@ -2,7 +2,7 @@
 //!
 //! The crate is pure: no I/O, no clock, no randomness; the same input gives the same bytes. A [`TablePlan`] holds the
 //! parts that a table's messages share, an [`Encoder`] appends messages to the caller's buffer, and a [`Router`]
-//! builds each message's key and chooses its partition. `node/docs/design/message-formats.md` specifies each format,
+//! builds each message's key and chooses its partition. `node/docs/reference/message-formats.md` specifies each format,
 //! and the choices made where its documentation is silent.
 
 mod binary;

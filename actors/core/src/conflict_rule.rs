@@ -48,6 +48,8 @@ pub struct ConflictRules {
     /// Anti-entropy makes the sites equal afterwards. A change that its rule cannot decide or write is then recorded and left
     /// out, except under [`ConflictRule::Stop`]. Otherwise it is an error.
     pub is_provisional: bool,
+    /// Other links of the same group write the same rows at the destination.
+    pub has_peers: bool,
 }
 
 impl ConflictRules {
@@ -60,6 +62,7 @@ impl ConflictRules {
             },
             tables: BTreeMap::new(),
             is_provisional: true,
+            has_peers: false,
         }
     }
 

@@ -173,12 +173,13 @@ impl Assignment<'_> {
         let Some(mut rules) = self.spec.conflicts.as_ref().map(conflict_rules) else {
             return Ok(None);
         };
+        let state = self.factory.metadata.state()?;
         // Below that level no anti-entropy follows a decision.
-        rules.is_provisional = self
-            .factory
-            .metadata
-            .state()?
-            .supports(oms_proto::Feature::ProvisionalDecisions);
+        rules.is_provisional = state.supports(oms_proto::Feature::ProvisionalDecisions);
+        let group = state
+            .group_of(self.project)
+            .and_then(|group| group.public.as_ref());
+        rules.has_peers = group.is_some_and(|group| group.sites.len() > 2);
         Ok(Some(rules))
     }
 }

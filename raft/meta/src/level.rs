@@ -37,10 +37,7 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
 /// combinations that came later than their parts.
 fn of_spec(spec: &ProjectSpec) -> u32 {
     let replicates_ddl = spec.replicates_ddl();
-    let verifies = spec.verify.is_some() || spec.steps.is_some_and(|steps| steps.verification);
-    let combined = if verifies && spec.kafka.is_some() {
-        Feature::LateVerification.level()
-    } else if replicates_ddl && spec.merge_tables {
+    let combined = if replicates_ddl && spec.merge_tables {
         Feature::DdlWithMergedTables.level()
     } else if replicates_ddl && chooses_rows_or_columns(spec) {
         Feature::DdlWithFilters.level()

@@ -9,6 +9,8 @@ use tokio::time::Instant;
 
 /// For how long a failure counts.
 const REMEMBERED: Duration = Duration::from_secs(60);
+/// Longer would let the backlog grow, which brings more conflicts.
+const UNBATCHED: Duration = Duration::from_secs(5);
 
 /// The destination's last transient failure. For one minute after it, a run with adaptive concurrency starts with a
 /// quarter fewer lanes than the failed run had. Clones share the state.
@@ -20,10 +22,10 @@ impl FailureMemory {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), lanes));
     }
 
-    /// When the last failure stops counting.
-    pub(super) fn expiry(&self) -> Option<Instant> {
+    /// Until when a deadlock with other writers of the same rows is avoided by small transactions.
+    pub(super) fn unbatched_until(&self) -> Option<Instant> {
         let (at, _) = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
-        Some(at + REMEMBERED)
+        Some(at + UNBATCHED)
     }
 
     /// How many lanes there were, while it counts.

@@ -85,7 +85,9 @@ impl<'a> LaneScaler<'a> {
 
     /// Until when source transactions are committed one by one ([`SyncConfig::shares_rows`]).
     pub(super) fn unbatched_until(&self) -> Option<Instant> {
-        self.failure_memory.expiry().filter(|_| self.config.shares_rows)
+        self.failure_memory
+            .unbatched_until()
+            .filter(|_| self.config.shares_rows)
     }
 
     /// Passes a failure of the destination on.

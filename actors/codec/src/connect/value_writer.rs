@@ -12,6 +12,8 @@ pub(crate) struct ValueWriter<'a> {
     encoding: Encoding,
     /// Whether the values are those of a snapshot row, some of which Debezium spells differently.
     pub(crate) in_snapshot: bool,
+    /// Whether they go into a header, where Kafka Connect writes its logical types as bare text.
+    pub(crate) in_header: bool,
 }
 
 impl<'a> ValueWriter<'a> {
@@ -20,6 +22,7 @@ impl<'a> ValueWriter<'a> {
             out,
             encoding,
             in_snapshot: false,
+            in_header: false,
         }
     }
 

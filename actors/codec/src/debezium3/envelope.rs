@@ -230,12 +230,20 @@ fn write_source(
     text(b"\"name\":", &settings.server, writer);
     integer(b"\"ts_ms\":", source.time_us.div_euclid(1_000), writer);
     writer.field(b"\"snapshot\":");
-    writer.first();
-    writer.text(if images.full {
-        source.snapshot.name()
+    // In changes it is null, which a converter replaces by the field's default.
+    if images.full || !settings.debezium.keep_nulls {
+        writer.first();
+        writer.text(if images.full {
+            source.snapshot.name()
+        } else {
+            "false"
+        });
+    } else if writer.is_avro() {
+        // Null is the second branch of a field with a default.
+        writer.some();
     } else {
-        "false"
-    });
+        writer.null();
+    }
     let database = if is_postgres {
         &settings.database
     } else {

@@ -69,6 +69,9 @@ impl TimeUnit {
 
     /// Writes the date that begins so many microseconds after 1970. `None` if its text has no four-digit year.
     pub(crate) fn write_date(self, micros: i64, writer: &mut ValueWriter<'_>) -> Option<()> {
+        if self == Self::Connect && writer.in_header {
+            return write_in_header(micros, writer);
+        }
         if self != Self::Iso {
             writer.integer(micros.div_euclid(DAY_MICROS));
             return Some(());
@@ -85,6 +88,7 @@ impl TimeUnit {
     /// Writes microseconds since midnight. `None` if the unit's type cannot hold them.
     pub(crate) fn write_time(self, micros: i64, writer: &mut ValueWriter<'_>) -> Option<()> {
         match self {
+            Self::Connect if writer.in_header => write_in_header(micros, writer)?,
             Self::Millis | Self::Connect => writer.integer(i64::from(i32::try_from(micros / 1_000).ok()?)),
             Self::Micros => writer.integer(micros),
             Self::Nanos => writer.integer(micros.checked_mul(1_000)?),
@@ -99,6 +103,7 @@ impl TimeUnit {
     /// Writes microseconds since 1970. `None` if the unit's type cannot hold them.
     pub(crate) fn write_timestamp(self, micros: i64, writer: &mut ValueWriter<'_>) -> Option<()> {
         match self {
+            Self::Connect if writer.in_header => write_in_header(micros, writer)?,
             Self::Millis | Self::Connect => writer.integer(micros.div_euclid(1_000)),
             Self::Micros => writer.integer(micros),
             // Debezium's numbers wrap outside the years 1678 to 2262.
@@ -107,6 +112,25 @@ impl TimeUnit {
         }
         Some(())
     }
+}
+
+/// Kafka Connect's header converter chooses the form of a date, time or timestamp by its value.
+fn write_in_header(micros: i64, writer: &mut ValueWriter<'_>) -> Option<()> {
+    let at = CivilDateTime::from_epoch_micros(micros)?;
+    if micros < DAY_MICROS {
+        temporal::time(
+            Duration(micros.rem_euclid(DAY_MICROS)),
+            Fraction::Digits(3),
+            writer.out,
+        );
+    } else if micros.div_euclid(1_000) % (DAY_MICROS / 1_000) == 0 {
+        temporal::date(at.date, writer.out);
+        return Some(());
+    } else {
+        temporal::date_time(at, b'T', Fraction::Digits(3), writer.out);
+    }
+    writer.out.push(b'Z');
+    Some(())
 }
 
 /// Writes microseconds since 1970 as ISO 8601 text in UTC.

@@ -22,6 +22,7 @@ pub(crate) fn decimal_schema(mode: DecimalMode, precision: u32, scale: i32) -> S
 /// Writes digits that have their column's scale. `None` if they are no number.
 pub(crate) fn write_decimal(mode: DecimalMode, digits: &str, writer: &mut ValueWriter<'_>) -> Option<()> {
     match mode {
+        DecimalMode::Precise if writer.in_header => writer.out.extend_from_slice(digits.as_bytes()),
         DecimalMode::Precise => {
             let (bytes, start) = binary::unscaled(digits)?;
             writer.bytes(bytes.get(start..)?);

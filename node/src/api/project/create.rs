@@ -476,6 +476,11 @@ pub(super) fn check_combination_level(
             oms_plan::NewTables::of(spec)?.has_database_patterns(),
             "rules: a pattern for the database".to_owned(),
         ),
+        (
+            spec.kafka.is_some()
+                && (spec.verify.is_some() || spec.steps.is_some_and(|steps| steps.verification)),
+            "the verification of topics".to_owned(),
+        ),
     ];
     let used = combinations.into_iter().find(|(is_used, _)| *is_used);
     if let Some((_, what)) = used.filter(|_| !state.supports(Feature::TableStates)) {

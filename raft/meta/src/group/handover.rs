@@ -103,6 +103,14 @@ impl MetaState {
             }
             bump(link, now)?;
         }
+        // A link takes turns with others at its destination only if the group had three sites when it started.
+        let is_outgoing = |link: &ProjectRecord| link.source_id == join.donor && !is_copy(link, join);
+        for outgoing in self.link_ids(id, is_outgoing) {
+            if let Some(link) = self.project_mut(&outgoing) {
+                restart(link, now, false, "");
+                bump(link, now)?;
+            }
+        }
         Ok(0)
     }
 }

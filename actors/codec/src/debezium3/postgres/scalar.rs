@@ -209,6 +209,9 @@ fn write_date(unit: TimeUnit, days: i64, writer: &mut ValueWriter<'_>) -> Option
     if unit == TimeUnit::Iso {
         return in_utc(writer, |out| calendar::write_date(days, out));
     }
+    if unit == TimeUnit::Connect && writer.in_header {
+        return unit.write_date(days.checked_mul(86_400_000_000)?, writer);
+    }
     writer.integer(days);
     Some(())
 }
@@ -238,6 +241,11 @@ fn write_decimal(
         _ if !numeric::is_finite(text) => return None,
         (DecimalMode::String, None, _) => writer.text(text),
         (DecimalMode::String, Some(scale), _) => writer.text(&numeric::rescaled(text, scale)),
+        (DecimalMode::Precise, Some(scale), _) if writer.in_header => {
+            writer
+                .out
+                .extend_from_slice(numeric::rescaled(text, scale).as_bytes());
+        }
         (DecimalMode::Precise, Some(scale), _) => {
             numeric::write_unscaled(&numeric::rescaled(text, scale), writer)?
         }

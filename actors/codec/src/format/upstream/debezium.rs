@@ -191,6 +191,7 @@ pub(crate) fn debezium_key(
     };
     let value_writer = &mut ValueWriter::new(out, encoding);
     if table.dialect == Dialect::Debezium3 {
+        value_writer.in_header = part != MessagePart::Key;
         debezium3::key(table, row, value_writer)?;
         if encoding == Encoding::Json {
             debezium3::escape_surrogates(start, out);

@@ -573,6 +573,11 @@ impl Applier for MysqlApplier {
             // What is undone for a conflict must not be the beginning, and actions read before they write.
             self.begin_with(has_actions(ops) && self.plans.cascades.may_scan_long)
                 .await?;
+            if let Some(resolver) = &self.resolver {
+                self.stage = Stage::Void;
+                resolver.begin(&mut self.session, ops).await?;
+                self.stage = Stage::Open;
+            }
             return self.write(ops).await;
         }
         self.leave(Stage::Idle)?;

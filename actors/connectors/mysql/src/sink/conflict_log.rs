@@ -1,6 +1,9 @@
 //! Records resolved conflicts at the destination, with both rows as SQL literals.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use oms_core::{CONFLICTS, ColumnType, Failure, LaneId, Row, RowConflict, Value, json};
 
@@ -18,6 +21,8 @@ const TIDY_AFTER: u64 = 1_000;
 /// Longest value of a row that is kept with a decision, and longest record, in bytes.
 const LONGEST_KEPT: usize = 1 << 20;
 const LONGEST_RECORD: usize = 3 << 20;
+/// Bytes of records that share a statement.
+const MOST_BYTES_TOGETHER: usize = 128 << 10;
 /// Values up to this length are never omitted to shorten a record.
 const SHORT: usize = 64;
 
@@ -29,6 +34,12 @@ pub(super) fn no_single_row(why: &str) -> (String, String) {
     (NO_SINGLE_ROW.to_owned(), format!("({why})"))
 }
 
+/// The time of a decision.
+pub(super) fn now_us() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_micros()).unwrap_or_default()
+}
+
 /// Writes the conflict records of one lane.
 #[derive(Debug)]
 pub(crate) struct ConflictLog {
@@ -36,6 +47,7 @@ pub(crate) struct ConflictLog {
     lane: LaneId,
     /// The number of the last record, which only rises.
     last: u64,
+    /// Records since older ones were last removed.
     recorded: u64,
 }
 
@@ -55,24 +67,43 @@ impl ConflictLog {
         session: &mut Session,
         conflict: &RowConflict,
     ) -> Result<(), Failure> {
-        // Escaping may double the length.
-        let content = encoded(conflict, LONGEST_RECORD.min(session.max_packet() / 3))?;
-        self.last = conflict.number(self.lane, self.last);
+        self.record_all(session, std::slice::from_ref(conflict)).await
+    }
+
+    /// Keeps several decisions, in few statements.
+    pub(super) async fn record_all(
+        &mut self,
+        session: &mut Session,
+        conflicts: &[RowConflict],
+    ) -> Result<(), Failure> {
         let table = session.meta().record().to_owned();
         let component = self.holder.component_literal();
-        let mut sql = format!(
-            "INSERT INTO {table} (component, list_name, item, epoch, content) \
-             VALUES ({component},'{CONFLICTS}',{},{},",
-            self.last, self.holder.epoch
-        )
-        .into_bytes();
-        literal::bytes(&mut sql, &content);
-        sql.push(b')');
-        session.run(&sql).await?;
-        self.recorded += 1;
-        if !self.recorded.is_multiple_of(TIDY_AFTER) {
+        let head = format!("INSERT INTO {table} (component, list_name, item, epoch, content) VALUES ");
+        let mut sql = Vec::new();
+        for conflict in conflicts {
+            // Escaping may double the length.
+            let content = encoded(conflict, LONGEST_RECORD.min(session.max_packet() / 3))?;
+            if !sql.is_empty() && sql.len() + content.len() > MOST_BYTES_TOGETHER {
+                session.run(&std::mem::take(&mut sql)).await?;
+            }
+            self.last = conflict.number(self.lane, self.last);
+            let start = if sql.is_empty() { head.as_str() } else { "," };
+            let row = format!(
+                "{start}({component},'{CONFLICTS}',{},{},",
+                self.last, self.holder.epoch
+            );
+            sql.extend_from_slice(row.as_bytes());
+            literal::bytes(&mut sql, &content);
+            sql.push(b')');
+        }
+        if !sql.is_empty() {
+            session.run(&sql).await?;
+        }
+        self.recorded += conflicts.len() as u64;
+        if self.recorded < TIDY_AFTER {
             return Ok(());
         }
+        let most_removed = 2 * std::mem::take(&mut self.recorded);
         let list = format!("component={component} AND list_name='{CONFLICTS}'");
         let newest_removed: Vec<(u64,)> = session
             .rows(format!(
@@ -81,8 +112,7 @@ impl ConflictLog {
             .await?;
         if let Some((item,)) = newest_removed.first() {
             let sql = format!(
-                "DELETE FROM {table} WHERE {list} AND item<={item} ORDER BY item LIMIT {}",
-                2 * TIDY_AFTER
+                "DELETE FROM {table} WHERE {list} AND item<={item} ORDER BY item LIMIT {most_removed}"
             );
             session.run(sql.as_bytes()).await?;
         }

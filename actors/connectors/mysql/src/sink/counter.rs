@@ -20,6 +20,16 @@ pub(super) fn changed<'p>(plan: &'p TablePlan, before: &Row, after: &Row) -> Vec
         .collect()
 }
 
+/// Whether an update changes counters, and no other written column.
+pub(super) fn only_changed(plan: &TablePlan, before: &Row, after: &Row) -> bool {
+    let mut changed = plan
+        .columns
+        .iter()
+        .filter(|c| changes(c, before, after))
+        .peekable();
+    changed.peek().is_some() && changed.all(|c| plan.conflicts.is_counter(c))
+}
+
 /// The row with NULL in its counters: the image from which an insert adds them.
 pub(super) fn cleared(plan: &TablePlan, row: &Row) -> Result<Row, Failure> {
     if plan.conflicts.counters.is_empty() {

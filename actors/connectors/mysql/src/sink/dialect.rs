@@ -84,6 +84,11 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
         false
     }
 
+    /// Whether `LOCK IN SHARE MODE` takes a shared row lock.
+    fn has_shared_locks(&self) -> bool {
+        false
+    }
+
     /// Whether the server has SAVEPOINT. Without it every statement is sent alone.
     fn has_savepoints(&self, _server: &ServerInfo) -> bool {
         true
@@ -184,6 +189,10 @@ impl Dialect for MysqlDialect {
     }
 
     fn loads_text(&self) -> bool {
+        true
+    }
+
+    fn has_shared_locks(&self) -> bool {
         true
     }
 

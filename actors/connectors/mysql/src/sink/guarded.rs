@@ -1,6 +1,7 @@
 //! Writes the steps of a batch so that a row is changed or deleted only if it equals the change's before image.
 //!
-//! An update ignores the counters in that comparison and adds its difference to them. A delete compares them too, because it may
+//! An update ignores the counters in that comparison and adds its difference to them; one of counters alone compares nothing.
+//! A delete compares them too, because it may
 //! be half of a net update whose insert assigns them.
 
 use oms_core::{Failure, Row};
@@ -174,9 +175,11 @@ fn update_together(
 fn update(plan: &TablePlan, before: &Row, after: &Row) -> Result<Statement, Failure> {
     let counters = &plan.conflicts.counters;
     let mut made = statement::set(plan, before, after, counters, |c| changes(c, before, after))?;
-    and_alike(&mut made, plan, std::iter::once(before), |c| {
-        !plan.conflicts.is_counter(c)
-    })?;
+    if !counter::only_changed(plan, before, after) {
+        and_alike(&mut made, plan, std::iter::once(before), |c| {
+            !plan.conflicts.is_counter(c)
+        })?;
+    }
     counter::and_fit(&mut made.sql, plan, before, after)?;
     Ok(made)
 }

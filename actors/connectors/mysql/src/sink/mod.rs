@@ -11,6 +11,7 @@
 
 mod applier;
 mod batch;
+mod batch_lock;
 mod block;
 mod bulk;
 mod cascade;
@@ -46,6 +47,7 @@ mod resolver;
 mod restore;
 mod row_comparison;
 mod rules;
+mod screening;
 mod session;
 mod statement;
 mod table_rule;

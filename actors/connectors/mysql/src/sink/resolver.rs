@@ -1,10 +1,7 @@
 //! Resolves conflicts: changes to rows that other writers have changed too. The decisions are described in
 //! `node/docs/design/conflict-decisions.md`.
 
-use std::{
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::sync::Arc;
 
 use oms_core::{
     ApplyMode, ChangeKind, ConflictCause, ConflictDecision, ConflictRule, ConflictRules, Failure, LaneId,
@@ -13,20 +10,28 @@ use oms_core::{
 
 use super::{
     applier::{RowMatching, execute},
-    batch, cascade, collision,
-    conflict_log::{ConflictLog, cells, no_single_row},
+    batch,
+    batch_lock::BatchLock,
+    cascade, collision,
+    conflict_log::{ConflictLog, cells, no_single_row, now_us},
     counter,
     fence::ClaimHolder,
     invalid_dates,
     journal::Journal,
     plan::{ColumnPlan, TablePlan, TablePlans},
-    row_comparison::{self, LockedRow},
+    row_comparison::{self, ComparedRow},
+    screening::screen,
     session::{Session, impossible},
     statement::{self, InsertKind, Statement},
     table_rule::changes,
 };
 
 const BEGIN: &[u8] = b"SAVEPOINT omsnode_conflict";
+/// The fewest changes that are screened, and for how many changes one conflict makes that worth its queries.
+const LEAST_SCREENED: usize = 4;
+const DENSE: usize = 50;
+/// Twice the changes that are tried at once after a conflict.
+const AFTER_CONFLICT: usize = 8;
 const UNDO: &[u8] = b"ROLLBACK TO SAVEPOINT omsnode_conflict";
 
 /// Writes the changes of one apply worker where other writers may have changed the same rows.
@@ -38,9 +43,12 @@ pub(crate) struct ConflictResolver {
     log: ConflictLog,
     /// The last change was left out, and so are the actions of foreign keys that follow it, perhaps in the next call.
     skips_actions: bool,
-    /// Changes written since the last conflict. Half as many are tried at once.
+    /// Grows with the changes written since the last conflict. Half as many are tried at once.
     clean_run: usize,
-    recorded: u64,
+    /// Whether the last batch had many conflicts; `None` before the first.
+    is_dense: Option<bool>,
+    lock: Option<BatchLock>,
+    recorded: usize,
 }
 
 /// The result of a change, apart from its counters.
@@ -97,6 +105,8 @@ impl ConflictResolver {
         Self {
             is_provisional: rules.is_provisional,
             log: ConflictLog::new(holder.clone(), lane),
+            lock: rules.has_peers.then(|| BatchLock::new(&holder)),
+            is_dense: None,
             holder,
             skips_actions: false,
             clean_run: usize::MAX,
@@ -104,10 +114,15 @@ impl ConflictResolver {
         }
     }
 
+    /// Begins a transaction with these changes.
+    pub(crate) async fn begin(&self, session: &mut Session, ops: &[RowOp]) -> Result<(), Failure> {
+        match self.lock.as_ref().filter(|_| ops.len() >= LEAST_SCREENED) {
+            Some(lock) => lock.take(session, self.is_dense == Some(true)).await,
+            None => Ok(()),
+        }
+    }
+
     /// Writes changes in order and decides about those that meet a conflict. The transaction must have begun.
-    ///
-    /// Changes are written in bulk. Where that finds a conflict they are undone and halved until the change is found, so each
-    /// takes effect once. After a conflict the parts grow from one change, because a backlog of hot rows has many.
     ///
     /// Gives what was written instead; `None`: the changes as they are.
     ///
@@ -115,6 +130,35 @@ impl ConflictResolver {
     /// Unless decisions are provisional and the table's rule is not to stop: `OMS-APPLY-0014` where the rule does not decide, and
     /// `-0002` for another row with the same value of a further unique key.
     pub(crate) async fn write(
+        &mut self,
+        session: &mut Session,
+        plans: &TablePlans,
+        ops: &[RowOp],
+    ) -> Result<Option<Vec<RowOp>>, Failure> {
+        if ops.len() < LEAST_SCREENED {
+            return self.write_in_parts(session, plans, ops).await;
+        }
+        let earlier = self.recorded;
+        let mut remaining = None;
+        if self.is_provisional && self.is_dense != Some(false) {
+            let screened = Box::pin(screen(session, plans, ops)).await?;
+            screened
+                .conflicts
+                .iter()
+                .for_each(|conflict| self.count(conflict));
+            self.log.record_all(session, &screened.conflicts).await?;
+            remaining = (!screened.conflicts.is_empty()).then_some(screened.remaining);
+        }
+        let written = self
+            .write_in_parts(session, plans, remaining.as_deref().unwrap_or(ops))
+            .await?;
+        self.is_dense = Some((self.recorded - earlier) * DENSE >= ops.len());
+        Ok(written.or(remaining))
+    }
+
+    /// Changes are written in bulk. Where that finds a conflict they are undone and halved until the change is found, so each
+    /// takes effect once. After a conflict the parts start small, because a backlog of hot rows has many.
+    async fn write_in_parts(
         &mut self,
         session: &mut Session,
         plans: &TablePlans,
@@ -177,7 +221,7 @@ impl ConflictResolver {
                 waiting.push(part);
                 continue;
             }
-            self.clean_run = 0;
+            self.clean_run = AFTER_CONFLICT;
             let written = written.get_or_insert_with(|| ops.get(..at).unwrap_or_default().to_vec());
             at += 1;
             let (plan, later) = (plans.get(first.table)?, ops.get(at..).unwrap_or_default());
@@ -436,7 +480,7 @@ impl ConflictResolver {
         &self,
         plan: &TablePlan,
         change: KeyChange<'_>,
-        found: Option<&LockedRow>,
+        found: Option<&ComparedRow>,
         base: &Row,
     ) -> Result<ConflictDecision, Failure> {
         let rule = &plan.conflicts.rule;
@@ -466,6 +510,11 @@ impl ConflictResolver {
     }
 
     async fn record(&mut self, session: &mut Session, conflict: &RowConflict) -> Result<(), Failure> {
+        self.count(conflict);
+        self.log.record(session, conflict).await
+    }
+
+    fn count(&mut self, conflict: &RowConflict) {
         let (component, source_won) = (&self.holder.component, conflict.source_won);
         self.recorded += 1;
         // The records have them all.
@@ -473,7 +522,6 @@ impl ConflictResolver {
             let conflicts = self.recorded;
             tracing::warn!(%component, table = %conflict.table, source_won, conflicts, "a row was changed at both ends");
         }
-        self.log.record(session, conflict).await
     }
 }
 
@@ -503,11 +551,6 @@ fn comes_back<'o>(
         .filter(|(_, op)| op.table == gone.table && op.before.is_none())
         .filter_map(|(place, op)| Some((place, op.after.as_ref()?)));
     inserts.find(|(_, row)| plan.key_of(row).as_ref() == Some(&key))
-}
-
-fn now_us() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_micros()).unwrap_or_default()
 }
 
 /// Makes the row what the source's change makes of it, whatever it is now. Counters of a row that is there are added from `base`.

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use oms_core::{ConflictRule, Failure, Row, RowMatch};
+use oms_core::{ConflictRule, Failure, Row, RowMatch, RowOp};
 
 use super::{
     conflict_log::shown,
@@ -15,9 +15,9 @@ use super::{
 /// Results of comparisons that a query gives before the columns.
 const FLAGS: usize = 6;
 
-/// A locked row of the destination, compared with a change.
+/// A row of the destination, compared with a change.
 #[derive(Debug)]
-pub(super) struct LockedRow {
+pub(super) struct ComparedRow {
     /// Without the counters.
     pub(super) compared: RowMatch,
     /// In a table with counters: it equals the before image in them, too.
@@ -32,9 +32,46 @@ pub(super) struct LockedRow {
 pub(super) async fn lock(
     session: &mut Session,
     plan: &TablePlan,
+    images: (Option<&Row>, Option<&Row>),
+    base: &Row,
+) -> Result<Option<ComparedRow>, Failure> {
+    let mut sql = comparison(plan, 0, images, base)?;
+    sql.extend_from_slice(b" FOR UPDATE");
+    let rows: Vec<mysql_async::Row> = session.rows(sql).await?;
+    Ok(rows.first().map(|row| compared(plan, row)))
+}
+
+/// As [`lock`] for each change, in one query and without locks.
+pub(super) async fn compare_all(
+    session: &mut Session,
+    plan: &TablePlan,
+    ops: &[&RowOp],
+) -> Result<Vec<Option<ComparedRow>>, Failure> {
+    let mut queries = Vec::new();
+    for (number, op) in ops.iter().enumerate() {
+        let (before, after) = (op.before.as_ref(), op.after.as_ref());
+        let base = before
+            .or(after)
+            .ok_or_else(|| impossible("a change without rows"))?;
+        queries.push(comparison(plan, number, (before, after), base)?);
+    }
+    let rows: Vec<mysql_async::Row> = session.rows(queries.join(b" UNION ALL ".as_slice())).await?;
+    let mut found: Vec<Option<ComparedRow>> = ops.iter().map(|_| None).collect();
+    for row in &rows {
+        let number = row.get_opt::<usize, _>(FLAGS).and_then(Result::ok);
+        let slot = number.and_then(|number| found.get_mut(number));
+        *slot.ok_or_else(|| impossible("a compared row has no number"))? = Some(compared(plan, row));
+    }
+    Ok(found)
+}
+
+/// The query for the flags, the number, and the columns.
+fn comparison(
+    plan: &TablePlan,
+    number: usize,
     (before, after): (Option<&Row>, Option<&Row>),
     base: &Row,
-) -> Result<Option<LockedRow>, Failure> {
+) -> Result<Vec<u8>, Failure> {
     let mut sql = b"SELECT ".to_vec();
     for image in [before, after] {
         match image {
@@ -61,16 +98,15 @@ pub(super) async fn lock(
     if let Some(after) = after {
         counter::and_fit(&mut sql, plan, base, after)?;
     }
-    sql.push(b',');
+    sql.extend_from_slice(format!(",{number},").as_bytes());
     columns_where(&mut sql, plan);
     statement::condition(&mut sql, plan, base)?;
-    sql.extend_from_slice(b" FOR UPDATE");
-    let rows: Vec<mysql_async::Row> = session.rows(sql).await?;
-    let Some(row) = rows.first() else {
-        return Ok(None);
-    };
+    Ok(sql)
+}
+
+fn compared(plan: &TablePlan, row: &mysql_async::Row) -> ComparedRow {
     let flag = |at: usize| matches!(row.get_opt::<i64, _>(at), Some(Ok(n)) if n != 0);
-    Ok(Some(LockedRow {
+    ComparedRow {
         compared: RowMatch {
             as_before: flag(0),
             as_after: flag(1),
@@ -82,8 +118,8 @@ pub(super) async fn lock(
         },
         is_untouched: flag(4),
         holds_sums: flag(5),
-        cells: cells_of(plan, row, FLAGS),
-    }))
+        cells: cells_of(plan, row, FLAGS + 1),
+    }
 }
 
 /// Another row that has one of this row's unique values. Keys over prefixes and expressions are not searched.

@@ -132,7 +132,8 @@ async fn rules(bed: &Bed) {
             rest.into_iter().eq((6..200).map(|id| row(id, 1_000 + id, "y"))),
             "{rule:?}"
         );
-        let told = decided(bed, component).await;
+        let mut told = decided(bed, component).await;
+        told.sort_by(|a, b| a.key.cmp(&b.key));
         assert_eq!(told.len(), 3, "{told:?}");
         for (conflict, (id, won)) in told.iter().zip([1, 2, 5].into_iter().zip(expected)) {
             let source_won = won.get(2) == oms_core::Value::Text(b"here");
@@ -149,6 +150,26 @@ async fn rules(bed: &Bed) {
         }
         absent_rows(bed, &name, claimed.as_ref(), &rule).await;
     }
+}
+
+/// A backlog of one hot row: its changes lose until one meets the local row, and those after that one are written.
+async fn hot_row(bed: &Bed) {
+    let (name, pair) = prepare(bed, TableShape::Keyed).await;
+    let mut rules = ConflictRules::new(ConflictRule::Destination);
+    rules.has_peers = true;
+    let claimed = claim_all(bed, vec![pair], COMPONENT, rules).await;
+    let versions: Vec<Row> = (0..100).map(|u| row(1, u, "there's")).collect();
+    let ops: Vec<RowOp> = versions
+        .windows(2)
+        .map(|w| change(Some(&w[0]), Some(&w[1])))
+        .collect();
+    apply(claimed.as_ref(), &ops).await.unwrap();
+    assert_eq!(found(bed, &name, |id| id == 1).await, [row(1, 99, "there's")]);
+    let told = decided(bed, COMPONENT).await;
+    let lost = told
+        .iter()
+        .map(|conflict| conflict.lost.as_ref().unwrap()[1].1.clone());
+    assert!(lost.eq((1..=50).map(|u| u.to_string())), "{told:?}");
 }
 
 /// Rows that one end has deleted, or that both have inserted.
@@ -466,6 +487,7 @@ async fn keyless(bed: &Bed) {
 /// Everything that a rule promises, on the server of the bed.
 pub(crate) async fn all(bed: &Bed) {
     rules(bed).await;
+    Box::pin(hot_row(bed)).await;
     refusals(bed).await;
     rows_that_come_back(bed).await;
     nothing_changed(bed).await;

@@ -221,9 +221,9 @@ async fn apply(context: &Context, arguments: &ApplyArgs) -> Result<(), CliError>
         return Ok(());
     }
     Err(refusal(
-        codes::api::INVALID_ARGUMENT,
+        codes::precheck::FAILED,
         format!(
-            "nothing was changed, because these prechecks failed: {}",
+            "nothing was changed, because these prechecks failed: {}; fix them and apply the file again",
             failed.join(", ")
         ),
     ))

@@ -30,8 +30,8 @@ use decoder::PollingDecoder;
 use mysql_async::Conn;
 use oms_connector::SelectionChange;
 use oms_core::{
-    Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, Position, ProjectId, ScnPosition,
-    SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
+    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, Position, ProjectId,
+    ScnPosition, SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -177,6 +177,14 @@ impl Source for OceanBaseSource {
             .await?;
         close(conn).await;
         Ok(tables)
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let (mut conn, info) = self.open().await?;
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        let values = catalog.backfill_values(tables, std::convert::identity).await?;
+        close(conn).await;
+        Ok(values)
     }
 
     async fn current_position(&self) -> Result<Position, Failure> {

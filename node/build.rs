@@ -11,7 +11,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// What the console is made of, from its folder.
+/// The console's sources, relative to its directory.
 const SOURCES: &[&str] = &[
     "src",
     "index.html",

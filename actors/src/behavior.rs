@@ -5,7 +5,7 @@ use oms_core::Failure;
 
 use crate::Context;
 
-/// How a run ended without an error.
+/// The outcome of a run that ended without an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RunCompletion {
     /// All work is done; one line about the result.

@@ -10,13 +10,13 @@ use crate::{Clock, ComponentLog, ProgressCell, Reporter};
 /// The identity, cancellation token and services of a running component. Cheap to clone.
 #[derive(Clone)]
 pub struct Context {
-    /// Who it is.
+    /// The component's id.
     pub id: ComponentId,
     /// The epoch under which it was assigned here.
     pub epoch: Epoch,
     /// Cancelled when it shall stop.
     pub cancel: CancellationToken,
-    /// Where durable facts go.
+    /// Records the component's facts durably.
     pub reporter: Arc<dyn Reporter>,
     /// Its log, which users read.
     pub log: Arc<ComponentLog>,

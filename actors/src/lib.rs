@@ -19,6 +19,7 @@ mod log_file;
 mod metadata;
 mod observation;
 mod reporter;
+mod shards;
 mod supervision;
 
 mod components;
@@ -42,11 +43,12 @@ pub use components::{
 pub use context::Context;
 pub use destination::{PendingEnds, ProjectDestination};
 pub use factory::ComponentFactory;
-pub use live::Live;
+pub use live::LiveOption;
 pub use log::{ComponentLog, LogLevel, LogLine};
 pub use metadata::{Metadata, MetadataStore};
 pub use observation::{
     BEHIND_MS, ComponentObservation, ErrorStreakSummary, Progress, ProgressCell, RetriedError, RunState,
 };
 pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
+pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};

@@ -4,9 +4,9 @@ use std::{fmt, sync::Arc};
 
 /// Reads the current value of an option. Cheap to clone and to read, and never blocks: components read it several times
 /// per second.
-pub struct Live<T>(Arc<dyn Fn() -> T + Send + Sync>);
+pub struct LiveOption<T>(Arc<dyn Fn() -> T + Send + Sync>);
 
-impl<T> Live<T> {
+impl<T> LiveOption<T> {
     /// An option that `read` reads.
     pub fn new(read: impl Fn() -> T + Send + Sync + 'static) -> Self {
         Self(Arc::new(read))
@@ -18,13 +18,13 @@ impl<T> Live<T> {
     }
 }
 
-impl<T> Clone for Live<T> {
+impl<T> Clone for LiveOption<T> {
     fn clone(&self) -> Self {
         Self(self.0.clone())
     }
 }
 
-impl<T: fmt::Debug> fmt::Debug for Live<T> {
+impl<T: fmt::Debug> fmt::Debug for LiveOption<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Live").field(&self.now()).finish()
     }

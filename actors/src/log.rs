@@ -10,9 +10,9 @@ use tokio::sync::broadcast;
 use crate::{Clock, log_file::LogFile};
 
 /// Lines kept for readers that come late.
-const KEPT: usize = 2_000;
+const MAX_KEPT_LINES: usize = 2_000;
 /// Lines a slow follower may fall behind before it loses some.
-const FOLLOW: usize = 512;
+const FOLLOWER_BUFFER_LINES: usize = 512;
 
 /// The severity of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,9 +41,9 @@ impl LogLevel {
 pub struct LogLine {
     /// When, in milliseconds since the epoch.
     pub at_ms: i64,
-    /// How serious.
+    /// The severity.
     pub level: LogLevel,
-    /// The words. Never row values or secrets.
+    /// The text. Never row values or secrets.
     pub message: String,
 }
 
@@ -64,7 +64,7 @@ impl ComponentLog {
             clock,
             lines: Mutex::new(VecDeque::new()),
             file: None,
-            follow: broadcast::channel(FOLLOW).0,
+            follow: broadcast::channel(FOLLOWER_BUFFER_LINES).0,
         }
     }
 
@@ -72,7 +72,7 @@ impl ComponentLog {
     pub fn kept_in(dir: &Path, id: ComponentId, clock: Arc<dyn Clock>) -> Self {
         let file = LogFile::new(dir, &id);
         let mut lines = file.read();
-        lines.drain(..lines.len().saturating_sub(KEPT));
+        lines.drain(..lines.len().saturating_sub(MAX_KEPT_LINES));
         Self {
             lines: Mutex::new(lines),
             file: Some(file),
@@ -108,7 +108,7 @@ impl ComponentLog {
             message,
         };
         let mut lines = self.lines.lock();
-        if lines.len() == KEPT {
+        if lines.len() == MAX_KEPT_LINES {
             lines.pop_front();
         }
         lines.push_back(line.clone());

@@ -12,7 +12,7 @@ use oms_core::ComponentId;
 use crate::LogLine;
 
 /// A file that has so many bytes becomes the older one of the two.
-const ROTATE: u64 = 256 << 10;
+const ROTATE_AT_BYTES: u64 = 256 << 10;
 
 /// The files of one component's log. They are not synced, so a machine crash may lose the last lines.
 pub(crate) struct LogFile {
@@ -43,7 +43,7 @@ impl LogFile {
         let mut file = File::options().create(true).append(true).open(&self.newer)?;
         // The break comes first, so that a line that was cut off takes no other with it.
         file.write_all(format!("\n{}", serde_json::to_string(line)?).as_bytes())?;
-        match file.metadata()?.len() >= ROTATE {
+        match file.metadata()?.len() >= ROTATE_AT_BYTES {
             true => fs::rename(&self.newer, &self.older),
             false => Ok(()),
         }

@@ -23,7 +23,7 @@ pub struct Progress {
     pub objects: u64,
     /// Objects or tables to do.
     pub total_objects: u64,
-    /// How far behind the source.
+    /// The lag behind the source.
     pub lag_ms: Option<u64>,
     /// Incremental synchronization: the source's time of what it has applied last; 0 when unknown.
     pub source_time_ms: i64,
@@ -31,9 +31,9 @@ pub struct Progress {
     pub lag_crossed_at_ms: i64,
     /// While it retries, when those errors began; otherwise the time of the last one, or 0.
     pub retried_at_ms: i64,
-    /// A Store: for how long what it has not read yet is kept at the source, where that tells.
+    /// A Store: for how long what it has not read yet is kept at the source, where the source reports it.
     pub kept_ms: Option<u64>,
-    /// A Store: bytes of log that the source keeps for it, where that tells.
+    /// A Store: bytes of log that the source keeps for it, where the source reports it.
     pub retained_bytes: Option<u64>,
     /// A Store: the source gives that log up when it has more bytes.
     pub retained_limit_bytes: Option<u64>,
@@ -41,7 +41,7 @@ pub struct Progress {
     pub change_log_bytes: Option<u64>,
     /// For how long connections have waited for the source, summed over them. Sampled.
     pub reading_ms: u64,
-    /// The same for the destination.
+    /// The time that connections have waited for the destination, summed likewise.
     pub writing_ms: u64,
     /// Transactions that were committed at the destination.
     pub commits: u64,
@@ -57,7 +57,7 @@ pub struct Progress {
     pub holds_log: bool,
     /// Of anti-entropy.
     pub anti_entropy: Option<Box<AntiEntropyProgress>>,
-    /// What is being worked on.
+    /// A description of the current work.
     pub detail: String,
     /// For the watchdog, while the component has work that must advance: a number that changes when it does. `None` while it is
     /// idle or waits by design.
@@ -90,11 +90,11 @@ impl From<&Failure> for RetriedError {
 /// The present progress with its rate. One writer, any readers.
 #[derive(Debug)]
 pub struct ProgressCell {
-    inner: Mutex<Cell>,
+    inner: Mutex<SampledProgress>,
 }
 
 #[derive(Debug)]
-struct Cell {
+struct SampledProgress {
     progress: Progress,
     sample_at: Instant,
     sample: (u64, u64),
@@ -103,7 +103,7 @@ struct Cell {
 
 impl Default for ProgressCell {
     fn default() -> Self {
-        let cell = Cell {
+        let cell = SampledProgress {
             progress: Progress::default(),
             sample_at: Instant::now(),
             sample: (0, 0),
@@ -121,7 +121,7 @@ impl ProgressCell {
         change(&mut self.inner.lock().progress);
     }
 
-    /// Tells the watchdog that there is work, and that it has advanced.
+    /// Notifies the watchdog that there is work, and that it has advanced.
     pub fn advance(&self) {
         self.update(|p| p.work = Some(p.work.unwrap_or_default().wrapping_add(1)));
     }
@@ -190,7 +190,7 @@ pub struct ComponentObservation {
     pub retries: u64,
     /// The last of them.
     pub last_retry: Option<String>,
-    /// How often each error has ended a run, by its code.
+    /// The number of runs that each error has ended, by its code.
     pub errors: BTreeMap<&'static str, u64>,
     /// It runs and gets nowhere.
     pub trouble: Option<ErrorStreakSummary>,

@@ -67,18 +67,18 @@ pub enum SyncBlocker {
     },
     /// A statement that is not replicated.
     Ddl {
-        /// Where it is.
+        /// The statement's position in the source's log.
         at: DdlPosition,
-        /// What it affects.
+        /// The tables that it affects.
         tables: DdlTables,
         /// For people.
         description: String,
     },
     /// A statement that cannot be replicated, and waits for a decision.
     WaitingDdl {
-        /// Where it is.
+        /// The statement's position in the source's log.
         at: DdlPosition,
-        /// What it affects.
+        /// The tables that it affects.
         tables: DdlTables,
     },
 }
@@ -86,9 +86,9 @@ pub enum SyncBlocker {
 /// The tables and views that a DDL statement affects; none if it cannot be parsed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DdlTables {
-    /// Those that exist after it.
+    /// The tables that exist after it.
     pub changed: Vec<TableName>,
-    /// Those that it drops or renames. An empty table name stands for a whole database.
+    /// The tables that it drops or renames. An empty table name stands for a whole database.
     pub dropped: Vec<TableName>,
 }
 

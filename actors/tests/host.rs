@@ -1,4 +1,4 @@
-//! Retry, crash, stop and fencing of components.
+//! Tests the retry, crash, stop and fencing of components.
 
 use std::{
     sync::{
@@ -17,7 +17,7 @@ use oms_core::{ComponentId, Epoch, Failure, codes};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-struct Recorder {
+struct RecordingReporter {
     states: Mutex<Vec<RunState>>,
     seen: mpsc::Sender<RunState>,
     /// How many reports are taken before a newer owner exists.
@@ -25,7 +25,7 @@ struct Recorder {
 }
 
 #[async_trait]
-impl Reporter for Recorder {
+impl Reporter for RecordingReporter {
     async fn state(&self, state: &RunState, _: &str) -> Result<(), Failure> {
         if self.states.lock().len() >= self.takes {
             return Err(Failure::new(codes::apply::FENCED, "the epoch is 2, not 1"));
@@ -43,14 +43,14 @@ impl Reporter for Recorder {
 }
 
 /// Fails as scripted, then waits for the end.
-struct Scripted {
+struct ScriptedBehavior {
     runs: AtomicU32,
     script: fn(u32) -> Option<Failure>,
     crash_until: u32,
 }
 
 #[async_trait]
-impl Behavior for Scripted {
+impl Behavior for ScriptedBehavior {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let n = self.runs.fetch_add(1, Ordering::SeqCst) + 1;
         assert!(n > self.crash_until, "scripted crash");
@@ -78,7 +78,7 @@ async fn start_until(behavior: Arc<dyn Behavior>, takes: usize) -> (ComponentHos
         .await
         .unwrap();
     let (seen, states) = mpsc::channel(16);
-    let recorder = Arc::new(Recorder {
+    let recorder = Arc::new(RecordingReporter {
         states: Mutex::default(),
         seen,
         takes,
@@ -87,8 +87,8 @@ async fn start_until(behavior: Arc<dyn Behavior>, takes: usize) -> (ComponentHos
     (host, states)
 }
 
-fn scripted(script: fn(u32) -> Option<Failure>, crash_until: u32) -> Arc<Scripted> {
-    Arc::new(Scripted {
+fn scripted(script: fn(u32) -> Option<Failure>, crash_until: u32) -> Arc<ScriptedBehavior> {
+    Arc::new(ScriptedBehavior {
         runs: AtomicU32::new(0),
         script,
         crash_until,
@@ -116,11 +116,11 @@ async fn transient_errors_are_retried_and_counted() {
 async fn a_crash_restarts_in_place_and_too_many_are_reported() {
     let (_host, mut states) = start(scripted(|_| None, u32::MAX)).await;
     assert_eq!(states.recv().await, Some(RunState::Running));
-    let Some(RunState::Failed(code, words, _)) = states.recv().await else {
+    let Some(RunState::Failed(code, message, _)) = states.recv().await else {
         panic!("not failed")
     };
     assert_eq!(code, codes::apply::CRASHED);
-    assert!(words.contains("scripted crash"), "{words}");
+    assert!(message.contains("scripted crash"), "{message}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -159,7 +159,7 @@ async fn trouble_lasts_until_a_run_is_healthy() {
     assert_eq!(host.observe(&id()).await.unwrap().trouble, None);
 }
 
-/// What was noticed late has lasted, although it comes for the first time.
+/// An error that is noticed late already has a duration at its first occurrence.
 #[tokio::test(start_paused = true)]
 async fn trouble_may_have_lasted_before_it_is_noticed() {
     const SILENCE: Duration = Duration::from_secs(7);
@@ -178,10 +178,10 @@ async fn trouble_may_have_lasted_before_it_is_noticed() {
 }
 
 /// Fails once, then works.
-struct Flaky(AtomicU32);
+struct FlakyBehavior(AtomicU32);
 
 #[async_trait]
-impl Behavior for Flaky {
+impl Behavior for FlakyBehavior {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         if self.0.fetch_add(1, Ordering::SeqCst) < 2 {
             return Err(Failure::new(codes::src::UNREACHABLE, "gone"));
@@ -201,30 +201,30 @@ async fn progress_ends_a_trouble() {
         .await
         .unwrap();
     let (seen, _keep) = mpsc::channel(16);
-    let recorder = Arc::new(Recorder {
+    let recorder = Arc::new(RecordingReporter {
         states: Mutex::default(),
         seen,
         takes: usize::MAX,
     });
-    let behavior = Arc::new(Flaky(AtomicU32::new(0)));
+    let behavior = Arc::new(FlakyBehavior(AtomicU32::new(0)));
     host.run(id(), Epoch(1), behavior.clone(), recorder)
         .await
         .unwrap();
-    let mut told = false;
+    let mut reported = false;
     while behavior.0.load(Ordering::SeqCst) < 3 {
-        told |= host.observe(&id()).await.unwrap().trouble.is_some();
+        reported |= host.observe(&id()).await.unwrap().trouble.is_some();
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(told);
+    assert!(reported);
     let observed = host.observe(&id()).await.unwrap();
     assert_eq!((observed.retries, observed.trouble), (2, None));
 }
 
-/// Does not end when it is told to.
-struct Stubborn;
+/// Ignores cancellation.
+struct UncancellableBehavior;
 
 #[async_trait]
-impl Behavior for Stubborn {
+impl Behavior for UncancellableBehavior {
     async fn run(&self, _: &Context) -> Result<RunCompletion, Failure> {
         std::future::pending().await
     }
@@ -238,15 +238,20 @@ async fn a_halt_ends_everything_without_a_word_and_lets_it_run_again() {
     let (host, mut states) = start(scripted(|_| None, 0)).await;
     assert_eq!(states.recv().await, Some(RunState::Running));
     let (seen, mut stubborn_states) = mpsc::channel(16);
-    let recorder = Arc::new(Recorder {
+    let recorder = Arc::new(RecordingReporter {
         states: Mutex::default(),
         seen,
         takes: usize::MAX,
     });
     let stubborn: ComponentId = "p_1.incr-sync".parse().unwrap();
-    host.run(stubborn.clone(), Epoch(1), Arc::new(Stubborn), recorder.clone())
-        .await
-        .unwrap();
+    host.run(
+        stubborn.clone(),
+        Epoch(1),
+        Arc::new(UncancellableBehavior),
+        recorder.clone(),
+    )
+    .await
+    .unwrap();
     assert_eq!(stubborn_states.recv().await, Some(RunState::Running));
 
     let begun = tokio::time::Instant::now();
@@ -288,11 +293,11 @@ async fn retries_end_with_the_window() {
     ))
     .await;
     assert_eq!(states.recv().await, Some(RunState::Running));
-    let Some(RunState::Failed(code, words, _)) = states.recv().await else {
+    let Some(RunState::Failed(code, message, _)) = states.recv().await else {
         panic!("not failed")
     };
     assert_eq!(code, codes::dst::UNREACHABLE);
-    assert!(words.contains("gave up"), "{words}");
+    assert!(message.contains("gave up"), "{message}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -331,7 +336,7 @@ async fn two_epochs_never_overlap_on_a_node() {
     let (host, mut states) = start(behavior.clone()).await;
     states.recv().await;
     let (seen, _keep) = mpsc::channel(16);
-    let recorder = Arc::new(Recorder {
+    let recorder = Arc::new(RecordingReporter {
         states: Mutex::default(),
         seen,
         takes: usize::MAX,
@@ -343,15 +348,15 @@ async fn two_epochs_never_overlap_on_a_node() {
     assert_eq!(host.list(), vec![(id(), Epoch(2))]);
 }
 
-/// Tells the watchdog of its work second by second, and ends after so many seconds of one run.
-struct Slow {
+/// Reports work to the watchdog every second, and ends after so many seconds of one run.
+struct SlowBehavior {
     runs: AtomicU32,
     work: fn(u64) -> Option<u64>,
     takes: u64,
 }
 
 #[async_trait]
-impl Behavior for Slow {
+impl Behavior for SlowBehavior {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         self.runs.fetch_add(1, Ordering::SeqCst);
         for second in 0..self.takes {
@@ -365,8 +370,8 @@ impl Behavior for Slow {
     }
 }
 
-fn slow(work: fn(u64) -> Option<u64>, takes: u64) -> Arc<Slow> {
-    Arc::new(Slow {
+fn slow(work: fn(u64) -> Option<u64>, takes: u64) -> Arc<SlowBehavior> {
+    Arc::new(SlowBehavior {
         runs: AtomicU32::new(0),
         work,
         takes,

@@ -1,4 +1,4 @@
-//! Where a Store begins on a node that has the log, an old one, or none, and when it makes records durable.
+//! Tests where a Store begins on a node that has the log, an old one, or none, and when it makes records durable.
 
 use crate::bed;
 
@@ -10,8 +10,8 @@ use oms_actors::ReportedFact;
 use oms_apply::testing::{MemorySink, MemorySource};
 use oms_changelog::{LogSeq, ReadFrom};
 use oms_core::{
-    Capture, CapturedRecord, Failure, LogDecoder, Position, SnapshotReader, Source, TableMap, TableName,
-    TableSchema, codes,
+    Capture, CapturedRecord, Failure, LogDecoder, LogSlot, Position, SnapshotReader, Source,
+    SourceExtensions, TableMap, TableName, TableSchema, codes,
 };
 use tokio::sync::watch;
 
@@ -49,13 +49,13 @@ fn note_applied(node: &Node, position: Position) {
     node.meta.facts.lock().push(ReportedFact::Applied(position));
 }
 
-fn said(node: &Node, words: &str) -> bool {
-    node.log_lines("store").iter().any(|l| l.contains(words))
+fn has_logged(node: &Node, phrase: &str) -> bool {
+    node.log_lines("store").iter().any(|l| l.contains(phrase))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_that_is_there_goes_on() {
-    let (meta, source) = (Meta::new(), MemorySource::new(tables()));
+    let (meta, source) = (FakeMetadata::new(), MemorySource::new(tables()));
     let node = Node::new(1, &meta).await;
     commit(&source, 0, 3);
     node.run_store(&source, 1).await;
@@ -68,7 +68,7 @@ async fn the_log_that_is_there_goes_on() {
     node.run_store(&source, 2).await;
     assert_eq!(node.log_id().await, first);
     captured(&node, &source).await;
-    assert!(!said(&node, "discarded"));
+    assert!(!has_logged(&node, "discarded"));
     let starts: Vec<_> = meta.facts.lock().iter().cloned().collect();
     let same = |f: &ReportedFact| matches!(f, ReportedFact::StoreStart(p) if Some(p) == meta.start_position().as_ref());
     assert!(starts.iter().all(same), "the start never changes: {starts:?}");
@@ -76,7 +76,7 @@ async fn the_log_that_is_there_goes_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_log_the_start_comes_again_until_something_is_applied() {
-    let (meta, source) = (Meta::new(), MemorySource::new(tables()));
+    let (meta, source) = (FakeMetadata::new(), MemorySource::new(tables()));
     let nodes = [
         Node::new(1, &meta).await,
         Node::new(2, &meta).await,
@@ -122,12 +122,12 @@ async fn without_a_log_the_start_comes_again_until_something_is_applied() {
         "what is applied does not come again"
     );
     assert_eq!(meta.start_position().unwrap(), start, "the start never changes");
-    assert!(said(&nodes[2], "there is no change log on this node"));
+    assert!(has_logged(&nodes[2], "there is no change log on this node"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_of_an_earlier_life_is_resumed_or_discarded() {
-    let (meta, source) = (Meta::new(), MemorySource::new(tables()));
+    let (meta, source) = (FakeMetadata::new(), MemorySource::new(tables()));
     let node = Node::new(1, &meta).await;
     let other = Node::new(2, &meta).await;
     node.run_store(&source, 1).await;
@@ -160,13 +160,13 @@ async fn a_log_of_an_earlier_life_is_resumed_or_discarded() {
     assert_ne!(node.log_id().await, first);
     captured(&node, &source).await;
     assert!(begins(&node).await > meta.applied().unwrap());
-    assert!(said(&node, "ends before what is needed; it is discarded"));
+    assert!(has_logged(&node, "ends before what is needed; it is discarded"));
     assert!(!node.log_dir().with_file_name("p_1.discarded").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_is_kept_when_the_source_cannot_give_what_it_lacks() {
-    let (meta, source) = (Meta::new(), MemorySource::new(tables()));
+    let (meta, source) = (FakeMetadata::new(), MemorySource::new(tables()));
     let node = Node::new(1, &meta).await;
     commit(&source, 0, 2);
     let early = source.end();
@@ -180,7 +180,7 @@ async fn a_log_is_kept_when_the_source_cannot_give_what_it_lacks() {
     note_applied(&node, early);
     node.run_store(&source, 2).await;
     assert_eq!(node.log_id().await, first);
-    assert!(said(
+    assert!(has_logged(
         &node,
         "it is kept, because the source cannot give what is missing"
     ));
@@ -195,14 +195,14 @@ struct OneReader {
     readers: watch::Sender<u64>,
 }
 
-struct Reader {
+struct NumberedCapture {
     capture: Box<dyn Capture>,
     number: u64,
     readers: watch::Receiver<u64>,
 }
 
 #[async_trait]
-impl Capture for Reader {
+impl Capture for NumberedCapture {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
         let number = self.number;
         tokio::select! {
@@ -232,7 +232,7 @@ impl Source for OneReader {
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         let capture = self.source.open_capture(from).await?;
         self.readers.send_modify(|latest| *latest += 1);
-        Ok(Box::new(Reader {
+        Ok(Box::new(NumberedCapture {
             capture,
             number: *self.readers.borrow(),
             readers: self.readers.subscribe(),
@@ -244,11 +244,15 @@ impl Source for OneReader {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         self.source.open_snapshot().await
     }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions::default()
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_former_owner_does_not_take_the_source_from_its_successor() {
-    let (meta, memory) = (Meta::new(), MemorySource::new(tables()));
+    let (meta, memory) = (FakeMetadata::new(), MemorySource::new(tables()));
     let source = Arc::new(OneReader {
         source: memory.clone(),
         readers: watch::Sender::new(0),
@@ -258,10 +262,13 @@ async fn a_former_owner_does_not_take_the_source_from_its_successor() {
     until("a capture", || *source.readers.borrow() == 1).await;
     commit(&memory, 0, 3);
     captured(&old, &memory).await;
-    // Nobody has told the old one: it may have been asleep, or cut off.
+    // The old one was not notified: it may have been asleep, or cut off.
     new.run_store_from(source.clone(), 2).await;
-    until("the old one ends", || said(&old, "ended as fenced")).await;
-    assert!(said(&old, "another reader has come"), "it tried again first");
+    until("the old one ends", || has_logged(&old, "ended as fenced")).await;
+    assert!(
+        has_logged(&old, "another reader has come"),
+        "it tried again first"
+    );
     assert_eq!(
         *source.readers.borrow(),
         2,
@@ -269,12 +276,12 @@ async fn a_former_owner_does_not_take_the_source_from_its_successor() {
     );
     commit(&memory, 3, 6);
     captured(&new, &memory).await;
-    assert!(!said(&new, "trying again"));
+    assert!(!has_logged(&new, "trying again"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_is_discarded_when_nobody_has_it_open() {
-    let (meta, source) = (Meta::new(), MemorySource::new(tables()));
+    let (meta, source) = (FakeMetadata::new(), MemorySource::new(tables()));
     let node = Node::new(1, &meta).await;
     node.run_store(&source, 1).await;
     node.log_id().await;
@@ -287,7 +294,7 @@ async fn a_log_is_discarded_when_nobody_has_it_open() {
     }
 }
 
-/// Commits a row and waits until it is at the destination, without letting the clock go on. Tells whether it is durable then.
+/// Commits a row and waits until it is at the destination, without letting the clock advance. Returns whether it is durable then.
 async fn applied_is_durable(node: &Node, source: &MemorySource, sink: &MemorySink, n: i64) -> bool {
     commit(source, n, n + 1);
     let begun = std::time::Instant::now();
@@ -300,7 +307,10 @@ async fn applied_is_durable(node: &Node, source: &MemorySource, sink: &MemorySin
 }
 
 async fn synchronizing(source: Arc<dyn Source>, memory: &MemorySource) -> (Node, MemorySink) {
-    let (node, sink) = (Node::new(1, &Meta::new()).await, MemorySink::new(tables(), 7, 0));
+    let (node, sink) = (
+        Node::new(1, &FakeMetadata::new()).await,
+        MemorySink::new(tables(), 7, 0),
+    );
     node.run_store_from(source, 1).await;
     node.run_incr_sync(memory, &sink, 1).await;
     commit(memory, 0, 1);
@@ -344,17 +354,6 @@ struct WithSlot {
 
 #[async_trait]
 impl Source for WithSlot {
-    async fn prepare(&self) -> Result<(), Failure> {
-        self.has_slot.send_replace(true);
-        Ok(())
-    }
-    async fn release(&self) -> Result<(), Failure> {
-        self.has_slot.send_replace(false);
-        Ok(())
-    }
-    fn keeps(&self) -> Option<String> {
-        Some("the slot".to_owned())
-    }
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
         self.source.load_tables(names).await
     }
@@ -374,11 +373,39 @@ impl Source for WithSlot {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         self.source.open_snapshot().await
     }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            slot: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl LogSlot for WithSlot {
+    async fn prepare(&self) -> Result<(), Failure> {
+        self.has_slot.send_replace(true);
+        Ok(())
+    }
+
+    async fn release(&self) -> Result<(), Failure> {
+        self.has_slot.send_replace(false);
+        Ok(())
+    }
+
+    fn keeps(&self) -> Option<String> {
+        Some("the slot".to_owned())
+    }
+
+    async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
+        Ok(None)
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_is_prepared_before_its_start_and_released_with_the_store() {
-    let (meta, memory) = (Meta::new(), MemorySource::new(tables()));
+    let (meta, memory) = (FakeMetadata::new(), MemorySource::new(tables()));
     let source = Arc::new(WithSlot {
         source: memory.clone(),
         has_slot: watch::Sender::new(false),
@@ -389,7 +416,7 @@ async fn a_source_is_prepared_before_its_start_and_released_with_the_store() {
     commit(&memory, 0, 3);
     captured(&node, &memory).await;
     stop(&node).await;
-    assert!(*source.has_slot.borrow() && !said(&node, "trying again"));
+    assert!(*source.has_slot.borrow() && !has_logged(&node, "trying again"));
     let keeps = node.remove_store(source.clone()).await;
     assert!(keeps.ends_with("and the slot"), "{keeps}");
     assert!(!*source.has_slot.borrow() && !node.log_dir().exists());

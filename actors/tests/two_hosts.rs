@@ -11,7 +11,7 @@ use bed::*;
 use oms_apply::testing::{MemorySink, MemorySource};
 use oms_core::{RowChange, RowChange as Change};
 
-/// Writes transactions of one to sixty rows until it is told to stop; gives their number.
+/// Writes transactions of one to sixty rows until it is stopped; returns their number.
 async fn write(source: MemorySource, stop: Arc<AtomicBool>) -> i64 {
     let mut n = 0;
     while !stop.load(Ordering::SeqCst) {
@@ -34,16 +34,16 @@ async fn write(source: MemorySource, stop: Arc<AtomicBool>) -> i64 {
     n
 }
 
-fn said(node: &Node, words: &str) -> usize {
+fn count_logged(node: &Node, phrase: &str) -> usize {
     let lines = node.log_lines("incr-sync");
-    lines.iter().filter(|l| l.contains(words)).count()
+    lines.iter().filter(|l| l.contains(phrase)).count()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_arrives_once_whatever_happens_between_the_nodes() {
     let source = MemorySource::new(tables());
     let sink = MemorySink::new(tables(), 7, 0);
-    let meta = Meta::new();
+    let meta = FakeMetadata::new();
     let mut nodes = Vec::new();
     for number in 0..4 {
         nodes.push(Node::new(number, &meta).await);
@@ -64,7 +64,7 @@ async fn every_change_arrives_once_whatever_happens_between_the_nodes() {
     };
     progress(50).await;
 
-    // Connections that break anywhere, also within transactions: one run goes on in the same log.
+    // Connections that break anywhere, also within transactions: one run continues in the same log.
     for records in [1, 17, 40, 63, 90] {
         let broken = meta.broken.load(Ordering::SeqCst);
         meta.break_after.store(records, Ordering::SeqCst);
@@ -75,8 +75,8 @@ async fn every_change_arrives_once_whatever_happens_between_the_nodes() {
         meta.break_after.store(i64::MAX, Ordering::SeqCst);
         progress(20).await;
     }
-    assert_eq!(said(reader, "claimed as"), 1, "it never restarted");
-    assert_eq!(said(reader, "recreated"), 0);
+    assert_eq!(count_logged(reader, "claimed as"), 1, "it never restarted");
+    assert_eq!(count_logged(reader, "recreated"), 0);
 
     // The Store's node is lost with its disk, within a large transaction as often as not.
     let mut logs = vec![nodes[1].log_id().await];
@@ -92,12 +92,15 @@ async fn every_change_arrives_once_whatever_happens_between_the_nodes() {
         nodes[number].run_store(&source, epoch).await;
         // What was read before is applied meanwhile.
         let anew = epoch as usize - 1;
-        until("the next log is read", || said(reader, "recreated") == anew).await;
+        until("the next log is read", || {
+            count_logged(reader, "recreated") == anew
+        })
+        .await;
         progress(50).await;
         logs.push(nodes[number].log_id().await);
     }
-    assert_eq!(said(reader, "claimed as"), 1, "it never restarted");
-    assert_eq!(said(reader, "recreated"), 3);
+    assert_eq!(count_logged(reader, "claimed as"), 1, "it never restarted");
+    assert_eq!(count_logged(reader, "recreated"), 3);
     logs.dedup();
     assert_eq!(logs.len(), 4, "each log has an identity of its own");
 
@@ -125,7 +128,7 @@ async fn every_change_arrives_once_whatever_happens_between_the_nodes() {
 async fn what_is_noted_is_never_ahead_of_the_destination() {
     let source = MemorySource::new(tables());
     let sink = MemorySink::new(tables(), 7, 300);
-    let meta = Meta::new();
+    let meta = FakeMetadata::new();
     let nodes = [Node::new(0, &meta).await, Node::new(1, &meta).await];
     nodes[1].run_store(&source, 1).await;
     nodes[0].run_incr_sync(&source, &sink, 1).await;
@@ -158,7 +161,7 @@ async fn what_is_noted_is_never_ahead_of_the_destination() {
 async fn the_mark_of_one_log_is_never_set_in_another() {
     let source = MemorySource::new(tables());
     let sink = MemorySink::new(tables(), 7, 0);
-    let meta = Meta::new();
+    let meta = FakeMetadata::new();
     let nodes = [
         Node::new(0, &meta).await,
         Node::new(1, &meta).await,
@@ -176,7 +179,7 @@ async fn the_mark_of_one_log_is_never_set_in_another() {
         source.commit(vec![insert(1, n, n)]);
     }
     until("the copy", || equal(&source, &sink)).await;
-    // Everything that the mark allows may go; what was begun anew must still be there for a reader that
+    // Everything that the mark allows may go; what was recreated must still be there for a reader that
     // begins where the destination is.
     let log = nodes[2].log_registry.wait_for(&project()).await.log;
     let newest = log.durable_seq();

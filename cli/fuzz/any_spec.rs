@@ -1,5 +1,4 @@
-//! Reading any bytes as a spec file: what the fuzz target runs without end and the tests for a
-//! moment.
+//! Parses arbitrary bytes as a spec file: the entry point shared by the fuzz target and its seeded test.
 
 use oms_cli::parse_spec;
 

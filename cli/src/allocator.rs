@@ -17,11 +17,11 @@ const SETTINGS: [(&str, &str); 5] = [
     ("MYSQL_ASYNC_BUFFER_SIZE_CAP", "1048576"),
 ];
 
-/// Keeps as little memory as does not cost time (`node/docs/design/memory-and-limits.md`).
+/// Makes the allocator release unused memory promptly (`node/docs/design/memory-and-limits.md`).
 ///
-/// The process begins again with the settings, under its own number and before it has read or opened anything. Whoever has set one of them
-/// otherwise is left alone. If the program cannot be found any more it goes on as it is.
-pub(crate) fn give_back_at_once() {
+/// Re-executes the process with the settings, under the same PID and before it has read or opened anything. A setting that the user
+/// has overridden is respected. If the executable cannot be found, the process continues unchanged.
+pub(crate) fn reexec_with_allocator_settings() {
     if SETTINGS.iter().any(|(name, _)| env::var_os(name).is_some()) {
         return;
     }

@@ -27,14 +27,14 @@ use crate::{
 )]
 struct Cli {
     #[command(flatten)]
-    global: Global,
+    global: GlobalOptions,
     #[command(subcommand)]
     command: Command,
 }
 
-/// What every command takes.
+/// The options that every command accepts.
 #[derive(Args, Debug)]
-struct Global {
+struct GlobalOptions {
     /// The daemon that commands talk to
     #[arg(long, global = true, env = "OMSNODE_SERVER", value_name = "HOST:PORT", default_value = "127.0.0.1:7070", value_parser = address, help_heading = "Global options")]
     server: String,
@@ -295,17 +295,17 @@ fn execute(command: Command, context: &Context) -> Result<Exit, CliError> {
     match command {
         #[cfg(feature = "daemon")]
         Command::Start(arguments) => {
-            crate::allocator::give_back_at_once();
+            crate::allocator::reexec_with_allocator_settings();
             crate::commands::start::run(&arguments, &context.out)
         }
         #[cfg(feature = "daemon")]
         Command::Join(arguments) => {
-            crate::allocator::give_back_at_once();
+            crate::allocator::reexec_with_allocator_settings();
             crate::commands::join::run(&arguments, &context.out)
         }
         #[cfg(feature = "daemon")]
         Command::Migrate(arguments) => {
-            crate::allocator::give_back_at_once();
+            crate::allocator::reexec_with_allocator_settings();
             crate::commands::migrate::run(&arguments, context)
         }
         #[cfg(feature = "daemon")]

@@ -18,13 +18,13 @@ use tonic::{
 
 use crate::{
     credentials::Credentials,
-    error::{CliError, innermost},
+    error::{CliError, root_cause},
     login::ApiToken,
     output::Output,
 };
 
 /// How long a node may take to accept a connection.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node that does not answer for this long is gone, even if the network does not say so.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Largest message: definitions and statements of many objects.
@@ -77,7 +77,7 @@ impl Context {
         ocps: OcpServiceClient;
     }
 
-    /// The same, talking to another node.
+    /// A copy of this context that connects to another node.
     pub(crate) fn at(&self, server: &str) -> Self {
         Self {
             server: server.to_owned(),
@@ -99,21 +99,21 @@ impl Context {
             "http"
         };
         let mut endpoint = Endpoint::from_shared(format!("{scheme}://{}", self.server))
-            .map_err(|e| unreachable(innermost(&e)))?;
+            .map_err(|e| unreachable(root_cause(&e)))?;
         if let Some(credentials) = &self.credentials {
             let tls = endpoint.tls_config(credentials.tls());
-            endpoint = tls.map_err(|e| CliError::Usage(format!("--credentials: {}", innermost(&e))))?;
+            endpoint = tls.map_err(|e| CliError::Usage(format!("--credentials: {}", root_cause(&e))))?;
         }
         endpoint
-            .connect_timeout(CONNECT)
+            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .connect()
             .await
-            .map_err(|e| unreachable(innermost(&e)))
+            .map_err(|e| unreachable(root_cause(&e)))
     }
 
-    /// The error behind a status of this daemon; for `map_err`.
+    /// Converts a gRPC status of this daemon into an error; for `map_err`.
     pub(crate) fn failed(&self) -> impl Fn(Status) -> CliError + '_ {
         |status| CliError::from_status(&self.server, &status)
     }

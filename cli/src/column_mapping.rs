@@ -7,7 +7,7 @@ use oms_proto::v1::{NameRule, TableSelection};
 /// backquotes.
 ///
 /// # Errors
-/// What is wrong with it.
+/// A description of the syntax error.
 pub(crate) fn read_columns(cell: &str, table: &mut TableSelection) -> Result<(), String> {
     let mut rest = cell.trim();
     let mut all = false;
@@ -49,7 +49,7 @@ pub(crate) fn read_columns(cell: &str, table: &mut TableSelection) -> Result<(),
     Ok(())
 }
 
-/// A name, and what comes behind it.
+/// Splits a leading name from the rest of the text.
 fn name(text: &str) -> Result<(String, &str), String> {
     let text = text.trim_start();
     let (name, rest) = if let Some(mut rest) = text.strip_prefix('`') {
@@ -80,7 +80,7 @@ fn name(text: &str) -> Result<(String, &str), String> {
 
 /// Writes the cell of a selection; empty where all columns move under their names.
 pub(crate) fn write_columns(table: &TableSelection) -> String {
-    let quoted = |name: &str| format!("`{}`", name.replace('`', "``"));
+    let quoted = oms_sql::quote_identifier;
     let renamed = |name: &str| {
         let rule = table
             .rename_columns

@@ -10,7 +10,7 @@ use oms_proto::{CONNECTION_SETTINGS, ConnectionSetting, v1::SettingType};
 
 use crate::{client::Context, connection::certificates, error::CliError, password::secret_of};
 
-/// Texts by the names of their settings.
+/// Setting values as text, by setting name.
 pub(crate) type SettingValues = BTreeMap<&'static str, String>;
 
 /// The flags that were given: of a new connection, or with `UPDATE` of a change to a stored one.

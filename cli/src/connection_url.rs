@@ -19,7 +19,7 @@ impl ConnectionUrl {
     /// percent-encoding; a strict URL parser would cut them at the `#`.
     ///
     /// # Errors
-    /// What is wrong, without any part of the text, which may be a password.
+    /// A description of the error, without any part of the text, which may be a password.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let form = || {
             let kinds = DataSourceKind::NAMES.join(", ");

@@ -22,8 +22,8 @@ impl Credentials {
         let name = format!("--credentials {}", path.display());
         let text = std::fs::read_to_string(path).map_err(CliError::io(&name))?;
         Self::parse(&text).ok_or_else(|| {
-            let words = "is not a file that `omsnode admin credentials` wrote";
-            CliError::Usage(format!("{name}: {words}"))
+            let message = "is not a file that `omsnode admin credentials` wrote";
+            CliError::Usage(format!("{name}: {message}"))
         })
     }
 
@@ -40,7 +40,7 @@ impl Credentials {
         Some(Self(tls))
     }
 
-    /// How connections are encrypted, and what is shown and asked for.
+    /// The TLS configuration: the client's identity and the trusted CA.
     pub(crate) fn tls(&self) -> ClientTlsConfig {
         self.0.clone()
     }

@@ -74,7 +74,7 @@ impl CliError {
         move |source| Self::Io { what, source }
     }
 
-    /// The error behind a gRPC status from the daemon at `server`.
+    /// Converts a gRPC status from the daemon at `server` into an error.
     pub(crate) fn from_status(server: &str, status: &Status) -> Self {
         // A status of the daemon has come over the wire and so has no source; one that the transport made has.
         let made_here = std::error::Error::source(status).is_some();
@@ -85,7 +85,7 @@ impl CliError {
         if made_here && lost {
             return Self::Unreachable {
                 server: server.to_owned(),
-                cause: innermost(status),
+                cause: root_cause(status),
             };
         }
         Self::Api(error_of(status))
@@ -124,7 +124,7 @@ impl CliError {
         .filter(|code| !code.is_empty())
     }
 
-    /// The daemon's error behind it.
+    /// The daemon's error, if this error wraps one.
     pub(crate) fn info(&self) -> Option<&ErrorInfo> {
         match self {
             Self::Api(error) | Self::ProjectFailed { error, .. } => Some(error),
@@ -146,7 +146,7 @@ impl CliError {
         }
     }
 
-    /// What to do about it. `project` is the one that the command names, or empty.
+    /// The advice for this error. `project` is the one that the command names, or empty.
     pub(crate) fn action(&self, project: &str) -> Option<String> {
         match self {
             Self::Unreachable { .. } => Some(
@@ -158,7 +158,7 @@ impl CliError {
                 "Check the {end}'s URL and password, and that the server runs. Then run the command again."
             )),
             Self::ProjectFailed { name, error } => advice_of_cause(error, name),
-            Self::Api(error) => match failure_behind(error) {
+            Self::Api(error) => match project_failure_of(error) {
                 Some(failure) => advice_of_cause(&failure, project),
                 None => error.advice(project).map(|advice| advice.en),
             },
@@ -169,7 +169,7 @@ impl CliError {
         }
     }
 
-    /// How the command ends.
+    /// The exit code for this error.
     pub(crate) fn exit(&self) -> Exit {
         match self {
             Self::Usage(_) => Exit::Usage,
@@ -183,7 +183,7 @@ impl CliError {
 }
 
 /// The project's failure for which a wait was refused.
-fn failure_behind(refusal: &ErrorInfo) -> Option<ErrorInfo> {
+fn project_failure_of(refusal: &ErrorInfo) -> Option<ErrorInfo> {
     let (_, cause) = refusal.message.split_once("the project failed: ")?;
     let (code, message) = cause.split_once(' ')?;
     Some(ErrorInfo {
@@ -210,7 +210,7 @@ fn advice_of_cause(error: &ErrorInfo, project: &str) -> Option<String> {
 }
 
 /// The innermost cause of an error: what the operating system or the protocol said.
-pub(crate) fn innermost(error: &(dyn std::error::Error + 'static)) -> String {
+pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     let mut innermost = error;
     while let Some(cause) = innermost.source() {
         innermost = cause;

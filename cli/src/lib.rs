@@ -1,7 +1,7 @@
 //! The `omsnode` command: the daemon (`omsnode start`) and the client of its API.
 //!
 //! Data goes to standard output, everything else to standard error, and both go through one module.
-//! What a command does is in `commands`, one file per noun; the exit codes are [`Exit`].
+//! Commands are implemented in `commands`, one file per noun; the exit codes are [`Exit`].
 //! [`parse_spec`] reads a project's spec file and never panics, whatever the bytes are.
 
 #[cfg(feature = "daemon")]

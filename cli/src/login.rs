@@ -16,7 +16,7 @@ use crate::error::CliError;
 pub(crate) struct ApiToken(Option<AsciiMetadataValue>);
 
 impl ApiToken {
-    /// That of the file, else of OMSNODE_API_TOKEN, else of the last login to this server.
+    /// Finds the token in the file, else in OMSNODE_API_TOKEN, else in the last login to this server.
     pub(crate) fn find(file: Option<&Path>, server: &str) -> Result<Self, CliError> {
         let text = match file {
             Some(file) => Some(

@@ -1,4 +1,4 @@
-//! The omsnode command.
+//! The entry point of the `omsnode` binary.
 
 use std::process::ExitCode;
 

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use oms_proto::v1::{DatabaseSelection, MatchRules, ProjectSpec, TableSelection};
+use oms_sql::quote_identifier;
 
 use crate::{
     column_mapping::{read_columns, write_columns},
@@ -41,7 +42,7 @@ impl ObjectList {
 }
 
 /// Mistakes that are shown; a list in a wrong format has one in every line.
-const SHOWN: usize = 50;
+const MAX_SHOWN_ERRORS: usize = 50;
 
 /// All errors found in an object list.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,11 +55,11 @@ pub struct ObjectListError {
 
 impl fmt::Display for ObjectListError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, (line, what)) in self.mistakes.iter().take(SHOWN).enumerate() {
+        for (i, (line, what)) in self.mistakes.iter().take(MAX_SHOWN_ERRORS).enumerate() {
             let end = if i == 0 { "" } else { "\n" };
             write!(f, "{end}{}:{line}: {what}", self.file)?;
         }
-        match self.mistakes.len().saturating_sub(SHOWN) {
+        match self.mistakes.len().saturating_sub(MAX_SHOWN_ERRORS) {
             0 => Ok(()),
             more => write!(f, "\n{more} more lines with mistakes"),
         }
@@ -169,7 +170,7 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
             mistakes.push((line, what));
             continue;
         }
-        lines.push(Line {
+        lines.push(ObjectLine {
             number: line,
             database: database.to_owned(),
             to_database: or(to_database, database),
@@ -179,11 +180,11 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
     if mistakes.is_empty() && lines.is_empty() {
         mistakes.push((1, "the list names no objects".to_owned()));
     }
-    let list = if lines.iter().any(Line::chooses) {
+    let list = if lines.iter().any(ObjectLine::chooses) {
         ObjectList::Databases(by_database(lines, &mut mistakes))
     } else {
         ObjectList::Rules(MatchRules {
-            include: lines.iter().map(Line::rule).collect(),
+            include: lines.iter().map(ObjectLine::rule).collect(),
             exclude: Vec::new(),
         })
     };
@@ -197,15 +198,15 @@ pub fn parse_object_list(bytes: &[u8], file: &str) -> Result<ObjectList, ObjectL
     }
 }
 
-/// A line of a list.
-struct Line {
+/// One parsed line of an object list.
+struct ObjectLine {
     number: u64,
     database: String,
     to_database: String,
     table: TableSelection,
 }
 
-impl Line {
+impl ObjectLine {
     /// Whether not everything of the table moves as it is.
     fn chooses(&self) -> bool {
         let plain = TableSelection {
@@ -219,16 +220,16 @@ impl Line {
     fn rule(&self) -> String {
         format!(
             "{}.{}={}.{}",
-            quoted(&self.database),
-            quoted(&self.table.name),
-            quoted(&self.to_database),
-            quoted(&self.table.rename_to)
+            quote_identifier(&self.database),
+            quote_identifier(&self.table.name),
+            quote_identifier(&self.to_database),
+            quote_identifier(&self.table.rename_to)
         )
     }
 }
 
 /// The lines by database, which has one destination then.
-fn by_database(lines: Vec<Line>, mistakes: &mut Vec<(u64, String)>) -> Vec<DatabaseSelection> {
+fn by_database(lines: Vec<ObjectLine>, mistakes: &mut Vec<(u64, String)>) -> Vec<DatabaseSelection> {
     let mut databases: Vec<DatabaseSelection> = Vec::new();
     for line in lines {
         let known = databases.iter_mut().find(|d| d.name == line.database);
@@ -274,13 +275,13 @@ fn is_formula(cell: &str) -> bool {
 /// A name as a cell that is no formula and reads back as it is.
 fn name_cell(name: &str) -> String {
     if is_formula(name) || name.starts_with('`') || name.trim() != name {
-        quoted(name)
+        quote_identifier(name)
     } else {
         name.to_owned()
     }
 }
 
-/// Where the columns are.
+/// The index of each known column in the header.
 fn columns(header: &csv::StringRecord) -> Result<[Option<usize>; 6], String> {
     let mut places = [None; 6];
     for (i, name) in header.iter().enumerate().filter(|(_, name)| !name.is_empty()) {
@@ -303,11 +304,6 @@ fn columns(header: &csv::StringRecord) -> Result<[Option<usize>; 6], String> {
             COLUMNS[0], COLUMNS[1]
         )),
     }
-}
-
-/// A name as match rules take it literally.
-fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 /// Writes a list with these objects: database and table at the source, then at the destination, and what is chosen of it.
@@ -488,7 +484,7 @@ mod tests {
             };
             let expected: Vec<String> = names
                 .iter()
-                .map(|(d, t)| [quoted(d), ".".into(), quoted(t), "=".into(), quoted(t), ".".into(), quoted(d)].concat())
+                .map(|(d, t)| [quote_identifier(d), ".".into(), quote_identifier(t), "=".into(), quote_identifier(t), ".".into(), quote_identifier(d)].concat())
                 .collect();
             proptest::prop_assert_eq!(rules.include, expected);
         }

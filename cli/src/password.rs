@@ -11,7 +11,7 @@ use crate::{client::Context, error::CliError};
 /// Larger input is no password.
 const MAX_BYTES: u64 = 64 << 10;
 
-/// Ways to give a password. Without any: OMSNODE_PASSWORD, else a question on the terminal.
+/// The options that supply a password. Without any: OMSNODE_PASSWORD, else a question on the terminal.
 #[derive(Args, Clone, Debug, Default)]
 #[group(id = "password-options", multiple = false)]
 pub(crate) struct PasswordArgs {
@@ -129,9 +129,9 @@ fn read_password_from_stdin() -> Result<String, CliError> {
     Ok(text.lines().next().unwrap_or_default().to_owned())
 }
 
-/// The password of one of two ends, from its variable or the terminal.
+/// The password of the source or the destination, from its variable or the terminal.
 #[cfg(feature = "daemon")]
-pub(crate) async fn password_of_end(end: &str, context: &Context) -> Result<String, CliError> {
+pub(crate) async fn endpoint_password(end: &str, context: &Context) -> Result<String, CliError> {
     let variable = format!("OMSNODE_{}_PASSWORD", end.to_uppercase());
     match std::env::var(&variable) {
         Ok(password) => Ok(password),
@@ -177,7 +177,7 @@ async fn prompt(context: &Context) -> Result<String, CliError> {
 
 pub(crate) async fn ask(question: &str, context: &Context) -> Result<String, CliError> {
     // Dropped with this future when Ctrl-C ends it, so that the terminal is never left silent.
-    let silence = Silence::begin().map_err(CliError::io("the terminal"))?;
+    let silence = EchoGuard::begin().map_err(CliError::io("the terminal"))?;
     context.out.prompt(question)?;
     let line = read_line().await;
     drop(silence);
@@ -200,10 +200,10 @@ pub(crate) async fn read_line() -> Result<String, CliError> {
     }
 }
 
-/// Keeps a terminal from showing what is typed.
-struct Silence(Termios);
+/// Disables terminal echo until it is dropped.
+struct EchoGuard(Termios);
 
-impl Silence {
+impl EchoGuard {
     fn begin() -> io::Result<Self> {
         let before = tcgetattr(io::stdin())?;
         let mut silent = before.clone();
@@ -213,7 +213,7 @@ impl Silence {
     }
 }
 
-impl Drop for Silence {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         // A terminal that is gone needs no echo.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);

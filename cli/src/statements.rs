@@ -11,7 +11,7 @@ pub enum StatementError {
     Open {
         /// Line from 1 where it is opened.
         line: usize,
-        /// What is open.
+        /// The construct that is not closed.
         what: &'static str,
     },
     /// Nothing but white space and comments.

@@ -1,4 +1,4 @@
-//! `--timeout` of commands that wait.
+//! The `--timeout` option of commands that wait.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::{error::CliError, output::duration_ms, watch::duration};
 
-/// How long a command may wait.
+/// The time limit of a command that waits.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(crate) struct Timeout {
     /// Stop waiting after this time, with exit code 4; the project goes on
@@ -15,7 +15,7 @@ pub(crate) struct Timeout {
 }
 
 impl Timeout {
-    /// Waits for something of a project that goes on without the command.
+    /// Awaits `waiting` within the time limit; the project continues after a timeout.
     pub(crate) async fn limit<T>(
         self,
         project: &str,

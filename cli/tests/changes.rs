@@ -1,12 +1,12 @@
-//! Changes of running projects with the built command against a scripted daemon: what is sent, what asks first.
+//! Tests the commands that change running projects against a fake daemon: requests and confirmations.
 
 use crate::fake;
 
-use fake::{Running, Script};
+use fake::{DaemonScript, RunningDaemon};
 use oms_proto::v1::*;
 
-fn full() -> Script {
-    Script {
+fn full() -> DaemonScript {
+    DaemonScript {
         projects: vec![Project {
             id: "id-shop".into(),
             spec: Some(ProjectSpec {
@@ -29,7 +29,7 @@ fn full() -> Script {
 
 #[test]
 fn objects_are_added_and_removed_beside_the_list_of_objects() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     let list = daemon.run(&["project", "objects", "shop"]);
     assert_eq!(list.code, 0, "{}", list.err);
     assert_eq!(daemon.run(&["project", "objects"]).code, 2);
@@ -72,7 +72,7 @@ fn objects_are_added_and_removed_beside_the_list_of_objects() {
 
 #[test]
 fn options_are_set_and_batches_confirmed() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     assert_eq!(daemon.run(&["project", "set", "shop", "full.workers"]).code, 2);
     let set = daemon.run(&["project", "set", "shop", "full.workers=3", "name=", "--dry-run"]);
     assert!(

@@ -1,8 +1,8 @@
-//! Commands on clusters against a scripted daemon.
+//! Tests the cluster administration commands against a fake daemon.
 
 use crate::fake;
 
-use fake::{Running, Script};
+use fake::{DaemonScript, RunningDaemon};
 use oms_proto::v1::*;
 use serde_json::Value;
 
@@ -28,8 +28,8 @@ fn node(id: u64, role: NodeRole, components: u64) -> Node {
     }
 }
 
-fn cluster() -> Script {
-    Script {
+fn cluster() -> DaemonScript {
+    DaemonScript {
         nodes: vec![
             node(1, NodeRole::Leader, 2),
             node(2, NodeRole::Voter, 3),
@@ -49,7 +49,7 @@ fn cluster() -> Script {
             ..Default::default()
         }],
         drains_by: 2,
-        ..Script::default()
+        ..DaemonScript::default()
     }
 }
 
@@ -68,7 +68,7 @@ fn nodes_are_listed_with_what_they_are() {
         state: NodeState::Removed as i32,
         ..node(4, NodeRole::Outside, 0)
     });
-    let daemon = Running::start(script);
+    let daemon = RunningDaemon::start(script);
     let list = daemon.run(&["node", "list"]);
     let lines: Vec<&str> = list.out.lines().collect();
     assert_eq!(lines.len(), 4, "{list:?}");
@@ -121,7 +121,7 @@ fn a_list_without_a_leader_says_that_it_may_be_old() {
         node.set_health(NodeHealth::Unknown);
         node.leader = false;
     }
-    let daemon = Running::start(script);
+    let daemon = RunningDaemon::start(script);
     let list = daemon.run(&["node", "list"]);
     assert!(
         list.code == 0 && list.err.contains("no leader answers"),
@@ -133,7 +133,7 @@ fn a_list_without_a_leader_says_that_it_may_be_old() {
 
 #[test]
 fn the_cluster_is_shown() {
-    let daemon = Running::start(cluster());
+    let daemon = RunningDaemon::start(cluster());
     let shown = daemon.run(&["cluster", "show"]);
     for word in [
         "c1",
@@ -153,7 +153,7 @@ fn the_cluster_is_shown() {
 
 #[test]
 fn regions_are_preferred() {
-    let daemon = Running::start(cluster());
+    let daemon = RunningDaemon::start(cluster());
     let ran = daemon.run(&["cluster", "prefer-regions", "north,south"]);
     assert!(ran.code == 0 && ran.out.contains("north, else south"), "{ran:?}");
     let shown = daemon.run(&["cluster", "show"]);
@@ -171,7 +171,7 @@ fn regions_are_preferred() {
 
 #[test]
 fn nodes_are_changed() {
-    let daemon = Running::start(cluster());
+    let daemon = RunningDaemon::start(cluster());
     for (arguments, said, call) in [
         ("node cordon 2 --reason disks", "keeps 3 components", "cordon 2"),
         ("node uncordon 2", "takes components again", "uncordon 2"),
@@ -188,7 +188,7 @@ fn nodes_are_changed() {
 
 #[test]
 fn draining_can_be_waited_for() {
-    let daemon = Running::start(cluster());
+    let daemon = RunningDaemon::start(cluster());
     let ran = daemon.run(&["node", "drain", "2", "--wait"]);
     assert_eq!(
         (ran.code, ran.out.as_str()),
@@ -208,7 +208,7 @@ fn draining_can_be_waited_for() {
 
 #[test]
 fn removing_needs_a_confirmation() {
-    let daemon = Running::start(cluster());
+    let daemon = RunningDaemon::start(cluster());
     let refused = daemon.run(&["node", "remove", "3"]);
     assert!(refused.code == 2 && refused.err.contains("--yes"), "{refused:?}");
     assert!(daemon.script().calls.is_empty());
@@ -222,7 +222,7 @@ fn removing_needs_a_confirmation() {
 #[test]
 fn a_node_leaves_drained() {
     let mut script = cluster();
-    let daemon = Running::start(Script::default());
+    let daemon = RunningDaemon::start(DaemonScript::default());
     // The others are asked whether it is gone: here they are all the same fake.
     for node in &mut script.nodes {
         node.address.clone_from(&daemon.address);
@@ -253,7 +253,7 @@ fn a_node_leaves_drained() {
 
 #[test]
 fn a_token_is_data_and_how_to_use_it_a_note() {
-    let daemon = Running::start(cluster());
+    let daemon = RunningDaemon::start(cluster());
     let made = daemon.run(&[
         "token",
         "create",
@@ -297,7 +297,7 @@ fn a_token_is_data_and_how_to_use_it_a_note() {
 
 #[test]
 fn components_are_moved_and_frozen() {
-    let daemon = Running::start(cluster());
+    let daemon = RunningDaemon::start(cluster());
     let id = "np_1.incr-sync";
     let moved = daemon.run(&["component", "move", id, "3"]);
     assert_eq!(
@@ -345,7 +345,7 @@ fn joining_names_what_is_missing() {
             "127.0.0.1:0",
         ];
         arguments.extend(rest);
-        fake::Ran::from(fake::omsnode(&arguments).output().unwrap())
+        fake::CommandOutput::from(fake::omsnode(&arguments).output().unwrap())
     };
     for wrong in [
         &[][..],

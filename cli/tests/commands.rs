@@ -1,10 +1,10 @@
-//! The built command against a scripted daemon: output, exit codes, confirmations.
+//! Tests the `omsnode` binary against a fake daemon: output, exit codes and confirmations.
 
 use crate::fake;
 
 use std::io::Write as _;
 
-use fake::{Ran, Running, Script, omsnode};
+use fake::{CommandOutput, DaemonScript, RunningDaemon, omsnode};
 use oms_proto::v1::*;
 use oms_types::codes;
 use serde_json::Value;
@@ -43,8 +43,8 @@ fn project(name: &str, state: ProjectState, steps: &[(StepKind, StepState)]) -> 
     }
 }
 
-fn full() -> Script {
-    Script {
+fn full() -> DaemonScript {
+    DaemonScript {
         data_sources: vec![DataSource {
             name: "shop-db".into(),
             connection: Some(Connection {
@@ -133,13 +133,13 @@ fn full() -> Script {
             level: "info".into(),
             message: "started\x1b[2J".into(),
         }],
-        ..Script::default()
+        ..DaemonScript::default()
     }
 }
 
 #[test]
 fn every_list_has_a_table_and_a_document() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     for (arguments, words, key) in [
         (
             "datasource list",
@@ -188,7 +188,7 @@ fn every_list_has_a_table_and_a_document() {
 
 #[test]
 fn an_empty_list_says_so_beside_the_data() {
-    let daemon = Running::start(Script::default());
+    let daemon = RunningDaemon::start(DaemonScript::default());
     for noun in ["datasource", "project", "component"] {
         let ran = daemon.run(&[noun, "list"]);
         assert_eq!((ran.code, ran.out.as_str()), (0, ""), "{ran:?}");
@@ -198,7 +198,7 @@ fn an_empty_list_says_so_beside_the_data() {
 
 #[test]
 fn single_objects_are_shown() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     for (arguments, words) in [
         (
             "project show shop",
@@ -222,7 +222,7 @@ fn single_objects_are_shown() {
 
 #[test]
 fn errors_carry_code_action_and_exit_code() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     let ran = daemon.run(&["project", "show", "nothing"]);
     assert_eq!((ran.code, ran.out.as_str()), (1, ""));
     assert!(
@@ -242,7 +242,7 @@ fn errors_carry_code_action_and_exit_code() {
         "{ran:?}"
     );
     assert_eq!(error["error"]["action"], codes::src::ACCESS_DENIED.action());
-    let ran = Ran::from(
+    let ran = CommandOutput::from(
         omsnode(&["project", "list", "--server", "127.0.0.1:1"])
             .output()
             .unwrap(),
@@ -271,7 +271,7 @@ fn a_server_of_another_kind_is_named() {
             .write_all(b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")
             .unwrap();
     });
-    let ran = Ran::from(
+    let ran = CommandOutput::from(
         omsnode(&["project", "list", "--server", &address])
             .output()
             .unwrap(),
@@ -286,7 +286,7 @@ fn a_server_of_another_kind_is_named() {
 
 #[test]
 fn a_password_never_needs_the_command_line() {
-    let daemon = Running::start(Script::default());
+    let daemon = RunningDaemon::start(DaemonScript::default());
     let create = ["datasource", "create", "x", "--kind", "mysql", "--host", "h"];
     let with = |rest: &[&str]| daemon.command(&[&create[..], rest].concat());
     let mut child = with(&["--password-stdin"])
@@ -310,13 +310,13 @@ fn a_password_never_needs_the_command_line() {
             .success()
     );
     assert!(with(&["--no-password"]).status().unwrap().success());
-    let plain = Ran::from(with(&["--password", "seen"]).output().unwrap());
+    let plain = CommandOutput::from(with(&["--password", "seen"]).output().unwrap());
     assert!(plain.code == 0 && plain.err.contains("can be seen"), "{plain:?}");
     assert_eq!(
         daemon.script().passwords,
         ["from stdin", "from variable", "from ours", "", "seen"]
     );
-    let none = Ran::from(with(&[]).output().unwrap());
+    let none = CommandOutput::from(with(&[]).output().unwrap());
     assert_eq!(none.code, 2, "{none:?}");
     assert!(none.err.contains("--password-stdin"), "{none:?}");
     assert_eq!(daemon.run(&["datasource", "update", "x"]).code, 2);
@@ -326,7 +326,7 @@ fn a_password_never_needs_the_command_line() {
 
 #[test]
 fn what_cannot_be_undone_needs_a_confirmation() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     {
         let mut script = daemon.script();
         script.projects[0].error = Some(ErrorInfo {
@@ -367,14 +367,14 @@ fn spec_files_are_refused_before_anybody_is_asked() {
     let path = folder.path().join("p.yaml");
     std::fs::write(&path, "name: x\nsorce: y\n").unwrap();
     let path = path.to_str().unwrap();
-    let ran = Ran::from(omsnode(&["project", "create", "-f", path]).output().unwrap());
+    let ran = CommandOutput::from(omsnode(&["project", "create", "-f", path]).output().unwrap());
     assert_eq!(ran.code, 1);
     let expected = format!("error[OMS-API-0005]: {path}:2:1: sorce: unknown field `sorce`");
     assert!(
         ran.err.starts_with(&expected) && ran.err.contains("did you mean `source`?"),
         "{ran:?}"
     );
-    let missing = Ran::from(
+    let missing = CommandOutput::from(
         omsnode(&["project", "validate", "-f", "/nonexistent.yaml"])
             .output()
             .unwrap(),
@@ -387,9 +387,9 @@ fn spec_files_are_refused_before_anybody_is_asked() {
 
 #[test]
 fn a_project_is_created_started_and_validated() {
-    let daemon = Running::start(Script {
+    let daemon = RunningDaemon::start(DaemonScript {
         items: full().items,
-        ..Script::default()
+        ..DaemonScript::default()
     });
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("p.yaml");
@@ -416,7 +416,7 @@ fn a_project_is_created_started_and_validated() {
 
 #[test]
 fn limits_and_concurrency_are_changed() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     let nothing = daemon.run(&["project", "tune", "shop"]);
     assert_eq!(nothing.code, 2);
     let limited = daemon.run(&["project", "tune", "shop", "--full-rows-per-second", "5000"]);
@@ -437,7 +437,7 @@ fn limits_and_concurrency_are_changed() {
 
 #[test]
 fn correction_statements_can_be_piped() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     let sql = daemon.run(&["project", "diff", "shop", "--sql"]);
     assert_eq!(
         (sql.code, sql.out.as_str(), sql.err.as_str()),
@@ -455,7 +455,7 @@ fn correction_statements_can_be_piped() {
 
 #[test]
 fn conflicts_are_listed_page_by_page() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     let human = daemon.run(&["project", "conflicts", "shop"]);
     let line = "1970-01-01T00:00:00Z  shop.orders  id = 7  update at the source, source stayed; given up: name = 'b'\n";
     assert_eq!(human.out, line.repeat(2));
@@ -473,7 +473,7 @@ fn conflicts_are_listed_page_by_page() {
 
 #[test]
 fn objects_are_decided_and_edited() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     let shown = daemon.run(&["project", "objects", "shop", "--statements"]);
     assert!(
         shown
@@ -528,17 +528,17 @@ fn objects_are_decided_and_edited() {
 
 #[test]
 fn every_code_is_explained() {
-    let all = Ran::from(omsnode(&["explain", "--all", "-o", "json"]).output().unwrap());
+    let all = CommandOutput::from(omsnode(&["explain", "--all", "-o", "json"]).output().unwrap());
     let list: Value = serde_json::from_str(&all.out).unwrap();
     assert_eq!(list.as_array().unwrap().len(), oms_types::catalogue().count());
     for code in oms_types::catalogue().step_by(9) {
-        let ran = Ran::from(omsnode(&["explain", code.as_str()]).output().unwrap());
+        let ran = CommandOutput::from(omsnode(&["explain", code.as_str()]).output().unwrap());
         assert!(
             ran.code == 0 && ran.out.contains(code.cause()) && ran.out.contains(code.action()),
             "{ran:?}"
         );
     }
-    let ran = Ran::from(omsnode(&["explain", "OMS-SCR-0001"]).output().unwrap());
+    let ran = CommandOutput::from(omsnode(&["explain", "OMS-SCR-0001"]).output().unwrap());
     assert!(
         ran.code == 2 && ran.err.contains("did you mean OMS-SRC-"),
         "{ran:?}"
@@ -548,14 +548,14 @@ fn every_code_is_explained() {
 #[test]
 fn completions_know_the_commands() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let ran = Ran::from(omsnode(&["completion", shell]).output().unwrap());
+        let ran = CommandOutput::from(omsnode(&["completion", shell]).output().unwrap());
         assert!(ran.code == 0 && ran.out.contains("skip-verification"), "{shell}");
     }
 }
 
 #[test]
 fn a_reader_that_has_seen_enough_is_no_failure() {
-    let daemon = Running::start(full());
+    let daemon = RunningDaemon::start(full());
     let mut child = daemon
         .command(&["explain", "--all"])
         .stdout(std::process::Stdio::piped())
@@ -563,7 +563,7 @@ fn a_reader_that_has_seen_enough_is_no_failure() {
         .spawn()
         .unwrap();
     drop(child.stdout.take());
-    let ran = Ran::from(child.wait_with_output().unwrap());
+    let ran = CommandOutput::from(child.wait_with_output().unwrap());
     assert_eq!((ran.code, ran.err.as_str()), (0, ""));
 }
 
@@ -573,7 +573,7 @@ fn configuration_is_checked_and_dumped() {
     let path = folder.path().join("omsnode.toml");
     std::fs::write(&path, "region = \"a\"\n").unwrap();
     let path = path.to_str().unwrap();
-    let dump = Ran::from(
+    let dump = CommandOutput::from(
         omsnode(&["config", "dump", "-c", path, "--zone", "z"])
             .output()
             .unwrap(),
@@ -583,7 +583,7 @@ fn configuration_is_checked_and_dumped() {
         "{dump:?}"
     );
     std::fs::write(path, &dump.out).unwrap();
-    let check = Ran::from(
+    let check = CommandOutput::from(
         omsnode(&["config", "check", "-c", path])
             .env("OMSNODE_SERVER", "h:1")
             .output()
@@ -595,7 +595,7 @@ fn configuration_is_checked_and_dumped() {
         "{check:?}"
     );
     std::fs::write(path, "reigon = \"a\"\n").unwrap();
-    let wrong = Ran::from(omsnode(&["config", "check", "-c", path]).output().unwrap());
+    let wrong = CommandOutput::from(omsnode(&["config", "check", "-c", path]).output().unwrap());
     assert!(
         wrong.code == 1 && wrong.err.contains("OMS-CONFIG-0002") && wrong.err.contains("reigon"),
         "{wrong:?}"

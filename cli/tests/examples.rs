@@ -1,4 +1,4 @@
-//! The files in `deploy/examples` are what they claim to be.
+//! Tests that the files in `deploy/examples` parse and match their descriptions.
 
 use std::path::{Path, PathBuf};
 

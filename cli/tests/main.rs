@@ -1,4 +1,4 @@
-//! The command line against a fake API.
+//! Integration tests of the command line.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 #[path = "../fuzz/any_spec.rs"]

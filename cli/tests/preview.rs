@@ -1,8 +1,8 @@
-//! `project preview`, lists of objects and `project export` against a scripted daemon.
+//! Tests `project preview`, object lists and `project export` against a fake daemon.
 
 use crate::fake;
 
-use fake::{Running, Script};
+use fake::{DaemonScript, RunningDaemon};
 use oms_proto::v1::*;
 
 fn object(kind: ObjectKind, table: &str, state: ObjectState) -> PreviewItem {
@@ -30,14 +30,14 @@ fn object(kind: ObjectKind, table: &str, state: ObjectState) -> PreviewItem {
     }
 }
 
-fn scripted() -> Running {
+fn scripted() -> RunningDaemon {
     let stays = UnselectedObject {
         kind: "trigger".into(),
         database: "shop".into(),
         name: "tr".into(),
         reason: "triggers are not created".into(),
     };
-    Running::start(Script {
+    RunningDaemon::start(DaemonScript {
         preview: vec![
             object(ObjectKind::Database, "", ObjectState::Ready),
             object(ObjectKind::Table, "orders", ObjectState::Ready),
@@ -60,7 +60,7 @@ fn scripted() -> Running {
             }),
             ..Default::default()
         }],
-        ..Script::default()
+        ..DaemonScript::default()
     })
 }
 

@@ -1,4 +1,4 @@
-//! Commands and flags that docs and messages quote exist.
+//! Tests that the commands and flags quoted in docs and messages exist.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! The reference pages are made from the source. `UPDATE_REFERENCE=1` writes them anew.
+//! Generates the reference pages from the source, and tests that the committed pages are current. `UPDATE_REFERENCE=1`
+//! regenerates them.
 
 #[cfg(feature = "daemon")]
 mod routes;
@@ -7,13 +8,13 @@ use std::{fmt::Write as _, path::Path};
 
 use prost_reflect::{DescriptorPool, FieldDescriptor, FileDescriptor, Kind};
 
-const MADE: &str = "<!-- Made from the source by cli/tests/reference.rs. -->";
+const GENERATED_NOTICE: &str = "<!-- Made from the source by cli/tests/reference.rs. -->";
 
 fn check(page: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../node/docs/reference")
         .join(page);
-    let text = format!("{MADE}\n\n{text}");
+    let text = format!("{GENERATED_NOTICE}\n\n{text}");
     if std::env::var_os("UPDATE_REFERENCE").is_some() {
         std::fs::write(&path, &text).unwrap();
     }
@@ -108,15 +109,21 @@ fn keys(field: &FieldDescriptor, group: &str, page: &mut String) {
         field.name(),
         if field.is_list() { "[]" } else { "" }
     );
-    let mut words = comment(&field.parent_file(), field.path());
+    let mut description = comment(&field.parent_file(), field.path());
     let kind = match field.kind() {
         Kind::Message(message) => {
-            words = format!("{words} {}", comment(&message.parent_file(), message.path()));
+            description = format!(
+                "{description} {}",
+                comment(&message.parent_file(), message.path())
+            );
             "group"
         }
         Kind::Enum(choices) => {
             let prefix = choices.default_value().name().replace("UNSPECIFIED", "");
-            words = format!("{words} {}", comment(&choices.parent_file(), choices.path()));
+            description = format!(
+                "{description} {}",
+                comment(&choices.parent_file(), choices.path())
+            );
             for value in choices.values() {
                 let name = match value.number() {
                     0 => "absent".to_owned(),
@@ -125,8 +132,8 @@ fn keys(field: &FieldDescriptor, group: &str, page: &mut String) {
                 let said = comment(&value.parent_file(), value.path());
                 match (value.number(), said.as_str()) {
                     (0, "") => {}
-                    (_, "") => write!(words, "<br>{name}").unwrap(),
-                    _ => write!(words, "<br>{name}: {said}").unwrap(),
+                    (_, "") => write!(description, "<br>{name}").unwrap(),
+                    _ => write!(description, "<br>{name}: {said}").unwrap(),
                 }
             }
             "choice"
@@ -139,7 +146,7 @@ fn keys(field: &FieldDescriptor, group: &str, page: &mut String) {
     writeln!(
         page,
         "| `{key}` | {kind} | {} |",
-        words.trim().trim_start_matches("<br>")
+        description.trim().trim_start_matches("<br>")
     )
     .unwrap();
     if let Kind::Message(message) = field.kind() {
@@ -164,8 +171,8 @@ fn the_spec_is_current() {
                     [project's spec](spec.md).\n\n| Key | |\n|---|---|\n"
         .to_owned();
     for field in pool.get_message_by_name("oms.v1.GroupSpec").unwrap().fields() {
-        let words = comment(&field.parent_file(), field.path());
-        writeln!(page, "| `{}` | {words} |", field.name()).unwrap();
+        let description = comment(&field.parent_file(), field.path());
+        writeln!(page, "| `{}` | {description} |", field.name()).unwrap();
     }
     check("group-spec.md", &page);
 }
@@ -194,10 +201,10 @@ fn the_calls_are_current() {
                 ""
             };
             let (request, response) = (call.input(), call.output());
-            let words = comment(&call.parent_file(), call.path());
+            let description = comment(&call.parent_file(), call.path());
             writeln!(
                 page,
-                "| {} | {} | {stream}{} | {words} |",
+                "| {} | {} | {stream}{} | {description} |",
                 call.name(),
                 request.name(),
                 response.name()

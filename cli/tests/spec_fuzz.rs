@@ -1,5 +1,4 @@
-//! The fuzz target's entry point on seeded damage of the example specs: a moment of what
-//! `node/docs/design/fuzzing.md` describes.
+//! Runs the spec fuzz target on seeded mutations of the example specs (`node/docs/design/fuzzing.md`).
 
 use crate::any_spec;
 
@@ -33,7 +32,7 @@ const PIECES: [&str; 24] = [
     "name",
 ];
 
-/// A small generator: every run damages the same bytes.
+/// A seeded random generator, so that every run mutates the same bytes.
 struct Random(u64);
 
 impl Random {

@@ -1,10 +1,10 @@
-//! Following projects: lines in a pipe, objects for programs, bars on a terminal, exit codes.
+//! Tests watching a project: plain lines, JSON, progress bars and exit codes.
 
 use crate::fake;
 
 use std::{fs::File, io::Read as _, process::Stdio};
 
-use fake::{Running, Script};
+use fake::{DaemonScript, RunningDaemon};
 use oms_proto::v1::*;
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 
@@ -81,12 +81,12 @@ fn finished() -> ProjectSnapshot {
     snapshot(30_000, ProjectState::Finished, StepState::Finished, 1000)
 }
 
-fn daemon(watches: Vec<Vec<ProjectSnapshot>>) -> Running {
+fn daemon(watches: Vec<Vec<ProjectSnapshot>>) -> RunningDaemon {
     let project = running(0, 0).project.unwrap();
-    Running::start(Script {
+    RunningDaemon::start(DaemonScript {
         projects: vec![project],
         watches: watches.into(),
-        ..Script::default()
+        ..DaemonScript::default()
     })
 }
 
@@ -206,7 +206,7 @@ fn a_deleted_project_ends_the_watch() {
     let mut first = [0; 1];
     child.stdout.as_mut().unwrap().read_exact(&mut first).unwrap();
     daemon.script().projects.clear();
-    let ran = fake::Ran::from(child.wait_with_output().unwrap());
+    let ran = fake::CommandOutput::from(child.wait_with_output().unwrap());
     assert!(
         ran.code == 1 && ran.err.contains("project shop was deleted"),
         "{ran:?}"
@@ -237,7 +237,7 @@ fn waiting_ends_when_caught_up_or_when_the_time_is_over() {
 }
 
 /// Runs a command on a terminal of its own, types a text, and answers what the terminal showed.
-fn on_terminal(daemon: &Running, arguments: &[&str], typed: &str, wait_for: &str) -> (i32, String) {
+fn on_terminal(daemon: &RunningDaemon, arguments: &[&str], typed: &str, wait_for: &str) -> (i32, String) {
     let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
     grantpt(&master).unwrap();
     unlockpt(&master).unwrap();

@@ -1,4 +1,4 @@
-//! Randomized tests that also run by hand for as long as one likes: fault injection and the differential test.
+//! Randomized tests that can also be run by hand for any duration: fault injection and the differential test.
 
 pub mod differential;
 pub mod nemesis;

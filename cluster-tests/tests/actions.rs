@@ -22,11 +22,11 @@ const ADD_COLUMN: &str = "ALTER TABLE t ADD n INT";
 const ROW_3: &str = "INSERT INTO t (id, v) VALUES (3, 'c')";
 
 /// The kind of an action, what its consequence asks the user to run at the destination first, and the rows there afterwards.
-type Outcome = (&'static str, &'static [&'static str], &'static str);
+type ActionOutcome = (&'static str, &'static [&'static str], &'static str);
 
 /// A stop of a project whose source has `t` with the rows `1a,2b`, and the empty table `marker`.
 #[derive(Clone, Copy)]
-struct Stop {
+struct StopScenario {
     name: &'static str,
     settings: &'static str,
     /// Run at the destination before the start. The project then stops before its first verification.
@@ -38,10 +38,10 @@ struct Stop {
     /// The table whose rows are checked.
     table: &'static str,
     /// All actions, in the order in which they are offered.
-    outcomes: &'static [Outcome],
+    outcomes: &'static [ActionOutcome],
 }
 
-const PLAIN: Stop = Stop {
+const PLAIN: StopScenario = StopScenario {
     name: "",
     settings: "",
     existing: &[],
@@ -52,15 +52,15 @@ const PLAIN: Stop = Stop {
     outcomes: &[],
 };
 
-const PURGED: Stop = Stop {
+const PURGED: StopScenario = StopScenario {
     name: "purged",
     source: &[ROW_3],
     outcomes: &[("recopy-all", &[], "1a,2b,3c"), ("restart-capture", &[], "1a,2b")],
     ..PLAIN
 };
 
-const STOPS: &[Stop] = &[
-    Stop {
+const STOPS: &[StopScenario] = &[
+    StopScenario {
         name: "missing",
         destination: &["DELETE FROM t WHERE id = 1"],
         source: &["UPDATE t SET v = 'x'"],
@@ -72,7 +72,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "parked",
         settings: "incremental.on_table_error=park",
         destination: &["DELETE FROM t WHERE id = 1"],
@@ -84,7 +84,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "duplicate",
         destination: &["INSERT INTO t VALUES (3, 'f')"],
         source: &["INSERT INTO t VALUES (3, 'c'), (4, 'd')"],
@@ -96,7 +96,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "unfit",
         destination: &["ALTER TABLE t MODIFY v VARCHAR(1)"],
         source: &["INSERT INTO t VALUES (3, 'long')"],
@@ -108,7 +108,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "altered",
         source: &[ADD_COLUMN, ROW_3],
         outcomes: &[
@@ -119,7 +119,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "waiting",
         settings: "incremental.ddl=follow incremental.rebuild=ask",
         source: &[
@@ -133,13 +133,13 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "dropped",
         source: &["DROP TABLE t"],
         outcomes: &[("remove-table", &[], "1a,2b"), ("follow-ddl", &[], "no table")],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "filled",
         existing: &[TABLE, "INSERT INTO t VALUES (1, 'f'), (9, 'f')"],
         outcomes: &[
@@ -149,7 +149,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "precheck",
         existing: &[
             TABLE,
@@ -161,7 +161,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "object",
         existing: &["CREATE TABLE t (id INT PRIMARY KEY, v INT)"],
         outcomes: &[
@@ -171,7 +171,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "different",
         destination: &["UPDATE t SET v = 'f' WHERE id = 1"],
         command: r#"omsnode project verify "$PROJECT""#,
@@ -181,7 +181,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "switching",
         source: &[ROW_3],
         command: r#"omsnode project switchover start "$PROJECT" --without-way-back test --max-lag 120"#,
@@ -191,7 +191,7 @@ const STOPS: &[Stop] = &[
         ],
         ..PLAIN
     },
-    Stop {
+    StopScenario {
         name: "created",
         source: &[
             "CREATE TABLE `it's $new` LIKE t",
@@ -205,15 +205,15 @@ const STOPS: &[Stop] = &[
 
 /// One action of a stop, with its own database and project.
 #[derive(Clone, Copy)]
-struct Case {
-    stop: Stop,
+struct ActionCase {
+    stop: StopScenario,
     index: usize,
 }
 
-fn cases(stops: &[Stop]) -> Vec<Case> {
-    let of = |stop: &Stop| {
+fn cases(stops: &[StopScenario]) -> Vec<ActionCase> {
+    let of = |stop: &StopScenario| {
         let stop = *stop;
-        (0..stop.outcomes.len()).map(move |index| Case { stop, index })
+        (0..stop.outcomes.len()).map(move |index| ActionCase { stop, index })
     };
     stops.iter().flat_map(of).collect()
 }
@@ -229,7 +229,7 @@ fn is_equal(project: &Project) -> bool {
         .is_some_and(|result| result.consistent)
 }
 
-impl Case {
+impl ActionCase {
     fn database(&self) -> String {
         format!("{}_{}", self.stop.name, self.index)
     }

@@ -1,5 +1,5 @@
-//! Days on which databases, disks and machines misbehave: nothing is lost, doubled or skipped, and the project
-//! goes on by itself wherever that is possible.
+//! Tests failures of databases, disks and machines: no row is lost, duplicated or skipped, and the project recovers by
+//! itself where possible.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use oms_testbed::{
 use tokio::time::{Instant, sleep};
 
 /// How long something may take that has to happen.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn load_options() -> LoadOptions {
     LoadOptions {
@@ -67,7 +67,7 @@ async fn component(scenario: &Scenario, kind: &str) -> Option<Component> {
     listed.components.into_iter().find(|c| c.kind == kind)
 }
 
-/// What somebody does who reads OMS-DST-0013: seekdb may keep a session for ever whose client was killed while it made a
+/// Follows the advice of OMS-DST-0013: seekdb may keep a session for ever whose client was killed while it made a
 /// definition known, and with it every other definition.
 async fn restart_if_asked(scenario: &mut Scenario) {
     let asked = component(scenario, "schema-migration")
@@ -83,7 +83,7 @@ async fn restart_if_asked(scenario: &mut Scenario) {
 
 /// Asks every few milliseconds until the step runs; a step that is over by then was too short for the test.
 async fn wait_running(scenario: &mut Scenario, step: StepKind) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut seen = Vec::new();
     let mut look = Instant::now() + Duration::from_secs(20);
     loop {
@@ -170,7 +170,7 @@ async fn every_step_is_killed_twice() {
     assert_eq!(scenario.assert_equal("load", &more).await.unwrap(), 200);
 }
 
-/// The Store's start takes milliseconds, so it is held: the source stands still from a moment on at which schema
+/// The Store's start takes milliseconds, so it is held: the source stands still from a point at which schema
 /// migration has read all that it needs, and the Store waits for an answer while the node is killed twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_store_is_killed_twice_before_it_started() {
@@ -190,7 +190,7 @@ async fn the_store_is_killed_twice_before_it_started() {
     let mut there = scenario.destination.client().await.unwrap();
     scenario.launch(scenario.spec(&["load"])).await.unwrap();
     let created = "SELECT COUNT(*) FROM information_schema.tables WHERE table_schema = 'load'";
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while there.query_one(created).await.unwrap().as_deref() == Some("0") {
         assert!(Instant::now() < deadline, "nothing was created");
     }
@@ -198,7 +198,7 @@ async fn the_store_is_killed_twice_before_it_started() {
     for _ in 0..2 {
         wait_running(&mut scenario, StepKind::TransferIncrLogPull).await;
         // The step begins first, then its component is given to a node.
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while component(&scenario, "store").await.is_none() {
             assert!(Instant::now() < deadline, "no Store was assigned");
         }
@@ -212,16 +212,16 @@ async fn the_store_is_killed_twice_before_it_started() {
     ends_equal(&scenario).await;
 }
 
-/// A moment in the middle of schema migration, as the destination shows it: this many of these objects are there.
+/// A point in the middle of schema migration, as the destination shows it: this many of these objects are there.
 async fn created(there: &mut Client, what: &str, at_least: u64) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let sql = format!("SELECT COUNT(*) FROM information_schema.{what} WHERE table_schema = 'shop'");
     while there.query_count(&sql).await.unwrap() < at_least {
         assert!(Instant::now() < deadline, "{what}: {at_least} did not come");
     }
 }
 
-/// Schema migration is killed while it creates tables, while it creates views, and behind an edited object: what was
+/// Schema migration is killed while it creates tables, while it creates views, and after an edited object: what was
 /// created is found to be there, and said to be what it was created as.
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_are_found_again_after_an_interruption() {
@@ -311,8 +311,8 @@ async fn objects_are_found_again_after_an_interruption() {
     assert!(open.is_empty(), "{open:?}");
 }
 
-/// A server carries out a statement to its end although its client was killed, so a table may come between the moment at
-/// which schema migration looked and the moment at which it creates: it is compared like one that was there before.
+/// A server carries out a statement to its end although its client was killed, so a table may come between the time at
+/// which schema migration checked and the time at which it creates: it is compared like one that was there before.
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_that_come_meanwhile_are_compared() {
     const TABLES: u64 = 150;
@@ -340,8 +340,8 @@ async fn tables_that_come_meanwhile_are_compared() {
     let first = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'shop'";
     let first = there.query_one(first).await.unwrap().unwrap();
     let show = format!("SHOW CREATE TABLE {first}");
-    // It may be listed a moment before it can be used.
-    let deadline = Instant::now() + PATIENCE;
+    // It may be listed shortly before it can be used.
+    let deadline = Instant::now() + TIMEOUT;
     let shown = loop {
         match there.query_strings(&show).await {
             Ok(shown) => break shown,
@@ -371,7 +371,7 @@ async fn tables_that_come_meanwhile_are_compared() {
     );
 }
 
-/// The source's log is purged behind what the Store has: the project stops and names the missing range.
+/// The source's log is purged past the Store's position: the project stops and names the missing range.
 async fn purged(source: ServerKind, gtid: bool) {
     let options = ServerOptions::source().gtid(gtid);
     let destination = ServerOptions::destination();
@@ -401,7 +401,7 @@ async fn purged(source: ServerKind, gtid: bool) {
         .unwrap();
     client.query_drop("FLUSH BINARY LOGS").await.unwrap();
     // The server holds a file back until it has noticed that its reader is gone.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let logs = client.query_strings("SHOW BINARY LOGS").await.unwrap();
         if logs.len() == 1 {
@@ -426,7 +426,7 @@ async fn purged(source: ServerKind, gtid: bool) {
     }
     let store = component(&scenario, "store").await.unwrap();
     assert_eq!(store.error.unwrap_or_default().code, "OMS-SRC-0008");
-    // Nothing behind the gap was applied.
+    // Nothing after the gap was applied.
     let mut client = scenario.destination.client().await.unwrap();
     let count = "SELECT COUNT(*) FROM `load`.load_unique WHERE id > 900000";
     assert_eq!(

@@ -1,5 +1,4 @@
-//! Projects that cannot go on until somebody decides, operations at the wrong moment, and what release and deletion
-//! leave behind.
+//! Tests stops that need a user's decision, operations in the wrong state, and the clean-up after release and deletion.
 
 use oms_proto::error_of;
 use oms_proto::v1::{
@@ -48,7 +47,7 @@ async fn released(project: &ProjectClient, node: &OmsNode) {
     project.wait_released(node).await.unwrap();
 }
 
-/// Rows at the destination stop the import; resumed it goes on in spite of them, and by policy they stay.
+/// Rows at the destination stop the import; once resumed it continues in spite of them, and by policy they stay.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_destination_is_not_empty() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
@@ -433,7 +432,7 @@ async fn pause_everywhere_then_release_and_start_over() {
     tables.push("sbtest1");
     scenario.assert_equal("load", &tables).await.unwrap();
 
-    // While it is paused the destination stands still, and the Store goes on.
+    // While it is paused the destination stands still, and the Store continues.
     project.pause(node).await.unwrap().unwrap();
     let id = project.get(node).await.unwrap().id;
     let kept = node.data().join("store").join(&id);

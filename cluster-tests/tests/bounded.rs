@@ -1,4 +1,4 @@
-//! What a daemon keeps of its metadata stays bounded, however long it decides.
+//! Tests that a node's metadata stays bounded on disk and in memory under continuous writes.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{fs, path::Path};
@@ -8,14 +8,14 @@ use oms_testbed::{OmsNode, Scenario, ServerKind};
 
 /// Snapshots of the metadata that are due at least while it runs, each with the removal of what lies before it.
 const ROUNDS: usize = 9;
-/// Caches are full by half of these, on a slow machine, too; what grows goes on.
-const MOST: usize = 24;
+/// Caches are full after half of these rounds, on a slow machine too; a leak keeps growing.
+const MAX_ROUNDS: usize = 24;
 /// More than what rounds differ by, in KiB. A hundred bytes of each command that stay are found.
 const SLACK: u64 = 2 << 10;
 /// More than what caches take, in KiB.
-const ROOM: u64 = 24 << 10;
+const CACHE_ALLOWANCE_KIB: u64 = 24 << 10;
 /// Commands after which a snapshot is taken.
-const EVERY: usize = 5_000;
+const SNAPSHOT_INTERVAL: usize = 5_000;
 /// Callers at the same time.
 const CALLERS: usize = 50;
 
@@ -63,7 +63,7 @@ async fn decisions_without_end_take_bounded_room() {
         for _ in 0..CALLERS {
             let mut projects = scenario.node.projects().await.unwrap();
             callers.spawn(async move {
-                for n in 0..EVERY / CALLERS {
+                for n in 0..SNAPSHOT_INTERVAL / CALLERS {
                     // One comes and the other goes: the record stays as large as it is.
                     let request = LabelProjectRequest {
                         project: "test".to_owned(),
@@ -81,7 +81,7 @@ async fn decisions_without_end_take_bounded_room() {
         memory.push(scenario.node.peak_memory().unwrap() >> 10);
         for values in [&disk, &memory] {
             assert!(
-                values.last() <= values.first().map(|first| first + ROOM).as_ref(),
+                values.last() <= values.first().map(|first| first + CACHE_ALLOWANCE_KIB).as_ref(),
                 "it takes too much: KiB on disk {disk:?}, of memory {memory:?}"
             );
         }
@@ -89,7 +89,7 @@ async fn decisions_without_end_take_bounded_room() {
             break;
         }
         assert!(
-            disk.len() < MOST,
+            disk.len() < MAX_ROUNDS,
             "it grows: KiB on disk {disk:?}, of memory {memory:?}"
         );
     }

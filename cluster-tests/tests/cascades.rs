@@ -1,4 +1,4 @@
-//! What CASCADE and SET NULL do at a source that does not log it arrives all the same.
+//! Tests that CASCADE and SET NULL actions reach the destination although the source does not log them.
 
 use std::sync::{
     Arc,
@@ -334,12 +334,52 @@ async fn the_reverse_link_reproduces_them_too(scenario: &Scenario) {
     assert_eq!(equal(scenario, &reverse, "linked", &["parent", "child"]).await, 2);
 }
 
+/// UUID keys whose collation OceanBase lacks or may implement otherwise are copied by chunks, and their children found in any case.
+async fn with_uuid_keys(scenario: &Scenario) {
+    let mut client = scenario.source.client().await.unwrap();
+    let setup = [
+        "CREATE DATABASE fleet CHARACTER SET utf8mb4 COLLATE utf8mb4_unicode_ci",
+        "USE fleet",
+        "CREATE TABLE device (id CHAR(36) PRIMARY KEY)",
+        "CREATE TABLE login (id INT PRIMARY KEY, device CHAR(36), FOREIGN KEY (device) REFERENCES device (id) ON DELETE CASCADE)",
+        "INSERT INTO device SELECT MD5(seq) FROM seq_0_to_9",
+        "INSERT INTO login SELECT seq, UPPER(MD5(seq % 10)) FROM seq_1_to_300",
+    ];
+    client.run_all(&setup).await.unwrap();
+    let spec = ProjectSpec {
+        name: "fleet".into(),
+        full: Some(FullOptions {
+            chunk_rows: 50,
+            max_rows_per_second: 100,
+            ..Default::default()
+        }),
+        ..scenario.spec(&["fleet"])
+    };
+    scenario.node.launch(spec).await.unwrap();
+    let chunks = "SELECT COUNT(*) FROM omsnode_meta.receipt_v1 WHERE source_table = 'login' AND row_total > 0 AND snapshot IS NULL";
+    let has_chunks = async || crate::table_states::value(&scenario.destination, chunks).await != "0";
+    crate::table_states::until("a chunk", has_chunks).await;
+    client
+        .query_drop("DELETE FROM device WHERE id = MD5(1)")
+        .await
+        .unwrap();
+    let project = ProjectClient { name: "fleet".into() };
+    monitoring(scenario, &project).await;
+    assert_eq!(
+        equal(scenario, &project, "fleet", &["device", "login"]).await,
+        279
+    );
+    let kept = crate::table_states::value(&scenario.destination, chunks).await;
+    assert_ne!(kept, "0", "the chunks were given up for one snapshot");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_to_oceanbase() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();
     under_load(&scenario, ConstraintMoment::Schema).await;
+    Box::pin(with_uuid_keys(&scenario)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

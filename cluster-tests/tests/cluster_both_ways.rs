@@ -1,15 +1,15 @@
-//! Two regions, each with a database that is written, and a node that dies in each: all changes cross once.
+//! Tests bidirectional replication between two regions while a node dies in each: every change is applied once.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
 
 use oms_proto::v1::{ComponentState, CreateProjectRequest, ProjectSpec, StepKind, StepState};
 use oms_testbed::{
-    Bank, BankOptions, Deployment, DeploymentOptions, Place, ProjectClient, Server, ServerKind,
+    Bank, BankOptions, Deployment, DeploymentOptions, NodeLocation, ProjectClient, Server, ServerKind,
 };
 use tokio::time::{Instant, sleep};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// For how long nodes die, one after the other, in seconds; at least one in each region does.
 const SECONDS: &str = "BOTH_WAYS_SECONDS";
 
@@ -23,7 +23,7 @@ fn bank(database: &str) -> BankOptions {
 
 /// Waits until a transfer that began after this call is at the other end.
 async fn crosses(d: &Deployment, bank: &Bank, to: &Server) {
-    let (mark, end) = (bank.begun(), Instant::now() + PATIENCE);
+    let (mark, end) = (bank.begun(), Instant::now() + TIMEOUT);
     let mut client = to.client().await.unwrap();
     while Bank::highest(&mut client, bank.database()).await.unwrap() <= mark {
         assert!(
@@ -63,11 +63,11 @@ async fn a_node_dies_in_each_region() {
         destination: ServerKind::MariaDb,
         both_ways: true,
         places: vec![
-            Place::new("north", "a"),
-            Place::new("south", "a"),
-            Place::new("third", "a"),
-            Place::new("north", "b"),
-            Place::new("south", "b"),
+            NodeLocation::new("north", "a"),
+            NodeLocation::new("south", "a"),
+            NodeLocation::new("third", "a"),
+            NodeLocation::new("north", "b"),
+            NodeLocation::new("south", "b"),
         ],
         regions: ("north", "south"),
         ..Default::default()

@@ -1,8 +1,8 @@
-//! The web console from another machine than the nodes'.
+//! Tests the web console from a machine outside the cluster.
 
 use std::process::Command;
 
-use oms_testbed::{BankOptions, Deployment, DeploymentOptions, Place};
+use oms_testbed::{BankOptions, Deployment, DeploymentOptions, NodeLocation};
 
 use crate::{
     console::browse,
@@ -22,9 +22,9 @@ async fn a_browser_elsewhere_needs_tls_and_a_login_and_sees_a_failover() {
     let path = |name: &str| &*folder.path().join(name).display().to_string().leak();
     let options = DeploymentOptions {
         places: vec![
-            Place::new("north", "a"),
-            Place::new("north", "b"),
-            Place::new("south", "a"),
+            NodeLocation::new("north", "a"),
+            NodeLocation::new("north", "b"),
+            NodeLocation::new("south", "a"),
         ],
         environment: vec![
             ("OMSNODE_CONSOLE__CERTIFICATE", path("certificate.pem")),

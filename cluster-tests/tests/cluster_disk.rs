@@ -1,4 +1,4 @@
-//! The disk of a node is full: others take its work, and it comes back when there is room.
+//! Tests that other nodes take over from one whose disk is full, and that it rejoins when space is freed.
 #![allow(clippy::print_stdout)]
 
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::wording::NODE_DOWN;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn deployment() -> Deployment {
     let options = DeploymentOptions {
@@ -31,7 +31,7 @@ async fn ends(d: &mut Deployment, victim: u8) -> u32 {
             return write;
         }
         assert!(
-            start.elapsed() < PATIENCE,
+            start.elapsed() < TIMEOUT,
             "{write} writes fitted\n{}",
             d.cluster.logs()
         );
@@ -76,7 +76,7 @@ async fn the_store_goes_where_there_is_room() {
         Ok(after)
     });
     let after = moved.await.unwrap();
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let took = start.elapsed();
     println!(
         "{}: a row after {:.2} s",
@@ -106,8 +106,8 @@ async fn the_leader_has_no_room() {
     d.cluster.disk(full).unwrap().fill().unwrap();
     let writes = ends(&mut d, full).await;
     let start = Instant::now();
-    let took = d.flows(&bank, PATIENCE).await.unwrap();
-    let exit = d.cluster.node_mut(full).wait_exit(PATIENCE).await.unwrap();
+    let took = d.flows(&bank, TIMEOUT).await.unwrap();
+    let exit = d.cluster.node_mut(full).wait_exit(TIMEOUT).await.unwrap();
     println!(
         "the leader ended with {exit} after {writes} writes; rows arrive after {:.2} s",
         took.as_secs_f64()
@@ -131,7 +131,7 @@ async fn the_leader_has_no_room() {
     assert!(refused.contains("OMS-CLUSTER-0006"), "{refused}");
     d.cluster.disk(full).unwrap().empty().unwrap();
     d.cluster.settled_again(full).await.unwrap();
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     d.settle_bank(bank, asked).await.unwrap();

@@ -14,11 +14,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::wording::ENDED_AS_FENCED;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits until a component of a kind exists on a node, asking without pause; the node.
 async fn seen(d: &Deployment, asked: u8, kind: &str) -> u8 {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match d.cluster.owner(asked, kind).await {
             Ok((owner, _)) => return owner,
@@ -59,7 +59,7 @@ async fn store_and_incr_sync() {
     for kind in ["incr-sync", "store", "incr-sync"] {
         let start = Instant::now();
         let victim = killed(&mut d, kind).await;
-        let took = start.elapsed() + d.flows(&bank, PATIENCE).await.unwrap();
+        let took = start.elapsed() + d.flows(&bank, TIMEOUT).await.unwrap();
         println!("{kind}: first new row after at most {:.2} s", took.as_secs_f64());
         d.cluster.start(victim, None).await.unwrap();
         d.cluster.settled().await.unwrap();
@@ -68,7 +68,7 @@ async fn store_and_incr_sync() {
     let asked = d.cluster.other_than(&[]).unwrap();
     let (victim, _) = d.cluster.owner(asked, "incr-sync").await.unwrap();
     d.cluster.vanish(victim).unwrap();
-    let took = d.flows(&bank, PATIENCE).await.unwrap();
+    let took = d.flows(&bank, TIMEOUT).await.unwrap();
     println!("machine lost: first new row after {:.2} s", took.as_secs_f64());
     d.cluster.revive(victim).await.unwrap();
     d.cluster.settled().await.unwrap();
@@ -117,9 +117,10 @@ async fn schema_import_and_verification() {
     d.cluster.start(victim, None).await.unwrap();
     d.cluster.settled().await.unwrap();
 
-    // Full import: chunks of the former owner are not copied again.
-    let receipts = "SELECT COUNT(*) FROM omsnode_meta.receipt_v1 WHERE component LIKE '%full-import%'";
-    let deadline = Instant::now() + PATIENCE;
+    // Full import: chunks of the former owner are not copied again. The table without a key is, with its checkpoints.
+    let receipts = "SELECT COUNT(*) FROM omsnode_meta.receipt_v1 \
+                    WHERE component LIKE '%full-import%' AND source_table <> 'load_nokey'";
+    let deadline = Instant::now() + TIMEOUT;
     while there.query_count(receipts).await.unwrap_or_default() < 20 {
         assert!(
             Instant::now() < deadline,
@@ -134,7 +135,8 @@ async fn schema_import_and_verification() {
     d.cluster.start(victim, None).await.unwrap();
     d.following().await.unwrap();
     let by_epoch = "SELECT epoch, COUNT(*) FROM omsnode_meta.receipt_v1 \
-                    WHERE component LIKE '%full-import%' GROUP BY epoch ORDER BY epoch";
+                    WHERE component LIKE '%full-import%' AND source_table <> 'load_nokey' \
+                    GROUP BY epoch ORDER BY epoch";
     let by_epoch = there.query_strings(by_epoch).await.unwrap();
     println!("chunks by epoch: {by_epoch:?}");
     let first: u64 = by_epoch[0][1].parse().unwrap();
@@ -202,7 +204,7 @@ async fn schema_import_and_verification() {
 
 /// The node and the epoch of a verification that runs.
 async fn running_verification(d: &Deployment, asked: u8) -> (u8, u64) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Ok((owner, component)) = d.cluster.owner(asked, "full-verification").await
             && component.state() != oms_proto::v1::ComponentState::Completed
@@ -217,14 +219,14 @@ async fn running_verification(d: &Deployment, asked: u8) -> (u8, u64) {
     }
 }
 
-/// The honest test of fencing: the owner stands still in the middle of its work, its successor goes on, and it wakes. What
+/// The honest test of fencing: the owner stands still in the middle of its work, its successor continues, and it wakes. What
 /// it still sends must not arrive. The table without a key shows every row that was written twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_frozen_owner_wakes() {
     frozen_owner(ServerKind::MariaDb).await;
 }
 
-/// The same with OceanBase, whose locks and sessions are of another kind.
+/// Tests fencing at OceanBase, whose locks and sessions are of another kind.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_frozen_owner_wakes_at_oceanbase() {
     frozen_owner(ServerKind::SeekDb).await;
@@ -248,7 +250,7 @@ async fn frozen_owner(destination: ServerKind) {
         let asked = d.cluster.other_than(&[]).unwrap();
         let (former, before) = d.cluster.owner(asked, "incr-sync").await.unwrap();
         d.cluster.node_mut(former).freeze().unwrap();
-        let took = d.flows(&bank, PATIENCE).await.unwrap();
+        let took = d.flows(&bank, TIMEOUT).await.unwrap();
         let asked = d.cluster.other_than(&[former]).unwrap();
         let (owner, after) = d.cluster.owner(asked, "incr-sync").await.unwrap();
         assert!(
@@ -259,7 +261,7 @@ async fn frozen_owner(destination: ServerKind) {
         d.cluster.node_mut(former).thaw().unwrap();
         bank.more(100).await;
         let cluster = &d.cluster;
-        let words = cluster
+        let log_line = cluster
             .wait("the end of the former owner", async || {
                 let said = cluster.node(former).log().split_off(log);
                 let end = |line: &&str| {
@@ -274,7 +276,7 @@ async fn frozen_owner(destination: ServerKind) {
             .await
             .unwrap();
         println!(
-            "round {round}: successor after {:.2} s; the former owner: {words}",
+            "round {round}: successor after {:.2} s; the former owner: {log_line}",
             took.as_secs_f64()
         );
         cluster
@@ -294,7 +296,7 @@ async fn frozen_owner(destination: ServerKind) {
             .unwrap();
         d.cluster.settled().await.unwrap();
     }
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     let transfers = d
@@ -328,7 +330,7 @@ async fn the_destination_refuses_a_former_owner() {
     // Placement goes by load. On a node that stands still, the Store would stay for the whole lease.
     give(&d, "store", leader, leader).await;
     give(&d, "incr-sync", leader, followers[0]).await;
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let mut refused = 0;
     for round in 0..10 {
         let (former, next) = (followers[round % 2], followers[(round + 1) % 2]);
@@ -337,7 +339,7 @@ async fn the_destination_refuses_a_former_owner() {
         bank.more(50).await;
         d.cluster.lan().cut_from_peers(former).unwrap();
         give(&d, "incr-sync", leader, next).await;
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
         let log = d.cluster.node(former).log().len();
         d.cluster.node_mut(former).thaw().unwrap();
         bank.more(600).await;
@@ -351,7 +353,7 @@ async fn the_destination_refuses_a_former_owner() {
             Ok(said)
         });
         let said = ended.await.unwrap();
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
         if let Some(line) = said.lines().find(|line| line.contains(ENDED_AS_FENCED)) {
             println!("round {round}: {line}");
             assert!(line.contains("OMS-APPLY-0004"), "{line}");

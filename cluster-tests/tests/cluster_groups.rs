@@ -1,11 +1,11 @@
-//! A group in two regions with a third voter loses a region, node and database together.
+//! Tests a replication group in two regions with a third voter when one region loses its node and its database.
 
 use oms_proto::v1::HealthState;
-use oms_testbed::{Deployment, DeploymentOptions, Place};
+use oms_testbed::{Deployment, DeploymentOptions, NodeLocation};
 
 use crate::{
     group_bed::GroupClient,
-    group_workload::{COUNTERS, History, Writer, advance, assert_equal, create_shop, replicates},
+    group_workload::{COUNTERS, CommittedWrites, SiteWriter, advance, assert_equal, create_shop, replicates},
     table_states::until,
 };
 
@@ -14,9 +14,9 @@ async fn a_region_is_lost_and_returns() {
     let options = DeploymentOptions {
         both_ways: true,
         places: vec![
-            Place::new("east", "a"),
-            Place::new("west", "a"),
-            Place::witness("third", "a"),
+            NodeLocation::new("east", "a"),
+            NodeLocation::new("west", "a"),
+            NodeLocation::witness("third", "a"),
         ],
         regions: ("east", "west"),
         ..Default::default()
@@ -26,12 +26,12 @@ async fn a_region_is_lost_and_returns() {
     let shop = GroupClient::new(d.cluster.node(2));
     shop.apply("src, dst", COUNTERS);
     let (east, west) = (
-        Writer::start(&d.source).await,
-        Writer::start(&d.destination).await,
+        SiteWriter::start(&d.source).await,
+        SiteWriter::start(&d.destination).await,
     );
     advance(&[&east, &west], 50).await;
 
-    let mut history = History::default();
+    let mut history = CommittedWrites::default();
     history.stop(east).await;
     d.cluster.vanish(1).unwrap();
     d.source.kill().unwrap();
@@ -43,7 +43,7 @@ async fn a_region_is_lost_and_returns() {
     advance(&[&west], 100).await;
 
     Box::pin(d.source.restart()).await.unwrap();
-    let east = Writer::start(&d.source).await;
+    let east = SiteWriter::start(&d.source).await;
     Box::pin(d.cluster.revive(1)).await.unwrap();
     Box::pin(d.cluster.settled()).await.unwrap();
     replicates(&d.destination, &d.source).await;

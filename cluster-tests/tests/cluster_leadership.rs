@@ -1,16 +1,16 @@
-//! The leader goes to the region where it is wanted, and nothing else moves.
+//! Tests that Raft leadership moves to the preferred region without moving any component.
 #![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, Place};
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, NodeLocation};
 use tokio::time::Instant;
 
 use crate::wording::{LEASE_EXPIRED, NEXT_REGION};
 
-const PATIENCE: Duration = Duration::from_secs(60);
-/// What a component may wait for the metadata: a handover takes about half a lease.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a component may wait for the metadata: a handover takes about half a lease.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// Waits until this node leads, as node 3 sees it; how long that took, and the term.
@@ -48,9 +48,9 @@ async fn owners(d: &Deployment) -> Vec<(String, u64, u64, u64)> {
 async fn the_leader_is_where_it_is_wanted_and_nothing_moves() {
     let options = DeploymentOptions {
         places: vec![
-            Place::new("north", "a"),
-            Place::new("south", "a"),
-            Place::new("third", "a"),
+            NodeLocation::new("north", "a"),
+            NodeLocation::new("south", "a"),
+            NodeLocation::new("third", "a"),
         ],
         regions: ("north", "third"),
         ..Default::default()
@@ -79,7 +79,7 @@ async fn the_leader_is_where_it_is_wanted_and_nothing_moves() {
         .unwrap();
     assert!(said.contains(&format!("south{NEXT_REGION}third")), "{said}");
     let (took, term) = leads(&d, 2).await;
-    let flows = d.flows(&bank, PATIENCE).await.unwrap();
+    let flows = d.flows(&bank, TIMEOUT).await.unwrap();
     println!(
         "to the preferred region after {:.1} s; the next row after {:.2} s",
         took.as_secs_f64(),
@@ -100,7 +100,7 @@ async fn the_leader_is_where_it_is_wanted_and_nothing_moves() {
     d.cluster.start(2, None).await.unwrap();
     let (took, _) = leads(&d, 2).await;
     println!("back again after {:.1} s", took.as_secs_f64());
-    assert!(d.flows(&bank, PATIENCE).await.unwrap() < PAUSE);
+    assert!(d.flows(&bank, TIMEOUT).await.unwrap() < PAUSE);
 
     // Drained, and back.
     d.cluster

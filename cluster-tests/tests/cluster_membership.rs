@@ -1,4 +1,4 @@
-//! Nodes come, go, come back and are replaced; whoever should not come in stays outside.
+//! Tests that nodes join, leave, rejoin and are replaced, and that unauthorized nodes are rejected.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use oms_proto::v1::{
     DrainNodeRequest, GetNodeRequest, ListDataSourcesRequest, Node, NodeHealth, NodeState, RemoveNodeRequest,
     StepKind, StepState,
 };
-use oms_testbed::{Admission, BankOptions, Deployment, DeploymentOptions, NodeCluster, Place};
+use oms_testbed::{BankOptions, Deployment, DeploymentOptions, JoinArguments, NodeCluster, NodeLocation};
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn grown(zones: &[&'static str]) -> (NodeCluster, TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = NodeCluster::create(folder.path(), false, &[]).await.unwrap();
-    let places: Vec<Place> = zones.iter().map(|zone| Place::new("here", zone)).collect();
+    let places: Vec<NodeLocation> = zones.iter().map(|zone| NodeLocation::new("here", zone)).collect();
     cluster.grow(&places).await.unwrap();
     (cluster, folder)
 }
@@ -25,7 +25,7 @@ async fn get(cluster: &NodeCluster, asked: u8, id: u64) -> anyhow::Result<Node> 
     Ok(client.get_node(GetNodeRequest { id }).await?.into_inner())
 }
 
-/// A node that joins makes three voters, every node tells the same about all of them, and any of them takes any call.
+/// A node that joins makes three voters, every node reports the same about all of them, and any of them takes any call.
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_are_one_cluster() {
     let (cluster, _folder) = grown(&["a", "b", "c"]).await;
@@ -97,10 +97,10 @@ async fn clients_elsewhere_need_credentials() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_has_no_right_to_join_stays_outside() {
     let (mut cluster, _folder) = grown(&["a"]).await;
-    let other = cluster.settle(Place::new("here", "a")).await.unwrap();
+    let other = cluster.settle(NodeLocation::new("here", "a")).await.unwrap();
     cluster.start(other, None).await.unwrap();
     let member = cluster.node(1).advertised().to_owned();
-    let with = |token: &str| Admission {
+    let with = |token: &str| JoinArguments {
         member: member.clone(),
         token: token.to_owned(),
         witness: false,
@@ -108,7 +108,7 @@ async fn who_has_no_right_to_join_stays_outside() {
 
     let short = cluster.token(1, 1, 1).await.unwrap();
     let good = cluster.token(1, 0, 1).await.unwrap();
-    let stranger = cluster.settle(Place::new("here", "x")).await.unwrap();
+    let stranger = cluster.settle(NodeLocation::new("here", "x")).await.unwrap();
 
     // Of another cluster, and of nobody.
     let foreign = cluster.token(other, 0, 1).await.unwrap();
@@ -156,7 +156,7 @@ async fn who_has_no_right_to_join_stays_outside() {
     // The good one lets one node in, not two.
     let token = cluster.token(1, 0, 1).await.unwrap();
     cluster.start(stranger, Some(&with(&token))).await.unwrap();
-    let second = cluster.settle(Place::new("here", "y")).await.unwrap();
+    let second = cluster.settle(NodeLocation::new("here", "y")).await.unwrap();
     let log = cluster.refused(second, Some(&with(&token))).await.unwrap();
     assert!(
         log.contains("OMS-CLUSTER-0015") || log.contains("OMS-CLUSTER-0013"),
@@ -179,7 +179,7 @@ async fn who_has_no_right_to_join_stays_outside() {
 }
 
 /// The leader dies and comes back with its disk; a node loses its disk and is replaced; a node is emptied and leaves.
-/// The project goes on through all of it.
+/// The project continues through all of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_die_come_back_and_are_replaced() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
@@ -199,7 +199,7 @@ async fn nodes_die_come_back_and_are_replaced() {
         })
         .await
         .unwrap();
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let cluster = &d.cluster;
     let node = cluster
         .wait("a leader that knows who is down", async || {
@@ -281,7 +281,7 @@ async fn nodes_die_come_back_and_are_replaced() {
         })
         .await
         .unwrap();
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     nodes
         .remove_node(RemoveNodeRequest { id, force: false })
         .await
@@ -304,19 +304,19 @@ async fn nodes_die_come_back_and_are_replaced() {
     d.cluster.lose(victim).unwrap();
 
     // In its place a new one, and one for a node that lost its disk without a farewell.
-    d.cluster.add(Place::new("default", "d")).await.unwrap();
+    d.cluster.add(NodeLocation::new("default", "d")).await.unwrap();
     d.cluster.settled().await.unwrap();
     let asked = d.cluster.leader(asked).await.unwrap();
     let lost = d.cluster.other_than(&[asked]).unwrap();
     let id = d.cluster.id_of(lost, asked).await.unwrap();
     d.cluster.lose(lost).unwrap();
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let mut nodes = d.cluster.node(asked).nodes().await.unwrap();
     nodes
         .remove_node(RemoveNodeRequest { id, force: true })
         .await
         .unwrap();
-    d.cluster.add(Place::new("default", "e")).await.unwrap();
+    d.cluster.add(NodeLocation::new("default", "e")).await.unwrap();
     let cluster = &d.cluster;
     cluster
         .wait("the new node votes in the place of the lost one", async || {
@@ -327,6 +327,6 @@ async fn nodes_die_come_back_and_are_replaced() {
         .await
         .unwrap();
     d.cluster.settled().await.unwrap();
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     d.settle_bank(bank, asked).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! All faults mixed, for as long as `NEMESIS_SECONDS` says.
+//! Runs mixed fault injection for `NEMESIS_SECONDS`.
 #![allow(clippy::print_stdout)]
 
 use std::time::Duration;

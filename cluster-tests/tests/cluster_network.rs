@@ -1,9 +1,9 @@
-//! The network that cluster tests stand on does what they think it does.
+//! Tests that the testbed's network cuts and heals links as the cluster tests assume.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use oms_testbed::{End, NodeCluster, Place};
+use oms_testbed::{LinkEnd, NodeCluster, NodeLocation};
 
 /// Whether a process on one node's host gets an answer from another address within a second.
 fn reaches(namespace: &str, address: &str) -> bool {
@@ -23,7 +23,7 @@ async fn links_are_cut_in_one_direction_or_both_and_healed() {
     let mut cluster = NodeCluster::create(folder.path(), false, &[]).await.unwrap();
     let mut homes = Vec::new();
     for zone in ["a", "b"] {
-        let number = cluster.settle(Place::new("default", zone)).await.unwrap();
+        let number = cluster.settle(NodeLocation::new("default", zone)).await.unwrap();
         // Two clusters of one: it is the network that is looked at.
         cluster.start(number, None).await.unwrap();
         homes.push((number, cluster.node(number).home().clone()));
@@ -34,13 +34,18 @@ async fn links_are_cut_in_one_direction_or_both_and_healed() {
     };
     let database = std::net::TcpListener::bind((cluster.lan().host(), 0)).unwrap();
     let port = database.local_addr().unwrap().port();
-    let database = cluster.lan().attach(End::Source, port).await.unwrap().to_string();
+    let database = cluster
+        .lan()
+        .attach(LinkEnd::Source, port)
+        .await
+        .unwrap()
+        .to_string();
 
     assert!(reaches(from_one, &home_two.advertise) && reaches(from_two, &home_one.advertise));
     assert!(reaches(from_one, &database) && reaches(from_two, &database));
 
     // A connection needs packets in both directions, so either cut ends both ways of asking.
-    cluster.lan().cut(End::Node(one), End::Node(two)).unwrap();
+    cluster.lan().cut(LinkEnd::Node(one), LinkEnd::Node(two)).unwrap();
     assert!(!reaches(from_one, &home_two.advertise) && !reaches(from_two, &home_one.advertise));
     assert!(reaches(from_one, &database));
     cluster.lan().heal().unwrap();

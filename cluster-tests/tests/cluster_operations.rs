@@ -1,4 +1,4 @@
-//! Users, parameters, alerts, tickets, audit and history survive the loss of the leader, and probes tell when a majority is gone.
+//! Users, parameters, alerts, tickets, audit and history survive the loss of the leader, and probes report when a majority is gone.
 
 use oms_testbed::{BankOptions, Deployment, DeploymentOptions};
 use serde_json::Value;
@@ -7,7 +7,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use crate::operations::{get, receiver::Receiver, shell::Shell, until};
+use crate::operations::{get, receiver::WebhookReceiver, shell::Shell, until};
 
 async fn health(address: &str, service: &str) -> ServingStatus {
     let channel = Endpoint::new(format!("http://{address}"))
@@ -44,7 +44,7 @@ async fn all_of_it_survives_the_leader() {
     let leader_id = d.cluster.id_of(leader, other).await.unwrap();
     let (owner, incr_sync) = d.cluster.owner(other, "incr-sync").await.unwrap();
     let owner_id = d.cluster.id_of(owner, other).await.unwrap();
-    let webhook = Receiver::start(d.cluster.lan().host()).await;
+    let webhook = WebhookReceiver::start(d.cluster.lan().host()).await;
 
     Shell::at(d.cluster.node(leader)).ok("user create ann --role root");
     let token = Shell::logged_in(d.cluster.node(third), "ann").ok("api-key create");

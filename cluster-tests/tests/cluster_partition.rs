@@ -1,18 +1,18 @@
-//! Links are cut in one direction or both, between nodes and to the databases; work goes on where it can, and the data stays
-//! exact.
+//! Tests one-way and two-way network partitions between nodes and to the databases: replication continues where it can,
+//! and the data stays exact.
 #![allow(clippy::print_stdout)]
 
 use std::time::Duration;
 
 use anyhow::ensure;
-use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, End};
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, LinkEnd};
 use tokio::time::Instant;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is cut from the node that applies.
+/// The links that are cut from the node that applies.
 #[derive(Debug, Clone, Copy)]
-enum Cut {
+enum PartitionKind {
     /// It can still write, and must not.
     Peers,
     /// It is alive, and cannot write.
@@ -30,18 +30,28 @@ async fn the_owner_is_cut_off() {
     let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
-    for cut in [Cut::Peers, Cut::Databases, Cut::Mute, Cut::Deaf, Cut::Destination] {
+    for cut in [
+        PartitionKind::Peers,
+        PartitionKind::Databases,
+        PartitionKind::Mute,
+        PartitionKind::Deaf,
+        PartitionKind::Destination,
+    ] {
         let asked = d.cluster.other_than(&[]).unwrap();
         let (owner, before) = d.cluster.owner(asked, "incr-sync").await.unwrap();
         let lan = d.cluster.lan();
         let others = d.cluster.numbers().into_iter().filter(|n| *n != owner);
         let start = Instant::now();
         match cut {
-            Cut::Peers => lan.cut_from_peers(owner).unwrap(),
-            Cut::Databases => lan.cut_from_databases(owner).unwrap(),
-            Cut::Destination => lan.cut_both(End::Node(owner), End::Destination).unwrap(),
-            Cut::Mute => others.for_each(|n| lan.cut(End::Node(owner), End::Node(n)).unwrap()),
-            Cut::Deaf => others.for_each(|n| lan.cut(End::Node(n), End::Node(owner)).unwrap()),
+            PartitionKind::Peers => lan.cut_from_peers(owner).unwrap(),
+            PartitionKind::Databases => lan.cut_from_databases(owner).unwrap(),
+            PartitionKind::Destination => lan.cut_both(LinkEnd::Node(owner), LinkEnd::Destination).unwrap(),
+            PartitionKind::Mute => {
+                others.for_each(|n| lan.cut(LinkEnd::Node(owner), LinkEnd::Node(n)).unwrap())
+            }
+            PartitionKind::Deaf => {
+                others.for_each(|n| lan.cut(LinkEnd::Node(n), LinkEnd::Node(owner)).unwrap())
+            }
         }
         let cluster = &d.cluster;
         let asked = cluster.other_than(&[owner]).unwrap();
@@ -53,7 +63,7 @@ async fn the_owner_is_cut_off() {
         });
         let epoch = moved.await.unwrap();
         let moved = start.elapsed();
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
         let took = start.elapsed();
         println!(
             "{cut:?}: epoch {} to {epoch} after {:.2} s, new rows after {:.2} s",
@@ -63,7 +73,7 @@ async fn the_owner_is_cut_off() {
         );
         d.cluster.lan().heal().unwrap();
         d.cluster.settled().await.unwrap();
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
     }
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
@@ -92,7 +102,7 @@ async fn everybody_is_alone() {
             last = (highest, Instant::now());
         }
         assert!(
-            start.elapsed() < PATIENCE,
+            start.elapsed() < TIMEOUT,
             "rows still arrive\n{}",
             d.cluster.logs()
         );
@@ -104,22 +114,22 @@ async fn everybody_is_alone() {
     );
     d.cluster.lan().heal().unwrap();
     d.cluster.settled().await.unwrap();
-    let took = d.flows(&bank, PATIENCE).await.unwrap();
+    let took = d.flows(&bank, TIMEOUT).await.unwrap();
     println!("rows arrive {:.2} s after healing", took.as_secs_f64());
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     d.settle_bank(bank, 1).await.unwrap();
 }
 
-/// Whose links are slow.
+/// The node whose links are slow.
 #[derive(Debug, Clone, Copy)]
-enum Role {
+enum NodeRole {
     Applies,
     Captures,
     Leads,
 }
 
-/// All links of a node are slow, narrow and stall: the others take its work, or it goes on slowly. Rows arrive meanwhile, and
+/// All links of a node are slow, narrow and stall: the others take its work, or it continues slowly. Rows arrive meanwhile, and
 /// nothing is lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn all_links_of_a_node_are_slow() {
@@ -131,28 +141,31 @@ async fn all_links_of_a_node_are_slow() {
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
     let (cluster, links) = (&d.cluster, d.cluster.lan().links());
-    for role in [Role::Applies, Role::Captures, Role::Leads] {
+    for role in [NodeRole::Applies, NodeRole::Captures, NodeRole::Leads] {
         let asked = cluster.other_than(&[]).unwrap();
         let victim = match role {
-            Role::Applies => cluster.owner(asked, "incr-sync").await.unwrap().0,
-            Role::Captures => cluster.owner(asked, "store").await.unwrap().0,
-            Role::Leads => cluster.leader(asked).await.unwrap(),
+            NodeRole::Applies => cluster.owner(asked, "incr-sync").await.unwrap().0,
+            NodeRole::Captures => cluster.owner(asked, "store").await.unwrap().0,
+            NodeRole::Leads => cluster.leader(asked).await.unwrap(),
         };
         let peers = cluster.numbers().into_iter().filter(|n| *n != victim);
-        let others: Vec<End> = peers.map(End::Node).chain(cluster.lan().databases()).collect();
-        let victim = End::Node(victim);
+        let others: Vec<LinkEnd> = peers
+            .map(LinkEnd::Node)
+            .chain(cluster.lan().databases())
+            .collect();
+        let victim = LinkEnd::Node(victim);
         links.shape_all(victim, &others, Duration::from_millis(150), 100_000);
         let mut took = Vec::new();
         for other in &others {
             links.cut(victim, *other, true);
             tokio::time::sleep(Duration::from_millis(700)).await;
             links.cut(victim, *other, false);
-            took.push(d.flows(&bank, PATIENCE).await.unwrap().as_secs_f64());
+            took.push(d.flows(&bank, TIMEOUT).await.unwrap().as_secs_f64());
         }
         println!("{role:?}: rows arrived within {took:.2?} s after each stall");
         links.shape_all(victim, &others, Duration::ZERO, 0);
         cluster.settled().await.unwrap();
-        let took = d.flows(&bank, PATIENCE).await.unwrap();
+        let took = d.flows(&bank, TIMEOUT).await.unwrap();
         println!("{role:?}: fast again, a row after {:.2} s", took.as_secs_f64());
     }
     let audit = auditor.stop().await.unwrap();

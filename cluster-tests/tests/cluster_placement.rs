@@ -1,4 +1,4 @@
-//! What runs where: operators move, freeze, limit and take nodes out.
+//! Tests component placement: operators move and freeze components, and limit and remove nodes.
 #![allow(clippy::print_stdout)]
 
 use std::collections::BTreeMap;
@@ -9,17 +9,17 @@ use oms_proto::v1::{
     Component, ComponentState, CreateProjectRequest, NodeHealth, NodeState, ProjectRequest, StepKind,
     StepProgress, StepState,
 };
-use oms_testbed::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions, Place, ProjectClient};
+use oms_testbed::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions, NodeLocation, ProjectClient};
 use tokio::time::{Instant, sleep};
 
 use crate::wording::{EXACTLY_ONCE, NODE_LEFT, QUOTA_REACHED, QUOTA_SET, REBALANCED};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the command line against a node; what it printed.
 fn oms(d: &Deployment, asked: u8, line: &str) -> anyhow::Result<String> {
-    let words: Vec<&str> = line.split(' ').collect();
-    d.cluster.node(asked).client(&words)
+    let argv: Vec<&str> = line.split(' ').collect();
+    d.cluster.node(asked).client(&argv)
 }
 
 /// Waits until a component is on a node.
@@ -47,7 +47,7 @@ async fn down(d: &Deployment, asked: u8, id: u64) {
     down.await.unwrap();
 }
 
-/// What a node tells about a component, once it tells something that `enough` accepts.
+/// Waits until a node reports a component's progress that `enough` accepts, and returns it.
 async fn progress(
     d: &Deployment,
     asked: u8,
@@ -65,7 +65,7 @@ async fn progress(
     told.await.unwrap()
 }
 
-/// Whichever node is asked tells how far components are, wherever they run, and it is news, not what they once told.
+/// Every node reports the current progress of components, wherever they run, and never a stale one.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_tells_how_far_components_of_others_are() {
     let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
@@ -79,11 +79,11 @@ async fn every_node_tells_how_far_components_of_others_are() {
         oms(&d, 1, &format!("component move {} {id}", component.id)).unwrap();
         on(&d, 1, "incr-sync", to).await;
     }
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     for asked in d.cluster.numbers() {
         for kind in ["store", "incr-sync"] {
             let first = progress(&d, asked, kind, |p| !p.position.is_empty()).await;
-            d.flows(&bank, PATIENCE).await.unwrap();
+            d.flows(&bank, TIMEOUT).await.unwrap();
             let later = |p: &StepProgress| p.position != first.position && p.rows > first.rows;
             progress(&d, asked, kind, later).await;
         }
@@ -146,7 +146,7 @@ async fn operators_decide() {
     });
     let (store, sync) = spread.await.unwrap();
     assert_ne!(store, sync, "a quota was passed");
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let (store_node, sync_node) = (
         d.cluster.id_of(store, asked).await.unwrap(),
         d.cluster.id_of(sync, asked).await.unwrap(),
@@ -188,7 +188,7 @@ async fn operators_decide() {
     oms(&d, asked, &format!("component unfreeze {sync_id}")).unwrap();
     let free = on(&d, asked, "incr-sync", both).await;
     assert!(free.epoch > frozen.epoch && free.waiting.is_empty(), "{free:?}");
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     d.cluster.start(sync, None).await.unwrap();
     d.cluster.settled().await.unwrap();
 
@@ -200,7 +200,7 @@ async fn operators_decide() {
     )
     .unwrap();
     assert!(said.contains(NODE_LEFT), "{said}");
-    let exit = d.cluster.node_mut(store).wait_exit(PATIENCE).await.unwrap();
+    let exit = d.cluster.node_mut(store).wait_exit(TIMEOUT).await.unwrap();
     assert!(!exit.success(), "{exit}");
     let log = d.cluster.node(store).log();
     assert!(log.contains("OMS-CLUSTER-0017"), "{log}");
@@ -213,7 +213,7 @@ async fn operators_decide() {
         "{members:?}"
     );
     assert_ne!(d.cluster.owner(asked, "store").await.unwrap().0, store);
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     d.settle_bank(bank, asked).await.unwrap();
@@ -239,9 +239,9 @@ fn loads(running: &[Component]) -> BTreeMap<u64, usize> {
 #[tokio::test(flavor = "multi_thread")]
 async fn components_spread_after_a_join() {
     // One move may wait for the residence, the next for the pause between two, and the machine may be busy.
-    const SPREAD: Duration = Duration::from_secs(240);
+    const REBALANCE_TIMEOUT: Duration = Duration::from_secs(240);
     let options = DeploymentOptions {
-        places: vec![Place::new("default", "a")],
+        places: vec![NodeLocation::new("default", "a")],
         ..Default::default()
     };
     let mut d = Deployment::start(options).await.unwrap();
@@ -275,9 +275,9 @@ async fn components_spread_after_a_join() {
     assert_eq!(loads(&before), BTreeMap::from([(1, 4)]), "{before:?}");
 
     for zone in ["b", "c"] {
-        d.cluster.add(Place::new("default", zone)).await.unwrap();
+        d.cluster.add(NodeLocation::new("default", zone)).await.unwrap();
     }
-    let deadline = Instant::now() + SPREAD;
+    let deadline = Instant::now() + REBALANCE_TIMEOUT;
     let after = loop {
         let now = running(&d, 1).await;
         // An even spread of four over three, all of them running.

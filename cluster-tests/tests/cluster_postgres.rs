@@ -1,10 +1,12 @@
-//! A slot outlives the nodes that read it.
+//! Tests that a PostgreSQL replication slot survives the failover of the nodes that read it.
 
 use std::time::Duration;
 
 use anyhow::ensure;
 use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, StepKind, StepState};
-use oms_testbed::{End, NodeCluster, Place, Postgres, ProjectClient, Server, ServerKind, ServerOptions};
+use oms_testbed::{
+    LinkEnd, NodeCluster, NodeLocation, Postgres, ProjectClient, Server, ServerKind, ServerOptions,
+};
 
 use crate::postgres::{
     bank::{self, Bank},
@@ -18,7 +20,7 @@ async fn nothing_is_lost_with_the_node_of_the_store() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = NodeCluster::create(folder.path(), false, &[]).await.unwrap();
     cluster
-        .grow(&["a", "b", "c"].map(|zone| Place::new("default", zone)))
+        .grow(&["a", "b", "c"].map(|zone| NodeLocation::new("default", zone)))
         .await
         .unwrap();
     let mut source = Postgres::start(Postgres::USUAL, &["listen_addresses = '*'"])
@@ -42,8 +44,8 @@ async fn nothing_is_lost_with_the_node_of_the_store() {
     };
     let first = cluster.other_than(&[]).unwrap();
     for (name, end, connection, password) in [
-        ("src", End::Source, source.connection(), source.password()),
-        ("dst", End::Destination, mariadb, destination.password()),
+        ("src", LinkEnd::Source, source.connection(), source.password()),
+        ("dst", LinkEnd::Destination, mariadb, destination.password()),
     ] {
         let address = cluster
             .lan()

@@ -1,13 +1,13 @@
-//! A cluster is lost and its projects go on: from the directory of one survivor, and from a backup.
+//! Tests the recovery of a lost cluster's projects from one survivor's directory and from a backup.
 
 use std::time::Duration;
 
 use oms_proto::v1::{ListDataSourcesRequest, NodeState};
 use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Two of three nodes stand still, the owners of everything among them. The third one begins a new cluster and goes on.
+/// Two of three nodes stand still, the owners of everything among them. The third one begins a new cluster and continues.
 /// Then the two wake: they are a majority of the old cluster and believe in it, and can write nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_survivor_goes_on_and_the_majority_that_returns_is_fenced() {
@@ -38,7 +38,7 @@ async fn one_survivor_goes_on_and_the_majority_that_returns_is_fenced() {
     assert_eq!(told["has_key"], true, "{told}");
 
     d.cluster.start(survivor, None).await.unwrap();
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let (_, after) = d.cluster.owner(survivor, "incr-sync").await.unwrap();
     assert!(after.epoch > before.epoch + 1_000, "{after:?}");
     let removed = d.cluster.nodes(survivor).await.unwrap();
@@ -60,13 +60,13 @@ async fn one_survivor_goes_on_and_the_majority_that_returns_is_fenced() {
     for number in lost {
         d.cluster.lose(number).unwrap();
     }
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     d.settle_bank(bank, survivor).await.unwrap();
 }
 
-/// Every node and every disk is lost. A new directory with the backup and the key goes on where the destination stands.
+/// Every node and every disk is lost. A new directory with the backup and the key continues where the destination stands.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_brings_the_projects_back() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
@@ -103,6 +103,6 @@ async fn a_backup_brings_the_projects_back() {
     let mut sources = d.cluster.node(number).data_sources().await.unwrap();
     let list = sources.list_data_sources(ListDataSourcesRequest::default()).await;
     assert_eq!(list.unwrap().into_inner().data_sources.len(), 2);
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     d.settle_bank(bank, number).await.unwrap();
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use oms_proto::v1::MoveComponentRequest;
-use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, End, Place};
+use oms_testbed::{Auditor, BankOptions, Deployment, DeploymentOptions, LinkEnd, NodeLocation};
 
 use crate::wording::CAPTURE_STARTED;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 async fn region_of(d: &Deployment, asked: u8, kind: &str) -> anyhow::Result<&'static str> {
     let (owner, _) = d.cluster.owner(asked, kind).await?;
@@ -34,13 +34,13 @@ async fn settles(d: &Deployment, asked: u8, store: &str, incr_sync: &str) {
     waited.await.unwrap();
 }
 
-fn places() -> Vec<Place> {
+fn places() -> Vec<NodeLocation> {
     vec![
-        Place::new("north", "a"),
-        Place::new("south", "a"),
-        Place::new("third", "a"),
-        Place::new("north", "b"),
-        Place::new("south", "b"),
+        NodeLocation::new("north", "a"),
+        NodeLocation::new("south", "a"),
+        NodeLocation::new("third", "a"),
+        NodeLocation::new("north", "b"),
+        NodeLocation::new("south", "b"),
     ]
 }
 
@@ -51,7 +51,12 @@ fn far(d: &Deployment) {
     for a in &numbers {
         for b in numbers.iter().filter(|b| region(*a) != region(**b)) {
             let links = d.cluster.lan().links();
-            links.shape(End::Node(*a), End::Node(*b), Duration::from_millis(80), 2_000_000);
+            links.shape(
+                LinkEnd::Node(*a),
+                LinkEnd::Node(*b),
+                Duration::from_millis(80),
+                2_000_000,
+            );
         }
     }
 }
@@ -70,25 +75,25 @@ async fn the_log_crosses_a_bad_link() {
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     settles(&d, 3, "north", "south").await;
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
-    let (north, south) = (End::Node(1), End::Node(2));
-    let took = d.flows(&bank, PATIENCE).await.unwrap();
+    let (north, south) = (LinkEnd::Node(1), LinkEnd::Node(2));
+    let took = d.flows(&bank, TIMEOUT).await.unwrap();
     println!("80 ms away: a row arrives after {:.2} s", took.as_secs_f64());
     for _ in 0..3 {
         d.cluster.lan().links().reset(north, south);
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
     }
     // Shorter than a lease, so nothing has to move.
     d.cluster.lan().links().cut(north, south, true);
     bank.more(50).await;
     d.cluster.lan().links().cut(north, south, false);
-    d.flows(&bank, PATIENCE).await.unwrap();
+    d.flows(&bank, TIMEOUT).await.unwrap();
     settles(&d, 3, "north", "south").await;
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     d.settle_bank(bank, 3).await.unwrap();
 }
 
-/// Each of three regions dies in turn; the project goes on in the others and returns to where its databases are.
+/// Each of three regions dies in turn; the project continues in the others and returns to where its databases are.
 #[tokio::test(flavor = "multi_thread")]
 async fn any_region_is_lost() {
     let options = DeploymentOptions {
@@ -109,29 +114,29 @@ async fn any_region_is_lost() {
         for node in &lost {
             d.cluster.vanish(*node).unwrap();
         }
-        let took = d.flows(&bank, PATIENCE).await.unwrap();
+        let took = d.flows(&bank, TIMEOUT).await.unwrap();
         println!("{region} is lost: new rows after {:.2} s", took.as_secs_f64());
         d.cluster.lan().heal().unwrap();
         for node in &lost {
             d.cluster.start(*node, None).await.unwrap();
         }
         d.cluster.settled().await.unwrap();
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
     }
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     d.settle_bank(bank, 1).await.unwrap();
 }
 
-/// One node in each of two regions and a witness in the third: whichever region is lost, the project goes on, and never at the
+/// One node in each of two regions and a witness in the third: whichever region is lost, the project continues, and never at the
 /// witness.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_witness_votes_and_runs_nothing() {
     let options = DeploymentOptions {
         places: vec![
-            Place::new("north", "a"),
-            Place::new("south", "a"),
-            Place::witness("third", "a"),
+            NodeLocation::new("north", "a"),
+            NodeLocation::new("south", "a"),
+            NodeLocation::witness("third", "a"),
         ],
         regions: ("north", "south"),
         ..Default::default()
@@ -149,7 +154,7 @@ async fn a_witness_votes_and_runs_nothing() {
 
     for lost in [1, 2, witness] {
         d.cluster.vanish(lost).unwrap();
-        let took = d.flows(&bank, PATIENCE).await.unwrap();
+        let took = d.flows(&bank, TIMEOUT).await.unwrap();
         println!("node {lost} is lost: new rows after {:.2} s", took.as_secs_f64());
         let asked = d.cluster.other_than(&[lost, witness]).unwrap();
         let cluster = &d.cluster;
@@ -158,7 +163,7 @@ async fn a_witness_votes_and_runs_nothing() {
         assert!(components.iter().all(|c| c.node != id), "{components:?}");
         d.cluster.revive(lost).await.unwrap();
         d.cluster.settled().await.unwrap();
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
     }
     // Nor on request.
     let (_, component) = d.cluster.owner(1, "incr-sync").await.unwrap();

@@ -1,4 +1,4 @@
-//! Nodes are restarted and replaced by a newer version one after the other, and the project goes on.
+//! Tests rolling restarts and upgrades under a running project.
 #![allow(clippy::print_stdout)]
 
 use std::path::PathBuf;
@@ -11,13 +11,14 @@ use oms_proto::v1::{
     ResumeProjectRequest, StepKind, StepState,
 };
 use oms_testbed::{
-    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, OmsNode, Place, ProjectClient, compare_tables,
+    Auditor, Bank, BankOptions, Deployment, DeploymentOptions, NodeLocation, OmsNode, ProjectClient,
+    compare_tables,
 };
 use tokio::time::Instant;
 
 use crate::wording::{NEWER_VERSION, UNPROVEN_NODE};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The feature level of this version.
 const LEVEL: u32 = 8;
 /// The feature level that templates need, and all that is told of objects.
@@ -28,12 +29,12 @@ const TLS: u32 = 6;
 const LONGEST: Duration = Duration::from_secs(10);
 
 /// Watches the copy, and notes the longest time in which nothing came.
-struct Watcher {
+struct StallWatcher {
     stop: tokio::sync::watch::Sender<bool>,
     work: tokio::task::JoinHandle<Duration>,
 }
 
-impl Watcher {
+impl StallWatcher {
     async fn start(d: &Deployment, database: &str) -> Self {
         let mut client = d.destination.client().await.unwrap();
         let (stop, stopped) = tokio::sync::watch::channel(false);
@@ -61,7 +62,7 @@ impl Watcher {
 
 /// The project runs, and new rows arrive; how long one took.
 async fn goes_on(d: &Deployment, bank: &Bank, when: &str) -> Duration {
-    let took = d.flows(bank, PATIENCE).await.unwrap();
+    let took = d.flows(bank, TIMEOUT).await.unwrap();
     println!("{when}: a row arrives after {:.2} s", took.as_secs_f64());
     let asked = d.cluster.other_than(&[]).unwrap();
     let project = d.project.get(d.cluster.node(asked)).await.unwrap();
@@ -88,14 +89,14 @@ async fn nodes_are_restarted_one_after_the_other() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
-    let watcher = Watcher::start(&d, bank.database()).await;
+    let watcher = StallWatcher::start(&d, bank.database()).await;
     for number in d.cluster.numbers() {
         restart(&mut d, &bank, number, "restarted").await;
     }
     let longest = watcher.stop().await;
     println!("at most {:.2} s without a new row", longest.as_secs_f64());
     assert!(longest < LONGEST, "{longest:?}");
-    // Also the first calls behind a restart prove who calls.
+    // The first calls after a restart are authenticated too.
     let logs = d.cluster.logs();
     assert!(!logs.contains(UNPROVEN_NODE), "{logs}");
     let audit = auditor.stop().await.unwrap();
@@ -103,7 +104,7 @@ async fn nodes_are_restarted_one_after_the_other() {
     d.settle_bank(bank, 1).await.unwrap();
 }
 
-/// What a node says to a template: done, or a code with words.
+/// A node's response to a template request: success, or an error code and message.
 async fn template(
     d: &Deployment,
     through: u8,
@@ -140,14 +141,14 @@ async fn mixed(d: &Deployment, bank: &Bank, (new, old): (u8, u8), level: u32, wh
         let name = format!("{when} {new} {through}").replace(' ', "_");
         let said = template(d, through, &name, ProjectSpec::default()).await;
         if level >= TEMPLATES {
-            said.unwrap_or_else(|(code, words)| panic!("{when}: {code} {words}"));
+            said.unwrap_or_else(|(code, details)| panic!("{when}: {code} {details}"));
             continue;
         }
-        let (code, words) = said.unwrap_err();
+        let (code, details) = said.unwrap_err();
         if through == new {
-            assert_eq!(code, "OMS-CLUSTER-0020", "{when}: {words}");
+            assert_eq!(code, "OMS-CLUSTER-0020", "{when}: {details}");
             let id = d.cluster.id_of(old, new).await.unwrap();
-            assert!(words.contains(&format!("node {id} ")), "{when}: {words}");
+            assert!(details.contains(&format!("node {id} ")), "{when}: {details}");
         }
     }
     assert_eq!(
@@ -261,7 +262,7 @@ async fn an_older_version_is_upgraded_node_by_node() {
     let mut d = Deployment::start(options).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
-    let watcher = Watcher::start(&d, bank.database()).await;
+    let watcher = StallWatcher::start(&d, bank.database()).await;
     let leader = d.cluster.leader(1).await.unwrap();
     let level = d.cluster.cluster(1).await.unwrap().feature_level;
     assert!(
@@ -297,7 +298,7 @@ async fn an_older_version_is_upgraded_node_by_node() {
     }
 
     // From now on the older version stays outside, as a newcomer and as a member that goes back.
-    let newcomer = d.cluster.settle(Place::new("default", "d")).await.unwrap();
+    let newcomer = d.cluster.settle(NodeLocation::new("default", "d")).await.unwrap();
     d.cluster.node_mut(newcomer).set_binary(&old);
     let admission = d.cluster.admission(leader, false).await.unwrap();
     let log = d.cluster.refused(newcomer, Some(&admission)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Every setting of lanes and commit order gives the source's rows; in strict order nobody sees a gap on the way.
+//! Tests that every lane count and commit order gives the source's rows, and that strict order never exposes a gap.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ async fn write(scenario: &Scenario) {
         let table = if n % 2 == 0 { "even" } else { "odd" };
         let insert = format!("INSERT INTO chain.{table} VALUES ({n}, REPEAT('x', {}))", n % 200);
         client.query_drop(&insert).await.unwrap();
-        // Now and then one that changes many rows, behind which the short ones would overtake.
+        // Now and then one that changes many rows, which the short ones could overtake.
         if n % 500 == 0 {
             let update = "UPDATE chain.wide SET n = n + 1";
             client.query_drop(update).await.unwrap();

@@ -1,4 +1,4 @@
-//! Applications change the same rows at both ends at once; the node dies meanwhile. Both ends end equal.
+//! Tests that both databases converge when applications change the same rows at both and the node dies meanwhile.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{
@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 /// Transactions of each application.
-const LEAST: u64 = 400;
+const MIN_TRANSACTIONS: u64 = 400;
 /// Rows that both change.
 const ROWS: u64 = 12;
 
@@ -27,7 +27,7 @@ async fn write(mut client: Client, side: u64, deletes: bool, stop: Arc<AtomicBoo
     let mut pace = tokio::time::interval(Duration::from_millis(5));
     let mut random = 77 + side;
     for n in 1.. {
-        if stop.load(Ordering::Relaxed) && n > LEAST {
+        if stop.load(Ordering::Relaxed) && n > MIN_TRANSACTIONS {
             return n;
         }
         pace.tick().await;
@@ -91,7 +91,7 @@ async fn both_ends_become_equal(rule: ConflictOptions, left: ServerKind, right: 
         client.query_drop(&grant).await.unwrap();
     }
     let rows: Vec<String> = (0..ROWS)
-        .chain(100..100 + LEAST)
+        .chain(100..100 + MIN_TRANSACTIONS)
         .map(|id| format!("({id}, 0, 'old')"))
         .collect();
     let mut client = scenario.source.client().await.unwrap();

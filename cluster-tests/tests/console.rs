@@ -12,7 +12,7 @@ use crate::{
     group_bed::GroupBed,
     operations::{
         get, http,
-        receiver::Receiver,
+        receiver::WebhookReceiver,
         shell::{PASSWORD, Shell},
     },
     wording::CONSOLE_ADDRESS,
@@ -68,7 +68,7 @@ async fn a_whole_migration_is_done_in_the_browser() {
         Box::pin(OmsNode::start(&data)),
     );
     let (source, destination, node) = (source.unwrap(), destination.unwrap(), node.unwrap());
-    let webhook = Receiver::start(std::net::Ipv4Addr::LOCALHOST).await;
+    let webhook = WebhookReceiver::start(std::net::Ipv4Addr::LOCALHOST).await;
     let mut environment = vec![
         ("CONSOLE_WEBHOOK".to_owned(), webhook.url.clone()),
         (

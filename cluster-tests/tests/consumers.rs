@@ -1,4 +1,4 @@
-//! Consumers that others wrote understand our messages.
+//! Tests that third-party consumers parse our messages.
 
 use std::{path::Path, process::Command};
 

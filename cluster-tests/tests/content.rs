@@ -1,4 +1,4 @@
-//! The judge of contents is strict, the corpus loads on every source, and the loads write.
+//! Tests the testbed itself: its table comparison, its corpus and its write loads.
 
 use oms_testbed::{
     Client, Corpus, LOAD_TABLES, Load, LoadOptions, Server, ServerKind, ServerOptions, Sysbench,

@@ -99,7 +99,7 @@ async fn mariadb118_to_mariadb105() {
     arrives(ServerKind::MariaDb118, ServerKind::MariaDb105).await;
 }
 
-/// What the tests above leave out is refused by name.
+/// The shapes that the tests above leave out are refused by name.
 #[tokio::test(flavor = "multi_thread")]
 async fn shapes_that_the_destination_cannot_take_are_refused() {
     let scenario = Scenario::start(ServerKind::Mysql97, ServerKind::SeekDb)

@@ -1,4 +1,4 @@
-//! The corpus again, from sources that write their logs in other ways.
+//! Replicates the corpus from sources with other binlog settings.
 
 use oms_testbed::{CorpusRun, ServerKind};
 
@@ -98,7 +98,7 @@ async fn inserts_whose_image_lacks_defaults_are_refused() {
     assert!(INSERTS_WITH_DEFAULTS.iter().any(|t| error.contains(t)), "{error}");
 }
 
-/// TIMESTAMP is a moment whatever the zone that its writer thinks in.
+/// TIMESTAMP is an instant, whatever the time zone of its writer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_session_in_another_time_zone() {
     for (source, destination) in [

@@ -1,4 +1,4 @@
-//! Plain projects are refused where changes would come back to their table.
+//! Tests that one-way projects are refused if they would form a replication loop.
 
 use std::fmt::Debug;
 

@@ -1,4 +1,4 @@
-//! Rules with a pattern for the database.
+//! Tests selection rules that match databases by a pattern.
 
 use oms_testbed::{Scenario, ServerKind};
 

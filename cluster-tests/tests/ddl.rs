@@ -1,4 +1,4 @@
-//! DDL is replicated: in their place among the changes of rows, once, whatever is killed.
+//! Tests that DDL is replicated exactly once and in order with row changes, also across kills.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
@@ -42,10 +42,10 @@ async fn monitoring(scenario: &Scenario) {
         .unwrap();
 }
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn caught_up(scenario: &Scenario) {
-    caught_up_within(scenario, PATIENCE).await;
+    caught_up_within(scenario, TIMEOUT).await;
 }
 
 async fn caught_up_within(scenario: &Scenario, patience: Duration) {
@@ -397,7 +397,7 @@ async fn kills_around_statements_under_load() {
     Bank::prepare(&scenario.source, &options).await.unwrap();
     let bank = Bank::start(&scenario.source, &options).await.unwrap();
     let mut spec = following(scenario.spec(&["bank"]));
-    // A verification that is killed while tables come and go cannot go on.
+    // A verification that is killed while tables come and go cannot continue.
     spec.steps = Some(Steps {
         schema: true,
         full: true,
@@ -423,7 +423,7 @@ async fn kills_around_statements_under_load() {
         for statement in &statements {
             client.query_drop(statement).await.unwrap();
         }
-        // The moment of the kill is what differs; nothing is waited for.
+        // The time of the kill varies; nothing is waited for.
         tokio::time::sleep(Duration::from_millis(60 * n % 400)).await;
         scenario.node.kill().unwrap();
         scenario.node.restart().await.unwrap();
@@ -432,7 +432,7 @@ async fn kills_around_statements_under_load() {
     bank.more(100).await;
     let total = bank.stop().await.unwrap();
     // A task whose client was killed before it was scheduled lies until the server looks for such, once a minute.
-    caught_up_within(&scenario, 2 * PATIENCE).await;
+    caught_up_within(&scenario, 2 * TIMEOUT).await;
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 10, "{audit:?}");
     let mut to = scenario.destination.client().await.unwrap();

@@ -53,8 +53,8 @@ async fn an_archive_keeps_its_rows() {
     )
     .await;
     let stop = ends(1, &s, "project wait p --timeout 2m");
-    let mut words = stop.split("statement ").filter_map(|rest| rest.split(' ').next());
-    let number: u32 = words.find_map(|word| word.parse().ok()).unwrap();
+    let mut tokens = stop.split("statement ").filter_map(|rest| rest.split(' ').next());
+    let number: u32 = tokens.find_map(|word| word.parse().ok()).unwrap();
     ends(0, &s, &format!("project ddl skip p {number} --yes"));
     ends(0, &s, "project resume p");
     ends(0, &s, "project wait p --timeout 2m");

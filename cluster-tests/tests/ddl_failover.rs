@@ -1,5 +1,4 @@
-//! The node that executes a DDL statement dies in the middle of it; another one goes on with what is
-//! recorded, and the data stays exact.
+//! Tests that another node completes a DDL statement whose node died while executing it, and that the data stays exact.
 #![allow(clippy::print_stdout)]
 
 use std::time::Duration;
@@ -11,7 +10,7 @@ use oms_proto::v1::{
 use oms_testbed::{Auditor, Bank, BankOptions, Deployment, DeploymentOptions};
 use tokio::time::{Instant, sleep};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn history(d: &Deployment, asked: u8) -> Vec<DdlStatement> {
     let request = ListDdlRequest {
@@ -61,7 +60,7 @@ async fn an_alter_survives_its_node() {
             "SELECT COUNT(*) FROM information_schema.processlist WHERE info LIKE '%ALTER TABLE%added\\_{round}%' \
              AND info NOT LIKE '%processlist%'"
         );
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while watcher.query_count(&running).await.unwrap() == 0 {
             assert!(
                 Instant::now() < deadline,
@@ -91,7 +90,7 @@ async fn an_alter_survives_its_node() {
             reader.query_drop("COMMIT").await.unwrap();
         }
         reader.close().await.unwrap();
-        d.flows(&bank, PATIENCE).await.unwrap();
+        d.flows(&bank, TIMEOUT).await.unwrap();
         d.cluster.start(victim, None).await.unwrap();
         d.cluster.settled().await.unwrap();
     }

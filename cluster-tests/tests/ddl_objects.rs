@@ -1,4 +1,4 @@
-//! DDL is replicated where rows and columns are chosen, and where objects come and go.
+//! Tests DDL replication with row filters and column projections, and with objects that are created and dropped.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::Duration;
@@ -89,7 +89,7 @@ async fn skip(scenario: &Scenario, number: u64) {
     monitoring(scenario, &scenario.project).await;
 }
 
-/// What the destination has is at any time what the choice makes of the source, whatever statements do to columns that
+/// The destination always holds the filtered and projected source, whatever statements do to columns that
 /// move, that do not, and that decide about rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_about_chosen_rows_and_columns() {
@@ -243,7 +243,7 @@ async fn a_table_that_changes_joins_and_leaves() {
         "SELECT COUNT(*) FROM information_schema.columns WHERE table_schema = 'd' AND table_name = 'b'";
     assert_eq!(to.query_count(columns).await.unwrap(), 4);
 
-    // What stops the project leaves it, and it goes on.
+    // A table that stops the project is removed from it, and the project resumes.
     run(
         &mut from,
         &[

@@ -15,14 +15,14 @@ const TASKS: &str = "SELECT COUNT(*) FROM oceanbase.__all_ddl_task_status";
 const STATEMENTS: &str = "SELECT COUNT(*) FROM information_schema.processlist \
     WHERE state = 'ACTIVE' AND id <> CONNECTION_ID() AND (info LIKE '%ALTER TABLE%' OR info LIKE '%CREATE INDEX%')";
 
-struct Bed {
+struct KeyBuildFixture {
     scenario: Scenario,
     source: Client,
     watcher: Client,
     holder: Client,
 }
 
-impl Bed {
+impl KeyBuildFixture {
     async fn launch(choose: impl FnOnce(&mut ProjectSpec)) -> Self {
         let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
             .await
@@ -135,7 +135,7 @@ async fn no_statement_runs(scenario: &Scenario) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_is_followed() {
-    let mut bed = Bed::following().await;
+    let mut bed = KeyBuildFixture::following().await;
     for (change, part) in [
         ("ADD UNIQUE KEY once (v)", "UNIQUE KEY `once`"),
         ("MODIFY v VARCHAR(20) NOT NULL", "`v` varchar(20) NOT NULL"),
@@ -150,7 +150,7 @@ async fn a_statement_that_is_followed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_index_behind_the_rows() {
-    let mut bed = Bed::launch(|spec| {
+    let mut bed = KeyBuildFixture::launch(|spec| {
         spec.schema = Some(SchemaOptions {
             postpone_indexes: true,
             ..Default::default()

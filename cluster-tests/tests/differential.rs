@@ -1,13 +1,13 @@
-//! A few random histories; `deploy/differential` runs more.
+//! Runs the differential test on a few random histories; `deploy/differential` runs more.
 
-use oms_cluster_tests::differential::{Outcome, run};
+use oms_cluster_tests::differential::{HistoryOutcome, run};
 use oms_testbed::ServerKind;
 
 async fn end_rightly(pair: (ServerKind, ServerKind), seeds: std::ops::Range<u64>) {
     let mut wrong = Vec::new();
-    let note = |seed: u64, outcome: &Outcome| {
-        if let Outcome::Wrong(words) = outcome {
-            wrong.push(format!("seed {seed}: {words}"));
+    let note = |seed: u64, outcome: &HistoryOutcome| {
+        if let HistoryOutcome::Wrong(details) = outcome {
+            wrong.push(format!("seed {seed}: {details}"));
         }
     };
     let tally = Box::pin(run(pair, seeds, 2, note)).await.unwrap();

@@ -17,7 +17,7 @@ use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use tokio::time::{Instant, sleep};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn load_options() -> LoadOptions {
     LoadOptions {
@@ -128,7 +128,7 @@ fn cut(path: &Path, bytes: u64) {
     file.set_len(length.saturating_sub(bytes)).unwrap();
 }
 
-/// The disk of the change log fills up under load. The Store says so and waits; when there is room it goes on.
+/// The disk of the change log fills up under load. The Store says so and waits; when there is room it continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_of_the_change_log_is_full() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
@@ -140,7 +140,7 @@ async fn disk_of_the_change_log_is_full() {
     let load = Load::start(&scenario.source, &load_options()).await.unwrap();
     commits(&load, 50).await;
     disk.fill();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let full = loop {
         let found = store(&scenario).await;
         if found.last_retry.contains("OMS-STORE-0001") {
@@ -161,7 +161,7 @@ async fn disk_of_the_change_log_is_full() {
 }
 
 /// The disk of the whole node fills up, metadata included. The node ends with the cause; started again without
-/// room it refuses; with room it goes on.
+/// room it refuses; with room it continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_of_the_node_is_full() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
@@ -183,14 +183,11 @@ async fn disk_of_the_node_is_full() {
     let load = Load::start(&scenario.source, &load_options()).await.unwrap();
     commits(&load, 50).await;
     disk.fill();
-    // Reading goes on. Metadata is written until it needs room that is not there.
+    // Reading continues. Metadata is written until it needs room that is not there.
     let began = Instant::now();
     let mut writes = 0;
     while scenario.node.is_running().unwrap() {
-        assert!(
-            began.elapsed() < PATIENCE,
-            "{writes} writes fitted on a full disk"
-        );
+        assert!(began.elapsed() < TIMEOUT, "{writes} writes fitted on a full disk");
         let text = format!("{writes:020}");
         let request = LabelProjectRequest {
             project: scenario.project.name.clone(),
@@ -213,7 +210,7 @@ async fn disk_of_the_node_is_full() {
         }
         writes += 1;
     }
-    let exit = scenario.node.wait_exit(PATIENCE).await.unwrap();
+    let exit = scenario.node.wait_exit(TIMEOUT).await.unwrap();
     println!("ended with {exit} after {:?}", began.elapsed());
     assert_eq!(exit.code(), Some(1));
     let log = scenario.node.log();
@@ -244,7 +241,7 @@ async fn resume(scenario: &Scenario) {
     client.resume_project(request).await.unwrap();
 }
 
-/// Garbage behind the last record, as a power cut leaves it, is cut off. Missing records that were acknowledged are
+/// Garbage after the last record, as a power cut leaves it, is cut off. Missing records that were acknowledged are
 /// named, and captured again when the directory was removed as the error says.
 #[tokio::test(flavor = "multi_thread")]
 async fn change_log_has_a_torn_tail() {
@@ -269,7 +266,7 @@ async fn change_log_has_a_torn_tail() {
     commits(&load, 30).await;
     scenario.node.kill().unwrap();
     let segment = last_segment(scenario.node.data());
-    // Into the records, behind which the file may be filled ahead.
+    // Into the records, after which the file may be filled ahead.
     let bytes = fs::read(&segment).unwrap();
     let zeros = bytes.iter().rev().take_while(|byte| **byte == 0).count();
     cut(&segment, zeros as u64 + 100);
@@ -296,9 +293,9 @@ async fn metadata_is_torn() {
     };
     let mut client = scenario.node.projects().await.unwrap();
     client.pause_project(request).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
-        // The Store goes on capturing.
+        // The Store continues capturing.
         let states: Vec<_> = components(&scenario).await;
         let states = states.iter().filter(|c| c.kind != "store");
         let states: Vec<_> = states.map(|c| c.state()).collect();

@@ -1,4 +1,4 @@
-//! What the documentation names exists, and what the catalogue of errors names is used.
+//! Checks that everything the documentation names exists, and that every error code is used.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! The spec of a project with its defaults.
+//! Tests that a project's effective spec shows its defaults.
 
 use oms_testbed::{Scenario, ServerKind};
 use serde_json::Value;

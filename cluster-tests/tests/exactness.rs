@@ -1,17 +1,17 @@
-//! What is easily lost in silence: digits and types in JSON, rows whose keys collide, tables and definitions that differ.
+//! Tests against silent data loss: digits and types in JSON, colliding keys, and differing tables and definitions.
 
 use oms_proto::v1::{
     DmlSelection, IncrementalOptions, ProjectSpec, StepKind, StepState, Steps, VerifyOptions,
 };
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
 
-struct Bed {
+struct ExactnessFixture {
     scenario: Scenario,
     source: Client,
     destination: Client,
 }
 
-impl Bed {
+impl ExactnessFixture {
     /// Creates a database at the source and starts a project of the same name for it.
     async fn launch(
         &mut self,
@@ -69,7 +69,7 @@ const DOCUMENT: &str = "JSON_OBJECT('padded', 7.50, 'short', 7.25, 'long', 98765
     'list', JSON_ARRAY(0.9999999999999999e0, 18446744073709551615, NULL, 'it''s', DATE'2031-05-06', '2031-05-06'), \
     'at', TIMESTAMP'2031-05-06 07:08:09.5', 'span', TIME'100:00:01', 'bytes', CAST('ab' AS BINARY))";
 
-async fn json_keeps_digits_and_types(bed: &mut Bed) {
+async fn json_keeps_digits_and_types(bed: &mut ExactnessFixture) {
     let insert = |table: &str, id: u32| format!("INSERT INTO {table} (id, j) VALUES ({id}, {DOCUMENT})");
     let setup = [
         "CREATE TABLE keyed (id INT PRIMARY KEY, j JSON, at TIMESTAMP NOT NULL DEFAULT '2020-01-01' ON UPDATE CURRENT_TIMESTAMP)",
@@ -110,7 +110,7 @@ async fn json_keeps_digits_and_types(bed: &mut Bed) {
     bed.assert_same_answer(&query("keyed")).await;
 }
 
-async fn colliding_keys_stop_and_replace_nothing(bed: &mut Bed) {
+async fn colliding_keys_stop_and_replace_nothing(bed: &mut ExactnessFixture) {
     const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY, name VARCHAR(9), UNIQUE KEY by_name (name))";
     let names_them = |message: &str| {
         let named = ["`by_name`", "utf8mb4_0900_ai_ci", "utf8mb4_general_ci"];
@@ -170,7 +170,7 @@ async fn colliding_keys_stop_and_replace_nothing(bed: &mut Bed) {
     }
 }
 
-async fn tables_and_definitions_are_compared(bed: &mut Bed) {
+async fn tables_and_definitions_are_compared(bed: &mut ExactnessFixture) {
     let setup = [
         "CREATE TABLE same (id INT PRIMARY KEY, s VARCHAR(5) NOT NULL DEFAULT '', d DECIMAL(5,2) DEFAULT 1, e ENUM('?', 'y'))",
         "INSERT INTO same (id, e) VALUES (1, '?')",
@@ -230,7 +230,7 @@ async fn nothing_is_lost_in_silence_from_mysql_to_oceanbase() {
     let scenario = Scenario::start(ServerKind::Mysql97, ServerKind::SeekDb)
         .await
         .unwrap();
-    let mut bed = Bed {
+    let mut bed = ExactnessFixture {
         source: scenario.source.client().await.unwrap(),
         destination: scenario.destination.client().await.unwrap(),
         scenario,

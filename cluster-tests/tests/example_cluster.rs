@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::wording::EXAMPLE_RUNS;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples/cluster")
@@ -40,7 +40,7 @@ fn three_ports() -> Vec<PortLease> {
 }
 
 fn until<T>(what: &str, logs: &dyn Fn() -> String, mut found: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         if let Some(found) = found() {
             return found;
@@ -50,7 +50,7 @@ fn until<T>(what: &str, logs: &dyn Fn() -> String, mut found: impl FnMut() -> Op
     }
 }
 
-/// What the command line prints, asked at a port.
+/// Runs the command line against the node at a port.
 fn oms(port: u16, words: &[&str]) -> Output {
     let mut command = Command::new(OmsNode::binary().unwrap());
     let server = format!("127.0.0.1:{port}");
@@ -70,12 +70,12 @@ fn said(port: u16, words: &[&str]) -> String {
 }
 
 /// A running process with its output in a file; ended when dropped.
-struct Process {
+struct ChildProcess {
     child: Child,
     output: PathBuf,
 }
 
-impl Process {
+impl ChildProcess {
     fn spawn(mut command: Command, output: PathBuf) -> Self {
         let file = fs::File::create(&output).unwrap();
         command.stdout(file.try_clone().unwrap()).stderr(file);
@@ -92,7 +92,7 @@ impl Process {
     }
 
     fn wait(&mut self, what: &str) -> ExitStatus {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status;
@@ -103,12 +103,12 @@ impl Process {
     }
 }
 
-impl Drop for Process {
+impl Drop for ChildProcess {
     fn drop(&mut self) {
         if let Ok(None) = self.child.try_wait() {
             // In good order, so that the script takes its nodes along.
             let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
-            let end = Instant::now() + PATIENCE;
+            let end = Instant::now() + TIMEOUT;
             while Instant::now() < end && matches!(self.child.try_wait(), Ok(None)) {
                 std::thread::sleep(Duration::from_millis(50));
             }
@@ -118,7 +118,7 @@ impl Drop for Process {
     }
 }
 
-fn three_nodes(dir: &Path, port: u16, once: bool) -> Process {
+fn three_nodes(dir: &Path, port: u16, once: bool) -> ChildProcess {
     // A test that runs in the background of a shell ignores Ctrl-C, and a script cannot undo that.
     let mut command = Command::new("env");
     command
@@ -131,7 +131,7 @@ fn three_nodes(dir: &Path, port: u16, once: bool) -> Process {
     if once {
         command.arg("--once");
     }
-    Process::spawn(command, dir.with_extension("out"))
+    ChildProcess::spawn(command, dir.with_extension("out"))
 }
 
 fn logs_in(dir: &Path) -> String {
@@ -170,7 +170,7 @@ fn register(port: u16, name: &str, server: &Server) {
 
 /// Waits until a transfer that began after this call is at the destination.
 async fn flows(bank: &Bank, destination: &Server, logs: &dyn Fn() -> String) {
-    let (mark, end) = (bank.begun(), Instant::now() + PATIENCE);
+    let (mark, end) = (bank.begun(), Instant::now() + TIMEOUT);
     let mut client = destination.client().await.unwrap();
     while Bank::highest(&mut client, bank.database()).await.unwrap() <= mark {
         assert!(Instant::now() < end, "no new row arrives\n{}", logs());
@@ -178,7 +178,7 @@ async fn flows(bank: &Bank, destination: &Server, logs: &dyn Fn() -> String) {
     }
 }
 
-/// Three nodes by one command, a project, a node that is killed as the script says how: it goes on; all is stopped, and a
+/// Three nodes by one command, a project, a node that is killed as the script says how: it continues; all is stopped, and a
 /// second run continues with what is there.
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_on_one_machine() {
@@ -215,11 +215,11 @@ async fn three_nodes_on_one_machine() {
     register(port(2), "mariadb_a", &source);
     register(port(3), "mariadb_b", &destination);
     let spec = temporary.path().join("project.yaml");
-    let words = format!(
+    let spec_text = format!(
         "name: example\nsource: mariadb_a\ndestination: mariadb_b\ndatabases:\n  - name: {}\n",
         options.database
     );
-    fs::write(&spec, words).unwrap();
+    fs::write(&spec, spec_text).unwrap();
     said(port(1), &["project", "create", "-f", spec.to_str().unwrap()]);
     said(port(3), &["project", "start", "example"]);
     said(port(2), &["project", "watch", "example", "--until", "verified"]);
@@ -292,7 +292,7 @@ fn is_known(words: &[&str]) -> Result<(), String> {
     }
 }
 
-/// The words behind `omsnode` of all commands in a text, as far as the binary's own reach.
+/// The arguments after `omsnode` of all commands in a text, as far as the binary's own reach.
 fn commands_in(text: &str) -> Vec<Vec<&str>> {
     let mut found = Vec::new();
     for line in text.lines() {
@@ -305,9 +305,9 @@ fn commands_in(text: &str) -> Vec<Vec<&str>> {
             let end = line[at..]
                 .find(['`', ')', '"', '#', ';', '>', '…'])
                 .map_or(line.len(), |n| at + n);
-            let words: Vec<&str> = line[at..end].split_whitespace().skip(1).collect();
-            if words.first().is_some_and(|w| COMMANDS.contains(w)) {
-                found.push(words);
+            let argv: Vec<&str> = line[at..end].split_whitespace().skip(1).collect();
+            if argv.first().is_some_and(|w| COMMANDS.contains(w)) {
+                found.push(argv);
             }
         }
     }
@@ -339,11 +339,11 @@ fn every_command_that_the_examples_name_exists() {
         "three-nodes",
     ] {
         let text = read(name);
-        for words in commands_in(&text) {
+        for argv in commands_in(&text) {
             // Values that stand for others, such as N.
-            let given: Vec<&str> = words.iter().map(|w| if *w == "N" { "1" } else { *w }).collect();
+            let given: Vec<&str> = argv.iter().map(|w| if *w == "N" { "1" } else { *w }).collect();
             is_known(&given).unwrap_or_else(|e| panic!("{name}: {e}"));
-            kinds.insert(words[..words.len().min(2)].join(" "));
+            kinds.insert(argv[..argv.len().min(2)].join(" "));
             known += 1;
         }
     }
@@ -353,8 +353,8 @@ fn every_command_that_the_examples_name_exists() {
 /// The lines `ExecStart=/usr/local/bin/omsnode …` without the program.
 fn started_by(unit: &str) -> Vec<Vec<String>> {
     let start = |line: &str| {
-        let words = line.strip_prefix("ExecStart=/usr/local/bin/omsnode ")?;
-        Some(words.split_whitespace().map(str::to_owned).collect())
+        let argv = line.strip_prefix("ExecStart=/usr/local/bin/omsnode ")?;
+        Some(argv.split_whitespace().map(str::to_owned).collect())
     };
     unit.lines().filter_map(start).collect()
 }
@@ -366,13 +366,13 @@ fn the_units_of_systemd_are_in_order() {
     for (text, command) in [(&unit, "start"), (&drop_in, "join")] {
         let started = started_by(text);
         assert_eq!(started.len(), 1, "{text}");
-        let words: Vec<&str> = started[0].iter().map(String::as_str).collect();
-        assert_eq!(words[0], command);
-        is_known(&words).unwrap();
+        let argv: Vec<&str> = started[0].iter().map(String::as_str).collect();
+        assert_eq!(argv[0], command);
+        is_known(&argv).unwrap();
         // Both run on the same directory, which the unit makes and owns, and with the same file.
-        let after = |option: &str| words.iter().skip_while(|w| **w != option).nth(1).copied();
-        assert_eq!(after("--data-dir"), Some("/var/lib/omsnode"), "{words:?}");
-        assert_eq!(after("--config"), Some("/etc/omsnode/omsnode.toml"), "{words:?}");
+        let after = |option: &str| argv.iter().skip_while(|w| **w != option).nth(1).copied();
+        assert_eq!(after("--data-dir"), Some("/var/lib/omsnode"), "{argv:?}");
+        assert_eq!(after("--config"), Some("/etc/omsnode/omsnode.toml"), "{argv:?}");
     }
     assert!(unit.lines().any(|l| l == "StateDirectory=omsnode"));
     // Without the first line systemd would have two commands, and refuse the unit.
@@ -438,7 +438,7 @@ fn services() -> BTreeMap<String, (Vec<String>, Vec<String>)> {
 }
 
 /// One service of Compose as a process of this machine.
-fn compose_up(service: &str, ports: &BTreeMap<String, u16>, token: &str, folder: &Path) -> Process {
+fn compose_up(service: &str, ports: &BTreeMap<String, u16>, token: &str, folder: &Path) -> ChildProcess {
     let (words, environment) = services().remove(service).unwrap();
     let mut command = Command::new(OmsNode::binary().unwrap());
     command.env_remove("OMSNODE_TESTBED_DIR");
@@ -463,7 +463,7 @@ fn compose_up(service: &str, ports: &BTreeMap<String, u16>, token: &str, folder:
         );
         command.arg(word);
     }
-    Process::spawn(command, folder.join(format!("{service}.out")))
+    ChildProcess::spawn(command, folder.join(format!("{service}.out")))
 }
 
 /// The commands of the Compose file in its order, with containers replaced by processes: three voters, and a node that

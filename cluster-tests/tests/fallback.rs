@@ -1,4 +1,4 @@
-//! The reverse project of a switchover, from a polled OceanBase, while the application goes on changing.
+//! Tests reverse replication from a polled OceanBase after a switchover, while the application keeps writing.
 
 use oms_proto::v1::HealthState;
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, ProjectClient, Scenario, ServerKind};
@@ -10,10 +10,10 @@ use crate::{
 
 /// Runs a command on the reverse project, whose name goes after the first word.
 fn reverse(s: &Scenario, command: &str) -> Result<String, String> {
-    let mut words: Vec<&str> = command.split(' ').collect();
-    words.insert(if words[0] == "switchover" { 2 } else { 1 }, "p (reverse)");
-    words.insert(0, "project");
-    s.node.client(&words).map_err(|e| e.to_string())
+    let mut argv: Vec<&str> = command.split(' ').collect();
+    argv.insert(if argv[0] == "switchover" { 2 } else { 1 }, "p (reverse)");
+    argv.insert(0, "project");
+    s.node.client(&argv).map_err(|e| e.to_string())
 }
 
 async fn a_deployment_comes_back(s: &Scenario) {

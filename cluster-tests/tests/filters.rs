@@ -1,4 +1,4 @@
-//! Row filters, choice and mapping of columns, choice of changes, between real servers.
+//! Tests row filters, column projection and mapping, and DML filters between real servers.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use oms_proto::v1::{
@@ -51,8 +51,8 @@ fn with_tables(scenario: &Scenario, database: &str, tables: Vec<TableSelection>)
     }
 }
 
-/// What the source's server selects, and what it is to be at the destination.
-const CHOSEN: [(&str, &str); 4] = [
+/// Pairs of a query at the source and the query that must give the same rows at the destination.
+const EQUIVALENT_QUERIES: [(&str, &str); 4] = [
     (
         "SELECT id, n, v, 'eu', CONCAT(IFNULL(v, ''), '!') FROM load.load_single WHERE n % 2 = 0 ORDER BY id",
         "SELECT id, number, v, region, loud FROM load.singles ORDER BY id",
@@ -99,12 +99,12 @@ async fn assert_chosen(scenario: &Scenario) -> usize {
     let mut source: Client = scenario.source.client().await.unwrap();
     let mut destination: Client = scenario.destination.client().await.unwrap();
     let mut rows = 0;
-    for (wanted, found) in CHOSEN {
+    for (wanted, found) in EQUIVALENT_QUERIES {
         let wanted = source.query_rows(wanted).await.unwrap();
         let found = destination.query_rows(found).await.unwrap();
         assert!(!wanted.is_empty());
         assert_eq!(wanted.len(), found.len());
-        assert!(wanted == found, "{CHOSEN:?}");
+        assert!(wanted == found, "{EQUIVALENT_QUERIES:?}");
         rows += wanted.len();
     }
     rows

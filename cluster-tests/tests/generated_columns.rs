@@ -1,4 +1,4 @@
-//! Generated columns that the source leaves out of its log.
+//! Tests replication of generated columns that the source leaves out of its log.
 
 use oms_proto::v1::{StepKind, StepState};
 use oms_testbed::{Scenario, ServerKind};

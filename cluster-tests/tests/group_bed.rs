@@ -1,4 +1,4 @@
-//! The group `shop`, driven by the command line as in the guide.
+//! The fixture of the replication group tests: the group `shop`, driven by the command line as in the guide.
 #![allow(clippy::print_stderr, reason = "tests")]
 
 use std::process::{Command, Output, Stdio};

@@ -4,7 +4,9 @@ use oms_testbed::{Server, ServerKind};
 
 use crate::{
     group_bed::GroupBed,
-    group_workload::{History, Writer, advance, assert_equal, create_shop, execute, replicates, rows},
+    group_workload::{
+        CommittedWrites, SiteWriter, advance, assert_equal, create_shop, execute, replicates, rows,
+    },
 };
 
 /// Runs statements at the DDL site, and waits until the links in both directions have passed them.
@@ -83,7 +85,7 @@ async fn two_oceanbase_sites_follow_ddl_under_writes() {
     let (east, west) = (&bed.servers[0], &bed.servers[1]);
     create_shop(east).await;
     bed.shop.apply("east, west", "");
-    let (a, b) = (Writer::start(east).await, Writer::start(west).await);
+    let (a, b) = (SiteWriter::start(east).await, SiteWriter::start(west).await);
     for statement in [
         "ALTER TABLE shop.stock ADD COLUMN colour VARCHAR(10) NOT NULL DEFAULT 'red', ADD COLUMN spare INT",
         "CREATE INDEX by_colour ON shop.stock (colour)",
@@ -96,7 +98,7 @@ async fn two_oceanbase_sites_follow_ddl_under_writes() {
         define(east, west, &[statement]).await;
     }
     execute(west, &["UPDATE shop.stock SET shade = 'blue' WHERE id = 0"]).await;
-    let mut history = History::default();
+    let mut history = CommittedWrites::default();
     history.stop(a).await;
     history.stop(b).await;
     assert_rows(&bed, "SELECT shade FROM shop.stock WHERE id = 0", &["blue"]).await;

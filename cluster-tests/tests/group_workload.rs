@@ -79,9 +79,9 @@ pub(crate) async fn replicates(from: &Server, to: &Server) {
     until(&probe, async || !rows(to, &query).await.is_empty()).await;
 }
 
-/// What applications have committed.
+/// The writes that applications have committed.
 #[derive(Default)]
-pub(crate) struct History {
+pub(crate) struct CommittedWrites {
     /// By row of `stock`.
     increments: BTreeMap<u64, u64>,
     /// The values that were written to `stock.note`.
@@ -90,9 +90,9 @@ pub(crate) struct History {
     replaced: BTreeSet<String>,
 }
 
-impl History {
+impl CommittedWrites {
     /// Stops a writer and adds its commits.
-    pub(crate) async fn stop(&mut self, writer: Writer) {
+    pub(crate) async fn stop(&mut self, writer: SiteWriter) {
         writer.is_stopped.store(true, Ordering::Relaxed);
         let other = writer.task.await.unwrap();
         for (id, count) in other.increments {
@@ -162,13 +162,13 @@ pub(crate) async fn assert_equal(servers: &[&Server]) {
 }
 
 /// The application at one site.
-pub(crate) struct Writer {
-    task: JoinHandle<History>,
+pub(crate) struct SiteWriter {
+    task: JoinHandle<CommittedWrites>,
     is_stopped: Arc<AtomicBool>,
     transactions: Arc<AtomicU64>,
 }
 
-impl Writer {
+impl SiteWriter {
     pub(crate) async fn start(server: &Server) -> Self {
         let mut client = server.client().await.unwrap();
         client.query_drop("USE shop").await.unwrap();
@@ -183,8 +183,8 @@ impl Writer {
 }
 
 /// Waits until each writer has run this many more transactions.
-pub(crate) async fn advance(writers: &[&Writer], more: u64) {
-    let count = |writer: &Writer| writer.transactions.load(Ordering::Relaxed);
+pub(crate) async fn advance(writers: &[&SiteWriter], more: u64) {
+    let count = |writer: &SiteWriter| writer.transactions.load(Ordering::Relaxed);
     let goals: Vec<u64> = writers.iter().map(|writer| count(writer) + more).collect();
     for (writer, goal) in writers.iter().zip(goals) {
         until("writers advance", async || {
@@ -194,8 +194,12 @@ pub(crate) async fn advance(writers: &[&Writer], more: u64) {
     }
 }
 
-async fn write(mut client: Client, is_stopped: Arc<AtomicBool>, transactions: Arc<AtomicU64>) -> History {
-    let (mut history, mut state) = (History::default(), unique());
+async fn write(
+    mut client: Client,
+    is_stopped: Arc<AtomicBool>,
+    transactions: Arc<AtomicU64>,
+) -> CommittedWrites {
+    let (mut history, mut state) = (CommittedWrites::default(), unique());
     while !is_stopped.load(Ordering::Relaxed) {
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -214,7 +218,11 @@ async fn write(mut client: Client, is_stopped: Arc<AtomicBool>, transactions: Ar
     history
 }
 
-async fn transact(client: &mut Client, random: u64, history: &mut History) -> Result<(), TestbedError> {
+async fn transact(
+    client: &mut Client,
+    random: u64,
+    history: &mut CommittedWrites,
+) -> Result<(), TestbedError> {
     let (id, login, order) = (1 + random % ROWS, (random >> 10) % ROWS, random % 20);
     let tag = unique();
     let statement = match (random >> 20) % 16 {

@@ -6,7 +6,7 @@ use oms_testbed::{Server, ServerKind};
 use crate::{
     group_bed::{GroupBed, printed},
     group_workload::{
-        COUNTERS, History, Writer, advance, assert_equal, create_shop, execute, replicates, rows,
+        COUNTERS, CommittedWrites, SiteWriter, advance, assert_equal, create_shop, execute, replicates, rows,
     },
     table_states::until,
 };
@@ -21,7 +21,7 @@ async fn mariadb(sites: usize) -> GroupBed {
 }
 
 /// Stops the writers, waits for the group, and checks all its sites.
-async fn finish(bed: &GroupBed, history: &mut History, writers: Vec<Writer>) {
+async fn finish(bed: &GroupBed, history: &mut CommittedWrites, writers: Vec<SiteWriter>) {
     for writer in writers {
         history.stop(writer).await;
     }
@@ -67,9 +67,9 @@ async fn three_sites_converge_after_a_partition() {
     assert!(bed.shop.run("group list").contains("north"));
 
     let (a, b, c) = (
-        Writer::start(east).await,
-        Writer::start(west).await,
-        Writer::start(north).await,
+        SiteWriter::start(east).await,
+        SiteWriter::start(west).await,
+        SiteWriter::start(north).await,
     );
     advance(&[&a, &b, &c], 50).await;
     bed.network.partition();
@@ -80,7 +80,7 @@ async fn three_sites_converge_after_a_partition() {
     replicates(west, east).await;
     bed.network.heal();
     advance(&[&a, &b, &c], 50).await;
-    Box::pin(finish(&bed, &mut History::default(), vec![a, b, c])).await;
+    Box::pin(finish(&bed, &mut CommittedWrites::default(), vec![a, b, c])).await;
     let orphans = "SELECT id FROM shop.order_lines WHERE order_id NOT IN (SELECT id FROM shop.orders)";
     assert_eq!(rows(east, orphans).await, Vec::<String>::new());
 
@@ -104,9 +104,9 @@ async fn three_sites_converge_after_a_partition() {
 async fn three_sites_converge_after_kills() {
     let mut bed = Box::pin(mariadb(3)).await;
     bed.shop.apply("east, west, north", COUNTERS);
-    let a = Writer::start(&bed.servers[0]).await;
-    let b = Writer::start(&bed.servers[1]).await;
-    let c = Writer::start(&bed.servers[2]).await;
+    let a = SiteWriter::start(&bed.servers[0]).await;
+    let b = SiteWriter::start(&bed.servers[1]).await;
+    let c = SiteWriter::start(&bed.servers[2]).await;
     advance(&[&a, &b, &c], 50).await;
     bed.node.kill().unwrap();
     advance(&[&a, &b, &c], 50).await;
@@ -114,14 +114,14 @@ async fn three_sites_converge_after_kills() {
     replicates(&bed.servers[0], &bed.servers[1]).await;
 
     // Its application stops first, so that the outcome of every commit is known.
-    let mut history = History::default();
+    let mut history = CommittedWrites::default();
     history.stop(b).await;
     bed.servers[1].kill().unwrap();
     advance(&[&a, &c], 50).await;
     replicates(&bed.servers[0], &bed.servers[2]).await;
     replicates(&bed.servers[2], &bed.servers[0]).await;
     Box::pin(bed.servers[1].restart()).await.unwrap();
-    let b = Writer::start(&bed.servers[1]).await;
+    let b = SiteWriter::start(&bed.servers[1]).await;
     advance(&[&a, &b, &c], 50).await;
     Box::pin(finish(&bed, &mut history, vec![a, b, c])).await;
 }
@@ -131,17 +131,17 @@ async fn sites_join_and_leave_under_writes() {
     let bed = Box::pin(mariadb(3)).await;
     let (east, west, north) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
     bed.shop.apply("east, west", COUNTERS);
-    let (a, b) = (Writer::start(east).await, Writer::start(west).await);
+    let (a, b) = (SiteWriter::start(east).await, SiteWriter::start(west).await);
     advance(&[&a, &b], 20).await;
     bed.shop.apply("east, west, north", COUNTERS);
-    let (c, mut history) = (Writer::start(north).await, History::default());
+    let (c, mut history) = (SiteWriter::start(north).await, CommittedWrites::default());
     advance(&[&a, &b, &c], 50).await;
     Box::pin(finish(&bed, &mut history, vec![a, b, c])).await;
 
     let (a, b, c) = (
-        Writer::start(east).await,
-        Writer::start(west).await,
-        Writer::start(north).await,
+        SiteWriter::start(east).await,
+        SiteWriter::start(west).await,
+        SiteWriter::start(north).await,
     );
     advance(&[&a, &b, &c], 30).await;
     history.stop(b).await;
@@ -166,9 +166,9 @@ async fn ddl_and_new_tables_come_from_the_ddl_site() {
     let (east, west, north) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
     bed.shop.apply("east, west, north", COUNTERS);
     let (a, b, c) = (
-        Writer::start(east).await,
-        Writer::start(west).await,
-        Writer::start(north).await,
+        SiteWriter::start(east).await,
+        SiteWriter::start(west).await,
+        SiteWriter::start(north).await,
     );
     advance(&[&a, &b, &c], 20).await;
     let statements = [
@@ -186,7 +186,7 @@ async fn ddl_and_new_tables_come_from_the_ddl_site() {
     }
     execute(north, &["UPDATE shop.stock SET colour = 'blue' WHERE id = 0"]).await;
     advance(&[&a, &b, &c], 20).await;
-    Box::pin(finish(&bed, &mut History::default(), vec![a, b, c])).await;
+    Box::pin(finish(&bed, &mut CommittedWrites::default(), vec![a, b, c])).await;
     for server in &bed.servers {
         assert_eq!(
             rows(server, "SELECT id FROM shop.reviews ORDER BY 1").await,
@@ -238,8 +238,8 @@ async fn two_oceanbase_sites_converge() {
     }
     bed.shop.apply("east, west", "");
     let (a, b) = (
-        Writer::start(&bed.servers[0]).await,
-        Writer::start(&bed.servers[1]).await,
+        SiteWriter::start(&bed.servers[0]).await,
+        SiteWriter::start(&bed.servers[1]).await,
     );
     for _ in 0..2 {
         bed.shop.run("group pause shop");
@@ -251,6 +251,6 @@ async fn two_oceanbase_sites_converge() {
     advance(&[&a, &b], 50).await;
     bed.node.restart().await.unwrap();
     replicates(&bed.servers[0], &bed.servers[1]).await;
-    Box::pin(finish(&bed, &mut History::default(), vec![a, b])).await;
+    Box::pin(finish(&bed, &mut CommittedWrites::default(), vec![a, b])).await;
     assert!(!bed.shop.conflicts().is_empty());
 }

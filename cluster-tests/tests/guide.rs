@@ -27,22 +27,27 @@ const SHOP: [&str; 7] = [
 ];
 const TABLES: [&str; 2] = ["customers", "orders"];
 
-/// The blocks of a language in the section of a guide that has this heading.
-fn blocks(page: &str, heading: &str, language: &str) -> Vec<String> {
+/// The text of a guide.
+pub(crate) fn page_text(page: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../node/docs/guide")
         .join(page);
-    let text = std::fs::read_to_string(path).unwrap();
+    std::fs::read_to_string(path).unwrap()
+}
+
+/// The language and the content of each code block.
+pub(crate) fn code_blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let fenced = text.split("```").skip(1).step_by(2);
+    fenced.filter_map(|block| block.split_once('\n'))
+}
+
+/// The blocks of a language in the section of a guide that has this heading.
+pub(crate) fn blocks(page: &str, heading: &str, language: &str) -> Vec<String> {
+    let text = page_text(page);
     let (_, section) = text.split_once(&format!("# {heading}\n")).unwrap();
-    let fenced = section
-        .split("\n##")
-        .next()
-        .unwrap()
-        .split("```")
-        .skip(1)
-        .step_by(2);
-    let found: Vec<String> = fenced
-        .filter_map(|block| Some(block.strip_prefix(language)?.strip_prefix('\n')?.to_owned()))
+    let found: Vec<String> = code_blocks(section.split("\n##").next().unwrap())
+        .filter(|block| block.0 == language)
+        .map(|block| block.1.to_owned())
         .collect();
     assert!(!found.is_empty(), "{heading}");
     found
@@ -62,7 +67,7 @@ async fn prepare(server: &Server, role: &str, product: &str) {
     run(server, &statements.lines().collect::<Vec<_>>()).await;
 }
 
-async fn run(server: &Server, statements: &[&str]) {
+pub(crate) async fn run(server: &Server, statements: &[&str]) {
     server.client().await.unwrap().run_all(statements).await.unwrap();
 }
 
@@ -71,7 +76,7 @@ fn address(server: &Server) -> String {
 }
 
 /// A shell in `directory`, with the addresses of the scenario in place of those of the examples.
-fn shell(scenario: &Scenario, directory: &Path, script: &str) -> Command {
+pub(crate) fn shell(scenario: &Scenario, directory: &Path, script: &str) -> Command {
     let script = script
         .replace("10.0.0.5:3306", &address(&scenario.source))
         .replace("10.0.0.9:2881", &address(&scenario.destination));
@@ -92,7 +97,8 @@ fn shell(scenario: &Scenario, directory: &Path, script: &str) -> Command {
     command
 }
 
-fn ended(mut command: Command, code: i32) -> String {
+/// Runs a command, asserts its exit code, and returns its output.
+pub(crate) fn ended(mut command: Command, code: i32) -> String {
     let Output {
         status,
         stdout,

@@ -1,4 +1,4 @@
-//! Projects to Kafka when something is wrong or goes wrong: what is half done is never seen, and what is away is waited for.
+//! Tests failures in projects to Kafka: incomplete transactions stay invisible, and outages are waited out.
 
 use crate::kafka_bed;
 
@@ -7,11 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kafka_bed::{Bed, committed, spec, updates};
+use kafka_bed::{KafkaFixture, committed, spec, updates};
 use oms_proto::v1::{KafkaOptions, MessageFormat, Steps, TableSelection};
 use serde_json::Value;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const CHANGES: Steps = Steps {
     schema: true,
     full: false,
@@ -25,7 +25,7 @@ const CHANGES: Steps = Steps {
 async fn half_a_transaction_is_never_seen() {
     const TOPIC: &str = "Topic_half_orders";
     const LARGE: i64 = 150_000;
-    let mut bed = Bed::start(
+    let mut bed = KafkaFixture::start(
         1,
         &[
             "CREATE DATABASE shop",
@@ -48,7 +48,7 @@ async fn half_a_transaction_is_never_seen() {
     let before = bed.written(TOPIC);
     let sql = format!("INSERT INTO shop.orders SELECT seq, 0 FROM shop.seq_1_to_{LARGE}");
     client.query_drop(&sql).await.unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while bed.written(TOPIC) < before + 1_000 {
         assert!(Instant::now() < deadline, "nothing of the transaction is sent");
         tokio::time::sleep(Duration::from_millis(2)).await;
@@ -73,7 +73,7 @@ async fn half_a_transaction_is_never_seen() {
 /// Brokers that are down when a project starts, and that hang while it runs; a table that its format cannot hold.
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_that_are_away_are_waited_for() {
-    let mut bed = Bed::start(
+    let mut bed = KafkaFixture::start(
         1,
         &[
             "CREATE DATABASE shop",
@@ -114,7 +114,7 @@ async fn brokers_that_are_away_are_waited_for() {
     project.wait_caught_up(&bed.node).await.unwrap();
     bed.kafka.freeze(0).unwrap();
     let reached = bed.counted("counters").await[&0];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while bed.counted("counters").await[&0] < reached + 500 {
         assert!(Instant::now() < deadline, "nothing is counted");
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,8 +1,8 @@
-//! The web console's forms for a message queue.
+//! Tests the web console's forms for a message queue.
 
 use oms_testbed::Listener;
 
-use crate::{console::browse, kafka_bed::Bed};
+use crate::{console::browse, kafka_bed::KafkaFixture};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_project_to_kafka_is_made_in_the_browser() {
@@ -11,7 +11,7 @@ async fn a_project_to_kafka_is_made_in_the_browser() {
         "CREATE TABLE shop.items (id INT PRIMARY KEY)",
         "INSERT INTO shop.items SELECT seq FROM shop.seq_1_to_100",
     ];
-    let bed = Bed::start(1, &statements).await;
+    let bed = KafkaFixture::start(1, &statements).await;
     let url = format!("http://{}/", bed.node.address());
     let (certificate, key) = bed.kafka.authority().issue("oms").unwrap();
     let environment = [

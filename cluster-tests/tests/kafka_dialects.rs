@@ -1,4 +1,4 @@
-//! Messages in the dialect of Debezium beside those of Debezium itself, field by field.
+//! Compares messages in the Debezium dialect with those of Debezium itself, field by field.
 
 use std::{
     collections::BTreeSet,
@@ -25,12 +25,12 @@ use rdkafka::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const DATABASE: &str = "kinds";
 
 /// A message.
 #[derive(Debug)]
-struct Seen {
+struct ConsumedMessage {
     offset: i64,
     key: Value,
     value: Value,
@@ -44,12 +44,16 @@ fn read(bytes: Option<&[u8]>) -> Value {
     })
 }
 
-fn messages(bootstrap: &str, topic: &str) -> Vec<Seen> {
+fn messages(bootstrap: &str, topic: &str) -> Vec<ConsumedMessage> {
     messages_of(bootstrap, topic, read)
 }
 
 /// The committed messages of a topic with one partition.
-fn messages_of(bootstrap: &str, topic: &str, content: impl Fn(Option<&[u8]>) -> Value) -> Vec<Seen> {
+fn messages_of(
+    bootstrap: &str,
+    topic: &str,
+    content: impl Fn(Option<&[u8]>) -> Value,
+) -> Vec<ConsumedMessage> {
     let reader: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .set("group.id", "auditor")
@@ -60,14 +64,14 @@ fn messages_of(bootstrap: &str, topic: &str, content: impl Fn(Option<&[u8]>) -> 
     let mut list = TopicPartitionList::new();
     list.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
     reader.assign(&list).unwrap();
-    let (mut found, end) = (Vec::new(), Instant::now() + PATIENCE);
+    let (mut found, end) = (Vec::new(), Instant::now() + TIMEOUT);
     loop {
         assert!(Instant::now() < end, "the end of {topic} is not reached");
         match reader.poll(Duration::from_millis(200)) {
             None => {}
             Some(Err(KafkaError::PartitionEOF(_))) => return found,
             Some(Err(error)) => panic!("{error}"),
-            Some(Ok(m)) => found.push(Seen {
+            Some(Ok(m)) => found.push(ConsumedMessage {
                 offset: m.offset(),
                 key: read(m.key()),
                 value: content(m.payload()),
@@ -102,14 +106,14 @@ fn corpus() -> Corpus {
 }
 
 /// A MariaDB, brokers and a node, with the data sources `src` and `dst`.
-struct Bed {
+struct DialectFixture {
     source: Server,
     kafka: KafkaCluster,
     node: OmsNode,
     _folder: TempDir,
 }
 
-impl Bed {
+impl DialectFixture {
     async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let bed = Self {
@@ -194,8 +198,8 @@ impl Bed {
     }
 }
 
-/// What is allowed to differ, by name. Everything else is the same.
-fn alike(table: &str, mut seen: Seen) -> Value {
+/// Removes the fields that may differ, by name. All others must be equal.
+fn alike(table: &str, mut seen: ConsumedMessage) -> Value {
     for part in [&mut seen.key, &mut seen.value] {
         // Both name schemas by their topics.
         rename(part);
@@ -211,8 +215,8 @@ fn alike(table: &str, mut seen: Seen) -> Value {
         }
         let full = payload["op"] == "r";
         let place = &mut payload["source"];
-        // Debezium tells event and row in it, we transaction and row in that.
-        // It tells when the statement began, we when the transaction was committed; see `at_one_time`.
+        // Debezium puts event and row in it; we put transaction and row.
+        // It reports when the statement began, we when the transaction was committed; see `at_one_time`.
         for name in ["pos", "row", "ts_ms", "ts_us", "ts_ns"] {
             assert!(place[name].is_i64());
             place[name] = Value::Null;
@@ -234,9 +238,9 @@ fn alike(table: &str, mut seen: Seen) -> Value {
     json!({ "key": seen.key, "value": seen.value, "headers": seen.headers })
 }
 
-/// Whether two messages tell about the same time when their change was made, if they are about one.
-fn at_one_time(ours: &Seen, theirs: &Seen) -> bool {
-    let time = |seen: &Seen| {
+/// Whether two messages give about the same time for their change, if they are about one.
+fn at_one_time(ours: &ConsumedMessage, theirs: &ConsumedMessage) -> bool {
+    let time = |seen: &ConsumedMessage| {
         seen.value
             .pointer("/payload/source/ts_ms")
             .and_then(Value::as_i64)
@@ -259,7 +263,7 @@ fn rename(value: &mut Value) {
     }
 }
 
-/// Schemas tell no defaults of columns, and `FLOAT(7,3)` is a float.
+/// Schemas have no column defaults, and `FLOAT(7,3)` is a float.
 fn leave_columns(table: &str, schema: &mut Value) {
     let images = schema["fields"].as_array_mut().into_iter().flatten();
     for column in images
@@ -324,7 +328,7 @@ fn tool_mistake(place: (&str, &str), full: bool, value: &mut Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn debeziums_dialect_is_debeziums() {
-    let bed = Bed::start().await;
+    let bed = DialectFixture::start().await;
     let bootstrap = bed.bootstrap();
     let corpus = corpus();
     bed.run(&corpus.create).await;
@@ -363,7 +367,7 @@ async fn debeziums_dialect_is_debeziums() {
     };
     let project = bed.follow("dialect", DATABASE, kafka).await;
 
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let both = |table: &str| {
         let ours = messages(&bootstrap, &format!("ours.{DATABASE}.{table}"));
         let theirs = messages(&bootstrap, &format!("{}.{DATABASE}.{table}", Debezium::PREFIX));
@@ -412,10 +416,10 @@ async fn debeziums_dialect_is_debeziums() {
     assert!(compared > 500, "{compared} messages");
 }
 
-/// A claim check is redeemed, a tombstone follows a deleted row, and heartbeats tell what is in front of them.
+/// A claim check is redeemed, a tombstone follows a deleted row, and heartbeats report what precedes them.
 #[tokio::test(flavor = "multi_thread")]
 async fn topics_hold_more_than_rows() {
-    let bed = Bed::start().await;
+    let bed = DialectFixture::start().await;
     let sql = [
         "CREATE DATABASE shop",
         "CREATE TABLE shop.notes (id INT PRIMARY KEY, note LONGTEXT) DEFAULT CHARSET utf8mb4",
@@ -440,13 +444,13 @@ async fn topics_hold_more_than_rows() {
     bed.run(&sql.map(str::to_owned)).await;
     project.wait_caught_up(&bed.node).await.unwrap();
     // Nothing happens any more, and consumers learn it.
-    let count = |all: &[Seen]| {
+    let count = |all: &[ConsumedMessage]| {
         all.iter()
             .filter(|m| m.value["recordType"] == "HEARTBEAT")
             .count()
     };
     let before = count(&messages(&bed.bootstrap(), "notes"));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let all = loop {
         let all = messages(&bed.bootstrap(), "notes");
         if count(&all) >= before + 3 {
@@ -477,7 +481,7 @@ async fn topics_hold_more_than_rows() {
             message.value.clone()
         } else {
             redeemed += 1;
-            let header = |m: &Seen, name: &str| {
+            let header = |m: &ConsumedMessage, name: &str| {
                 let found = m.headers.iter().find(|(key, _)| key == name);
                 found.map(|(_, value)| value.clone()).unwrap()
             };
@@ -519,10 +523,10 @@ async fn topics_hold_more_than_rows() {
     assert_eq!(redeemed, 3);
 }
 
-/// Messages in Avro are read with the schemas that a registry has, also behind a statement that changed them.
+/// Messages in Avro are read with the schemas that a registry has, also after a statement that changed them.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_registry_knows_every_schema() {
-    let bed = Bed::start().await;
+    let bed = DialectFixture::start().await;
     let registry = SchemaRegistry::start().await.unwrap();
     let sql = [
         "CREATE DATABASE shop",

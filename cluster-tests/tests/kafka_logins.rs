@@ -11,7 +11,7 @@ use oms_proto::v1::{KafkaOptions, MessageDialect, MessageEncoding, MessageFormat
 use oms_testbed::{Authority, Listener, OmsNode, SchemaRegistry, TokenEndpoint};
 
 use crate::{
-    kafka_bed::{Bed, spec, updates},
+    kafka_bed::{KafkaFixture, spec, updates},
     wording::{HOLDS_PRIVATE_KEY, NO_REGISTRY_LOGIN, NOT_TRUSTED, TOKEN_ENDPOINT},
 };
 
@@ -29,7 +29,7 @@ const COUNTERS: [&str; 3] = [
 const REGISTRY_PASSWORD: &str = "password-of-the-registry";
 
 /// Runs a command in the bed's directory. What it printed, as an error if it failed.
-fn omsnode(bed: &Bed, line: &str) -> Result<String, String> {
+fn omsnode(bed: &KafkaFixture, line: &str) -> Result<String, String> {
     let mut command = Command::new(OmsNode::binary().unwrap());
     command
         .current_dir(bed.folder.path())
@@ -51,17 +51,17 @@ fn omsnode(bed: &Bed, line: &str) -> Result<String, String> {
 }
 
 #[track_caller]
-fn refused(bed: &Bed, line: &str, words: &[&str]) {
+fn refused(bed: &KafkaFixture, line: &str, words: &[&str]) {
     let printed = omsnode(bed, line).unwrap_err();
     assert!(words.iter().all(|w| printed.contains(w)), "{line}: {printed}");
 }
 
-fn write(bed: &Bed, name: &str, text: &str) {
+fn write(bed: &KafkaFixture, name: &str, text: &str) {
     std::fs::write(bed.folder.path().join(name), text).unwrap();
 }
 
 /// Writes `brokers.pem`, and `all.pem` with the authority of the stand-ins, too.
-fn write_authorities(bed: &Bed) {
+fn write_authorities(bed: &KafkaFixture) {
     let brokers = std::fs::read_to_string(bed.kafka.certificate()).unwrap();
     write(bed, "brokers.pem", &brokers);
     write(bed, "all.pem", &(brokers + &bed.kafka.authority().pem()));
@@ -81,7 +81,7 @@ fn holds(path: &Path, secret: &str) -> bool {
     }
 }
 
-fn assert_hidden(bed: &Bed, secret: &str) {
+fn assert_hidden(bed: &KafkaFixture, secret: &str) {
     for line in ["datasource list -o json", "audit -o json"] {
         let printed = omsnode(bed, line).unwrap();
         assert!(
@@ -95,7 +95,7 @@ fn assert_hidden(bed: &Bed, secret: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed() {
-    let mut bed = Bed::start(1, &COUNTERS).await;
+    let mut bed = KafkaFixture::start(1, &COUNTERS).await;
     let authority = bed.kafka.authority();
     let registry = SchemaRegistry::start().await.unwrap();
     let login = "writer:password-of-the-registry";
@@ -201,7 +201,7 @@ async fn a_revoked_client_stops_its_project() {
 }
 
 async fn count_with_tokens(revokes: bool) {
-    let bed = Bed::start(1, &COUNTERS).await;
+    let bed = KafkaFixture::start(1, &COUNTERS).await;
     let endpoint = TokenEndpoint::start(bed.kafka.authority(), 10).await.unwrap();
     write_authorities(&bed);
     let create = format!(

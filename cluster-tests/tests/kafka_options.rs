@@ -1,10 +1,10 @@
-//! What the options of a project to Kafka do to its messages: topics, keys, partitions, rows, columns and kinds of changes.
+//! Tests the options of a project to Kafka: topics, keys, partitions, and filters of rows, columns and operations.
 
 use crate::kafka_bed;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_bed::{Bed, committed, spec};
+use kafka_bed::{KafkaFixture, committed, spec};
 use oms_proto::v1::{
     DmlSelection, KafkaOptions, MessagePartition, NameRule, Steps, TableSelection, TopicRule,
 };
@@ -21,7 +21,7 @@ const CHANGES: Steps = Steps {
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_are_chosen_by_rule() {
     const STEPS: i64 = 60;
-    let bed = Bed::shared(&[
+    let bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.a (id INT PRIMARY KEY, n INT NOT NULL)",
         "CREATE TABLE shop.b (id INT PRIMARY KEY, n INT NOT NULL)",
@@ -76,7 +76,7 @@ async fn partitions_are_chosen_by_rule() {
 /// destination.
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_hold_what_is_chosen() {
-    let bed = Bed::shared(
+    let bed = KafkaFixture::shared(
         &[
             "CREATE DATABASE shop",
             "CREATE TABLE shop.orders (id INT PRIMARY KEY, country CHAR(2) NOT NULL, total INT, secret INT) DEFAULT CHARSET utf8mb4",
@@ -151,7 +151,7 @@ async fn messages_hold_what_is_chosen() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn text_of_multi_byte_character_sets_arrives_as_unicode() {
-    let bed = Bed::shared(
+    let bed = KafkaFixture::shared(
         &[
             "CREATE DATABASE shop",
             "CREATE TABLE shop.t (k VARCHAR(9) PRIMARY KEY, b TEXT CHARSET big5, s CHAR(9) CHARSET sjis) CHARSET gbk",

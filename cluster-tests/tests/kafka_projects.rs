@@ -1,4 +1,4 @@
-//! Projects to Kafka beside each other: from a time on, from one log, with objects that come and go, to several brokers.
+//! Tests projects to Kafka with a start time, a shared log, changing objects and several brokers.
 
 use crate::{
     kafka_bed,
@@ -8,7 +8,7 @@ use crate::{
 use std::time::Duration;
 
 use anyhow::ensure;
-use kafka_bed::{Bed, committed, spec, updates};
+use kafka_bed::{KafkaFixture, committed, spec, updates};
 use oms_proto::v1::{
     AddObjectsRequest, Connection, DataSourceKind, DatabaseSelection, KafkaOptions, ListProjectsRequest,
     ObjectName, ProjectState, RemoveObjectsRequest, SaslMechanism, Steps, TableSelection, TlsMode,
@@ -45,7 +45,7 @@ async fn until(what: &str, so: impl AsyncFn() -> anyhow::Result<()>) {
 /// the source's log no longer has.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_come_from_a_time_on() {
-    let bed = Bed::shared(
+    let bed = KafkaFixture::shared(
         &[
             "CREATE DATABASE shop",
             "CREATE TABLE shop.orders (id INT PRIMARY KEY, note VARCHAR(20), n INT NOT NULL) DEFAULT CHARSET utf8mb4",
@@ -161,7 +161,7 @@ async fn objects_come_and_go_and_logs_are_shared() {
         rows("left"),
         rows("come"),
     ];
-    let mut bed = Bed::shared(&setup.each_ref().map(String::as_str)).await;
+    let mut bed = KafkaFixture::shared(&setup.each_ref().map(String::as_str)).await;
     let counting = bed.count(&["kept", "left", "come"]).await;
     let mut projects = Vec::new();
     for name in ["alone", "first", "second"] {
@@ -289,7 +289,7 @@ async fn objects_come_and_go_and_logs_are_shared() {
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_die_and_rights_change() {
     const TOPIC: &str = "Topic_safe_counters";
-    let mut bed = Bed::start(
+    let mut bed = KafkaFixture::start(
         3,
         &[
             "CREATE DATABASE shop",
@@ -370,7 +370,7 @@ async fn capture_is_restarted_after_the_source_went_back() {
         "CREATE TABLE shop.t (id INT PRIMARY KEY)",
         "INSERT INTO shop.t VALUES (1)",
     ];
-    let mut bed = Bed::shared(&setup).await;
+    let mut bed = KafkaFixture::shared(&setup).await;
     let mut projects = Vec::new();
     for name in ["skips", "resends"] {
         let mut spec = spec(name, ALL, KafkaOptions::default());
@@ -389,8 +389,8 @@ async fn capture_is_restarted_after_the_source_went_back() {
     bed.node.restart().await.unwrap();
     for (project, option) in projects.iter().zip([&[][..], &["--resend"]]) {
         crate::source_rewound::assert_diverged(project, &bed.node).await;
-        let words = [&["project", "restart-capture", &project.name, "--yes"], option].concat();
-        bed.node.client(&words).unwrap();
+        let argv = [&["project", "restart-capture", &project.name, "--yes"], option].concat();
+        bed.node.client(&argv).unwrap();
         bed.following(project).await;
     }
     client.query_drop("INSERT INTO shop.t VALUES (3)").await.unwrap();

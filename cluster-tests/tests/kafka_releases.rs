@@ -1,4 +1,4 @@
-//! Projects to each release of Kafka.
+//! Tests projects to each supported release of Kafka.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use oms_testbed::{Deployment, DeploymentOptions, KafkaCluster, KafkaRelease, Lis
 use serde_json::Value;
 
 use crate::{
-    kafka_bed::{Bed, spec, updates},
+    kafka_bed::{KafkaFixture, spec, updates},
     kafka_sync::moved,
 };
 
@@ -71,14 +71,14 @@ fn at_least_once(kafka: &KafkaCluster, version: &str) -> (BTreeMap<i64, i64>, i6
     (last, repeated)
 }
 
-async fn item(bed: &Bed, project: &ProjectClient, key: &str) -> (PrecheckStatus, String) {
+async fn item(bed: &KafkaFixture, project: &ProjectClient, key: &str) -> (PrecheckStatus, String) {
     let items = project.precheck_items(&bed.node).await.unwrap();
     let item = items.into_iter().find(|item| item.key == key).unwrap();
     (item.status(), item.message)
 }
 
 /// Counts while the node, then the broker, is killed.
-async fn count_through_kills(bed: &mut Bed, destination: &str) -> ProjectClient {
+async fn count_through_kills(bed: &mut KafkaFixture, destination: &str) -> ProjectClient {
     let mut spec = spec("test", ALL, compressed(MessageCompression::Lz4));
     spec.destination = destination.to_owned();
     spec.incremental.get_or_insert_default().ddl = DdlSynchronization::Follow.into();
@@ -97,7 +97,7 @@ async fn count_through_kills(bed: &mut Bed, destination: &str) -> ProjectClient 
 }
 
 async fn exactly_once(release: KafkaRelease) {
-    let mut bed = Bed::start_release(release, 1, &COUNTERS).await;
+    let mut bed = KafkaFixture::start_release(release, 1, &COUNTERS).await;
     let project = count_through_kills(&mut bed, "dst").await;
     assert_eq!(
         item(&bed, &project, "MQ_DELIVERY").await.0,
@@ -132,7 +132,7 @@ async fn release_1_0_gets_each_change_once() {
 }
 
 async fn without_transactions(release: KafkaRelease, version: &str) {
-    let mut bed = Bed::start_release(release, 1, &COUNTERS).await;
+    let mut bed = KafkaFixture::start_release(release, 1, &COUNTERS).await;
     let mut sources = bed.node.data_sources().await.unwrap();
     if release < KafkaRelease::V1_0 {
         let refused = sources
@@ -203,7 +203,7 @@ async fn release_0_9_gets_each_change_at_least_once() {
     without_transactions(KafkaRelease::V0_9, "0.9").await;
 }
 
-/// The owner's node dies, then the next owner freezes and wakes: the others go on from the checkpoint.
+/// The owner's node dies, then the next owner freezes and wakes: the others continue from the checkpoint.
 async fn fails_over(release: KafkaRelease) {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let kafka = KafkaCluster::start_release(release, 1, d.cluster.lan().host())

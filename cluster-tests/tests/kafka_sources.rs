@@ -4,7 +4,7 @@ use crate::kafka_bed;
 
 use std::collections::BTreeMap;
 
-use kafka_bed::{Bed, committed, spec};
+use kafka_bed::{KafkaFixture, committed, spec};
 use oms_proto::v1::{DdlSynchronization, KafkaOptions, Steps};
 use oms_testbed::{Server, ServerKind, ServerOptions};
 
@@ -15,7 +15,7 @@ const ALL: Steps = Steps {
     verification: false,
 };
 
-/// Who keeps the last message of each key has the table, whichever server it comes from; messages name the kind of the server.
+/// The last message of each key gives the table, whichever server it comes from; messages name the kind of the server.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_source_is_sent() {
     const KINDS: [(ServerKind, &str); 3] = [
@@ -23,7 +23,7 @@ async fn every_source_is_sent() {
         (ServerKind::Mysql97, "MYSQL"),
         (ServerKind::SeekDb, "OB_MYSQL"),
     ];
-    let bed = Bed::shared(&[]).await;
+    let bed = KafkaFixture::shared(&[]).await;
     let mut running = Vec::new();
     for (kind, named) in KINDS {
         let server = Server::start(kind, ServerOptions::source()).await.unwrap();

@@ -7,13 +7,13 @@ use oms_testbed::ProjectClient;
 use serde_json::Value;
 
 use crate::{
-    kafka_bed::{Bed, committed},
+    kafka_bed::{KafkaFixture, committed},
     stop_advice::sql,
     table_states::until,
 };
 
 /// Starts a project whose tables go to the topics `NAME.TABLE`.
-async fn launch(bed: &Bed, name: &str, database: &str, kafka: &str) -> ProjectClient {
+async fn launch(bed: &KafkaFixture, name: &str, database: &str, kafka: &str) -> ProjectClient {
     let text = format!(
         "{{name: {name}, source: src, destination: dst, databases: [{{name: {database}}}], incremental: {{ddl: follow}}, \
          kafka: {{topic: '{name}.${{table}}', partitions: 1, {kafka}}}}}"
@@ -22,13 +22,13 @@ async fn launch(bed: &Bed, name: &str, database: &str, kafka: &str) -> ProjectCl
     bed.launch(spec).await
 }
 
-fn omsnode(bed: &Bed, words: &str) -> String {
-    let words: Vec<&str> = ["--yes"].into_iter().chain(words.split(' ')).collect();
-    bed.node.client(&words).unwrap()
+fn omsnode(bed: &KafkaFixture, argv: &str) -> String {
+    let argv: Vec<&str> = ["--yes"].into_iter().chain(argv.split(' ')).collect();
+    bed.node.client(&argv).unwrap()
 }
 
 /// The `id` of each row that a consumer of `debezium_flatten` or `debezium_smt` ends with.
-fn ids(bed: &Bed, topic: &str) -> Vec<i64> {
+fn ids(bed: &KafkaFixture, topic: &str) -> Vec<i64> {
     let mut rows: BTreeMap<i64, bool> = BTreeMap::new();
     for message in committed(&bed.bootstrap(), topic).into_values().flatten() {
         let id = |row: &Value| row["id"].as_i64().unwrap();
@@ -45,7 +45,7 @@ fn ids(bed: &Bed, topic: &str) -> Vec<i64> {
 }
 
 /// Waits until the project has caught up, and exactly these tables are stale.
-async fn await_stale(bed: &Bed, project: &ProjectClient, wanted: &[&str]) {
+async fn await_stale(bed: &KafkaFixture, project: &ProjectClient, wanted: &[&str]) {
     project.wait_caught_up(&bed.node).await.unwrap();
     let is_wanted = |project: &Project| {
         let tables = project
@@ -60,7 +60,7 @@ async fn await_stale(bed: &Bed, project: &ProjectClient, wanted: &[&str]) {
     project.wait(&bed.node, &what, is_wanted).await.unwrap();
 }
 
-async fn await_ids(bed: &Bed, topic: &str, wanted: &[i64]) {
+async fn await_ids(bed: &KafkaFixture, topic: &str, wanted: &[i64]) {
     until(&format!("{wanted:?} in {topic}"), async || {
         ids(bed, topic) == wanted
     })
@@ -69,7 +69,7 @@ async fn await_ids(bed: &Bed, topic: &str, wanted: &[i64]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen() {
-    let bed = Bed::shared(&[
+    let bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.orders (id INT PRIMARY KEY, n INT) SELECT seq AS id, 0 AS n FROM shop.seq_1_to_3",
         "CREATE TABLE shop.items (id INT PRIMARY KEY, order_id INT, \

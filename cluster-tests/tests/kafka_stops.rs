@@ -1,4 +1,5 @@
-//! Ordinary events that must not end a stream, and options that change while it runs.
+//! Tests that ordinary names, values, sizes and DDL do not stop a stream to Kafka, and that options can change while it
+//! runs.
 
 use oms_proto::{
     error_of,
@@ -8,13 +9,13 @@ use oms_testbed::ProjectClient;
 use serde_json::Value;
 
 use crate::{
-    kafka_bed::{Bed, committed, updates},
+    kafka_bed::{KafkaFixture, committed, updates},
     stop_advice::sql,
     table_states::until,
 };
 
 /// Starts a project of the database of its name, with the topics `stops.DATABASE.TABLE`.
-async fn launch(bed: &Bed, name: &str, more: &str) -> ProjectClient {
+async fn launch(bed: &KafkaFixture, name: &str, more: &str) -> ProjectClient {
     let text =
         format!("{{name: {name}, source: src, destination: dst, databases: [{{name: {name}}}], {more}}}");
     let mut spec: ProjectSpec = yaml_serde::from_str(&text).unwrap();
@@ -27,7 +28,7 @@ async fn launch(bed: &Bed, name: &str, more: &str) -> ProjectClient {
 }
 
 /// Waits for a stop that offers an action of this kind, and takes it. Gives the stop's error.
-async fn take(bed: &Bed, project: &ProjectClient, kind: &str) -> ErrorInfo {
+async fn take(bed: &KafkaFixture, project: &ProjectClient, kind: &str) -> ErrorInfo {
     let offered = |project: &Project| {
         let mut actions = project.health.iter().flat_map(|health| &health.actions);
         actions.find(|action| action.id.starts_with(kind)).cloned()
@@ -47,7 +48,7 @@ async fn take(bed: &Bed, project: &ProjectClient, kind: &str) -> ErrorInfo {
 }
 
 /// The code with which the setting is refused, if it is.
-async fn set(bed: &Bed, project: &ProjectClient, key: &str, value: &str) -> Option<String> {
+async fn set(bed: &KafkaFixture, project: &ProjectClient, key: &str, value: &str) -> Option<String> {
     let request = SetProjectRequest {
         project: project.name.clone(),
         settings: vec![Setting {
@@ -62,7 +63,7 @@ async fn set(bed: &Bed, project: &ProjectClient, key: &str, value: &str) -> Opti
 }
 
 /// The new rows of a topic, once it has so many.
-async fn rows(bed: &Bed, topic: &str, count: usize) -> Vec<Value> {
+async fn rows(bed: &KafkaFixture, topic: &str, count: usize) -> Vec<Value> {
     let read = || -> Vec<Value> {
         let messages = committed(&bed.bootstrap(), topic).into_values().flatten();
         let rows = messages.filter(|message| message["recordType"] != "DDL");
@@ -74,7 +75,7 @@ async fn rows(bed: &Bed, topic: &str, count: usize) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_get_past_names_values_sizes_and_ddl() {
-    let bed = Bed::shared(&[
+    let bed = KafkaFixture::shared(&[
         "CREATE DATABASE odd",
         "CREATE TABLE odd.`a$b` (id INT PRIMARY KEY) SELECT 1 AS id",
         "CREATE TABLE odd.`订单` (id INT PRIMARY KEY) SELECT 2 AS id",

@@ -1,4 +1,4 @@
-//! Synchronization projects to Kafka: what a consumer of committed messages can rely on.
+//! Tests the guarantees that a project to Kafka gives a consumer of committed messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,17 +28,17 @@ use tempfile::TempDir;
 
 use crate::wording::PASSWORD_REFUSED;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A MariaDB, brokers and a node, with the data sources `src` and `dst`.
-struct Bed {
+struct KafkaSyncFixture {
     source: Server,
     kafka: KafkaCluster,
     node: OmsNode,
     _folder: TempDir,
 }
 
-impl Bed {
+impl KafkaSyncFixture {
     async fn start(kafka: KafkaCluster) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let source = Server::start(ServerKind::MariaDb, ServerOptions::source().gtid(true))
@@ -137,7 +137,7 @@ const ALL: Steps = Steps {
     verification: false,
 };
 
-/// What a consumer of committed messages reads of a topic from its beginning: keys and contents, by partition.
+/// Reads a topic's committed messages from its beginning: keys and values, by partition.
 fn committed(bootstrap: &str, topic: &str, partitions: i32) -> BTreeMap<i32, Vec<(String, Value)>> {
     let reader: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
@@ -153,7 +153,7 @@ fn committed(bootstrap: &str, topic: &str, partitions: i32) -> BTreeMap<i32, Vec
     }
     reader.assign(&list).unwrap();
     let (mut ended, mut found) = (BTreeSet::new(), BTreeMap::<i32, Vec<(String, Value)>>::new());
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while ended.len() < partitions as usize {
         assert!(Instant::now() < end, "the end of {topic} is not reached");
         match reader.poll(Duration::from_millis(200)) {
@@ -246,7 +246,7 @@ fn rebuilt(messages: &BTreeMap<i32, Vec<(String, Value)>>) -> Rows {
 /// The rows that exist and changes of all kinds, in every format and dialect: who keeps the last message of each key has the table.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_format_rebuilds_the_table() {
-    let bed = Bed::start(KafkaCluster::shared().await.unwrap()).await;
+    let bed = KafkaSyncFixture::start(KafkaCluster::shared().await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     for sql in [
         "CREATE DATABASE shop",
@@ -321,7 +321,7 @@ async fn every_format_rebuilds_the_table() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_change_is_seen_once_and_in_order() {
     const COUNTERS: u64 = 7;
-    let mut bed = Bed::start(KafkaCluster::start(1).await.unwrap()).await;
+    let mut bed = KafkaSyncFixture::start(KafkaCluster::start(1).await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE shop").await.unwrap();
     client
@@ -389,7 +389,7 @@ fn counted_up(bootstrap: &str, topic: &str) -> u64 {
 }
 
 /// The owner's node dies, then the next owner freezes and wakes, while counters are counted up without a pause: another
-/// node goes on each time, and what the frozen one had under way is never seen.
+/// node continues each time, and what the frozen one had under way is never seen.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_node_goes_on() {
     const COUNTERS: u64 = 5;
@@ -476,10 +476,10 @@ pub(crate) async fn moved(d: &Deployment, former: u8, epoch: u64) {
         .unwrap();
 }
 
-/// What is wrong at the destination is said before anything is sent, or stops the project with its code.
+/// A fault at the destination is reported before anything is sent, or stops the project with its code.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_wrong_is_named() {
-    let bed = Bed::start(KafkaCluster::start(1).await.unwrap()).await;
+    let bed = KafkaSyncFixture::start(KafkaCluster::start(1).await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE shop").await.unwrap();
     client
@@ -570,11 +570,11 @@ async fn what_is_wrong_is_named() {
     assert_eq!(rows[1]["postStruct"]["note"].as_str().unwrap().len(), 3_000_000);
 }
 
-/// DDL statements are sent behind the changes before them and in front of those behind them, to every
+/// DDL statements are sent between the changes that precede and follow them, to every
 /// partition once, also when the node is killed meanwhile; rows are written as they are at their place, also of a new table.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_come_in_their_place() {
-    let mut bed = Bed::start(KafkaCluster::shared().await.unwrap()).await;
+    let mut bed = KafkaSyncFixture::start(KafkaCluster::shared().await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     for sql in [
         "CREATE DATABASE shop",
@@ -601,7 +601,7 @@ async fn statements_come_in_their_place() {
         }
     };
     let project = bed.launch(following("told", MessageFormat::Default)).await;
-    // Has no messages about statements, and goes on behind them.
+    // Has no messages about statements, and continues after them.
     let silent = bed.launch(following("silent", MessageFormat::Debezium)).await;
     bed.following(&project).await;
     bed.following(&silent).await;
@@ -652,7 +652,7 @@ async fn statements_come_in_their_place() {
     assert_eq!(messages.len(), 3, "all partitions are used");
     let mut rows = BTreeSet::new();
     for list in messages.values() {
-        // How many columns rows have here: one more behind each statement.
+        // How many columns rows have here: one more after each statement.
         let mut told = 0;
         for (key, message) in list {
             if message["recordType"] == "DDL" {
@@ -711,7 +711,7 @@ fn rebuilt_where(
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_and_partitions_outlive_a_kill() {
     const ROWS: i64 = 20_000;
-    let mut bed = Bed::start(KafkaCluster::shared().await.unwrap()).await;
+    let mut bed = KafkaSyncFixture::start(KafkaCluster::shared().await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     for sql in [
         "CREATE DATABASE shop".to_owned(),
@@ -728,7 +728,7 @@ async fn rows_and_partitions_outlive_a_kill() {
     };
     let project = bed.launch(spec("killed", ALL, kafka)).await;
     let brokers = BareKafka::new(KafkaSettings::new(bed.bootstrap()));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while brokers.offsets(&["Topic_killed_keyed"]).unwrap() == 0 {
         assert!(Instant::now() < deadline, "no row is sent");
         tokio::time::sleep(Duration::from_millis(5)).await;

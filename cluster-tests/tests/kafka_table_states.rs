@@ -10,7 +10,7 @@ use oms_testbed::{NamedRow, ProjectClient, Server, ServerKind, ServerOptions};
 use serde_json::Value;
 
 use crate::{
-    kafka_bed::{Bed, committed},
+    kafka_bed::{KafkaFixture, committed},
     stop_advice::sql,
     table_states::until,
     wording::WITHOUT_TRUNCATE,
@@ -21,7 +21,7 @@ const FOLLOW: &str = "source: src, incremental: {ddl: follow, on_table_error: pa
 const VISIBLE_WITHIN: Duration = Duration::from_secs(30);
 
 /// Starts a project that sends everything to one partition of the topic of its name.
-async fn launch(bed: &Bed, name: &str, more: &str, kafka: &str) -> ProjectClient {
+async fn launch(bed: &KafkaFixture, name: &str, more: &str, kafka: &str) -> ProjectClient {
     let text = format!(
         "{{name: {name}, destination: dst, {more}, kafka: {{topic: {name}, partitions: 1, {kafka}}}}}"
     );
@@ -29,12 +29,12 @@ async fn launch(bed: &Bed, name: &str, more: &str, kafka: &str) -> ProjectClient
     bed.launch(spec).await
 }
 
-fn omsnode(bed: &Bed, words: &str) -> String {
-    let words: Vec<&str> = ["--yes"].into_iter().chain(words.split(' ')).collect();
-    bed.node.client(&words).unwrap()
+fn omsnode(bed: &KafkaFixture, argv: &str) -> String {
+    let argv: Vec<&str> = ["--yes"].into_iter().chain(argv.split(' ')).collect();
+    bed.node.client(&argv).unwrap()
 }
 
-fn messages(bed: &Bed, topic: &str) -> Vec<Value> {
+fn messages(bed: &KafkaFixture, topic: &str) -> Vec<Value> {
     committed(&bed.bootstrap(), topic)
         .into_values()
         .flatten()
@@ -81,7 +81,12 @@ fn folded(messages: &[Value]) -> BTreeMap<String, Vec<NamedRow>> {
 }
 
 /// Waits until the topic folds to exactly these tables, each with the rows of its query. Gives the messages.
-async fn assert_folded(bed: &Bed, topic: &str, source: &Server, queries: &[(&str, &str)]) -> Vec<Value> {
+async fn assert_folded(
+    bed: &KafkaFixture,
+    topic: &str,
+    source: &Server,
+    queries: &[(&str, &str)],
+) -> Vec<Value> {
     let (mut client, mut wanted) = (source.client().await.unwrap(), BTreeMap::new());
     for (table, query) in queries {
         let mut rows = client.query_named(query).await.unwrap();
@@ -105,7 +110,12 @@ async fn assert_folded(bed: &Bed, topic: &str, source: &Server, queries: &[(&str
 }
 
 /// Waits until the table is in this state, and its error, if it has one, holds these words.
-async fn await_state(bed: &Bed, project: &ProjectClient, (table, state): (&str, TableState), words: &str) {
+async fn await_state(
+    bed: &KafkaFixture,
+    project: &ProjectClient,
+    (table, state): (&str, TableState),
+    words: &str,
+) {
     let is_wanted = |status: &TableStatus| {
         status.table.as_ref().is_some_and(|name| name.table == table)
             && status.state() == state
@@ -139,7 +149,7 @@ async fn ddl_during_the_import_and_a_recopy_is_sent_and_its_tables_follow() {
         ("people", "SELECT id, age FROM shop.people"),
         ("renamed", "SELECT * FROM shop.renamed"),
     ];
-    let bed = Bed::shared(&[
+    let bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.big (id INT PRIMARY KEY, n INT, v INT)",
         "INSERT INTO shop.big SELECT seq, seq, 0 FROM shop.seq_1_to_1000",
@@ -201,7 +211,7 @@ async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back() 
     const ADD: &str = "ALTER TABLE shop.people ADD w INT";
     const NARROW: &str = "ALTER TABLE shop.people MODIFY n SMALLINT";
     const OTHER: (&str, &str) = ("other", "SELECT * FROM shop.other");
-    let bed = Bed::shared(&[
+    let bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.people (id INT PRIMARY KEY, n INT, name VARCHAR(9), secret VARCHAR(20))",
         "INSERT INTO shop.people VALUES (1, 1, 'in', 'classified'), (2, -1, 'out', 'classified')",
@@ -287,7 +297,7 @@ async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent() {
-    let bed = Bed::shared(&[]).await;
+    let bed = KafkaFixture::shared(&[]).await;
     let source = Server::start(ServerKind::SeekDb, ServerOptions::source())
         .await
         .unwrap();

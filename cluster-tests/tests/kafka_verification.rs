@@ -11,26 +11,26 @@ use rdkafka::{
 };
 
 use crate::{
-    kafka_bed::{Bed, committed},
+    kafka_bed::{KafkaFixture, committed},
     stop_advice::sql,
 };
 
 const FOLLOW: &str = "incremental: {ddl: follow, on_table_error: park}";
 
-async fn launch(bed: &Bed, name: &str, more: &str) -> ProjectClient {
+async fn launch(bed: &KafkaFixture, name: &str, more: &str) -> ProjectClient {
     let text = format!("{{name: {name}, destination: dst, {more}}}");
     let spec: ProjectSpec = yaml_serde::from_str(&text).unwrap();
     bed.launch(spec).await
 }
 
-fn omsnode(bed: &Bed, words: &str) -> Result<String, String> {
-    let words: Vec<&str> = ["--yes"].into_iter().chain(words.split(' ')).collect();
-    bed.node.client(&words).map_err(|error| error.to_string())
+fn omsnode(bed: &KafkaFixture, argv: &str) -> Result<String, String> {
+    let argv: Vec<&str> = ["--yes"].into_iter().chain(argv.split(' ')).collect();
+    bed.node.client(&argv).map_err(|error| error.to_string())
 }
 
 /// The tables that the last verification did not find equal: the rows only at the source, only in the topic and different, and
 /// the code if it is not that of differences.
-async fn findings(bed: &Bed, project: &ProjectClient) -> BTreeMap<String, ([u64; 3], String)> {
+async fn findings(bed: &KafkaFixture, project: &ProjectClient) -> BTreeMap<String, ([u64; 3], String)> {
     let request = ProjectRequest {
         project: project.name.clone(),
     };
@@ -54,7 +54,7 @@ async fn findings(bed: &Bed, project: &ProjectClient) -> BTreeMap<String, ([u64;
 }
 
 /// Verifies, and expects exactly these findings.
-async fn assert_verified(bed: &Bed, project: &ProjectClient, expected: &[(&str, [u64; 3], &str)]) {
+async fn assert_verified(bed: &KafkaFixture, project: &ProjectClient, expected: &[(&str, [u64; 3], &str)]) {
     let ended = omsnode(bed, &format!("project verify {} --wait", project.name));
     let owned =
         |(table, counts, code): &(&str, [u64; 3], &str)| ((*table).to_owned(), (*counts, (*code).to_owned()));
@@ -74,13 +74,13 @@ async fn assert_verified(bed: &Bed, project: &ProjectClient, expected: &[(&str, 
     }
 }
 
-async fn assert_repaired(bed: &Bed, project: &ProjectClient) {
+async fn assert_repaired(bed: &KafkaFixture, project: &ProjectClient) {
     omsnode(bed, &format!("project repair {} --until verified", project.name)).unwrap();
     assert_eq!(findings(bed, project).await, BTreeMap::new(), "{}", project.name);
 }
 
 /// Each transaction has one BEGIN and one END, and the END of each that changed the table counts its messages.
-fn assert_whole_transactions(bed: &Bed, topic: &str, table_topic: &str) {
+fn assert_whole_transactions(bed: &KafkaFixture, topic: &str, table_topic: &str) {
     let messages = |topic: &str| {
         committed(&bed.bootstrap(), topic)
             .into_values()
@@ -117,7 +117,7 @@ fn assert_whole_transactions(bed: &Bed, topic: &str, table_topic: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade() {
-    let mut bed = Bed::shared(&[
+    let mut bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.counters (id INT PRIMARY KEY, n INT)",
         "INSERT INTO shop.counters SELECT seq, 0 FROM shop.seq_0_to_4",
@@ -214,7 +214,7 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_without_all_rows_says_so_and_a_repair_sends_them() {
-    let bed = Bed::shared(&[]).await;
+    let bed = KafkaFixture::shared(&[]).await;
     let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
     source.register(&bed.node, "pg").await.unwrap();
     let client = source.client().await.unwrap();

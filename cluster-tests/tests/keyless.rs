@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 const WRITERS: u64 = 4;
 /// Transactions per second, of all writers together.
 const RATE: u64 = 400;
-/// What must have been reached for the test to mean anything.
+/// The minimum write rate for the test to be meaningful.
 const LEAST_RATE: f64 = 200.0;
 const ROWS_BEFORE: u64 = 100_000;
 

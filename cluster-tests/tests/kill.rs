@@ -1,4 +1,4 @@
-//! The node is killed again and again; nothing is lost or doubled.
+//! Tests that no row is lost or duplicated when the node is killed repeatedly.
 #![allow(clippy::print_stdout)]
 
 use std::{collections::BTreeMap, time::Duration};
@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 const KILLS: u32 = 20;
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 
-/// Twenty kills at random moments of one project, from the first step to synchronization, twice in a row now
+/// Twenty kills at random times of one project, from the first step to synchronization, twice in a row now
 /// and then, while the source is written to; both databases are restarted in between. The table without a key
 /// shows doubled rows at once.
 #[tokio::test(flavor = "multi_thread")]
@@ -19,8 +19,8 @@ async fn twenty_kills_during_one_project() {
         let seed = rand::rng().random();
         println!("seed {seed}");
         match Box::pin(twenty_kills(StdRng::seed_from_u64(seed))).await {
-            Server::Sound => return,
-            Server::KeepsTransaction => {
+            DestinationRecovery::Sound => return,
+            DestinationRecovery::KeepsTransaction => {
                 println!("the server keeps a transaction of before its crash: once more")
             }
         }
@@ -28,8 +28,8 @@ async fn twenty_kills_during_one_project() {
     panic!("the server kept a transaction in every run");
 }
 
-/// What the destination made of being killed.
-enum Server {
+/// The state of the destination after it was killed.
+enum DestinationRecovery {
     Sound,
     /// seekdb 1.4.0 may, when it is killed while a transaction is partly in its log, keep it and its locks for good, also
     /// over further restarts: without a session and without an expiry. Nobody can end it, and nobody can write those rows.
@@ -37,19 +37,19 @@ enum Server {
 }
 
 /// Whether the server that has just been restarted will end all transactions of before.
-async fn after_crash(scenario: &Scenario) -> Server {
+async fn after_crash(scenario: &Scenario) -> DestinationRecovery {
     let mut client = scenario.destination.client().await.unwrap();
     let kept = "SELECT COUNT(*) FROM oceanbase.__all_virtual_trans_stat WHERE session_id = 0 AND expired_time IS NULL";
     for _ in 0..20 {
         if client.query_count(kept).await.unwrap() == 0 {
-            return Server::Sound;
+            return DestinationRecovery::Sound;
         }
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
-    Server::KeepsTransaction
+    DestinationRecovery::KeepsTransaction
 }
 
-async fn twenty_kills(mut rng: StdRng) -> Server {
+async fn twenty_kills(mut rng: StdRng) -> DestinationRecovery {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();
@@ -73,14 +73,14 @@ async fn twenty_kills(mut rng: StdRng) -> Server {
     let mut hit: BTreeMap<String, u32> = BTreeMap::new();
     let mut written = 0;
     for kill in 0..KILLS {
-        // The moment of the kill is what is random; nothing is waited for.
+        // The time of the kill is random; nothing is waited for.
         let pause = Duration::from_millis(rng.random_range(0..2_500));
         tokio::time::sleep(pause).await;
         match kill {
             6 => {
                 scenario.destination.kill().unwrap();
                 scenario.destination.restart().await.unwrap();
-                if let kept @ Server::KeepsTransaction = after_crash(&scenario).await {
+                if let kept @ DestinationRecovery::KeepsTransaction = after_crash(&scenario).await {
                     load.stop().await.unwrap();
                     return kept;
                 }
@@ -123,7 +123,7 @@ async fn twenty_kills(mut rng: StdRng) -> Server {
     assert!(result.consistent, "{result:?}");
     let rows = scenario.assert_equal("load", &LOAD_TABLES).await.unwrap();
     println!("{written} transactions were written; {rows} rows are equal");
-    Server::Sound
+    DestinationRecovery::Sound
 }
 
 async fn wait_synchronizing(scenario: &Scenario, states: &[StepState]) {
@@ -133,7 +133,7 @@ async fn wait_synchronizing(scenario: &Scenario, states: &[StepState]) {
     }
 }
 
-/// Who holds what at the destination, to be read when something waits forever.
+/// The locks at the destination and their holders, to diagnose a hang.
 async fn held_locks(scenario: &Scenario) -> String {
     let mut client = scenario.destination.client().await.unwrap();
     let mut text = String::new();
@@ -159,7 +159,7 @@ fn running(project: &Project) -> String {
     names.join("+")
 }
 
-/// Source and destination are restarted under load; the project goes on by itself.
+/// Source and destination are restarted under load; the project continues by itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn both_databases_are_restarted() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)

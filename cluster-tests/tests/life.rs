@@ -1,12 +1,12 @@
-//! A few lives of a project; `deploy/differential --life` runs more.
+//! Runs the life-cycle test with a few seeds; `deploy/differential --life` runs more.
 
 use oms_cluster_tests::differential::life::{
-    DdlMode, DestinationKind, Operation, Plan, Route, SourceKind, run,
+    DdlMode, DestinationKind, LifeCyclePlan, Operation, Route, SourceKind, run,
 };
 use oms_testbed::ServerKind;
 
 /// Runs the plans, and returns the codes of all their stops.
-async fn end_equal(route: Route, plans: Vec<Plan>) -> Vec<String> {
+async fn end_equal(route: Route, plans: Vec<LifeCyclePlan>) -> Vec<String> {
     let count = plans.len();
     let mut reports = Vec::new();
     Box::pin(run(route, plans.into_iter(), 2, |report| reports.push(report)))
@@ -27,10 +27,10 @@ async fn end_equal(route: Route, plans: Vec<Plan>) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn seeded_lives_end_equal() {
     use Operation::*;
-    let mut plans = [0, 1, 2, 3].map(Plan::random).to_vec();
-    plans.push(Plan {
+    let mut plans = [0, 1, 2, 3].map(LifeCyclePlan::random).to_vec();
+    plans.push(LifeCyclePlan {
         operations: vec![Write, CatchUp, Alter, Write, SwitchOverAndBack],
-        ..Plan::random(1)
+        ..LifeCyclePlan::random(1)
     });
     end_equal(Route::MARIADB, plans).await;
 }
@@ -38,7 +38,7 @@ async fn seeded_lives_end_equal() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
     use Operation::*;
-    let plan = |operations: &[Operation]| Plan {
+    let plan = |operations: &[Operation]| LifeCyclePlan {
         seed: 0,
         ddl: DdlMode::Stop,
         no_restores: false,
@@ -82,7 +82,7 @@ async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore() {
         &[BackUpDestination, Write, RestoreDestination, Write, CatchUp],
         &[BackUpMetadata, Write, SwitchOver, RestoreMetadata],
     ];
-    let plan = Plan {
+    let plan = LifeCyclePlan {
         seed: 0,
         ddl: DdlMode::Stop,
         no_restores: false,
@@ -109,14 +109,14 @@ async fn lives_from_postgres_and_to_kafka_end_equal() {
         let route = Route { source, destination };
         // The first seed that has these, so that the test keeps them when the episodes change.
         let plan = (0..1_000)
-            .map(|seed| Plan::for_route(seed, route, false))
+            .map(|seed| LifeCyclePlan::for_route(seed, route, false))
             .find(|plan| {
                 [Alter, KillNode, Recopy]
                     .iter()
                     .all(|o| plan.operations.contains(o))
             })
             .unwrap();
-        let during_copies = (destination == DestinationKind::Kafka).then(|| Plan {
+        let during_copies = (destination == DestinationKind::Kafka).then(|| LifeCyclePlan {
             operations: vec![
                 Alter,
                 ChangeTables,

@@ -1,4 +1,5 @@
-//! Key columns that their printed values do not find: ENUM and SET at seekdb, FLOAT and DOUBLE anywhere.
+//! Tests key columns that cannot be looked up by their printed values: ENUM and SET at seekdb, FLOAT and DOUBLE
+//! anywhere.
 
 use oms_proto::v1::{FullOptions, StepKind, StepState};
 use oms_testbed::{Scenario, ServerKind};

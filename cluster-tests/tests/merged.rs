@@ -1,4 +1,4 @@
-//! Several tables of a source that become one, between real servers.
+//! Tests merging several source tables into one, between real servers.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use oms_proto::v1::{
@@ -31,7 +31,7 @@ fn database(name: &str, to: &str, tables: Vec<TableSelection>) -> DatabaseSelect
     }
 }
 
-/// What the source's server says of the union, and what is to be at the destination.
+/// Pairs of a union query at the source and the query that must give the same rows at the destination.
 const MERGED: [(&str, &str); 2] = [
     (
         "SELECT id, n, v, at FROM odd.load_single WHERE id % 2 = 1 UNION ALL \
@@ -144,8 +144,8 @@ async fn tables_merge_under_load_from_mariadb_to_oceanbase() {
     merged_under_load(ServerKind::MariaDb, ServerKind::SeekDb).await;
 }
 
-/// What keeps tables from becoming one is told before anything is executed; a key that two have stops the copy and the
-/// synchronization, and what it cost is reported when the project goes on.
+/// Obstacles to merging tables are reported before anything is executed; a key that two have stops the copy and the
+/// synchronization, and what it cost is reported when the project continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn shapes_and_keys_that_do_not_fit_are_told() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)

@@ -1,4 +1,4 @@
-//! A live database moves: every source kind to every destination kind, with writes going on.
+//! Tests a live migration from every source kind to every destination kind, under writes.
 
 use oms_proto::v1::{StepKind, StepState};
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};

@@ -224,7 +224,7 @@ async fn tables_join_under_load(destination: ServerKind, existing: OnExistingRow
     let joined = wait_change(&project, &scenario.node, ObjectChangeState::Succeeded).await;
     assert_eq!(joined.state(), ProjectState::Running, "{}", steps(&joined));
     assert!(!joined.changes.last().unwrap().position.is_empty());
-    // From now on the tables are consistent at every moment.
+    // From now on the tables are consistent at all times.
     let auditor = Auditor::start(&scenario.destination, "bank").await.unwrap();
     bank.more(300).await;
     let total = bank.stop().await.unwrap();
@@ -274,7 +274,7 @@ async fn tables_join_seekdb() {
     Box::pin(tables_join_under_load(ServerKind::SeekDb, OnExistingRows::Stop)).await;
 }
 
-/// Nodes die while a table is imported and while it joins; others go on.
+/// Nodes die while a table is imported and while it joins; others continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_joins_while_nodes_die() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
@@ -333,7 +333,7 @@ async fn a_table_joins_while_nodes_die() {
     }
 }
 
-/// What users decide about objects that are being added, and removals in every state that allows them.
+/// Tests users' decisions about objects that are being added, and removals in every state that allows them.
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_come_and_go() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
@@ -539,7 +539,7 @@ async fn objects_come_and_go() {
     scenario.assert_equal("shop", &["a"]).await.unwrap();
     assert_eq!(there.query_count("SELECT COUNT(*) FROM shop.b").await.unwrap(), 3);
 
-    // Failed, because of one table: it goes on without it.
+    // Failed, because of one table: it continues without it.
     there.query_drop("INSERT INTO shop.e VALUES (7)").await.unwrap();
     source.query_drop("INSERT INTO shop.e VALUES (7)").await.unwrap();
     let (code, _) = project.wait_failed(node).await.unwrap();

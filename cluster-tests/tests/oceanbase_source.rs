@@ -1,4 +1,4 @@
-//! Whole projects from OceanBase, which has no log that could be followed: it is read in rounds.
+//! Tests whole projects from an OceanBase source that is polled because it has no readable log.
 #![allow(clippy::print_stdout)]
 
 use std::{
@@ -67,7 +67,7 @@ async fn prepare(scenario: &Scenario) {
 async fn change(scenario: &Scenario) {
     let mut client = scenario.source.client().await.unwrap();
     let statements = [
-        // Smaller than the table, and younger than the moment of the next round's beginning.
+        // Smaller than the table, and younger than the snapshot of the next polling cycle.
         "CREATE INDEX v ON load.parted (v)",
         "BEGIN",
         "UPDATE load.swaps SET u = 100 WHERE id = 1",
@@ -106,7 +106,7 @@ async fn change(scenario: &Scenario) {
     client.close().await.unwrap();
 }
 
-/// For how long the source keeps what the Store has not read, as the API tells.
+/// For how long the source keeps what the Store has not read, as the API reports.
 async fn kept(scenario: &Scenario) -> Duration {
     let mut components = scenario.node.components().await.unwrap();
     let listed = components.list_components(ListComponentsRequest::default()).await;
@@ -135,7 +135,7 @@ async fn moves_under_load(source: ServerKind, destination: ServerKind) {
     change(&scenario).await;
     project.wait_caught_up(&scenario.node).await.unwrap();
     assert!(kept(&scenario).await > Duration::from_secs(600));
-    // Rounds go on from the last durable position, and what was half captured is void.
+    // Rounds continue from the last durable position, and what was half captured is void.
     scenario.node.kill().unwrap();
     scenario.node.restart().await.unwrap();
     let mut client = scenario.source.client().await.unwrap();
@@ -209,7 +209,7 @@ const FOLLOWED: &[&[&str]] = &[
     ],
 ];
 
-/// The project goes on behind DDL statements, also behind those that ran while nobody looked.
+/// The project continues after DDL statements, also after those that ran while it was not polling.
 async fn follows_definitions(source: ServerKind, destination: ServerKind) {
     let mut scenario = Scenario::start(source, destination).await.unwrap();
     let options = LoadOptions {
@@ -315,7 +315,7 @@ async fn goes_on_where_changes_are_lost(destination: ServerKind) {
     make_up_for_it(&scenario).await;
     scenario.assert_equal("load", &OTHERS).await.unwrap();
 
-    // Now it goes on by itself, and what comes later is applied once.
+    // Now it continues by itself, and what comes later is applied once.
     let statements = [
         "UPDATE load.swaps SET u = u + 1000",
         "TRUNCATE TABLE load.noted",
@@ -604,7 +604,7 @@ async fn to_oceanbase() {
     moves_under_load(ServerKind::SeekDb, ServerKind::SeekDb).await;
 }
 
-/// Its kernel tells what changed, instead of comparing all rows.
+/// Its kernel reports what changed, instead of comparing all rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn from_the_earlier_release_to_mariadb() {
     moves_under_load(ServerKind::SeekDb12, ServerKind::MariaDb).await;

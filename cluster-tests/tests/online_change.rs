@@ -1,5 +1,5 @@
-//! Tools that change a table online are used at the source while the project follows: their copies do not show at the
-//! destination, and no change of the application is lost.
+//! Tests online schema change tools at the source: their shadow tables do not reach the destination, and no change of
+//! the application is lost.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use oms_testbed::{Bank, BankOptions, Client, Scenario, ServerKind, ServerOptions
 
 /// A project that follows a bank whose money moves.
 async fn banking(source: ServerKind) -> (Scenario, Bank) {
-    // It tells who waits for which lock.
+    // It shows who waits for which lock.
     let from = ServerOptions::source().gtid(true).set("performance_schema", "ON");
     let to = ServerOptions::destination();
     let scenario = Scenario::start_with(source, from, ServerKind::SeekDb, to)
@@ -98,9 +98,9 @@ async fn pt_online_schema_change() {
             .output()
             .await
             .unwrap();
-        let words =
+        let printed =
             String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{words}");
+        assert!(output.status.success(), "{printed}");
         bank.more(50).await;
     }
     assert_changed(&scenario, bank).await;

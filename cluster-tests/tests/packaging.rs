@@ -1,4 +1,4 @@
-//! What `deploy/package` builds runs outside of the repository, and the pods of the Helm chart form one cluster.
+//! Tests that the packages of `deploy/package` run outside the repository, and that the Helm chart's pods form one cluster.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::wording::{AWAITS_JOIN_TOKEN, AWAITS_NODE, NEEDS_LOGIN, NODE_READY};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn deploy(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(name)
@@ -37,7 +37,7 @@ fn run(command: &mut Command) -> String {
     text
 }
 
-/// What both packages hold below their prefix.
+/// Checks the files that both packages hold below their prefix.
 fn check_prefix(prefix: &Path, zsh: &str) {
     let sections = run(Command::new("readelf").arg("-SW").arg(prefix.join("bin/omsnode")));
     assert!(sections.contains(".text"), "{sections}");
@@ -319,7 +319,7 @@ impl Pods {
         format!("127.0.0.1:{}", self.ports[pod].port())
     }
 
-    /// What a path or an address of the manifest is here.
+    /// Maps a path or an address of the manifest to its local equivalent.
     fn local(&self, pod: usize, value: &str) -> String {
         if value.starts_with('/') {
             return format!("{}/{pod}{value}", self.dir.path().display());
@@ -342,9 +342,9 @@ impl Pods {
     }
 
     /// A command with the container's environment.
-    fn command(&self, pod: usize, words: &[&str]) -> Command {
+    fn command(&self, pod: usize, argv: &[&str]) -> Command {
         let mut command = Command::new("env");
-        command.args(words.iter().map(|word| self.local(pod, word)));
+        command.args(argv.iter().map(|word| self.local(pod, word)));
         command.env_clear().stdin(Stdio::null());
         command.env("PATH", format!("{}:/usr/bin:/bin", self.dir.path().display()));
         command.env("OMSNODE_SERVER", self.address(pod));
@@ -365,9 +365,9 @@ impl Pods {
     }
 
     fn start(&mut self, pod: usize) {
-        let words: Vec<&str> = list(&self.container["command"]).iter().map(text).collect();
+        let argv: Vec<&str> = list(&self.container["command"]).iter().map(text).collect();
         let log = fs::File::create(self.log_path(pod)).unwrap();
-        let mut command = self.command(pod, &words);
+        let mut command = self.command(pod, &argv);
         command.stdout(log.try_clone().unwrap()).stderr(log);
         self.running.insert(pod, command.spawn().unwrap());
     }
@@ -393,8 +393,8 @@ impl Pods {
 
     fn is_ready(&self, pod: usize) -> bool {
         let probe = list(&self.container["readinessProbe"]["exec"]["command"]);
-        let words: Vec<&str> = probe.iter().map(text).collect();
-        self.command(pod, &words).output().unwrap().status.success()
+        let argv: Vec<&str> = probe.iter().map(text).collect();
+        self.command(pod, &argv).output().unwrap().status.success()
     }
 
     /// The answer to a question, or null.
@@ -406,7 +406,7 @@ impl Pods {
     }
 
     fn until(&self, what: &str, done: impl Fn() -> bool) {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + TIMEOUT;
         while !done() {
             let logs = || {
                 self.running

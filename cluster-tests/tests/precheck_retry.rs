@@ -1,4 +1,4 @@
-//! Prechecks against a destination that closes connections.
+//! Tests prechecks against a destination that closes connections.
 
 use std::sync::{
     Arc,

@@ -1,4 +1,4 @@
-//! Tables that are copied again and repaired while the source is written and the node is killed.
+//! Tests copying tables again and repairing them while the source is written and the node is killed.
 
 use std::time::Duration;
 

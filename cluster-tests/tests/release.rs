@@ -1,4 +1,5 @@
-//! Releasing a project whose destination is gone: it waits and says why, and force gives up what is there.
+//! Tests releasing a project whose destination is gone: it waits and reports why, and a forced release abandons the
+//! clean-up.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::{Duration, Instant};
@@ -9,10 +10,10 @@ use tokio::time::sleep;
 
 use crate::wording::REMOVING;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 async fn wait(scenario: &Scenario, what: &str, is_there: impl Fn(&Project) -> bool) -> Project {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let project = scenario.project.get(&scenario.node).await.unwrap();
         if is_there(&project) {
@@ -66,7 +67,7 @@ async fn trial(destination: ServerKind) {
     let rows = "INSERT INTO d.t VALUES (1), (2), (3)";
     source.run_all(&["CREATE DATABASE d", table, rows]).await.unwrap();
 
-    // It goes on by itself when the destination is there again.
+    // It continues by itself when the destination is there again.
     let waiting = begin_release(&mut scenario).await;
     let request = ListComponentsRequest {
         project: waiting.id.clone(),

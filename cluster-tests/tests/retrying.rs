@@ -1,4 +1,4 @@
-//! A component that keeps trying again shows why.
+//! Tests that a retrying component reports its error until it recovers.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use oms_testbed::{LOAD_TABLES, Load, LoadOptions, Scenario, ServerKind};
 
 use crate::wording::RETRYING_AFTER;
 
-/// Waits until the line of a step in `project show` tells of an error, or no longer does.
+/// Waits until the line of a step in `project show` shows an error, or no longer does.
 async fn shown(scenario: &Scenario, step: &str, retrying: bool) {
     let begun = Instant::now();
     loop {

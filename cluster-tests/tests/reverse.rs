@@ -1,4 +1,4 @@
-//! Both directions at once: no change goes round, none is missed.
+//! Tests bidirectional replication: no change loops, and none is missed.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::{
@@ -24,9 +24,9 @@ use crate::wording::{BIDIRECTIONAL_REFUSED, LOOPED_LEFT_OUT, SWITCHING_OVER};
 const TABLES: [&str; 3] = ["accounts", "notes", "journal"];
 const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 /// How long counts may take to show what has happened.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Least transactions of each writer while both directions run.
-const LEAST: u64 = 150;
+const MIN_TRANSACTIONS: u64 = 150;
 
 /// A source and a destination whose logs can both be read, and which the same account may write.
 async fn both_ways(left: ServerKind, right: ServerKind) -> Scenario {
@@ -54,13 +54,13 @@ async fn both_ways(left: ServerKind, right: ServerKind) -> Scenario {
 }
 
 /// An application at one end. It writes rows of its own only.
-struct Writer {
+struct BackgroundWriter {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
     running: JoinHandle<()>,
 }
 
-impl Writer {
+impl BackgroundWriter {
     /// `side` 0 writes even, 1 odd keys; only side 0 writes the table without a key.
     async fn start(server: &Server, side: u64) -> Self {
         Self::at_pace(server, side, Duration::from_millis(15)).await
@@ -168,9 +168,9 @@ async fn incr_sync(node: &OmsNode, project: &ProjectClient) -> Component {
     all.into_iter().find(|c| c.kind == "incr-sync").unwrap()
 }
 
-/// What a run of incremental synchronization has done.
+/// The counters of one run of incremental synchronization.
 #[derive(Debug, PartialEq, Eq)]
-struct Run {
+struct SyncRunCounts {
     /// Which run it is: counts begin anew with each.
     run: (u64, u64),
     /// Rows that it has applied.
@@ -179,14 +179,14 @@ struct Run {
     left_out: u64,
 }
 
-async fn run(node: &OmsNode, project: &ProjectClient) -> Run {
+async fn run(node: &OmsNode, project: &ProjectClient) -> SyncRunCounts {
     let component = incr_sync(node, project).await;
     let progress = component.progress.unwrap_or_default();
     let left_out = progress
         .detail
         .split(", ")
         .find_map(|part| part.strip_suffix(LOOPED_LEFT_OUT));
-    Run {
+    SyncRunCounts {
         run: (component.epoch, component.retries),
         rows: progress.rows,
         left_out: left_out.map_or(0, |n| n.split(' ').next().unwrap().parse().unwrap()),
@@ -224,9 +224,9 @@ async fn crossed_once(scenario: &Scenario, reverse: &ProjectClient, first: usize
             client.query_drop(&insert).await.unwrap();
         }
     }
-    // An echo comes with what is written behind it: a few more times around.
+    // A looped change would arrive with later writes, so make a few more round trips.
     let mut round = 0;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         both_caught_up(scenario, reverse).await;
         let now = [run(node, &scenario.project).await, run(node, reverse).await];
@@ -266,7 +266,7 @@ async fn crossed_updates_converge(scenario: &Scenario, reverse: &ProjectClient) 
     let (node, projects) = (&scenario.node, [&scenario.project, reverse]);
     for project in projects {
         project.pause(node).await.unwrap().unwrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while incr_sync(node, project).await.state() != ComponentState::Stopped {
             assert!(Instant::now() < deadline, "{} does not stop", project.name);
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -304,7 +304,7 @@ async fn both_directions_run_at_once(left: ServerKind, right: ServerKind) {
         .wait_step(&scenario.node, StepKind::FullVerifier, &[StepState::Finished])
         .await
         .unwrap();
-    let left_writer = Writer::start(&scenario.source, 0).await;
+    let left_writer = BackgroundWriter::start(&scenario.source, 0).await;
     left_writer.reach(10).await;
     let reverse = start_reverse(&scenario).await;
     reverse
@@ -321,12 +321,12 @@ async fn both_directions_run_at_once(left: ServerKind, right: ServerKind) {
     reverse.wait_caught_up(&scenario.node).await.unwrap();
 
     // The destination is a database of its own now: what is written there comes back.
-    let right_writer = Writer::start(&scenario.destination, 1).await;
-    right_writer.reach(LEAST / 3).await;
+    let right_writer = BackgroundWriter::start(&scenario.destination, 1).await;
+    right_writer.reach(MIN_TRANSACTIONS / 3).await;
     scenario.node.kill().unwrap();
     scenario.node.restart().await.unwrap();
     for writer in [&left_writer, &right_writer] {
-        writer.reach(LEAST).await;
+        writer.reach(MIN_TRANSACTIONS).await;
     }
     let written = (left_writer.stop().await, right_writer.stop().await);
     both_caught_up(&scenario, &reverse).await;
@@ -367,7 +367,7 @@ async fn mariadb_and_mysql97() {
 /// Waits until a row of this id is there, or is not.
 async fn until(client: &mut Client, id: i64, there: bool) {
     let count = format!("SELECT COUNT(*) FROM shop.accounts WHERE id = {id}");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while (client.query_count(&count).await.unwrap() > 0) != there {
         assert!(Instant::now() < deadline, "{id}: waited for {there}");
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -375,7 +375,7 @@ async fn until(client: &mut Client, id: i64, there: bool) {
 }
 
 /// Rows are deleted where they came to, as soon as they are there, and where they came from; and they come again at once: also between two rounds
-/// of the end that has no log, and before it could tell of an earlier end of theirs.
+/// of the end that has no log, and before it could report an earlier end of theirs.
 async fn rows_come_and_go(scenario: &Scenario, reverse: &ProjectClient) {
     let mut here = scenario.source.client().await.unwrap();
     let mut there = scenario.destination.client().await.unwrap();
@@ -403,7 +403,7 @@ async fn rows_come_and_go(scenario: &Scenario, reverse: &ProjectClient) {
     }
 }
 
-/// A row that is deleted and written again at the source stays there, although the destination's end tells of rows that are gone only when the source has it
+/// A row that is deleted and written again at the source stays there, although the destination's end reports rows that are gone only when the source has it
 /// again.
 async fn a_delete_does_not_come_back(scenario: &Scenario, reverse: &ProjectClient) {
     let (node, forward) = (&scenario.node, &scenario.project);
@@ -476,19 +476,19 @@ async fn both_directions_with_oceanbase(left: ServerKind, right: ServerKind) {
         .wait_step(&scenario.node, StepKind::FullVerifier, &[StepState::Finished])
         .await
         .unwrap();
-    let left_writer = Writer::start(&scenario.source, 0).await;
+    let left_writer = BackgroundWriter::start(&scenario.source, 0).await;
     left_writer.reach(10).await;
     let reverse = start_reverse(&scenario).await;
     reverse
         .wait_step(&scenario.node, StepKind::IncrTransfer, &ACTIVE)
         .await
         .unwrap();
-    let right_writer = Writer::start(&scenario.destination, 1).await;
-    right_writer.reach(LEAST / 3).await;
+    let right_writer = BackgroundWriter::start(&scenario.destination, 1).await;
+    right_writer.reach(MIN_TRANSACTIONS / 3).await;
     scenario.node.kill().unwrap();
     scenario.node.restart().await.unwrap();
     for writer in [&left_writer, &right_writer] {
-        writer.reach(LEAST).await;
+        writer.reach(MIN_TRANSACTIONS).await;
     }
     let written = (left_writer.stop().await, right_writer.stop().await);
     both_caught_up(&scenario, &reverse).await;
@@ -519,7 +519,7 @@ async fn oceanbase_and_oceanbase() {
     both_directions_with_oceanbase(ServerKind::SeekDb12, ServerKind::SeekDb).await;
 }
 
-/// Where both sides are written, one of them can be given up while the other goes on: what comes from there to the source is no
+/// Where both sides are written, one of them can be given up while the other continues: what comes from there to the source is no
 /// write of an application at the source, and the project that brings it is the way back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_switchover_ends_one_of_two_directions() {
@@ -537,9 +537,9 @@ async fn a_switchover_ends_one_of_two_directions() {
         .wait_step(&scenario.node, StepKind::IncrTransfer, &[StepState::Monitoring])
         .await
         .unwrap();
-    let left = Writer::start(&scenario.source, 0).await;
-    let right = Writer::at_pace(&scenario.destination, 1, Duration::from_millis(700)).await;
-    left.reach(LEAST).await;
+    let left = BackgroundWriter::start(&scenario.source, 0).await;
+    let right = BackgroundWriter::at_pace(&scenario.destination, 1, Duration::from_millis(700)).await;
+    left.reach(MIN_TRANSACTIONS).await;
     let written = left.stop().await;
     confirmed_switchover(&scenario, &[]).await;
     let project = scenario.project.get(&scenario.node).await.unwrap();
@@ -576,18 +576,18 @@ async fn changes_come_back_after_a_switchover(destination: ServerKind) {
         .wait_step(&scenario.node, StepKind::FullVerifier, &verified)
         .await
         .unwrap();
-    let writer = Writer::start(&scenario.source, 0).await;
-    writer.reach(LEAST).await;
+    let writer = BackgroundWriter::start(&scenario.source, 0).await;
+    writer.reach(MIN_TRANSACTIONS).await;
     let written = writer.stop().await;
     switch_over(&scenario).await;
     // Before anybody knows of a way back, the destination is written.
-    let writer = Writer::start(&scenario.destination, 1).await;
+    let writer = BackgroundWriter::start(&scenario.destination, 1).await;
     writer.reach(10).await;
     let reverse = start_reverse(&scenario).await;
-    writer.reach(LEAST / 2).await;
+    writer.reach(MIN_TRANSACTIONS / 2).await;
     scenario.node.kill().unwrap();
     scenario.node.restart().await.unwrap();
-    writer.reach(LEAST).await;
+    writer.reach(MIN_TRANSACTIONS).await;
     let back = writer.stop().await;
     reverse
         .wait_step(&scenario.node, StepKind::IncrTransfer, &ACTIVE)
@@ -666,9 +666,9 @@ async fn switch_over(scenario: &Scenario) {
 
 /// By the commands that a user has.
 async fn confirmed_switchover(scenario: &Scenario, options: &[&str]) {
-    let run = |words: &[&str]| {
-        let words: Vec<&str> = ["project", "switchover"].iter().chain(words).copied().collect();
-        scenario.node.client(&words).unwrap()
+    let run = |argv: &[&str]| {
+        let argv: Vec<&str> = ["project", "switchover"].iter().chain(argv).copied().collect();
+        scenario.node.client(&argv).unwrap()
     };
     let reached = |kind: SwitchStepKind, state: SwitchStepState| {
         move |p: &Project| {

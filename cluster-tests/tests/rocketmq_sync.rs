@@ -19,16 +19,16 @@ use oms_testbed::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A MariaDB and a node, with the data source `src`.
-pub(crate) struct Bed {
+pub(crate) struct RocketmqFixture {
     pub(crate) source: Server,
     pub(crate) node: OmsNode,
     folder: TempDir,
 }
 
-impl Bed {
+impl RocketmqFixture {
     pub(crate) async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let source = Server::start(ServerKind::MariaDb, ServerOptions::source().gtid(true))
@@ -191,7 +191,7 @@ async fn release_471_rebuilds_the_table_whatever_dies() {
 async fn rebuild_under_kills(release: RocketmqRelease) {
     const ROWS: i64 = 5_000;
     let mut cluster = RocketmqCluster::start(release, 1).await.unwrap();
-    let mut bed = Bed::start().await;
+    let mut bed = RocketmqFixture::start().await;
     bed.register("dst", connection(&cluster, ""), "").await.unwrap();
     let mut client = bed.source.client().await.unwrap();
     for sql in [
@@ -251,7 +251,7 @@ async fn what_is_wrong_is_said_and_can_be_mended() {
     let mut cluster = RocketmqCluster::start_with_accounts(RocketmqRelease::V4)
         .await
         .unwrap();
-    let bed = Bed::start().await;
+    let bed = RocketmqFixture::start().await;
     for (access_key, secret) in [("omsnode", "wrong"), ("nobody", cluster.secret())] {
         let refused = bed
             .register("dst", connection(&cluster, access_key), secret)
@@ -319,7 +319,7 @@ async fn what_is_wrong_is_said_and_can_be_mended() {
 /// Canal's own messages under a tag, changes from a time on, two projects that read one log, heartbeats in every queue, and a preview.
 #[tokio::test(flavor = "multi_thread")]
 async fn its_options_are_those_of_kafka() {
-    let bed = Bed::start().await;
+    let bed = RocketmqFixture::start().await;
     let mut client = bed.source.client().await.unwrap();
     client
         .run_all(&[
@@ -402,7 +402,7 @@ async fn its_options_are_those_of_kafka() {
     assert_eq!(message["data"], serde_json::json!([{"id": "2", "n": "1"}]));
     assert_eq!(message["old"], serde_json::json!([{"n": "0"}]));
 
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     loop {
         let queues = sink.read("Topic_beating_counters").await.unwrap();
         let read = |m: &StoredMessage| serde_json::from_slice::<Value>(&m.body).unwrap();
@@ -419,13 +419,13 @@ async fn its_options_are_those_of_kafka() {
     }
 }
 
-/// DDL statements are in every queue, at least once, between the changes before and behind them, also when the node
+/// DDL statements are in every queue, at least once, between the changes before and after them, also when the node
 /// is killed meanwhile; a new table's rows come, too.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_come_in_their_place() {
     const ROUNDS: usize = 3;
     let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
-    let mut bed = Bed::start().await;
+    let mut bed = RocketmqFixture::start().await;
     bed.register("dst", connection(&cluster, ""), "").await.unwrap();
     let mut client = bed.source.client().await.unwrap();
     client
@@ -519,9 +519,9 @@ async fn statements_come_in_their_place() {
 
     // A statement during a copy is sent, and then TRUNCATE and all rows in their new form.
     const DURING_COPY: &str = "ALTER TABLE shop.counters DROP COLUMN c0";
-    let omsnode = |words: &str| {
-        let words: Vec<&str> = ["--yes"].into_iter().chain(words.split(' ')).collect();
-        bed.node.client(&words).unwrap()
+    let omsnode = |argv: &str| {
+        let argv: Vec<&str> = ["--yes"].into_iter().chain(argv.split(' ')).collect();
+        bed.node.client(&argv).unwrap()
     };
     omsnode("project set told full.max_rows_per_second=1");
     omsnode("project recopy told --table shop.counters");
@@ -556,7 +556,7 @@ async fn statements_come_in_their_place() {
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_and_queues_come_and_go() {
     let cluster = RocketmqCluster::start(RocketmqRelease::V4, 1).await.unwrap();
-    let mut bed = Bed::start().await;
+    let mut bed = RocketmqFixture::start().await;
     bed.register("dst", connection(&cluster, ""), "").await.unwrap();
     let mut client = bed.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE shop").await.unwrap();
@@ -605,7 +605,7 @@ async fn objects_and_queues_come_and_go() {
     };
     projects.add_objects(request).await.unwrap();
     let sink = RocketmqSink::new(&RocketmqSettings::new(vec![cluster.name_server_address()]));
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while sink.partitions("Topic_moving_come").await.unwrap().is_none()
         || sink.read("Topic_moving_come").await.unwrap().concat().is_empty()
     {

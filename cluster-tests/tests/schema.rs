@@ -1,4 +1,4 @@
-//! Schema migration as a user decides about it: losses that stop, constraints that wait, indexes that come last.
+//! Tests the user's choices in schema migration: lossy conversions, deferred constraints and postponed indexes.
 
 use oms_proto::v1::{
     ConstraintMoment, ConversionSeverity, LossyConversions, ObjectDecision, ObjectKind, ObjectState,
@@ -8,8 +8,8 @@ use oms_testbed::{Scenario, ServerKind};
 
 use crate::wording::GENERATED_FROM_TYPE;
 
-/// What a conversion loses is named by the precheck, stops the project where the spec says so, and is accepted by a retry;
-/// constraints wait for the switchover with statements that work; indexes come behind the rows.
+/// A lossy conversion is named by the precheck, stops the project where the spec says so, and is accepted by a retry;
+/// constraints wait for the switchover with statements that work; indexes come after the rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn losses_stop_and_constraints_wait() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
@@ -163,7 +163,7 @@ async fn losses_stop_and_constraints_wait() {
     );
 }
 
-/// What could not be right is named before anything is executed, at whatever destination.
+/// A definition that cannot be migrated correctly is named before anything is executed, at any destination.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_right_is_refused_by_name() {
     let scenario = Scenario::start(ServerKind::Mysql97, ServerKind::SeekDb)

@@ -6,7 +6,7 @@ use oms_proto::v1::ProjectSpec;
 use oms_testbed::{OmsNode, Scenario, Server, ServerKind};
 
 use crate::{
-    kafka_bed::{Bed, committed},
+    kafka_bed::{KafkaFixture, committed},
     stop_advice::{ends, follow_advice, launch, sql, stop},
     stops::create,
 };
@@ -15,7 +15,7 @@ const COLUMNS: &str = "(id INT PRIMARY KEY, price INT, cost INT, state ENUM('new
 const COST_FIRST: &str = "ALTER TABLE d.t MODIFY cost INT AFTER id";
 const PRICE_FIRST: &str = "ALTER TABLE d.t MODIFY price INT AFTER id";
 const NEW_MEMBER: &str = "ALTER TABLE d.t MODIFY state ENUM('paid','void','new')";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 async fn prices(source: ServerKind) -> Scenario {
     let scenario = Scenario::start(source, ServerKind::MariaDb).await.unwrap();
@@ -57,7 +57,7 @@ async fn assert_caught_up(scenario: &Scenario, count: u32) {
 pub(crate) async fn until_found(server: &Server, node: &OmsNode, query: &str) {
     let (mut client, began) = (server.client().await.unwrap(), Instant::now());
     while client.query_count(query).await.unwrap_or(0) == 0 {
-        assert!(began.elapsed() < PATIENCE, "{query}\n{}", node.log());
+        assert!(began.elapsed() < TIMEOUT, "{query}\n{}", node.log());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -81,7 +81,7 @@ pub(crate) async fn until_captured(node: &OmsNode, text: &str) {
         {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "{text} is not captured");
+        assert!(began.elapsed() < TIMEOUT, "{text} is not captured");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -156,7 +156,7 @@ async fn backlogs_with_several_statements() {
 async fn definitions_that_the_history_lacks() {
     let mut s = prices(ServerKind::MariaDb).await;
     launch(&s, "databases: [d]");
-    // The log does not tell under which SQL mode the backslash was read.
+    // The log does not record under which SQL mode the backslash was read.
     let unparsed = |alter: &str| format!("SET STATEMENT sql_mode = '' FOR {alter}, COMMENT 'a\\\\b'");
     sql(&s.source, &[&row(1), &unparsed(COST_FIRST), &row(2)]).await;
     confirm(&s, COST_FIRST, &[]).await;
@@ -275,7 +275,7 @@ async fn ddl_during_the_import_and_a_dead_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_has_the_logged_values_or_stops_before_the_row() {
     let table = format!("CREATE TABLE d.t {COLUMNS}");
-    let bed = Box::pin(Bed::shared(&[])).await;
+    let bed = Box::pin(KafkaFixture::shared(&[])).await;
     sql(&bed.source, &["CREATE DATABASE d", &table]).await;
     let spec = |name: &str, start_ms: u64| -> ProjectSpec {
         let text = format!(

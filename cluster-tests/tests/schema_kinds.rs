@@ -1,4 +1,4 @@
-//! What ordinary schemas have beside InnoDB tables: other engines, bytes as the default, views that call functions, columns
+//! Tests less common schema features: other engines, binary default character sets, views that call functions, columns
 //! that depend on the time zone, characters that definitions do not show, and geometry with an SRID.
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -253,7 +253,7 @@ async fn from_mysql_97_to_mariadb() {
     all_kinds(ServerKind::Mysql97, ServerKind::MariaDb).await;
 }
 
-/// What only MariaDB has: Aria, and defaults from sequences.
+/// Tests features that only MariaDB has: Aria, and defaults from sequences.
 #[tokio::test(flavor = "multi_thread")]
 async fn between_mariadb_servers() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)

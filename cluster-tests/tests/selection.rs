@@ -1,4 +1,4 @@
-//! What a spec selects, by rules and by lists, between real servers.
+//! Tests object selection by rules and by lists, between real servers.
 
 use oms_proto::v1::{MatchRules, ProjectSpec, ProjectState, StepKind, StepState, Steps};
 use oms_testbed::{Scenario, ServerKind};
@@ -178,7 +178,7 @@ async fn rules_and_lists_select_what_the_preview_says() {
     );
 }
 
-/// What cannot be selected is refused before anything is stored.
+/// An invalid selection is refused before anything is stored.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_selection_that_cannot_be_is_refused() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)

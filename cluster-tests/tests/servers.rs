@@ -20,7 +20,7 @@ async fn lives(kind: ServerKind, options: ServerOptions) {
         .await
         .unwrap();
 
-    // A frozen server holds its connections and answers nobody; a thawed one goes on.
+    // A frozen server holds its connections and answers nobody; a thawed one continues.
     server.freeze().unwrap();
     let silent = tokio::time::timeout(Duration::from_millis(300), client.query_drop("SELECT 1")).await;
     assert!(silent.is_err(), "{kind}: answered while frozen");

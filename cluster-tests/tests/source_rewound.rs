@@ -1,4 +1,4 @@
-//! A source that goes back in time stops its project, which then has a way out.
+//! Tests that a source restored to an earlier state stops its project, and that the project can recover.
 #![allow(clippy::print_stderr, reason = "names the scenario that fails")]
 
 use std::{path::PathBuf, process::Command, time::Duration};
@@ -16,7 +16,7 @@ pub(crate) struct DiskSnapshot {
 }
 
 impl DiskSnapshot {
-    pub(crate) fn of(original: PathBuf) -> Self {
+    pub(crate) fn take(original: PathBuf) -> Self {
         let copy = tempfile::tempdir().unwrap();
         let status = Command::new("cp")
             .args(["-a", "--sparse=always"])
@@ -124,7 +124,7 @@ async fn assert_equal(scenario: &Scenario) {
 
 fn snapshot(server: &mut Server) -> DiskSnapshot {
     server.freeze().unwrap();
-    let snapshot = DiskSnapshot::of(server.data_folder());
+    let snapshot = DiskSnapshot::take(server.data_folder());
     server.thaw().unwrap();
     snapshot
 }
@@ -261,7 +261,7 @@ async fn polled_oceanbase() {
     insert(&scenario.source, 1..5).await;
     assert_equal(&scenario).await;
     scenario.source.stop().await.unwrap();
-    let disk = DiskSnapshot::of(scenario.source.data_folder());
+    let disk = DiskSnapshot::take(scenario.source.data_folder());
     scenario.source.restart().await.unwrap();
     // The number of rows does not show this loss.
     sql(&scenario.source, &["UPDATE d.t SET n = 7 WHERE id = 1"]).await;

@@ -1,5 +1,5 @@
-//! What sessions at a source do beside plain transactions: XA, wrapped statements, other character sets, statements
-//! that are logged as text. And sources that do not log what a project needs.
+//! Tests unusual source sessions (XA, wrapped statements, other character sets, statement-based logging), and sources
+//! that log too little.
 
 use oms_proto::v1::{DdlSynchronization, IncrementalOptions, ProjectSpec, StepKind, StepState};
 use oms_testbed::{Client, ProjectClient, Scenario, Server, ServerKind, ServerOptions};

@@ -1,4 +1,4 @@
-//! A project goes on where time or room is short: on a frozen lone node, at a slow destination, on a small disk.
+//! Tests that a project continues on a frozen single node, at a slow destination, and on a small disk.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The advice of stops, followed on the command line.
+//! Follows the advice of each stop on the command line, and checks that it works.
 
 use std::time::{Duration, Instant};
 
@@ -17,7 +17,7 @@ pub(crate) async fn sql(server: &Server, statements: &[&str]) {
     server.client().await.unwrap().run_all(statements).await.unwrap();
 }
 
-/// What a command wrote that ended with this code.
+/// Runs a command that must exit with this code, and returns its output.
 pub(crate) fn ends(code: i32, scenario: &Scenario, words: &str) -> String {
     let (found, said) = omsnode(scenario, words);
     assert_eq!(found, code, "{words}: {said}");

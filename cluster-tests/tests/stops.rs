@@ -1,4 +1,4 @@
-//! What the command line says when a project stops, or cannot be made.
+//! Tests the command line's output when a project stops or cannot be created.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The structure that the design pages promise.
+//! Enforces the architecture rules of the design pages on the source tree.
 
 use std::collections::{BTreeMap, BTreeSet};
 

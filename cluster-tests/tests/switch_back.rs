@@ -1,5 +1,5 @@
-//! There and back: the destination takes over, is written, and gives back to the old source. Nothing is lost or doubled,
-//! whatever dies on the way.
+//! Tests a switchover and the switch back to the old source: no row is lost or duplicated, whatever is killed
+//! meanwhile.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use std::time::{Duration, Instant};
@@ -46,9 +46,9 @@ fn last(project: &Project) -> Option<&Switchover> {
     project.switchovers.last()
 }
 
-fn command(scenario: &Scenario, words: &[&str]) -> String {
-    let words: Vec<&str> = ["project", "switchover"].iter().chain(words).copied().collect();
-    scenario.node.client(&words).unwrap()
+fn command(scenario: &Scenario, argv: &[&str]) -> String {
+    let argv: Vec<&str> = ["project", "switchover"].iter().chain(argv).copied().collect();
+    scenario.node.client(&argv).unwrap()
 }
 
 /// Switches a project over while its source is written, and kills the node in each sub-step that lasts long enough to be seen. How
@@ -257,11 +257,11 @@ async fn kill_while_myisam_is_written(scenario: &mut Scenario, back: &ProjectCli
 #[tokio::test(flavor = "multi_thread")]
 async fn a_source_that_was_set_read_only_is_written_by_the_way_back_alone() {
     let mut scenario = two_ends(ServerKind::Mysql97).await;
-    let words = [
+    let statements = [
         "CREATE TABLE first.words (id INT PRIMARY KEY, n INT) ENGINE=MyISAM",
         "INSERT INTO first.words VALUES (0, 0)",
     ];
-    sql(&scenario.source, &words).await;
+    sql(&scenario.source, &statements).await;
     scenario.launch(scenario.spec(&BANKS)).await.unwrap();
     let forward = scenario.project.clone();
     forward

@@ -1,4 +1,4 @@
-//! The destination becomes what applications use.
+//! Tests switchover, which moves applications to the destination.
 #![allow(clippy::print_stdout)]
 
 use oms_proto::v1::{
@@ -110,7 +110,7 @@ async fn prepare_shop(client: &mut Client) {
         .unwrap();
 }
 
-/// What the account at the source may do more than reading.
+/// Grants the source's account its privileges beyond reading.
 async fn grant(scenario: &Scenario, client: &mut Client, privileges: &str) {
     let user = scenario.source.oms_user();
     client
@@ -198,7 +198,7 @@ async fn switches_over_under_load(destination: ServerKind) {
         2,
         "they are created before writes stop"
     );
-    // Somebody says so although the bank goes on.
+    // Somebody says so although the bank continues.
     decide(&scenario.node, confirmation()).await.unwrap();
     bank.more(20).await;
     let found = wait_at(&scenario, K::WritesStopped, S::Failed).await;
@@ -296,7 +296,7 @@ pub(crate) async fn read_only(client: &mut Client) -> u64 {
 }
 
 /// The lag is a gate that is skipped by name; what was set at the source is undone by a cancellation; and a node that dies at
-/// each sub-step goes on with it.
+/// each sub-step continues with it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_switchover_is_gated_cancelled_and_survives_a_kill_at_each_sub_step() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::Mysql97)

@@ -1,4 +1,4 @@
-//! A cut-over after the source has died.
+//! Tests an emergency switchover after the source has died.
 
 use oms_proto::v1::ProjectState;
 use oms_testbed::{ProjectClient, Scenario, ServerKind::MariaDb};

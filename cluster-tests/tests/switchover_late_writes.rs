@@ -1,4 +1,4 @@
-//! Transactions that are open when writes stop, and writes at the old database afterwards.
+//! Tests a switchover with transactions that are open when writes stop, and with later writes at the old database.
 
 use oms_proto::v1::{ProjectState, StartSwitchoverRequest, Switchover};
 use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};

@@ -18,13 +18,13 @@ use crate::{
 /// Tables of the same shape, each for one thing that can happen to it.
 const PLAIN: [&str; 6] = ["updated", "deleted", "inserted", "lost", "emptied", "untouched"];
 
-struct Ends {
+struct SwitchoverFixture {
     scenario: Scenario,
     source: Client,
     there: Client,
 }
 
-async fn migrated(destination: ServerKind, options: ServerOptions) -> Ends {
+async fn migrated(destination: ServerKind, options: ServerOptions) -> SwitchoverFixture {
     let logged = ServerOptions::source().gtid(true);
     let scenario = Scenario::start_with(ServerKind::MariaDb, logged, destination, options)
         .await
@@ -87,7 +87,7 @@ async fn migrated(destination: ServerKind, options: ServerOptions) -> Ends {
         .await
         .unwrap();
     there.query_drop("USE shop").await.unwrap();
-    Ends {
+    SwitchoverFixture {
         scenario,
         source,
         there,
@@ -163,7 +163,7 @@ const TAKEN_BACK: [&str; 5] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
-    let Ends {
+    let SwitchoverFixture {
         mut scenario,
         mut source,
         mut there,
@@ -183,7 +183,7 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
         .await
         .unwrap();
 
-    // What differs beforehand is found while writes go on.
+    // What differs beforehand is found while writes continue.
     let load = Bank::start(&scenario.source, &bank()).await.unwrap();
     there
         .query_drop("UPDATE untouched SET v = 0 WHERE id = 3")
@@ -274,7 +274,7 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_others_at_oceanbase_are_found() {
-    let Ends {
+    let SwitchoverFixture {
         scenario,
         mut source,
         mut there,
@@ -323,7 +323,7 @@ fn assert_no_table_was_read(project: &Project) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cascades_and_tables_without_a_key_are_verified_without_reading_them() {
-    let Ends {
+    let SwitchoverFixture {
         scenario,
         mut source,
         mut there,
@@ -391,7 +391,7 @@ async fn cascades_and_tables_without_a_key_are_verified_without_reading_them() {
 /// The limit of reading logs, which also shows that unchanged rows are not read in the write stop.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_comparison_at_rest_finds_a_write_that_is_not_logged() {
-    let Ends {
+    let SwitchoverFixture {
         scenario, mut there, ..
     } = migrated(ServerKind::Mysql97, ServerOptions::source().gtid(true)).await;
     there.query_drop("SET sql_log_bin = 0").await.unwrap();
@@ -433,7 +433,7 @@ async fn only_a_comparison_at_rest_finds_a_write_that_is_not_logged() {
 /// Where the destination's log cannot tell, all rows are compared at rest, and both the dry run and the switchover say so.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_usable_log_all_rows_are_compared_at_rest() {
-    let Ends {
+    let SwitchoverFixture {
         scenario, mut there, ..
     } = migrated(ServerKind::MariaDb, ServerOptions::source().gtid(true)).await;
     there

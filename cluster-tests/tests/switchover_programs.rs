@@ -9,13 +9,13 @@ use oms_testbed::{Client, ProjectClient, Scenario, ServerKind, ServerOptions};
 use crate::{table_states::until, wording::RUN_THERE};
 
 /// Both servers with a log, and with the administrator's sessions.
-struct Ends {
+struct ProgramsFixture {
     scenario: Scenario,
     old: Client,
     new: Client,
 }
 
-impl Ends {
+impl ProgramsFixture {
     async fn start(source: ServerKind, destination: ServerKind) -> Self {
         let logged = || ServerOptions::source().gtid(true);
         let scenario = Scenario::start_with(source, logged(), destination, logged())
@@ -116,7 +116,7 @@ const EVENT: &str = "SELECT status FROM information_schema.events WHERE event_na
 
 #[tokio::test(flavor = "multi_thread")]
 async fn counters_and_programs_go_to_oceanbase_and_back_under_names_with_capitals() {
-    let mut ends = Ends::start(ServerKind::MariaDb, ServerKind::SeekDb).await;
+    let mut ends = ProgramsFixture::start(ServerKind::MariaDb, ServerKind::SeekDb).await;
     let setup = [
         "GRANT ALL PRIVILEGES ON *.* TO 'oms'@'%'",
         "CREATE DATABASE Shop",
@@ -218,7 +218,7 @@ async fn counters_and_programs_go_to_oceanbase_and_back_under_names_with_capital
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hidden_triggers_are_refused_and_an_event_runs_at_one_end() {
-    let mut ends = Ends::start(ServerKind::Mysql57, ServerKind::Mysql97).await;
+    let mut ends = ProgramsFixture::start(ServerKind::Mysql57, ServerKind::Mysql97).await;
     let setup = [
         "CREATE DATABASE d",
         "USE d",
@@ -288,7 +288,7 @@ async fn hidden_triggers_are_refused_and_an_event_runs_at_one_end() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sequences_and_merged_counters_are_advanced_and_a_cancellation_enables_events_again() {
-    let mut ends = Ends::start(ServerKind::MariaDb, ServerKind::MariaDb).await;
+    let mut ends = ProgramsFixture::start(ServerKind::MariaDb, ServerKind::MariaDb).await;
     let setup = [
         "CREATE DATABASE d",
         "USE d",
@@ -358,7 +358,7 @@ async fn sequences_and_merged_counters_are_advanced_and_a_cancellation_enables_e
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trigger_that_could_not_be_created_again_is_not_dropped() {
     const BODY: &str = "SELECT action_statement FROM information_schema.triggers WHERE trigger_schema = 'd'";
-    let mut ends = Ends::start(ServerKind::Mysql80, ServerKind::MariaDb).await;
+    let mut ends = ProgramsFixture::start(ServerKind::Mysql80, ServerKind::MariaDb).await;
     let setup = [
         "CREATE DATABASE d CHARACTER SET latin1",
         "USE d",

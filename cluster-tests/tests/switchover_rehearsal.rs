@@ -1,4 +1,5 @@
-//! What a switchover leaves to the user is known before writes stop, and all else behaves at the destination as at the source.
+//! Tests that a switchover reports its manual steps before writes stop, and that all other objects behave as at the
+//! source.
 
 use oms_proto::v1::{
     Project, StartSwitchoverRequest, StepKind, StepState, SwitchStepKind, SwitchStepState, Switchover,
@@ -47,8 +48,8 @@ async fn verified(destination: ServerKind, setup: &[&str]) -> (Scenario, Client,
 }
 
 fn command(scenario: &Scenario, verb: &str, rest: &[&str]) {
-    let words = ["project", "switchover", verb, scenario.project.name.as_str()];
-    scenario.node.client(&[&words[..], rest].concat()).unwrap();
+    let argv = ["project", "switchover", verb, scenario.project.name.as_str()];
+    scenario.node.client(&[&argv[..], rest].concat()).unwrap();
 }
 
 /// Waits until the switchover has ended, has failed, or needs the user at this sub-step or after the stop of writes.

@@ -1,4 +1,4 @@
-//! Single tables that are rebuilt, parked and copied again while the others flow.
+//! Tests that single tables are rebuilt, parked and copied again while the others keep replicating.
 
 use std::time::{Duration, Instant};
 

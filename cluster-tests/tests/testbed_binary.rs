@@ -1,4 +1,4 @@
-//! `omsnode-testbed` tells where its servers are, and they never outlive it.
+//! Tests that `omsnode-testbed` prints its servers' addresses, and that they never outlive it.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use oms_testbed::Client;
 use rustix::process::{Pid, Signal, kill_process};
 
-struct Up {
+struct RunningTestbed {
     child: Child,
     servers: Vec<serde_json::Value>,
 }
 
-fn up(folder: &Path, servers: &[&str], extra: &[&str]) -> Up {
+fn up(folder: &Path, servers: &[&str], extra: &[&str]) -> RunningTestbed {
     let mut child = Command::new(env!("CARGO_BIN_EXE_omsnode-testbed"))
         .args(["up", "--format", "json"])
         .args(extra)
@@ -29,7 +29,7 @@ fn up(folder: &Path, servers: &[&str], extra: &[&str]) -> Up {
     let servers: Vec<_> = lines
         .map(|line| serde_json::from_str(&line.unwrap()).unwrap())
         .collect();
-    Up { child, servers }
+    RunningTestbed { child, servers }
 }
 
 async fn connect(server: &serde_json::Value) -> oms_testbed::Result<Client> {

@@ -1,4 +1,4 @@
-//! Limits of a project change while it works.
+//! Tests changing a running project's limits.
 
 use std::time::{Duration, Instant};
 
@@ -95,7 +95,7 @@ async fn full_import_goes_on_with_a_new_limit_without_a_restart() {
     assert!(refused.message().contains(IMPORT_ENDED), "{refused}");
 }
 
-/// Waits until the import tells this reason. No row may have come.
+/// Waits until the import reports this reason. No row may have come.
 async fn held_back(scenario: &Scenario, reason: &str) {
     let begun = Instant::now();
     loop {

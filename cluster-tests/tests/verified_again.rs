@@ -1,4 +1,4 @@
-//! A project that is verified again and again behind incremental synchronization.
+//! Tests repeated verification during incremental synchronization.
 #![allow(clippy::print_stdout)]
 
 use oms_proto::v1::{

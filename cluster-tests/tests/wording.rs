@@ -179,7 +179,10 @@ phrases! {
         NO_DIFFERENCES = "no differences",
         NEWLY_DIFFERENT = "equal in the run before, different now",
     }
-    "actors/src/components/incr_sync/mod.rs" {
+    "actors/src/components/import_shard.rs" {
+        SHARD_WORKS = "copies chunks too",
+    }
+    "actors/src/components/incr_sync/progress.rs" {
         LOOPED_LEFT_OUT = " of the other direction left out",
     }
     "actors/src/components/precheck/items.rs" {
@@ -195,6 +198,10 @@ phrases! {
     "actors/src/components/switchover/verification.rs" {
         ALL_ROWS_OF = "all rows of",
         CHANGED_ROW = "changed row",
+    }
+    "actors/src/components/verification_shard.rs" {
+        SHARD_COMPARES = "compares chunks too",
+        TAKEN_BACK = "is taken back from node",
     }
     "actors/src/components/table_sync/policy.rs" {
         OWN_COLUMNS = "columns that only the destination has",

@@ -105,6 +105,8 @@ full:
   max_conflicts: 10000
   # Copy MyISAM, Aria and MEMORY tables without a key under a read lock; their writers wait meanwhile.
   lock_keyless_tables: false
+  # Load empty tables by OceanBase's direct load. A table that is interrupted begins again.
+  direct_load: false
 
 incremental:
   # Transactions that touch different rows are applied in parallel, on 2, 4 or 8 lanes (stable, normal, fast), on as many as

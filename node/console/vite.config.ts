@@ -1,3 +1,4 @@
+/** Vite configuration: builds the console and precompresses its assets. */
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";

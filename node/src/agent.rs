@@ -22,8 +22,8 @@ use crate::{
     reporter::MetaReporter,
 };
 
-/// How long a component may take to stop before it is ended where it stands.
-const STOP: Duration = Duration::from_secs(5);
+/// How long a component may take to stop before it is aborted.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reconciles the components on this node with the replicated state.
 pub(crate) struct Agent {
@@ -34,16 +34,16 @@ pub(crate) struct Agent {
     pub(crate) permission: StartPermission,
 }
 
-/// What the state wants of this node.
-struct Wanted {
+/// A component that is assigned to this node, with its project.
+struct DesiredComponent {
     project: ProjectRecord,
     component: ComponentRecord,
 }
 
 /// Host, port, failover hosts, standby and changefeed of a source.
-type Servers = (String, u32, String, String, [String; 3]);
+type SourceEndpoints = (String, u32, String, String, [String; 3]);
 
-fn servers_of(state: &MetaState, project: &ProjectRecord) -> Option<Servers> {
+fn servers_of(state: &MetaState, project: &ProjectRecord) -> Option<SourceEndpoints> {
     let c = state
         .data_source(&project.source_id)?
         .public
@@ -76,7 +76,7 @@ impl Agent {
                     Ok(state) if self.interrupt_moved(&state, &mut sources).await => continue,
                     Ok(state) => {
                         ends.update(&self.factory.metadata, &state);
-                        self.round(&state).await;
+                        self.reconcile(&state).await;
                     }
                     Err(failure) => tracing::error!("the metadata cannot be read: {failure}"),
                 }
@@ -92,7 +92,11 @@ impl Agent {
 
     /// Stops the components whose source has other servers than at the last call, so that the next round builds them again;
     /// true if there were any. `known` is by project.
-    async fn interrupt_moved(&self, state: &MetaState, known: &mut BTreeMap<String, Servers>) -> bool {
+    async fn interrupt_moved(
+        &self,
+        state: &MetaState,
+        known: &mut BTreeMap<String, SourceEndpoints>,
+    ) -> bool {
         let of = |p: &ProjectRecord| Some((p.public.as_ref()?.id.clone(), servers_of(state, p)?));
         let before = std::mem::replace(known, state.projects().filter_map(of).collect());
         let mut moved = self.host.list();
@@ -105,7 +109,7 @@ impl Agent {
         });
         let interruptions = moved.iter().map(|(id, _)| async move {
             let why = "the addresses of the source have changed; starting again";
-            if let Err(error) = self.host.interrupt(id, why, STOP).await {
+            if let Err(error) = self.host.interrupt(id, why, STOP_TIMEOUT).await {
                 tracing::error!(component = %id, "{error}");
             }
         });
@@ -113,8 +117,8 @@ impl Agent {
         !moved.is_empty()
     }
 
-    async fn round(&self, state: &MetaState) {
-        let wanted = self.wanted(state);
+    async fn reconcile(&self, state: &MetaState) {
+        let wanted = self.desired_components(state);
         // All at once: one that hangs must not hold up the others.
         let stops = self.host.list().into_iter().map(|(id, epoch)| {
             let wanted = wanted.get(&id);
@@ -124,7 +128,7 @@ impl Agent {
             async move {
                 if !keep {
                     // Also for a component that has ended: stopping it is cheap and makes room for the next epoch.
-                    if let Err(error) = self.host.stop_within(&id, STOP).await {
+                    if let Err(error) = self.host.stop_within(&id, STOP_TIMEOUT).await {
                         tracing::error!(component = %id, "{error}");
                     }
                 }
@@ -147,7 +151,7 @@ impl Agent {
         }
     }
 
-    fn wanted(&self, state: &MetaState) -> BTreeMap<ComponentId, Wanted> {
+    fn desired_components(&self, state: &MetaState) -> BTreeMap<ComponentId, DesiredComponent> {
         let me = self.metadata.node_id();
         let mut wanted = BTreeMap::new();
         for project in state.projects() {
@@ -165,7 +169,7 @@ impl Agent {
                 let key = ComponentId::new(id.clone(), kind);
                 wanted.insert(
                     key,
-                    Wanted {
+                    DesiredComponent {
                         project: project.clone(),
                         component: component.clone(),
                     },
@@ -183,7 +187,7 @@ impl Agent {
         })
     }
 
-    async fn start(&self, id: &ComponentId, w: &Wanted) -> Result<(), Failure> {
+    async fn start(&self, id: &ComponentId, w: &DesiredComponent) -> Result<(), Failure> {
         if !matches!(
             w.component.state(),
             ComponentState::Assigned | ComponentState::Running
@@ -211,13 +215,13 @@ impl Agent {
     }
 
     /// The owner that was asked to stop says so, also when it was not running at all.
-    async fn confirm_stopped(&self, id: &ComponentId, w: &Wanted) -> Result<(), Failure> {
+    async fn confirm_stopped(&self, id: &ComponentId, w: &DesiredComponent) -> Result<(), Failure> {
         if matches!(
             w.component.state(),
             ComponentState::Assigned | ComponentState::Running
         ) {
             self.host
-                .stop_within(id, STOP)
+                .stop_within(id, STOP_TIMEOUT)
                 .await
                 .map_err(|e| Failure::new(oms_core::codes::api::INTERNAL, e.to_string()))?;
             self.reporter(id, &w.component)
@@ -227,12 +231,12 @@ impl Agent {
         Ok(())
     }
 
-    async fn remove(&self, id: &ComponentId, w: &Wanted) -> Result<(), Failure> {
+    async fn remove(&self, id: &ComponentId, w: &DesiredComponent) -> Result<(), Failure> {
         if w.component.removed || self.removals.is_busy(id) {
             return Ok(());
         }
         self.host
-            .stop_within(id, STOP)
+            .stop_within(id, STOP_TIMEOUT)
             .await
             .map_err(|e| Failure::new(oms_core::codes::api::INTERNAL, e.to_string()))?;
         let clock = Arc::new(SystemClock);

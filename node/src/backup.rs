@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 
 /// First line of a backup file.
 const MAGIC: &[u8] = b"omsnode backup\n";
-/// Version of the message behind it.
+/// Version of the message that follows the header.
 const VERSION: u32 = 1;
 
 /// The metadata as a file: everything but the key that opens passwords.

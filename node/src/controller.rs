@@ -8,24 +8,28 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{liveness::LivenessTable, metadata::Metadata};
 
-/// How often the leader looks although nothing was changed: nodes fall silent without a word.
-const LOOK: Duration = Duration::from_millis(200);
-/// The same for who has nobody to look after.
-const IDLE: Duration = Duration::from_secs(2);
+/// The leader's polling interval while the state is unchanged, to notice nodes that have gone silent.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The polling interval when there are no other nodes to watch.
+const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Schedules after every change of the state and as time goes on. Only the leader proposes; a former leader's
-/// proposals are refused by what they expect.
+/// Schedules after every change of the state, and periodically. Only the leader proposes; a former leader's proposals
+/// are refused by what they expect.
 pub(crate) async fn run(metadata: Metadata, liveness: Arc<LivenessTable>, cancel: CancellationToken) {
     let mut status = metadata.watch();
     loop {
         let now = status.borrow_and_update().clone();
         let leads = liveness.observe(&now, Instant::now());
         if leads {
-            // One command per project and round; go on until nothing is left to do.
-            while step(&metadata, &liveness).await && !cancel.is_cancelled() {}
+            // One command per project and pass; repeat until nothing is left to do.
+            while schedule_once(&metadata, &liveness).await && !cancel.is_cancelled() {}
         }
         let alone = metadata.state().is_ok_and(|s| s.nodes().count() < 2);
-        let pause = if leads && !alone { LOOK } else { IDLE };
+        let pause = if leads && !alone {
+            POLL_INTERVAL
+        } else {
+            IDLE_INTERVAL
+        };
         tokio::select! {
             () = cancel.cancelled() => return,
             changed = status.changed() => if changed.is_err() { return },
@@ -35,7 +39,7 @@ pub(crate) async fn run(metadata: Metadata, liveness: Arc<LivenessTable>, cancel
 }
 
 /// One round; true when something was changed.
-async fn step(metadata: &Metadata, liveness: &LivenessTable) -> bool {
+async fn schedule_once(metadata: &Metadata, liveness: &LivenessTable) -> bool {
     let Ok(state) = metadata.state() else { return false };
     let view = liveness.view(state.nodes().map(|n| n.id), Instant::now());
     let mut changed = false;

@@ -12,7 +12,7 @@ use crate::{access::LOCAL_TOKEN_FILE, monitoring::HISTORY_DIR};
 /// The logs of components.
 pub(crate) const LOGS_DIR: &str = "logs";
 /// The names of a node's own entries. Metadata that a recovery has put aside has `meta` and more.
-const OURS: [&str; 11] = [
+const NODE_ENTRIES: [&str; 11] = [
     "lock",
     "identity",
     "identity.new",
@@ -38,7 +38,7 @@ pub(crate) fn make_private(dir: &Path) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         let is_put_aside = name.starts_with("meta") && entry.path().join("db").exists();
-        match OURS.contains(&name.as_str()) || is_put_aside {
+        match NODE_ENTRIES.contains(&name.as_str()) || is_put_aside {
             true => restrict_all(&entry.path())?,
             false => is_shared |= name != "lost+found",
         }
@@ -53,7 +53,7 @@ fn restrict(path: &Path) -> io::Result<()> {
     }
 }
 
-/// What a link leads to is restricted, too, but not entered.
+/// Restricts a path recursively; the target of a symbolic link is restricted too, but not entered.
 fn restrict_all(path: &Path) -> io::Result<()> {
     restrict(path)?;
     match fs::symlink_metadata(path)?.is_dir() {

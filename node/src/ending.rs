@@ -16,8 +16,8 @@ impl Default for FatalErrorSignal {
 }
 
 impl FatalErrorSignal {
-    /// Asks for the end; later reasons change nothing.
-    pub(crate) fn ask(&self, failure: &Failure) {
+    /// Records a fatal error; later ones are ignored.
+    pub(crate) fn raise(&self, failure: &Failure) {
         self.0.send_if_modified(|reason| {
             let first = reason.is_none();
             if first {

@@ -1,4 +1,5 @@
-//! Errors as the API presents them to people. The rendering is in `oms-proto`, because the command line uses it too.
+//! Renders errors and explains error codes for API clients. The rendering is in `oms-proto`, because the command line
+//! uses it too.
 
 use oms_core::{ErrorCode, Failure, codes};
 use oms_proto::v1::{ErrorExplanation, ErrorInfo, FailureReport, GetErrorExplanationRequest, LocalizedText};
@@ -11,8 +12,8 @@ pub(crate) fn render(error: &ErrorInfo) -> FailureReport {
 /// Explains a code, and renders the error of the request if it has one.
 pub(crate) fn explain(request: GetErrorExplanationRequest) -> Result<ErrorExplanation, Failure> {
     let Some(code) = ErrorCode::find(&request.code) else {
-        let words = format!("{:?} is no error code of this release", request.code);
-        return Err(Failure::new(codes::api::NOT_FOUND, words));
+        let message = format!("{:?} is no error code of this release", request.code);
+        return Err(Failure::new(codes::api::NOT_FOUND, message));
     };
     let has_error = request.error.is_some();
     let error = ErrorInfo {

@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::lease::Lease;
 
-/// While there is no lease, it is looked this often whether something runs all the same.
-const LOOK: Duration = Duration::from_millis(200);
+/// The interval between two checks for running components while there is no lease.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Whether components may be started: the lease is held, and everything that ran before it was lost has stopped.
 #[derive(Clone)]
@@ -77,10 +77,10 @@ impl LeaseGuard {
                 self.open.send_replace(false);
                 tracing::warn!("the lease has run out; stopping all components");
                 self.host.halt(self.grace).await;
-                // What was being started at that very moment.
+                // Also stop components that were starting concurrently.
                 while !*holds.borrow_and_update() {
                     self.host.halt(self.grace).await;
-                    let _ = tokio::time::timeout(LOOK, holds.changed()).await;
+                    let _ = tokio::time::timeout(POLL_INTERVAL, holds.changed()).await;
                 }
             }
         };
@@ -103,10 +103,10 @@ mod tests {
 
     use super::*;
 
-    struct Silent;
+    struct NoReports;
 
     #[async_trait]
-    impl Reporter for Silent {
+    impl Reporter for NoReports {
         async fn state(&self, _: &RunState, _: &str) -> Result<(), Failure> {
             Ok(())
         }
@@ -118,25 +118,25 @@ mod tests {
         }
     }
 
-    /// Waits for a server that does not answer, whatever it is told.
+    /// A component that waits for an unresponsive server and ignores requests to stop.
     #[derive(Default)]
-    struct Hanging {
+    struct HangingComponent {
         running: Arc<AtomicU32>,
     }
 
-    struct Counted(Arc<AtomicU32>);
+    struct DropCounter(Arc<AtomicU32>);
 
-    impl Drop for Counted {
+    impl Drop for DropCounter {
         fn drop(&mut self) {
             self.0.fetch_sub(1, Ordering::SeqCst);
         }
     }
 
     #[async_trait]
-    impl Behavior for Hanging {
+    impl Behavior for HangingComponent {
         async fn run(&self, _: &Context) -> Result<RunCompletion, Failure> {
             self.running.fetch_add(1, Ordering::SeqCst);
-            let _counted = Counted(self.running.clone());
+            let _counted = DropCounter(self.running.clone());
             std::future::pending().await
         }
         async fn remove(&self, _: &Context) -> Result<(), Failure> {
@@ -166,11 +166,11 @@ mod tests {
         let id: ComponentId = "p_1.store".parse().unwrap();
         let running = Arc::new(AtomicU32::new(0));
         let hanging = || {
-            Arc::new(Hanging {
+            Arc::new(HangingComponent {
                 running: running.clone(),
             })
         };
-        host.run(id.clone(), Epoch(3), hanging(), Arc::new(Silent))
+        host.run(id.clone(), Epoch(3), hanging(), Arc::new(NoReports))
             .await
             .unwrap();
         while running.load(Ordering::SeqCst) == 0 {
@@ -192,7 +192,7 @@ mod tests {
         }
 
         // Even what somebody starts without asking does not run on.
-        host.run(id.clone(), Epoch(3), hanging(), Arc::new(Silent))
+        host.run(id.clone(), Epoch(3), hanging(), Arc::new(NoReports))
             .await
             .unwrap();
         while !host.list().is_empty() {
@@ -201,7 +201,9 @@ mod tests {
         lease.renew(Instant::now(), LEASE, Instant::now());
         permission.changed().await;
         assert!(permission.is_given());
-        host.run(id, Epoch(3), hanging(), Arc::new(Silent)).await.unwrap();
+        host.run(id, Epoch(3), hanging(), Arc::new(NoReports))
+            .await
+            .unwrap();
         cancel.cancel();
         guard.await.unwrap();
         keeper.abort();

@@ -37,21 +37,21 @@ use crate::{
 };
 
 /// Heartbeats whose answers are waited for, at most.
-const MOST_UNDER_WAY: usize = 4;
-/// How often load and troubles are looked at.
-const LOOK: Duration = Duration::from_secs(1);
-/// Errors that are younger are not worth telling.
-const YOUNGEST_TROUBLE: Duration = Duration::from_secs(1);
+const MAX_IN_FLIGHT: usize = 4;
+/// The interval at which load and persistent errors are sampled.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// Younger errors are not reported.
+const MIN_REPORTED_ERROR_AGE: Duration = Duration::from_secs(1);
 /// Deadline of asking a node that may not be the leader.
-const ASK: Duration = Duration::from_secs(1);
-/// Deadline of saying goodbye.
-const LEAVE: Duration = Duration::from_millis(500);
-/// How often consensus is told where this node is, until it knows.
-const ANNOUNCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// Deadline of the shutdown notice.
+const SHUTDOWN_NOTICE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The interval at which this node announces its address to Raft, until it is recorded.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What a heartbeat tells besides that it comes.
+/// The load and persistent errors that a heartbeat carries.
 #[derive(Default)]
-struct Report {
+struct HeartbeatReport {
     load: NodeLoad,
     troubles: Vec<Trouble>,
 }
@@ -66,7 +66,7 @@ pub(crate) struct HeartbeatSender {
     pub(crate) host: Arc<ComponentHost>,
     pub(crate) ending: FatalErrorSignal,
     pub(crate) cluster_id: String,
-    /// What this node says about itself.
+    /// This node's description of itself.
     pub(crate) record: NodeRecord,
     pub(crate) data_dir: PathBuf,
     /// Under which this process is registered; 0 before that.
@@ -75,7 +75,7 @@ pub(crate) struct HeartbeatSender {
     pub(crate) granted: AtomicU64,
 }
 
-/// Tells the leader that this node is about to stop.
+/// Notifies the leader that this node is about to stop.
 pub(crate) struct ShutdownNotifier {
     metadata: Metadata,
     peers: Arc<PeerChannels>,
@@ -84,9 +84,9 @@ pub(crate) struct ShutdownNotifier {
 }
 
 impl ShutdownNotifier {
-    /// Says so, if there is another node that leads. From then on nothing is given to this node, and what it
+    /// Sends the notice, if there is another node that leads. From then on nothing is given to this node, and what it
     /// has goes elsewhere at once. Without an answer it takes until its lease is over.
-    pub(crate) async fn say(&self) {
+    pub(crate) async fn notify(&self) {
         let metrics = self.metadata.metrics();
         let leader = metrics.status.leader.filter(|id| *id != self.metadata.node_id());
         let Some(leader) = leader.and_then(|id| metrics.members.get(&id)) else {
@@ -103,7 +103,7 @@ impl ShutdownNotifier {
             leaving: true,
             ..HeartbeatRequest::default()
         };
-        match tokio::time::timeout(LEAVE, client.heartbeat(request)).await {
+        match tokio::time::timeout(SHUTDOWN_NOTICE_TIMEOUT, client.heartbeat(request)).await {
             Ok(Ok(_)) => {}
             Ok(Err(status)) => tracing::info!("the leader was not told that this node stops: {status}"),
             Err(_) => tracing::info!("the leader was not told that this node stops: no answer"),
@@ -112,8 +112,8 @@ impl ShutdownNotifier {
 }
 
 impl HeartbeatSender {
-    /// What says goodbye.
-    pub(crate) fn leave(&self) -> ShutdownNotifier {
+    /// Creates the notifier that announces this node's shutdown.
+    pub(crate) fn shutdown_notifier(&self) -> ShutdownNotifier {
         ShutdownNotifier {
             metadata: self.metadata.clone(),
             peers: self.peers.clone(),
@@ -133,18 +133,18 @@ impl HeartbeatSender {
     /// Beats until cancelled or until the node must end; registers first unless that was done.
     pub(crate) async fn run(self, registered: Option<u64>, cancel: CancellationToken) {
         let this = Arc::new(self);
-        let report = Arc::new(Mutex::new(Report::default()));
+        let report = Arc::new(Mutex::new(HeartbeatReport::default()));
         let work = async {
             let generation = match registered {
                 Some(generation) => Some(generation),
-                None => this.register_somehow().await,
+                None => this.register_with_retries().await,
             };
             let Some(generation) = generation else { return };
             this.generation.store(generation, Ordering::Release);
             tokio::join!(
                 this.announce(),
-                this.look(&report),
-                this.beat(generation, &report),
+                this.refresh_report(&report),
+                this.send_heartbeats(generation, &report),
                 this.lease.keep()
             );
         };
@@ -155,7 +155,7 @@ impl HeartbeatSender {
     }
 
     /// Tries to register until it is done, or until it is certain that it never will be: `None`.
-    async fn register_somehow(&self) -> Option<u64> {
+    async fn register_with_retries(&self) -> Option<u64> {
         loop {
             if self.is_removed_here() {
                 return self.end(&self.removed());
@@ -165,7 +165,7 @@ impl HeartbeatSender {
                 outcome = register => outcome,
                 // While consensus finds no leader, the others are asked: one may know that this node was
                 // removed, or has to be told where it is now.
-                failure = self.ask_around_until_refused() => return self.end(&failure),
+                failure = self.poll_peers_until_refused() => return self.end(&failure),
             };
             match outcome {
                 Ok(generation) => {
@@ -182,7 +182,7 @@ impl HeartbeatSender {
     fn end(&self, failure: &Failure) -> Option<u64> {
         tracing::error!("this node cannot go on: {failure}");
         self.lease.give_up();
-        self.ending.ask(failure);
+        self.ending.raise(failure);
         None
     }
 
@@ -202,12 +202,12 @@ impl HeartbeatSender {
                 Ok(_) => {}
                 Err(failure) => tracing::info!("not announced yet: {failure}"),
             }
-            tokio::time::sleep(ANNOUNCE).await;
+            tokio::time::sleep(ANNOUNCE_INTERVAL).await;
         }
     }
 
     /// Keeps the report up to date, so that a heartbeat never waits for it.
-    async fn look(&self, report: &Mutex<Report>) {
+    async fn refresh_report(&self, report: &Mutex<HeartbeatReport>) {
         let mut meter = LoadMeter::default();
         loop {
             let load = meter.read(&self.data_dir);
@@ -216,7 +216,7 @@ impl HeartbeatSender {
                 let Some(trouble) = self.host.observe(&id).await.and_then(|o| o.trouble) else {
                     continue;
                 };
-                if trouble.lasting >= YOUNGEST_TROUBLE {
+                if trouble.lasting >= MIN_REPORTED_ERROR_AGE {
                     troubles.push(Trouble {
                         component: id.to_string(),
                         epoch: epoch.0,
@@ -225,8 +225,8 @@ impl HeartbeatSender {
                     });
                 }
             }
-            *report.lock() = Report { load, troubles };
-            tokio::time::sleep(LOOK).await;
+            *report.lock() = HeartbeatReport { load, troubles };
+            tokio::time::sleep(REPORT_INTERVAL).await;
         }
     }
 
@@ -235,7 +235,7 @@ impl HeartbeatSender {
         self.liveness.lease() / 10
     }
 
-    async fn beat(self: &Arc<Self>, generation: u64, report: &Arc<Mutex<Report>>) {
+    async fn send_heartbeats(self: &Arc<Self>, generation: u64, report: &Arc<Mutex<HeartbeatReport>>) {
         let mut ticks = tokio::time::interval(self.tick());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut status = self.metadata.watch();
@@ -271,18 +271,18 @@ impl HeartbeatSender {
             let lost = due && count.is_multiple_of(10) && !self.lease.held(Instant::now());
             // A new leader may have to be asked twice before it is sure of itself.
             let eager = leads || self.granted.load(Ordering::Acquire) < now.1;
-            if under_way.len() < MOST_UNDER_WAY && (changed || (due && (eager || count.is_multiple_of(2)))) {
+            if under_way.len() < MAX_IN_FLIGHT && (changed || (due && (eager || count.is_multiple_of(2)))) {
                 let (this, request) = (self.clone(), self.request(generation, report));
                 under_way.spawn(async move {
                     match leads {
                         true => this.renew_own(request).await,
-                        false => this.ask_leader(request).await,
+                        false => this.send_to_leader(request).await,
                     }
                 });
-            } else if lost && under_way.len() < MOST_UNDER_WAY {
+            } else if lost && under_way.len() < MAX_IN_FLIGHT {
                 let (this, request) = (self.clone(), self.request(generation, report));
                 under_way.spawn(async move {
-                    if let Err(failure) = this.ask_around(&request).await {
+                    if let Err(failure) = this.send_to_all(&request).await {
                         this.end(&failure);
                     }
                 });
@@ -290,16 +290,16 @@ impl HeartbeatSender {
         }
     }
 
-    fn request(&self, generation: u64, report: &Mutex<Report>) -> HeartbeatRequest {
+    fn request(&self, generation: u64, report: &Mutex<HeartbeatReport>) -> HeartbeatRequest {
         let report = report.lock();
         HeartbeatRequest {
             load: Some(report.load),
             troubles: report.troubles.clone(),
-            ..self.sign_of_life(generation)
+            ..self.heartbeat_request(generation)
         }
     }
 
-    fn sign_of_life(&self, generation: u64) -> HeartbeatRequest {
+    fn heartbeat_request(&self, generation: u64) -> HeartbeatRequest {
         HeartbeatRequest {
             cluster_id: self.cluster_id.clone(),
             node: self.metadata.node_id(),
@@ -324,7 +324,7 @@ impl HeartbeatSender {
             return;
         }
         self.lease.renew(sent, self.liveness.lease(), now);
-        self.liveness.hear(
+        self.liveness.record_heartbeat(
             request.node,
             ReceivedHeartbeat {
                 at: now,
@@ -338,19 +338,24 @@ impl HeartbeatSender {
         );
     }
 
-    async fn ask_leader(&self, request: HeartbeatRequest) {
+    async fn send_to_leader(&self, request: HeartbeatRequest) {
         let metrics = self.metadata.metrics();
         let Some(leader) = metrics.status.leader.and_then(|id| metrics.members.get(&id)) else {
             return;
         };
         let within = self.liveness.lease() * 3 / 5;
-        if let Err(failure) = self.ask(&leader.address, request, within).await {
+        if let Err(failure) = self.send_to(&leader.address, request, within).await {
             self.end(&failure);
         }
     }
 
     /// Sends a heartbeat; an answer renews the lease. An error says that this node must end.
-    async fn ask(&self, address: &str, request: HeartbeatRequest, within: Duration) -> Result<(), Failure> {
+    async fn send_to(
+        &self,
+        address: &str,
+        request: HeartbeatRequest,
+        within: Duration,
+    ) -> Result<(), Failure> {
         let Ok(mut client) = self.peers.client(address) else {
             return Ok(());
         };
@@ -392,7 +397,7 @@ impl HeartbeatSender {
     }
 
     /// Sends the same heartbeat to every node that is known from anywhere.
-    async fn ask_around(&self, request: &HeartbeatRequest) -> Result<(), Failure> {
+    async fn send_to_all(&self, request: &HeartbeatRequest) -> Result<(), Failure> {
         let me = self.metadata.node_id();
         let mut addresses = BTreeSet::new();
         for (id, node) in self.metadata.metrics().members {
@@ -407,15 +412,17 @@ impl HeartbeatSender {
             addresses.extend(others.map(|n| n.address.clone()));
         }
         addresses.remove(&self.record.address);
-        let asked = addresses.iter().map(|a| self.ask(a, request.clone(), ASK));
+        let asked = addresses
+            .iter()
+            .map(|a| self.send_to(a, request.clone(), REQUEST_TIMEOUT));
         futures::future::try_join_all(asked).await.map(drop)
     }
 
-    /// Asks around every second until somebody says that this node must end.
-    async fn ask_around_until_refused(&self) -> Failure {
+    /// Polls the other nodes every second until one responds that this node must shut down.
+    async fn poll_peers_until_refused(&self) -> Failure {
         loop {
-            tokio::time::sleep(ASK).await;
-            if let Err(failure) = self.ask_around(&self.sign_of_life(0)).await {
+            tokio::time::sleep(REQUEST_TIMEOUT).await;
+            if let Err(failure) = self.send_to_all(&self.heartbeat_request(0)).await {
                 return failure;
             }
         }
@@ -435,8 +442,8 @@ impl HeartbeatSender {
     }
 
     fn removed(&self) -> Failure {
-        let words = format!("node {} was removed from the cluster", self.metadata.node_id());
-        Failure::new(codes::cluster::NODE_REMOVED, words)
+        let message = format!("node {} was removed from the cluster", self.metadata.node_id());
+        Failure::new(codes::cluster::NODE_REMOVED, message)
     }
 }
 

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 use crate::durable_file;
 
 const FILE: &str = "identity";
-/// Where directories from before there were clusters keep their cluster's id.
+/// The file in which directories from before multi-node clusters keep their cluster id.
 const OLD_FILE: &str = "cluster-id";
 const VERSION: u32 = 2;
-/// What may lie in a directory that a node can join with.
-const HARMLESS: &[&str] = &[
+/// The entries that a directory may already hold when a node joins with it.
+const ALLOWED_ENTRIES: &[&str] = &[
     "lock",
     FILE,
     "identity.new",
@@ -71,7 +71,7 @@ impl Identity {
         }
     }
 
-    /// The same directory as a member.
+    /// This identity as a member of the given cluster.
     pub(crate) fn admitted(&self, cluster: &str, node: u64, secured: bool) -> Self {
         Self {
             cluster: cluster.to_owned(),
@@ -81,7 +81,8 @@ impl Identity {
         }
     }
 
-    /// The same node, of whose cluster all nodes talk under TLS. Versions that cannot do that refuse the directory then.
+    /// This identity, marked as belonging to a cluster in which all nodes use TLS. Versions that cannot do that refuse
+    /// the directory then.
     pub(crate) fn secured(&self) -> Self {
         Self {
             version: VERSION,
@@ -149,7 +150,7 @@ pub(crate) fn check_empty(dir: &Path) -> Result<(), Failure> {
     let entries = std::fs::read_dir(dir).map_err(|e| io(dir, &e))?;
     for entry in entries {
         let name = entry.map_err(|e| io(dir, &e))?.file_name();
-        if !HARMLESS.iter().any(|harmless| name == *harmless) {
+        if !ALLOWED_ENTRIES.iter().any(|harmless| name == *harmless) {
             return Err(Failure::new(
                 codes::cluster::FOLDER_NOT_EMPTY,
                 format!("{} holds {}", dir.display(), name.display()),

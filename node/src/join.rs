@@ -17,13 +17,13 @@ use crate::{
     trust::ForeignNodeError,
 };
 
-/// How long nodes that do not answer are asked again.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long unresponsive seeds are retried.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Deadline of one request: the asked node may have to wait for its leader.
-const ASK: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Deadline of asking whether a node belongs to our cluster.
-const PROBE: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(300);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_millis(300);
 
 /// Options for joining a cluster.
 #[derive(Clone)]
@@ -52,7 +52,7 @@ pub(crate) struct JoinAdmission {
     pub(crate) node: u64,
     /// Opens sealed passwords.
     pub(crate) key: [u8; KEY_LEN],
-    /// What all nodes of the cluster can do; 0 if the node that answered is older than the question.
+    /// The feature level that all nodes support; 0 if the answering node is too old to report it.
     pub(crate) feature_level: u32,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct JoiningNode<'a> {
 /// the same.
 ///
 /// # Errors
-/// What the cluster refused with, at once; `OMS-CLUSTER-0032` when no seed could answer for ten seconds.
+/// The cluster's refusal, at once; `OMS-CLUSTER-0032` when no seed could answer for ten seconds.
 pub(crate) async fn ask(
     options: &JoinOptions,
     newcomer: &JoiningNode<'_>,
@@ -95,7 +95,7 @@ pub(crate) async fn ask(
             "no node of the cluster was named",
         ));
     }
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     let mut last = String::new();
     while Instant::now() < deadline {
         for seed in &options.seeds {
@@ -114,13 +114,13 @@ pub(crate) async fn ask(
                 }
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
-    let words = format!(
+    let message = format!(
         "nobody could let this node in within {} s; {last}",
-        PATIENCE.as_secs()
+        JOIN_TIMEOUT.as_secs()
     );
-    Err(Failure::new(codes::cluster::SEED_UNREACHABLE, words))
+    Err(Failure::new(codes::cluster::SEED_UNREACHABLE, message))
 }
 
 async fn ask_one(
@@ -131,8 +131,8 @@ async fn ask_one(
 ) -> Result<JoinAdmission, Failure> {
     let mut client = peers.client(seed)?;
     let mut message = tonic::Request::new(request.clone());
-    message.set_timeout(ASK);
-    let asked = tokio::time::timeout(ASK, client.join(message)).await;
+    message.set_timeout(REQUEST_TIMEOUT);
+    let asked = tokio::time::timeout(REQUEST_TIMEOUT, client.join(message)).await;
     let response = match asked {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => {
@@ -146,8 +146,8 @@ async fn ask_one(
         }
     };
     if response.version != JOIN_VERSION {
-        let words = format!("its answer has version {}", response.version);
-        return Err(Failure::new(codes::cluster::VERSION_MISMATCH, words));
+        let message = format!("its answer has version {}", response.version);
+        return Err(Failure::new(codes::cluster::VERSION_MISMATCH, message));
     }
     // Whoever cannot prove the secret is not of the cluster that made the token.
     if !secret.verify_response(request, &response) || response.node_id == 0 || response.cluster_id.is_empty()
@@ -181,11 +181,11 @@ pub(crate) async fn check_cluster(
             node: identity.node,
             ..HeartbeatRequest::default()
         });
-        request.set_timeout(PROBE);
-        let said = match tokio::time::timeout(PROBE, client.heartbeat(request)).await {
+        request.set_timeout(PROBE_TIMEOUT);
+        let said = match tokio::time::timeout(PROBE_TIMEOUT, client.heartbeat(request)).await {
             Ok(Err(status)) if is_foreign(&status) => {
-                let words = format!("whoever answers at {seed} is no node of this directory's cluster");
-                return Err(Failure::new(codes::cluster::WRONG_CLUSTER, words));
+                let message = format!("whoever answers at {seed} is no node of this directory's cluster");
+                return Err(Failure::new(codes::cluster::WRONG_CLUSTER, message));
             }
             Ok(Err(status)) => error_of(&status),
             Ok(Ok(_)) | Err(_) => return Ok(()),

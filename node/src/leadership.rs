@@ -42,7 +42,8 @@ impl LeadershipTransfer {
         handed
     }
 
-    /// Has a majority confirm this leader, and with it what it may give; the moment from which that counts.
+    /// Has a majority confirm this leader, and with it the leases that it may grant; returns the time from which that
+    /// counts.
     async fn confirm(&self) -> Result<Instant, Failure> {
         let length = self.liveness.lease();
         let term = self.metadata.watch().borrow().term;
@@ -63,7 +64,10 @@ impl LeadershipTransfer {
         let member = metrics.members.get(&to);
         let member = member.ok_or_else(|| failed("the node is no member"))?;
         let mut client = self.peers.client(&member.address)?;
-        let silence = self.metadata.fall_silent(to, self.liveness.lease() / 8).await?;
+        let silence = self
+            .metadata
+            .begin_handover(to, self.liveness.lease() / 8)
+            .await?;
         let mut request = tonic::Request::new(StandForElectionRequest {
             cluster_id: self.cluster_id.clone(),
             leader: self.metadata.node_id(),
@@ -110,7 +114,7 @@ impl LeadershipTransfer {
 
 /// Runs on the leader: decides which node should lead, and starts a transfer when one is due.
 pub(crate) struct LeadershipBalancer {
-    deed: LeadershipTransfer,
+    transfer: LeadershipTransfer,
     policy: LeadershipPolicy,
     failures: u32,
     tried: Option<Instant>,
@@ -119,11 +123,11 @@ pub(crate) struct LeadershipBalancer {
 }
 
 impl LeadershipBalancer {
-    pub(crate) fn new(deed: LeadershipTransfer) -> Self {
-        let lease_ms = u64::try_from(deed.liveness.lease().as_millis()).unwrap_or(u64::MAX);
+    pub(crate) fn new(transfer: LeadershipTransfer) -> Self {
+        let lease_ms = u64::try_from(transfer.liveness.lease().as_millis()).unwrap_or(u64::MAX);
         Self {
             policy: LeadershipPolicy::of_lease(lease_ms),
-            deed,
+            transfer,
             failures: 0,
             tried: None,
             steady: BTreeMap::new(),
@@ -131,13 +135,13 @@ impl LeadershipBalancer {
     }
 
     /// To be called often while this node leads: hands over when that is due.
-    pub(crate) async fn look(&mut self) {
+    pub(crate) async fn rebalance(&mut self) {
         let Some(HandoverTarget { to, because }) = self.due(Instant::now()) else {
             return;
         };
         tracing::info!(to, because, "handing leadership over");
         let begun = Instant::now();
-        match self.deed.hand_to(to).await {
+        match self.transfer.hand_to(to).await {
             Ok(()) => {
                 let took_ms = begun.elapsed().as_millis();
                 tracing::info!(to, took_ms, "leadership was handed over");
@@ -165,9 +169,9 @@ impl LeadershipBalancer {
     }
 
     fn due(&mut self, now: Instant) -> Option<HandoverTarget> {
-        let led = self.deed.liveness.led(now)?;
-        let members = self.deed.metadata.members();
-        let view = self.deed.liveness.view(members.voters.iter().copied(), now);
+        let led = self.transfer.liveness.time_as_leader(now)?;
+        let members = self.transfer.metadata.members();
+        let view = self.transfer.liveness.view(members.voters.iter().copied(), now);
         self.steady.retain(|id, _| view.is_alive(*id));
         for id in members.voters.iter().filter(|id| view.is_alive(**id)) {
             self.steady.entry(*id).or_insert(now);
@@ -181,9 +185,9 @@ impl LeadershipBalancer {
     }
 
     fn decide(&self, now: Instant, tenure: LeaderTenure) -> Option<HandoverTarget> {
-        let metadata = &self.deed.metadata;
+        let metadata = &self.transfer.metadata;
         let members = metadata.members();
-        let view = self.deed.liveness.view(members.voters.iter().copied(), now);
+        let view = self.transfer.liveness.view(members.voters.iter().copied(), now);
         let mut followers = metadata.followers();
         let steady = self
             .steady
@@ -194,8 +198,8 @@ impl LeadershipBalancer {
             .handover(&*metadata.state().ok()?, &view, &members, &followers, tenure)
     }
 
-    /// What was seen under another leadership counts no more.
-    pub(crate) fn leave(&mut self) {
+    /// Forgets the observations made under an earlier leadership.
+    pub(crate) fn reset(&mut self) {
         self.steady.clear();
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// A lease that is not held yet. `is_sole_voter` tells whether this node leads and no other has a vote.
+    /// A lease that is not held yet. `is_sole_voter` returns whether this node leads and no other has a vote.
     pub(crate) fn new(length: Duration, is_sole_voter: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self {
             until: Mutex::new(None),
@@ -59,7 +59,7 @@ impl Lease {
             return;
         }
         *until = Some(end);
-        // Under the lock, as everywhere: a loss that is noted at this moment must not come after the gain.
+        // Under the lock, as everywhere: a loss that is recorded concurrently must not come after the gain.
         self.holds
             .send_if_modified(|holds| !std::mem::replace(holds, true));
         drop(until);
@@ -97,7 +97,7 @@ impl Lease {
         self.holds.subscribe()
     }
 
-    /// Notes the loss of the lease at the moment it runs out. Never ends.
+    /// Records the loss of the lease as soon as it expires. Never ends.
     pub(crate) async fn keep(&self) {
         let mut renewed = self.renewed.subscribe();
         loop {

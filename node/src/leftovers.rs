@@ -18,13 +18,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{data_dir::LOGS_DIR, metadata::Metadata, monitoring::HISTORY_DIR};
 
-/// How often the directories are looked at.
-const EVERY: Duration = Duration::from_secs(60);
+/// The interval between two sweeps.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a log must have been of no use before it is removed. Until then a Store that comes back goes
 /// on with it instead of reading the source again.
-const KEPT: Duration = Duration::from_secs(3_600);
+const ORPHAN_RETENTION: Duration = Duration::from_secs(3_600);
 
-/// Where a node keeps its change logs, each in a directory named by its project.
+/// The directory of a node's change logs, with one subdirectory per project.
 pub(crate) fn logs_dir(data_dir: &Path) -> PathBuf {
     data_dir.join("store")
 }
@@ -44,7 +44,7 @@ impl OrphanFileCleaner {
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
-                () = tokio::time::sleep(EVERY) => {}
+                () = tokio::time::sleep(SWEEP_INTERVAL) => {}
             }
             self.sweep(&mut useless, Instant::now()).await;
         }
@@ -60,25 +60,25 @@ impl OrphanFileCleaner {
             .flatten()
             .map(|entry| entry.path())
             .collect();
-        // A copy of the state that is behind could lack a project that has just come here.
+        // A stale copy of the state could lack a project that has just come here.
         let Ok(state) = self.metadata.latest().await else {
             return;
         };
-        for file in files.iter().filter(|file| is_of_what_is_gone(&state, file)) {
+        for file in files.iter().filter(|file| belongs_to_deleted_owner(&state, file)) {
             if let Err(error) = std::fs::remove_file(file) {
                 tracing::debug!("{} is not removed yet: {error}", file.display());
             }
         }
         let me = self.metadata.node_id();
-        let found: Vec<PathBuf> = folders(&logs_dir(&self.data_dir))
+        let found: Vec<PathBuf> = project_directories(&logs_dir(&self.data_dir))
             .into_iter()
-            .filter(|(project, _)| !is_running(&self.host, project) && is_useless(&state, me, project))
+            .filter(|(project, _)| !is_running(&self.host, project) && is_orphaned(&state, me, project))
             .map(|(_, folder)| folder)
             .collect();
         useless.retain(|folder, _| found.contains(folder));
         for folder in found {
             let since = *useless.entry(folder.clone()).or_insert(now);
-            if now.duration_since(since) < KEPT {
+            if now.duration_since(since) < ORPHAN_RETENTION {
                 continue;
             }
             let shown = folder.display();
@@ -92,7 +92,7 @@ impl OrphanFileCleaner {
 }
 
 /// The directories that are named by a project.
-fn folders(logs: &Path) -> Vec<(ProjectId, PathBuf)> {
+fn project_directories(logs: &Path) -> Vec<(ProjectId, PathBuf)> {
     let Ok(entries) = std::fs::read_dir(logs) else {
         return Vec::new();
     };
@@ -104,7 +104,7 @@ fn folders(logs: &Path) -> Vec<(ProjectId, PathBuf)> {
 }
 
 /// Whether a file is named by a project that was deleted, or by a node that was removed.
-fn is_of_what_is_gone(state: &MetaState, file: &Path) -> bool {
+fn belongs_to_deleted_owner(state: &MetaState, file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
     let of = name.split('.').next().unwrap_or_default();
     match of.strip_prefix("node-").and_then(|id| id.parse().ok()) {
@@ -122,7 +122,7 @@ fn is_running(host: &ComponentHost, project: &ProjectId) -> bool {
 
 /// Whether nobody will ask this node for the project's log: there is no such project, or its Store runs
 /// on another node and has reached the source there, or was removed there.
-fn is_useless(state: &MetaState, me: u64, project: &ProjectId) -> bool {
+fn is_orphaned(state: &MetaState, me: u64, project: &ProjectId) -> bool {
     let Some(record) = state.project(project.as_str()) else {
         return true;
     };
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn only_logs_that_nobody_will_ask_for_are_useless() {
-        let is_useless = |store, project: &str| is_useless(&state(store), 1, &project.parse().unwrap());
+        let is_useless = |store, project: &str| is_orphaned(&state(store), 1, &project.parse().unwrap());
         assert!(is_useless(None, "p_2"), "no such project");
         assert!(!is_useless(None, "p_1"), "its Store may come");
         assert!(
@@ -203,18 +203,21 @@ mod tests {
             "node-7.series",
             "README",
         ]
-        .map(|name| is_of_what_is_gone(&state(None), Path::new(name)));
+        .map(|name| belongs_to_deleted_owner(&state(None), Path::new(name)));
         assert_eq!(gone, [false, true, true, true, false]);
     }
 
     #[test]
     fn folders_are_projects() {
         let data = tempfile::tempdir().unwrap();
-        assert!(folders(&logs_dir(data.path())).is_empty());
+        assert!(project_directories(&logs_dir(data.path())).is_empty());
         for name in ["p_1", "p_1.discarded"] {
             std::fs::create_dir_all(logs_dir(data.path()).join(name)).unwrap();
         }
-        let found: Vec<_> = folders(&logs_dir(data.path())).into_iter().map(|f| f.1).collect();
+        let found: Vec<_> = project_directories(&logs_dir(data.path()))
+            .into_iter()
+            .map(|f| f.1)
+            .collect();
         assert_eq!(found, [logs_dir(data.path()).join("p_1")]);
     }
 }

@@ -43,6 +43,7 @@ mod reporter;
 mod request_body;
 mod secrets;
 mod server;
+mod shard_agent;
 mod trust;
 mod wiring;
 

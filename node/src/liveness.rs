@@ -24,9 +24,9 @@ pub(crate) struct ReceivedHeartbeat {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct HeartbeatEntry {
     last: ReceivedHeartbeat,
-    /// When it was last heard to hold its lease. `None`: never, so it may not hear this leader.
+    /// When the node last reported that it holds its lease. `None`: never, so it may not hear this leader.
     leased: Option<Instant>,
 }
 
@@ -40,17 +40,17 @@ struct Entry {
 pub(crate) struct LivenessTable {
     me: u64,
     lease: Duration,
-    table: Mutex<Table>,
+    table: Mutex<LivenessState>,
 }
 
 #[derive(Debug, Default)]
-struct Table {
-    leading: Option<Leading>,
-    heard: BTreeMap<u64, Entry>,
+struct LivenessState {
+    leading: Option<LeaderTerm>,
+    heard: BTreeMap<u64, HeartbeatEntry>,
 }
 
 #[derive(Debug)]
-struct Leading {
+struct LeaderTerm {
     term: u64,
     since: Instant,
     /// A majority confirmed this leadership in answer to something that was sent then.
@@ -72,7 +72,7 @@ impl LivenessTable {
     }
 
     /// The silence after which a node's lease has certainly run out.
-    fn patience(&self) -> Duration {
+    fn failure_timeout(&self) -> Duration {
         self.lease * 6 / 5
     }
 
@@ -81,10 +81,10 @@ impl LivenessTable {
         let mut table = self.table.lock();
         let leads = status.role == RaftRole::Leader && status.leader == Some(self.me);
         if !leads {
-            *table = Table::default();
+            *table = LivenessState::default();
         } else if table.leading.as_ref().is_none_or(|l| l.term != status.term) {
-            *table = Table {
-                leading: Some(Leading {
+            *table = LivenessState {
+                leading: Some(LeaderTerm {
                     term: status.term,
                     since: now,
                     confirmed: None,
@@ -95,8 +95,8 @@ impl LivenessTable {
         leads
     }
 
-    /// How long this node has led, if it does. Counts anew after a freeze.
-    pub(crate) fn led(&self, now: Instant) -> Option<Duration> {
+    /// How long this node has led, if it does. Restarts after a freeze.
+    pub(crate) fn time_as_leader(&self, now: Instant) -> Option<Duration> {
         let table = self.table.lock();
         let leading = table.leading.as_ref()?;
         Some(now.saturating_duration_since(leading.since))
@@ -120,7 +120,7 @@ impl LivenessTable {
     }
 
     /// How long after it was sent a heartbeat that arrives now may count; `None` when this node leads too
-    /// uncertainly to say so. Never longer than this leader's own lease lasts, so that no node goes on
+    /// uncertainly to say so. Never longer than this leader's own lease lasts, so that no node keeps running
     /// longer than a new leader waits.
     pub(crate) fn grant(&self, now: Instant) -> Option<Duration> {
         let table = self.table.lock();
@@ -130,7 +130,7 @@ impl LivenessTable {
     }
 
     /// A heartbeat arrived. Ignored unless this node leads.
-    pub(crate) fn hear(&self, node: u64, heard: ReceivedHeartbeat) {
+    pub(crate) fn record_heartbeat(&self, node: u64, heard: ReceivedHeartbeat) {
         let mut table = self.table.lock();
         if table.leading.is_none() {
             return;
@@ -150,11 +150,11 @@ impl LivenessTable {
             true => known.and_then(|k| k.leased),
             false => Some(heard.at),
         };
-        table.heard.insert(node, Entry { last: heard, leased });
+        table.heard.insert(node, HeartbeatEntry { last: heard, leased });
     }
 
-    /// What a node said last, on the leader.
-    pub(crate) fn heard(&self, node: u64) -> Option<ReceivedHeartbeat> {
+    /// A node's last heartbeat, on the leader.
+    pub(crate) fn last_heartbeat(&self, node: u64) -> Option<ReceivedHeartbeat> {
         self.table.lock().heard.get(&node).map(|e| e.last.clone())
     }
 
@@ -163,7 +163,7 @@ impl LivenessTable {
         self.judge(&self.table.lock(), node, now)
     }
 
-    fn judge(&self, table: &Table, node: u64, now: Instant) -> Liveness {
+    fn judge(&self, table: &LivenessState, node: u64, now: Instant) -> Liveness {
         let Some(leading) = &table.leading else {
             return Liveness::Unknown;
         };
@@ -183,7 +183,7 @@ impl LivenessTable {
             None => (leading.since, false),
         };
         let silent = now.duration_since(last);
-        if leaving || silent > self.patience() {
+        if leaving || silent > self.failure_timeout() {
             Liveness::Lost {
                 for_ms: u64::try_from(silent.as_millis()).unwrap_or(u64::MAX),
             }
@@ -274,7 +274,7 @@ mod tests {
         assert_eq!(table.liveness(1, t), Liveness::Alive);
         assert_eq!(table.liveness(2, at(t, 3_000)), Liveness::Unknown);
         assert_eq!(table.liveness(2, at(t, 3_001)), Liveness::Lost { for_ms: 3_001 });
-        table.hear(2, beat(at(t, 3_001)));
+        table.record_heartbeat(2, beat(at(t, 3_001)));
         assert_eq!(table.liveness(2, at(t, 3_002)), Liveness::Alive);
     }
 
@@ -282,36 +282,36 @@ mod tests {
     fn silence_longer_than_the_lease_is_a_loss() {
         let t = Instant::now();
         let table = leader(t, 4_000);
-        table.hear(2, beat(at(t, 1_000)));
+        table.record_heartbeat(2, beat(at(t, 1_000)));
         assert_eq!(table.liveness(2, at(t, 4_000)), Liveness::Alive);
         assert_eq!(table.liveness(2, at(t, 4_001)), Liveness::Lost { for_ms: 3_001 });
         // One that was heard by an earlier process of the node must not hide a newer one.
-        table.hear(
+        table.record_heartbeat(
             2,
             ReceivedHeartbeat {
                 generation: 2,
                 ..beat(at(t, 4_100))
             },
         );
-        table.hear(2, beat(at(t, 4_200)));
-        assert_eq!(table.heard(2).unwrap().generation, 2);
+        table.record_heartbeat(2, beat(at(t, 4_200)));
+        assert_eq!(table.last_heartbeat(2).unwrap().generation, 2);
     }
 
     #[test]
     fn who_says_goodbye_is_lost_until_it_starts_again() {
         let t = Instant::now();
         let table = leader(t, 4_000);
-        table.hear(2, beat(at(t, 1_000)));
-        table.hear(
+        table.record_heartbeat(2, beat(at(t, 1_000)));
+        table.record_heartbeat(
             2,
             ReceivedHeartbeat {
                 leaving: true,
                 ..beat(at(t, 1_100))
             },
         );
-        table.hear(2, beat(at(t, 1_200)));
+        table.record_heartbeat(2, beat(at(t, 1_200)));
         assert!(matches!(table.liveness(2, at(t, 1_200)), Liveness::Lost { .. }));
-        table.hear(
+        table.record_heartbeat(
             2,
             ReceivedHeartbeat {
                 generation: 2,
@@ -329,25 +329,25 @@ mod tests {
             without_lease: true,
             ..beat(at(t, ms))
         };
-        // At its start every node is without a lease for a moment; only its next word shows that it hears.
-        table.hear(2, deaf(500));
+        // At its start every node is briefly without a lease; only its next heartbeat shows that it hears.
+        table.record_heartbeat(2, deaf(500));
         assert_eq!(table.liveness(2, at(t, 500)), Liveness::Unknown);
-        table.hear(2, beat(at(t, 1_000)));
+        table.record_heartbeat(2, beat(at(t, 1_000)));
         for ms in (1_500..=4_000).step_by(500) {
-            table.hear(2, deaf(ms));
+            table.record_heartbeat(2, deaf(ms));
         }
         assert_eq!(table.liveness(2, at(t, 4_000)), Liveness::Alive);
         assert_eq!(table.liveness(2, at(t, 4_001)), Liveness::Lost { for_ms: 3_001 });
-        table.hear(2, beat(at(t, 4_500)));
+        table.record_heartbeat(2, beat(at(t, 4_500)));
         assert_eq!(table.liveness(2, at(t, 4_500)), Liveness::Alive);
-        // Started anew it is as it was for a moment, and nobody moves away from it or to it for that.
+        // After a restart it briefly keeps its state, and nobody moves away from it or to it for that.
         let anew = ReceivedHeartbeat {
             generation: 2,
             ..deaf(5_000)
         };
-        table.hear(2, anew);
+        table.record_heartbeat(2, anew);
         assert_eq!(table.liveness(2, at(t, 5_000)), Liveness::Alive);
-        assert!(table.heard(2).unwrap().generation == 2);
+        assert!(table.last_heartbeat(2).unwrap().generation == 2);
     }
 
     /// A leader that was cut off and hears others again does not know yet whether they hear it.
@@ -355,7 +355,7 @@ mod tests {
     fn who_only_speaks_is_not_there_for_a_leader_that_slept() {
         let t = Instant::now();
         let table = leader(t, 1_000);
-        table.hear(2, beat(at(t, 1_000)));
+        table.record_heartbeat(2, beat(at(t, 1_000)));
         table.confirm(3, at(t, 60_000), at(t, 60_000));
         for ms in (60_250..=63_250).step_by(250) {
             table.confirm(3, at(t, ms), at(t, ms));
@@ -363,7 +363,7 @@ mod tests {
                 without_lease: true,
                 ..beat(at(t, ms))
             };
-            table.hear(2, deaf);
+            table.record_heartbeat(2, deaf);
             assert_ne!(table.liveness(2, at(t, ms)), Liveness::Alive);
         }
         assert_eq!(table.liveness(2, at(t, 63_250)), Liveness::Lost { for_ms: 3_250 });
@@ -373,13 +373,13 @@ mod tests {
     fn leadership_that_ends_forgets_everything() {
         let t = Instant::now();
         let table = leader(t, 4_000);
-        table.hear(2, beat(at(t, 4_000)));
+        table.record_heartbeat(2, beat(at(t, 4_000)));
         assert!(!table.observe(&status(2, 4), at(t, 4_001)));
         assert_eq!(table.liveness(2, at(t, 9_000)), Liveness::Unknown);
-        assert!(table.heard(2).is_none());
+        assert!(table.last_heartbeat(2).is_none());
         assert!(table.grant(at(t, 4_001)).is_none());
-        table.hear(2, beat(at(t, 4_002)));
-        assert!(table.heard(2).is_none());
+        table.record_heartbeat(2, beat(at(t, 4_002)));
+        assert!(table.last_heartbeat(2).is_none());
         assert!(table.observe(&status(1, 5), at(t, 5_000)));
         assert_eq!(table.liveness(2, at(t, 5_001)), Liveness::Unknown);
     }
@@ -401,7 +401,7 @@ mod tests {
     fn a_leader_that_slept_does_not_take_its_own_absence_for_theirs() {
         let t = Instant::now();
         let table = leader(t, 1_000);
-        table.hear(2, beat(at(t, 1_000)));
+        table.record_heartbeat(2, beat(at(t, 1_000)));
         assert_eq!(table.liveness(2, at(t, 60_000)), Liveness::Unknown);
         table.confirm(3, at(t, 60_000), at(t, 60_010));
         assert_eq!(table.liveness(2, at(t, 60_020)), Liveness::Unknown);
@@ -421,7 +421,7 @@ mod tests {
             for_ms: 500,
             code: "OMS-SRC-0001".into(),
         };
-        table.hear(
+        table.record_heartbeat(
             2,
             ReceivedHeartbeat {
                 troubles: vec![trouble],

@@ -12,12 +12,12 @@ pub(crate) struct LoadMeter {
 }
 
 impl LoadMeter {
-    /// A reading. What the system does not tell stays 0. Reads small files of the kernel only.
+    /// Samples the load. Values that the system does not report stay 0. Reads small files of the kernel only.
     pub(crate) fn read(&mut self, data_dir: &Path) -> NodeLoad {
         let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
         let mut load = NodeLoad::default();
         if let Some(now) = processor_times(&text("/proc/stat")) {
-            load.cpu_percent = self.last.map_or(0, |last| share(last, now));
+            load.cpu_percent = self.last.map_or(0, |last| busy_percent(last, now));
             self.last = Some(now);
         }
         load.memory_percent = memory_percent(&text("/proc/meminfo")).unwrap_or_default();
@@ -44,7 +44,7 @@ fn processor_times(stat: &str) -> Option<(u64, u64)> {
     Some((all.saturating_sub(idle), all))
 }
 
-fn share(last: (u64, u64), now: (u64, u64)) -> u32 {
+fn busy_percent(last: (u64, u64), now: (u64, u64)) -> u32 {
     let (busy, all) = (now.0.saturating_sub(last.0), now.1.saturating_sub(last.1));
     let percent = busy.saturating_mul(100).checked_div(all).unwrap_or_default();
     u32::try_from(percent.min(100)).unwrap_or_default()
@@ -81,8 +81,8 @@ mod tests {
     fn processor_use_is_what_was_not_idle_between_two_readings() {
         let first = processor_times("cpu  100 0 100 700 100 0 0 0 0 0\ncpu0 1 1 1 1").unwrap();
         let second = processor_times("cpu  150 0 125 725 100 0 0 0 0 0\n").unwrap();
-        assert_eq!(share(first, second), 75);
-        assert_eq!(share(second, second), 0);
+        assert_eq!(busy_percent(first, second), 75);
+        assert_eq!(busy_percent(second, second), 0);
         assert_eq!(processor_times("intr 1 2"), None);
     }
 

@@ -11,12 +11,12 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{leadership::LeadershipBalancer, liveness::LivenessTable, metadata::Metadata};
 
-/// How often it is looked whether a change is due.
-const LOOK: Duration = Duration::from_millis(250);
+/// The interval between two checks for a due membership change.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Pause after a change that failed.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A learner that lacks more of the log than this is not made a voter yet: commits would wait for it.
-const LATE: u64 = 1_000;
+const MAX_LEARNER_LAG: u64 = 1_000;
 
 /// Makes consensus follow the nodes: who was admitted becomes a learner, voters are chosen among the members,
 /// removed nodes leave. One change at a time, and only while this node leads.
@@ -30,10 +30,10 @@ pub(crate) async fn run(
 ) {
     loop {
         let status = metadata.watch().borrow().clone();
-        let mut pause = LOOK;
+        let mut pause = POLL_INTERVAL;
         if liveness.observe(&status, Instant::now()) {
             let round = async {
-                leadership.look().await;
+                leadership.rebalance().await;
                 step(&metadata, &liveness, &leadership).await
             };
             let change = tokio::select! {
@@ -42,10 +42,10 @@ pub(crate) async fn run(
             };
             if let Err(failure) = change {
                 tracing::info!("the members were not changed: {failure}");
-                pause = PAUSE;
+                pause = RETRY_DELAY;
             }
         } else {
-            leadership.leave();
+            leadership.reset();
         }
         tokio::select! {
             () = cancel.cancelled() => return,
@@ -73,7 +73,7 @@ async fn step(
         };
         return metadata.add_learner(node.id, info).await;
     }
-    // A join that was repeated at another address: without a log the node knows no leader to tell. The next step adds it again.
+    // A join that was repeated at another address: without a log the node knows no leader to notify. The next step adds it again.
     let moved = state.nodes().find(|n| {
         let is_elsewhere = metrics
             .members
@@ -92,7 +92,12 @@ async fn step(
             let end = metrics.last_log;
             let late: BTreeSet<_> = voters
                 .difference(&members.voters)
-                .filter(|id| metrics.matched.get(id).is_none_or(|at| at + LATE < end))
+                .filter(|id| {
+                    metrics
+                        .matched
+                        .get(id)
+                        .is_none_or(|at| at + MAX_LEARNER_LAG < end)
+                })
                 .collect();
             if !late.is_empty() {
                 tracing::debug!(?late, "voters wait until they have caught up");

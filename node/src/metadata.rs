@@ -103,14 +103,14 @@ impl Metadata {
             .filter(|n| n.state() != NodeState::Removed && n.feature_level < needed)
             .map(|n| format!("node {} (omsnode {}, level {})", n.id, n.version, n.feature_level))
             .collect();
-        let words = format!(
+        let message = format!(
             "this needs feature level {needed}, which these lack: {}",
             old.join(", ")
         );
-        Err(Failure::new(codes::cluster::FEATURE_LEVEL, words))
+        Err(Failure::new(codes::cluster::FEATURE_LEVEL, message))
     }
 
-    /// The local state. May be behind the leader's by what is on its way.
+    /// The local state. May lag the leader's by the entries in flight.
     pub(crate) fn state(&self) -> Result<Arc<MetaState>, Failure> {
         self.raft.view().map_err(|e| failure_of(&e))
     }
@@ -136,7 +136,7 @@ impl Metadata {
         self.raft.node_id()
     }
 
-    /// What this node knows of consensus: leader, term, indexes, members with their addresses.
+    /// This node's Raft metrics: leader, term, indexes, and members with their addresses.
     pub(crate) fn metrics(&self) -> RaftMetrics {
         self.raft.metrics()
     }
@@ -154,7 +154,7 @@ impl Metadata {
             && metrics.status.applied >= metrics.voters_at
     }
 
-    /// Who takes part in consensus, as far as this node knows.
+    /// The Raft voters and learners, as far as this node knows.
     pub(crate) fn members(&self) -> RaftMembers {
         let metrics = self.raft.metrics();
         let learners = metrics.members.keys().copied();
@@ -181,9 +181,9 @@ impl Metadata {
         }
     }
 
-    /// Begins to hand leadership to a voter; see [`RaftHandle::fall_silent`].
-    pub(crate) async fn fall_silent(&self, to: u64, within: Duration) -> Result<HandoverGuard, Failure> {
-        let silence = self.raft.fall_silent(to, within).await;
+    /// Begins to hand leadership to a voter; see [`RaftHandle::begin_handover`].
+    pub(crate) async fn begin_handover(&self, to: u64, within: Duration) -> Result<HandoverGuard, Failure> {
+        let silence = self.raft.begin_handover(to, within).await;
         silence.map_err(|e| failure_of(&e))
     }
 
@@ -228,7 +228,7 @@ impl Metadata {
 
 pub(crate) fn failure_of(error: &RaftError) -> Failure {
     let code = match error {
-        // Trying again here is in vain: the node ends.
+        // A retry here cannot succeed: the node is shutting down.
         RaftError::Stopped(_) => error.code(),
         _ => codes::api::UNAVAILABLE,
     };

@@ -18,9 +18,9 @@ pub(crate) struct ComponentObserver {
     pub(crate) elsewhere: Arc<RemoteComponents>,
 }
 
-/// What only the node of a component knows.
+/// A component's progress and retries, which only its own node knows.
 #[derive(Default)]
-struct Seen {
+struct LiveStatus {
     progress: StepProgress,
     retries: u64,
     last_retry: String,
@@ -113,18 +113,18 @@ impl ComponentObserver {
         project: &Project,
         kind: ComponentKind,
         component: &ComponentRecord,
-    ) -> Option<Seen> {
+    ) -> Option<LiveStatus> {
         let id = ComponentId::new(project.id.parse().ok()?, kind);
         if !self.elsewhere.has(component) {
             let observation = self.host.observe(&id).await?;
-            return Some(Seen {
+            return Some(LiveStatus {
                 progress: step_progress(&observation),
                 retries: observation.retries,
                 last_retry: observation.last_retry.unwrap_or_default(),
             });
         }
         let shown = self.elsewhere.component_of(&id, component).await?;
-        Some(Seen {
+        Some(LiveStatus {
             progress: shown.progress.unwrap_or_default(),
             retries: shown.retries,
             last_retry: shown.last_retry,
@@ -132,7 +132,7 @@ impl ComponentObserver {
     }
 }
 
-/// What keeps a former owner's writes from doing harm at the destination.
+/// The guarantee that keeps a former owner's writes from harming the destination.
 fn guarantee(kind: ComponentKind) -> &'static str {
     match kind {
         // Every destination there is commits rows or results, position or receipt, and fence together.

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use crate::wiring::NodeMetadataStore;
 
 /// Data sources that are looked at together.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_CHECKS: usize = 16;
 
 /// Keeps their addresses at their primaries, while this node leads.
 pub(crate) async fn follow(wiring: Arc<NodeMetadataStore>, cancel: CancellationToken) {
@@ -30,7 +30,7 @@ pub(crate) async fn follow(wiring: Arc<NodeMetadataStore>, cancel: CancellationT
                 }
             };
             stream::iter(watched(&wiring))
-                .for_each_concurrent(AT_ONCE, look)
+                .for_each_concurrent(MAX_CONCURRENT_CHECKS, look)
                 .await;
         }
     };

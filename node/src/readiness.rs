@@ -13,8 +13,8 @@ use tonic_health::pb::{
 
 use crate::metadata::Metadata;
 
-/// How long a leader may take to confirm a read, and the time between two looks of a watch.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a leader may take to confirm a read; also the polling interval of a watch.
+const CHECK_PERIOD: Duration = Duration::from_secs(2);
 /// Services that answer from this node's own state.
 const LOCAL: [&str; 3] = [
     "oms.v1.NodeService",
@@ -44,7 +44,10 @@ pub(crate) fn is_live(metadata: &Metadata) -> bool {
 /// Whether a read that a majority confirms succeeds now.
 pub(crate) async fn is_ready(metadata: &Metadata) -> bool {
     metadata.leader().is_some()
-        && matches!(tokio::time::timeout(PATIENCE, metadata.latest()).await, Ok(Ok(_)))
+        && matches!(
+            tokio::time::timeout(CHECK_PERIOD, metadata.latest()).await,
+            Ok(Ok(_))
+        )
 }
 
 pub(crate) fn service(metadata: Metadata) -> HealthServer<impl Health> {
@@ -102,7 +105,7 @@ impl Health for NodeHealth {
                             (health, service, Some(status)),
                         ));
                     }
-                    tokio::time::sleep(PATIENCE).await;
+                    tokio::time::sleep(CHECK_PERIOD).await;
                 }
             },
         );

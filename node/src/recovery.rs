@@ -36,7 +36,7 @@ pub struct RecoverySummary {
     pub data_sources: usize,
     /// Entries of the old log that this node held without knowing whether they were committed; they count now.
     pub uncommitted: u64,
-    /// Where the metadata of before lies.
+    /// The path at which the previous metadata is kept.
     pub kept: Option<PathBuf>,
     /// Whether the key that opens the passwords is there.
     pub has_key: bool,
@@ -91,15 +91,15 @@ fn recover_folder(config: &NodeConfig) -> Result<RecoverySummary, Failure> {
     } else {
         config.advertise.clone()
     };
-    let next = renewed(&identity, node_id);
+    let next = new_cluster_identity(&identity, node_id);
     let record = record(config, &next, node_id, &address);
     state.recover(SystemClock.now_ms(), record);
 
-    let fresh = unused(dir, "meta.recovery")?;
+    let fresh = unused_path(dir, "meta.recovery")?;
     build(&fresh, config, &next, &address, &state)?;
     // A directory whose identity and metadata name different clusters refuses to start.
     next.write(dir)?;
-    // At no moment is there no metadata, which would look like a new node.
+    // Atomic: a directory without metadata would look like a new node.
     rustix::fs::renameat_with(
         rustix::fs::CWD,
         &fresh,
@@ -153,8 +153,8 @@ fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Resul
     let address = config.advertised().to_owned();
     let draft = Identity::founder();
     let node_id = state.recover(SystemClock.now_ms(), record(config, &draft, 0, &address));
-    let next = renewed(&draft, node_id);
-    let fresh = unused(dir, "meta.recovery")?;
+    let next = new_cluster_identity(&draft, node_id);
+    let fresh = unused_path(dir, "meta.recovery")?;
     build(&fresh, config, &next, &address, &state)?;
     let meta = dir.join(META);
     std::fs::rename(&fresh, &meta).map_err(|e| io(&meta, &e))?;
@@ -168,8 +168,8 @@ fn restore_folder(config: &NodeConfig, file: &[u8], key: Option<&[u8]>) -> Resul
     })
 }
 
-/// The same directory as a node of a new cluster.
-fn renewed(identity: &Identity, node_id: u64) -> Identity {
+/// The identity of this directory as a node of a new cluster.
+fn new_cluster_identity(identity: &Identity, node_id: u64) -> Identity {
     let mut next = identity.admitted(&uuid::Uuid::new_v4().to_string(), node_id, false);
     // Like one that joined: if its metadata were lost, it must not found an empty cluster in its place.
     next.joined = true;
@@ -228,7 +228,7 @@ fn open(folder: &Path) -> Result<Arc<dyn KvEngine>, Failure> {
 }
 
 /// A name that nothing has yet: what an interrupted attempt left may be the only copy of something.
-fn unused(dir: &Path, name: &str) -> Result<PathBuf, Failure> {
+fn unused_path(dir: &Path, name: &str) -> Result<PathBuf, Failure> {
     (1..1_000)
         .map(|n| dir.join(format!("{name}-{n}")))
         .find(|path| !path.exists())

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::metadata::Metadata;
 
 /// Between two attempts to remove what one component keeps.
-const PAUSE: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Runs removals in the background, so that an unresponsive database blocks no other work of this node.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ pub(crate) struct RemovalRunner {
 pub(crate) struct ComponentRemoval {
     pub(crate) context: Context,
     pub(crate) component: ComponentRecord,
-    /// What cannot be removed is given up.
+    /// Abandons whatever cannot be removed.
     pub(crate) forced: bool,
     /// The component's work, or why it cannot be built.
     pub(crate) behavior: Result<Arc<dyn Behavior>, Failure>,
@@ -42,7 +42,7 @@ impl RemovalRunner {
         }
     }
 
-    /// Whether an attempt for the component is under way or was a moment ago.
+    /// Whether an attempt for the component is running or has just ended.
     pub(crate) fn is_busy(&self, id: &ComponentId) -> bool {
         self.under_way.lock().contains(id)
     }
@@ -60,7 +60,7 @@ impl RemovalRunner {
                 tracing::warn!(component = %id, "the outcome of a removal is not recorded yet: {failure}");
             }
             if !matches!(removed, Ok(true)) {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
             own.under_way.lock().remove(&id);
         });

@@ -17,7 +17,7 @@ use oms_verify::{TableResult, TableVerdict};
 use crate::metadata::Metadata;
 
 /// Tables of one command.
-const TABLES: usize = 500;
+const TABLES_PER_COMMAND: usize = 500;
 
 /// Reports under the epoch that the component was started with.
 pub(crate) struct MetaReporter {
@@ -76,7 +76,11 @@ impl MetaReporter {
     }
 
     /// Records which tables came and went, in commands of bounded size.
-    async fn followed(&self, added: Vec<TableNameMapping>, gone: Vec<TableName>) -> Result<(), Failure> {
+    async fn report_table_changes(
+        &self,
+        added: Vec<TableNameMapping>,
+        gone: Vec<TableName>,
+    ) -> Result<(), Failure> {
         let name = |table: &TableName| QualifiedName {
             database: table.database.clone(),
             table: table.table.clone(),
@@ -97,9 +101,9 @@ impl MetaReporter {
         };
         // What is gone first: a new table may take its place at the destination.
         let commands = gone
-            .chunks(TABLES)
+            .chunks(TABLES_PER_COMMAND)
             .map(|gone| command(&[], gone))
-            .chain(added.chunks(TABLES).map(|added| command(added, &[])));
+            .chain(added.chunks(TABLES_PER_COMMAND).map(|added| command(added, &[])));
         for command in commands {
             self.metadata
                 .propose(MetaCommand::SetFollowedTables(command))
@@ -109,11 +113,11 @@ impl MetaReporter {
     }
 
     /// Records what stops the project. A cluster with older nodes cannot, and offers no decision about it either.
-    async fn blocked(&self, blocker: SyncBlocker) -> Result<(), Failure> {
+    async fn report_blocker(&self, blocker: SyncBlocker) -> Result<(), Failure> {
         let state = self.metadata.state()?;
         let has_details = state.supports(oms_proto::Feature::TableStates);
         let names = |tables: &[TableName]| -> Vec<QualifiedName> {
-            let kept = tables.iter().filter(|_| has_details).take(TABLES);
+            let kept = tables.iter().filter(|_| has_details).take(TABLES_PER_COMMAND);
             kept.map(oms_plan::qualified_name).collect()
         };
         let blocker = match blocker {
@@ -255,8 +259,8 @@ impl Reporter for MetaReporter {
 
     async fn facts(&self, facts: ReportedFact) -> Result<(), Failure> {
         let facts = match facts {
-            ReportedFact::Tables { added, gone } => return self.followed(added, gone).await,
-            ReportedFact::Blocked(blocker) => return self.blocked(blocker).await,
+            ReportedFact::Tables { added, gone } => return self.report_table_changes(added, gone).await,
+            ReportedFact::Blocked(blocker) => return self.report_blocker(blocker).await,
             ReportedFact::StoreStart(position) => ComponentFacts {
                 store_start: position.encode(),
                 ..Default::default()

@@ -27,8 +27,8 @@ static LARGE_BODY_SLOTS: Semaphore = Semaphore::const_new(2);
 /// The slot of a large body. Keep it for as long as anything that was decoded from the body.
 pub(crate) type BodySlot = Option<SemaphorePermit<'static>>;
 
-fn invalid(words: String) -> Failure {
-    Failure::new(codes::api::INVALID_ARGUMENT, words)
+fn invalid(message: String) -> Failure {
+    Failure::new(codes::api::INVALID_ARGUMENT, message)
 }
 
 /// Reads a body of at most `limit` bytes. A large one waits for a slot before the rest of it is read.

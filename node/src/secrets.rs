@@ -127,8 +127,8 @@ impl Vault {
     /// Opens what [`Vault::seal`] gave for the same id.
     pub(crate) fn unseal(&self, id: &str, sealed: &[u8]) -> Result<Secret, Failure> {
         let failed = || {
-            let words = format!("the password of {id} cannot be opened with this node's key");
-            Failure::new(codes::cluster::METADATA_CORRUPT, words)
+            let message = format!("the password of {id} cannot be opened with this node's key");
+            Failure::new(codes::cluster::METADATA_CORRUPT, message)
         };
         let (nonce, body) = sealed.split_first_chunk::<NONCE_LEN>().ok_or_else(failed)?;
         let mut body = body.to_vec();

@@ -17,7 +17,7 @@ use crate::{
     trust::{AcceptedConnection, AccessGate},
 };
 
-/// How long a connection may be silent before it is asked, and how long the answer may take.
+/// How long a connection may be idle before it is pinged, and how long the answer may take.
 const KEEPALIVE: Duration = Duration::from_secs(20);
 
 /// Serves until cancelled.

@@ -74,8 +74,8 @@ pub(crate) fn changefeed_login(
     }
     let found = state.data_source(name);
     let Some((record, public)) = found.and_then(|record| Some((record, record.public.as_ref()?))) else {
-        let words = format!("changefeed_kafka: data source {name:?} does not exist");
-        return Err(Failure::new(codes::api::NOT_FOUND, words));
+        let message = format!("changefeed_kafka: data source {name:?} does not exist");
+        return Err(Failure::new(codes::api::NOT_FOUND, message));
     };
     Ok(Some(Box::new(DataSourceLogin {
         connection: public.connection.clone().unwrap_or_default(),
@@ -83,7 +83,7 @@ pub(crate) fn changefeed_login(
     })))
 }
 
-/// What the state machine is told of a kind of data source.
+/// The capabilities of a kind of data source, as the metadata stores them.
 pub(crate) fn stored_capabilities(descriptor: &ConnectorDescriptor) -> DataSourceCapabilities {
     let capabilities = &descriptor.capabilities;
     DataSourceCapabilities {

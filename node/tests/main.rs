@@ -1,4 +1,4 @@
-//! Nodes in one process.
+//! Integration tests of the daemon, with all nodes in one process.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod cluster;

@@ -1,4 +1,4 @@
-//! Compiles the contracts without a system compiler and gives enums their names.
+//! Build script: compiles the protobuf files without `protoc` and generates the short names of enum values.
 
 mod levels;
 

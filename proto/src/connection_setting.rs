@@ -1,4 +1,4 @@
-//! The description of a connection setting, and the validation and update of connections that follow from it.
+//! Describes a connection setting, and validates and updates connections according to these descriptions.
 
 use crate::{
     connection_settings::CONNECTION_SETTINGS,

@@ -132,6 +132,8 @@ pub enum Feature {
     LateVerification,
     /// DDL replication of merged tables.
     DdlWithMergedTables,
+    /// Full import and verification run shards on other nodes.
+    Shards,
     /// Replication groups.
     ReplicationGroups,
 }
@@ -197,6 +199,7 @@ impl Feature {
             | Self::DdlWithMergedTables
             | Self::CopiedGeneratedColumns
             | Self::KeptBehaviour
+            | Self::Shards
             | Self::ReplicationGroups
             | Self::CycleCheck => 8,
         }

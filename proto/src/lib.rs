@@ -29,7 +29,7 @@ mod oms {
 
 /// The replicated metadata.
 pub use oms::meta::v1 as meta;
-/// What nodes ask of each other besides consensus.
+/// The RPCs between nodes other than Raft's.
 pub use oms::peer::v1 as peer;
 /// Consensus between nodes.
 pub use oms::raft::v1 as raft;

@@ -13,7 +13,7 @@ pub(crate) fn is_unset(ms: &i64) -> bool {
     *ms == 0
 }
 
-/// Milliseconds since 1970 of a time as people write it; `None` if it is none, or does not tell its zone.
+/// Parses a time as milliseconds since 1970; `None` if it is invalid or has no zone.
 fn parse(text: &str) -> Option<i64> {
     let text = text.trim();
     if let Ok(seconds) = text.parse::<i64>() {
@@ -36,12 +36,12 @@ pub(crate) fn serialize<S: Serializer>(ms: &i64, serializer: S) -> Result<S::Ok,
 }
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
-    deserializer.deserialize_any(Moment)
+    deserializer.deserialize_any(TimestampVisitor)
 }
 
-struct Moment;
+struct TimestampVisitor;
 
-impl de::Visitor<'_> for Moment {
+impl de::Visitor<'_> for TimestampVisitor {
     type Value = i64;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -1,4 +1,4 @@
-//! The declarations of connection settings.
+//! Tests the declarations of connection settings.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The spec file's shape and its errors.
+//! Tests the JSON form of a spec and its parse errors.
 
 use oms_proto::v1::{OnExistingRows, Project, ProjectSpec, ProjectState};
 

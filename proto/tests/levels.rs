@@ -1,4 +1,4 @@
-//! Released feature levels never change.
+//! Tests that released feature levels never change.
 
 use oms_proto::{Feature, v1::Connection};
 use serde_json::json;

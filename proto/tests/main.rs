@@ -1,4 +1,4 @@
-//! The shape of the API.
+//! Integration tests of the protobuf contracts.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod connection_settings;

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{RaftError, RaftResult};
 
-/// Where a node is.
+/// A node's address and location.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeInfo {
     /// `host:port` of its gRPC endpoint, as other nodes reach it.
@@ -17,11 +17,11 @@ pub struct NodeInfo {
     pub zone: String,
 }
 
-/// Times of the protocol. The defaults fit nodes up to about 100 ms apart.
+/// The intervals and timeouts of the Raft protocol. The defaults fit nodes up to about 100 ms apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftTimings {
-    /// How often a leader shows that it is there; also the deadline of a small replication call, so it must
-    /// exceed a round trip plus a disk sync.
+    /// The leader's heartbeat interval; also the deadline of a small replication call, so it must exceed a round trip
+    /// plus a disk sync.
     pub heartbeat: Duration,
     /// Shortest election timeout of all voters.
     pub election_base: Duration,
@@ -64,7 +64,7 @@ pub struct RaftConfig {
     pub cluster_id: String,
     /// This node. Stored in its directory at first start and checked afterwards.
     pub node_id: u64,
-    /// Where this node is.
+    /// This node's address and location.
     pub node: NodeInfo,
     /// Times.
     pub timings: RaftTimings,
@@ -73,7 +73,7 @@ pub struct RaftConfig {
     pub election_slot: Option<u64>,
     /// Take a snapshot after this many commands since the last one.
     pub snapshot_every: u64,
-    /// Commands kept in the log behind a snapshot, for followers that are a little late.
+    /// Commands kept in the log after they are in a snapshot, for followers that lag a little.
     pub keep_in_log: u64,
     /// Largest command accepted, in bytes.
     pub max_command_bytes: usize,

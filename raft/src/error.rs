@@ -16,7 +16,7 @@ pub enum RaftError {
     /// The storage engine failed.
     #[error(transparent)]
     Storage(#[from] KvError),
-    /// What is stored contradicts itself.
+    /// The stored data is inconsistent.
     #[error("the stored consensus state is damaged: {0}")]
     Damaged(String),
     /// The directory belongs to another node or cluster.
@@ -37,7 +37,7 @@ pub enum RaftError {
     /// No leader appeared in time. Nothing was proposed; trying again is safe.
     #[error("no leader within {waited_ms} ms")]
     NoLeader {
-        /// How long was waited.
+        /// The time waited.
         waited_ms: u64,
     },
     /// The leader could not reach a majority for a read. Trying again is safe.
@@ -55,7 +55,7 @@ pub enum RaftError {
     #[error("the leader refused the command: {0}")]
     TooLargeForLeader(String),
     /// The change was proposed, and then the answer was lost: it may have been made, may still be made,
-    /// or may never be. Only looking at the state tells.
+    /// or may never be. Only reading the state shows which.
     #[error("the outcome of the change is not known: {0}")]
     Indeterminate(String),
     /// The membership change was refused; nothing changed.

@@ -48,7 +48,7 @@ impl<S: StateMachine> RaftHandle<S> {
     /// Opens the node on its engine: checks the directory, restores the last snapshot into `machine`, and
     /// applies again what is known to be committed since.
     ///
-    /// A node that led a cluster of one before leads it again when this returns or a moment later. A new
+    /// A node that led a cluster of one before leads it again when this returns or shortly afterwards. A new
     /// node waits until it is initialized or added by a leader.
     ///
     /// # Errors
@@ -165,7 +165,7 @@ impl<S: StateMachine> RaftHandle<S> {
         status.leader.ok_or(RaftError::NoLeader { waited_ms: 0 })
     }
 
-    /// A view of the local state: consistent in itself, but possibly behind the leader's; see
+    /// A view of the local state: consistent in itself, but possibly lagging the leader's; see
     /// [`RaftHandle::read_barrier`].
     pub fn view(&self) -> RaftResult<S::View> {
         self.state.read(|machine, _| machine.view())
@@ -177,10 +177,10 @@ impl<S: StateMachine> RaftHandle<S> {
         self.state.read(look)
     }
 
-    /// What this node reports about consensus.
+    /// This node's Raft metrics.
     #[must_use]
     pub fn metrics(&self) -> RaftMetrics {
-        RaftMetrics::of(&self.raft.metrics().borrow())
+        RaftMetrics::from_openraft(&self.raft.metrics().borrow())
     }
 
     /// This node's id.
@@ -267,7 +267,7 @@ impl<S: StateMachine> RaftHandle<S> {
     ///
     /// # Errors
     /// [`RaftError::Membership`] when that is not possible `within` this time; then nothing has changed.
-    pub async fn fall_silent(&self, to: u64, within: Duration) -> RaftResult<HandoverGuard> {
+    pub async fn begin_handover(&self, to: u64, within: Duration) -> RaftResult<HandoverGuard> {
         let timings = &self.config.timings;
         HandoverGuard::begin(&self.raft, self.submitter.gate(), timings, to, within).await
     }
@@ -348,7 +348,7 @@ impl<S: StateMachine> RaftHandle<S> {
 
 /// Turns openraft's metrics into a status that changes only when the status does. Ends with the node.
 fn follow(mut metrics: MetricsWatch) -> watch::Receiver<RaftStatus> {
-    let (sender, receiver) = watch::channel(RaftStatus::of(&metrics.borrow_and_update()));
+    let (sender, receiver) = watch::channel(RaftStatus::from_openraft(&metrics.borrow_and_update()));
     tokio::spawn(async move {
         loop {
             let alive = tokio::select! {
@@ -356,7 +356,7 @@ fn follow(mut metrics: MetricsWatch) -> watch::Receiver<RaftStatus> {
                 // Nobody listens any more.
                 () = sender.closed() => return,
             };
-            let mut next = RaftStatus::of(&metrics.borrow_and_update());
+            let mut next = RaftStatus::from_openraft(&metrics.borrow_and_update());
             if !alive {
                 (next.role, next.leader) = (RaftRole::Stopped, None);
             }

@@ -15,7 +15,7 @@ use crate::error::{RaftError, RaftResult};
 use crate::types::Raft;
 
 impl RaftTimings {
-    /// How long after the last word of a leader all these voters vote for another one: until then each refuses, for the
+    /// How long after a leader's last message all these voters accept another leader: until then each refuses, for the
     /// longest election timeout of its own range. One step more bears differences of the ways.
     pub(crate) fn silence(&self, voters: impl Iterator<Item = u64>) -> Duration {
         let slot = voters
@@ -137,7 +137,7 @@ impl Drop for HandoverGuard {
 }
 
 /// Asks for votes on this node after `after`, if until then it follows `leader` in `term`, and has the log up to
-/// `last_log` by then. The leader knows that it has; what this node knows of itself comes a moment later.
+/// `last_log` by then. The leader knows that it has; what this node knows of itself follows shortly afterwards.
 ///
 /// Returns when the votes have been asked for; dropping the future before that calls it off.
 pub(crate) async fn stand(

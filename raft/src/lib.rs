@@ -4,7 +4,7 @@
 //! applies them to a [`StateMachine`] on every node, and hands out views of that state. There is no
 //! mode without consensus: a single node is a cluster of one voter.
 //!
-//! What is durable when, and what survives which failure, is written down in `node/docs/design/consensus.md`.
+//! The durability guarantees and the failure model are in `node/docs/design/consensus.md`.
 //! This is the only crate that names openraft.
 
 mod codec;

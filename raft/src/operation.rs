@@ -41,8 +41,8 @@ pub(crate) enum LeaderOperation {
     RemoveLearner(u64),
 }
 
-/// How an operation ended on the node that tried it.
-enum Attempt {
+/// The outcome of an operation on the node that attempted it.
+enum AttemptOutcome {
     Done(AppliedCommand),
     /// Nothing was done: this node is not the leader. The leader, as far as it knows.
     NotLeader(Option<(u64, NodeInfo)>),
@@ -70,7 +70,7 @@ impl OperationSubmitter {
         }
     }
 
-    /// What closes this leader to operations; see [`crate::HandoverGuard`].
+    /// The lock that closes this leader to operations; see [`crate::HandoverGuard`].
     pub(crate) fn gate(&self) -> Arc<RwLock<()>> {
         Arc::clone(&self.gate)
     }
@@ -90,10 +90,10 @@ impl OperationSubmitter {
         loop {
             metrics.mark_unchanged();
             let quorum_missing = match self.attempt(&operation, 0, deadline).await {
-                Attempt::Done(applied) => return Ok(applied),
-                Attempt::Failed(RaftError::NoQuorum) => true,
-                Attempt::Failed(error) => return Err(error),
-                Attempt::NotLeader(_) => false,
+                AttemptOutcome::Done(applied) => return Ok(applied),
+                AttemptOutcome::Failed(RaftError::NoQuorum) => true,
+                AttemptOutcome::Failed(error) => return Err(error),
+                AttemptOutcome::NotLeader(_) => false,
             };
             // Woken by any change; the pause covers changes on other nodes that this one cannot see.
             let pause = self
@@ -126,19 +126,19 @@ impl OperationSubmitter {
             Ok(operation) => match self.check_size(&operation) {
                 Err(error) => failure_to_wire(&error),
                 Ok(()) => match self.attempt(&operation, hops, deadline).await {
-                    Attempt::Done(applied) if matches!(operation, LeaderOperation::ReadIndex) => {
+                    AttemptOutcome::Done(applied) if matches!(operation, LeaderOperation::ReadIndex) => {
                         pb::forward_reply::Outcome::ReadIndex(applied.index)
                     }
-                    Attempt::Done(AppliedCommand { index, reply }) => {
+                    AttemptOutcome::Done(AppliedCommand { index, reply }) => {
                         pb::forward_reply::Outcome::Applied(pb::Applied {
                             index,
                             reply: reply.into(),
                         })
                     }
-                    Attempt::NotLeader(_) => {
+                    AttemptOutcome::NotLeader(_) => {
                         forward_error(pb::forward_error::Kind::NotLeader, "not the leader".to_owned())
                     }
-                    Attempt::Failed(error) => failure_to_wire(&error),
+                    AttemptOutcome::Failed(error) => failure_to_wire(&error),
                 },
             },
         };
@@ -159,9 +159,11 @@ impl OperationSubmitter {
         }
     }
 
-    async fn attempt(&self, operation: &LeaderOperation, hops: u32, deadline: Instant) -> Attempt {
-        match self.here(operation, deadline).await {
-            Attempt::NotLeader(Some((leader, node))) if leader != self.config.node_id && hops < MAX_HOPS => {
+    async fn attempt(&self, operation: &LeaderOperation, hops: u32, deadline: Instant) -> AttemptOutcome {
+        match self.attempt_locally(operation, deadline).await {
+            AttemptOutcome::NotLeader(Some((leader, node)))
+                if leader != self.config.node_id && hops < MAX_HOPS =>
+            {
                 self.forward(operation, leader, &node, hops + 1, deadline).await
             }
             other => other,
@@ -169,25 +171,25 @@ impl OperationSubmitter {
     }
 
     /// Tries the operation on this node alone.
-    async fn here(&self, operation: &LeaderOperation, deadline: Instant) -> Attempt {
+    async fn attempt_locally(&self, operation: &LeaderOperation, deadline: Instant) -> AttemptOutcome {
         // Whatever is said before anything is handed in is certain.
         {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow();
             if let Err(fatal) = &metrics.running_state {
-                return Attempt::Failed(RaftError::Stopped(fatal.to_string()));
+                return AttemptOutcome::Failed(RaftError::Stopped(fatal.to_string()));
             }
             if metrics.state != ServerState::Leader {
                 let known = metrics.current_leader.and_then(|leader| {
                     let node = metrics.membership_config.membership().get_node(&leader)?;
                     Some((leader, node.clone()))
                 });
-                return Attempt::NotLeader(known);
+                return AttemptOutcome::NotLeader(known);
             }
         }
-        // A leader that is about to hand over takes nothing; in a moment there is another one, or it goes on.
+        // A leader that is about to hand over accepts nothing; soon there is a new leader, or it resumes.
         let Ok(_open) = self.gate.try_read() else {
-            return Attempt::NotLeader(None);
+            return AttemptOutcome::NotLeader(None);
         };
         let attempt = async {
             match operation.clone() {
@@ -213,8 +215,10 @@ impl OperationSubmitter {
         };
         match tokio::time::timeout_at(deadline, attempt).await {
             Ok(attempt) => attempt,
-            Err(_) if matches!(operation, LeaderOperation::ReadIndex) => Attempt::Failed(RaftError::NoQuorum),
-            Err(_) => Attempt::Failed(RaftError::Indeterminate(
+            Err(_) if matches!(operation, LeaderOperation::ReadIndex) => {
+                AttemptOutcome::Failed(RaftError::NoQuorum)
+            }
+            Err(_) => AttemptOutcome::Failed(RaftError::Indeterminate(
                 "no majority confirmed it in time".to_owned(),
             )),
         }
@@ -227,7 +231,7 @@ impl OperationSubmitter {
         node: &NodeInfo,
         hops: u32,
         deadline: Instant,
-    ) -> Attempt {
+    ) -> AttemptOutcome {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let request = operation.to_wire(hops);
         match self
@@ -237,12 +241,12 @@ impl OperationSubmitter {
         {
             Ok(reply) => from_wire(reply),
             // A read may be asked again whatever happened to the question.
-            Err(CallError::NotSent(_)) => Attempt::NotLeader(None),
+            Err(CallError::NotSent(_)) => AttemptOutcome::NotLeader(None),
             Err(CallError::Lost(_)) if matches!(operation, LeaderOperation::ReadIndex) => {
-                Attempt::NotLeader(None)
+                AttemptOutcome::NotLeader(None)
             }
-            Err(CallError::Lost(what)) => Attempt::Failed(RaftError::Indeterminate(what)),
-            Err(CallError::Refused(what)) => Attempt::Failed(RaftError::WrongPeer(what)),
+            Err(CallError::Lost(what)) => AttemptOutcome::Failed(RaftError::Indeterminate(what)),
+            Err(CallError::Refused(what)) => AttemptOutcome::Failed(RaftError::WrongPeer(what)),
         }
     }
 }
@@ -252,20 +256,20 @@ type WriteResult = Result<
     OpenraftError<u64, ClientWriteError<u64, NodeInfo>>,
 >;
 
-fn from_write(result: WriteResult) -> Attempt {
+fn from_write(result: WriteResult) -> AttemptOutcome {
     match result {
-        Ok(response) => Attempt::Done(AppliedCommand {
+        Ok(response) => AttemptOutcome::Done(AppliedCommand {
             index: response.log_id.index,
             reply: response.data.0,
         }),
         Err(OpenraftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
-            Attempt::NotLeader(to.leader_id.zip(to.leader_node))
+            AttemptOutcome::NotLeader(to.leader_id.zip(to.leader_node))
         }
         Err(OpenraftError::APIError(ClientWriteError::ChangeMembershipError(error))) => {
-            Attempt::Failed(RaftError::Membership(error.to_string()))
+            AttemptOutcome::Failed(RaftError::Membership(error.to_string()))
         }
         // Whatever was handed in may already be in the log; only a node that never took it in knows better.
-        Err(OpenraftError::Fatal(fatal)) => Attempt::Failed(RaftError::Indeterminate(format!(
+        Err(OpenraftError::Fatal(fatal)) => AttemptOutcome::Failed(RaftError::Indeterminate(format!(
             "consensus stopped on the node that proposed it: {fatal}"
         ))),
     }
@@ -276,26 +280,26 @@ type ReadResult = Result<
     OpenraftError<u64, CheckIsLeaderError<u64, NodeInfo>>,
 >;
 
-/// What a linearizable read must wait for.
+/// The outcome of a read index request: the index that a linearizable read must wait for.
 ///
 /// openraft answers with the last index it knows to be committed. A leader that was restarted and leads
 /// its old term again may not know yet how far that was; the end of its log is never too early.
-fn from_read(result: ReadResult, last_index: &LastIndex) -> Attempt {
+fn from_read(result: ReadResult, last_index: &LastIndex) -> AttemptOutcome {
     match result {
         Ok((read, _)) => {
             let index = read.index().unwrap_or(0).max(last_index.get());
-            Attempt::Done(AppliedCommand {
+            AttemptOutcome::Done(AppliedCommand {
                 index,
                 reply: Vec::new(),
             })
         }
         Err(OpenraftError::APIError(CheckIsLeaderError::ForwardToLeader(to))) => {
-            Attempt::NotLeader(to.leader_id.zip(to.leader_node))
+            AttemptOutcome::NotLeader(to.leader_id.zip(to.leader_node))
         }
         Err(OpenraftError::APIError(CheckIsLeaderError::QuorumNotEnough(_))) => {
-            Attempt::Failed(RaftError::NoQuorum)
+            AttemptOutcome::Failed(RaftError::NoQuorum)
         }
-        Err(OpenraftError::Fatal(fatal)) => Attempt::Failed(RaftError::Stopped(fatal.to_string())),
+        Err(OpenraftError::Fatal(fatal)) => AttemptOutcome::Failed(RaftError::Stopped(fatal.to_string())),
     }
 }
 
@@ -368,33 +372,35 @@ fn failure_to_wire(error: &RaftError) -> pb::forward_reply::Outcome {
     forward_error(kind, message)
 }
 
-fn from_wire(reply: pb::ForwardReply) -> Attempt {
+fn from_wire(reply: pb::ForwardReply) -> AttemptOutcome {
     use pb::forward_error::Kind;
     let error = match reply.outcome {
         Some(pb::forward_reply::Outcome::Applied(applied)) => {
-            return Attempt::Done(AppliedCommand {
+            return AttemptOutcome::Done(AppliedCommand {
                 index: applied.index,
                 reply: applied.reply.into(),
             });
         }
         Some(pb::forward_reply::Outcome::ReadIndex(index)) => {
-            return Attempt::Done(AppliedCommand {
+            return AttemptOutcome::Done(AppliedCommand {
                 index,
                 reply: Vec::new(),
             });
         }
         Some(pb::forward_reply::Outcome::Error(error)) => error,
         None => {
-            return Attempt::Failed(RaftError::Indeterminate(
+            return AttemptOutcome::Failed(RaftError::Indeterminate(
                 "the leader's answer is empty".to_owned(),
             ));
         }
     };
     match error.kind() {
-        Kind::NotLeader => Attempt::NotLeader(None),
-        Kind::Refused => Attempt::Failed(RaftError::Membership(error.message)),
-        Kind::NoQuorum => Attempt::Failed(RaftError::NoQuorum),
-        Kind::TooLarge => Attempt::Failed(RaftError::TooLargeForLeader(error.message)),
-        Kind::Indeterminate | Kind::Unspecified => Attempt::Failed(RaftError::Indeterminate(error.message)),
+        Kind::NotLeader => AttemptOutcome::NotLeader(None),
+        Kind::Refused => AttemptOutcome::Failed(RaftError::Membership(error.message)),
+        Kind::NoQuorum => AttemptOutcome::Failed(RaftError::NoQuorum),
+        Kind::TooLarge => AttemptOutcome::Failed(RaftError::TooLargeForLeader(error.message)),
+        Kind::Indeterminate | Kind::Unspecified => {
+            AttemptOutcome::Failed(RaftError::Indeterminate(error.message))
+        }
     }
 }

@@ -25,7 +25,7 @@ pub enum RaftRole {
 /// The part of a node's Raft state that callers can wait on; see [`RaftHandle::watch`](crate::RaftHandle::watch).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftStatus {
-    /// What this node is.
+    /// This node's role.
     pub role: RaftRole,
     /// The current term.
     pub term: u64,
@@ -68,7 +68,7 @@ pub struct RaftMetrics {
 type OpenraftMetrics = openraft::RaftMetrics<u64, NodeInfo>;
 
 impl RaftStatus {
-    pub(crate) fn of(metrics: &OpenraftMetrics) -> Self {
+    pub(crate) fn from_openraft(metrics: &OpenraftMetrics) -> Self {
         let role = match (&metrics.running_state, metrics.state) {
             (Err(_), _) | (_, ServerState::Shutdown) => RaftRole::Stopped,
             (_, ServerState::Leader) => RaftRole::Leader,
@@ -92,11 +92,11 @@ impl RaftMetrics {
         self.voters.contains(&id) || self.status.applied < self.voters_at
     }
 
-    pub(crate) fn of(metrics: &OpenraftMetrics) -> Self {
+    pub(crate) fn from_openraft(metrics: &OpenraftMetrics) -> Self {
         let membership = metrics.membership_config.membership();
         Self {
             node_id: metrics.id,
-            status: RaftStatus::of(metrics),
+            status: RaftStatus::from_openraft(metrics),
             stopped_because: metrics.running_state.as_ref().err().map(ToString::to_string),
             last_log: metrics.last_log_index.unwrap_or(0),
             snapshot: metrics.snapshot.map_or(0, |id| id.index),

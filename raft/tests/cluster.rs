@@ -1,4 +1,4 @@
-//! Three voters in one process over real sockets.
+//! Tests a cluster of three voters in one process, over real sockets.
 
 use crate::testbed;
 

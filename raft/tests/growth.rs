@@ -1,4 +1,4 @@
-//! What consensus keeps on disk stays bounded, however much was decided.
+//! Tests that Raft's disk usage stays bounded, however many commands are committed.
 
 use crate::testbed;
 
@@ -60,7 +60,7 @@ async fn days_of_commands_take_the_room_of_hours() {
         }
         assert_eq!(raft.view().unwrap(), ((cycle + 1) * COMMANDS) as u64);
         let metrics = raft.metrics();
-        // What lies behind the last snapshot, and what is kept for those that are late.
+        // The entries after the last snapshot, and those kept for lagging followers.
         assert!(metrics.last_log - metrics.purged < 2 * 200 + 100, "{metrics:?}");
         raft.shutdown().await.unwrap();
         drop(raft);

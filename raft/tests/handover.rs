@@ -1,4 +1,4 @@
-//! Leadership is handed to a chosen voter.
+//! Tests leadership transfer to a chosen voter.
 
 use crate::testbed;
 
@@ -53,7 +53,7 @@ async fn the_chosen_voter_leads_and_nothing_is_lost() {
             let leader = &nodes[from].raft;
             let before = leader.metrics().status.term;
             let begun = Instant::now();
-            match leader.fall_silent(nodes[to].raft.node_id(), SECOND).await {
+            match leader.begin_handover(nodes[to].raft.node_id(), SECOND).await {
                 Ok(silence) => break (from, to, before, begun, silence),
                 Err(refused) => assert_ne!(leader.metrics().status.role, RaftRole::Leader, "{refused}"),
             }
@@ -105,7 +105,7 @@ async fn a_leader_that_nobody_succeeds_goes_on() {
         .map(|n| n.raft.node_id())
         .find(|id| *id != leader.node_id())
         .unwrap();
-    let silence = leader.fall_silent(other, SECOND).await.unwrap();
+    let silence = leader.begin_handover(other, SECOND).await.unwrap();
     let soon = tokio::time::Instant::now() + silence.remaining() / 2;
     assert!(!silence.ended_by_another(soon).await);
     drop(silence);
@@ -113,7 +113,7 @@ async fn a_leader_that_nobody_succeeds_goes_on() {
     assert!(leader.confirm_leadership(SECOND).await);
     assert_eq!(leader.metrics().status.term, term);
     assert!(matches!(
-        leader.fall_silent(9, SECOND).await,
+        leader.begin_handover(9, SECOND).await,
         Err(RaftError::Membership(_))
     ));
     assert!(
@@ -137,7 +137,7 @@ async fn only_a_follower_with_the_log_stands() {
             .stand((follower.node_id(), term), end, Duration::ZERO)
             .await,
         follower.stand((id, term), end + 1_000, Duration::ZERO).await,
-        follower.fall_silent(id, SECOND).await.map(drop),
+        follower.begin_handover(id, SECOND).await.map(drop),
     ];
     for outcome in refused {
         assert!(matches!(outcome, Err(RaftError::Membership(_))), "{outcome:?}");

@@ -1,4 +1,4 @@
-//! Consensus over real storage.
+//! Integration tests of the Raft layer on real storage.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod cluster;

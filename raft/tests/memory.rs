@@ -1,5 +1,5 @@
-//! What consensus keeps in memory stays bounded, however much was decided. Alone in its process, because it looks at
-//! what the process holds.
+//! Tests that Raft's memory usage stays bounded, however many commands are committed. Alone in its process, because it
+//! looks at what the process holds.
 #![allow(clippy::print_stdout)]
 
 use crate::testbed;
@@ -12,10 +12,11 @@ use oms_kv::{FileSync, SledEngine, SledOptions};
 use oms_raft::{NodeInfo, RaftConfig, RaftHandle, TcpConnect};
 use testbed::Slots;
 
-/// Says that files are on disk. Nothing here is about what survives, and each real sync takes a millisecond.
-struct Unsynced;
+/// Reports files as synced without syncing them. Nothing here is about what survives, and each real sync takes a
+/// millisecond.
+struct NoopFileSync;
 
-impl FileSync for Unsynced {
+impl FileSync for NoopFileSync {
     fn sync_file(&self, _: &File, _: &Path) -> std::io::Result<()> {
         Ok(())
     }
@@ -39,7 +40,7 @@ async fn memory_levels_off() {
     const WRITERS: usize = 250;
     let folder = tempfile::tempdir().unwrap();
     let options = SledOptions {
-        sync: Arc::new(Unsynced),
+        sync: Arc::new(NoopFileSync),
         ..SledOptions::default()
     };
     let engine = Arc::new(SledEngine::open_with(folder.path(), &options).unwrap());

@@ -1,4 +1,4 @@
-//! What one directory knows becomes a new cluster.
+//! Tests seeding a new cluster from one surviving data directory.
 
 use crate::testbed;
 

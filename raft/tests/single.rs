@@ -1,4 +1,4 @@
-//! A cluster of one: restarts, snapshots, dying processes and torn files.
+//! Tests a single-node cluster: restarts, snapshots, killed processes and torn files.
 
 use crate::testbed;
 
@@ -191,13 +191,14 @@ async fn a_changed_address_is_announced() {
     node.stop().await;
 }
 
-const FOLDER: &str = "OMS_RAFT_TEST_FOLDER";
+const DIRECTORY_VARIABLE: &str = "OMS_RAFT_TEST_FOLDER";
 
 /// Proposes for ever and says so after each command.
 #[test]
 #[ignore = "runs only as the child process of the test below"]
 fn proposing_process() {
-    let folder = std::env::var(FOLDER).unwrap_or_else(|_| panic!("{FOLDER} is not set"));
+    let folder =
+        std::env::var(DIRECTORY_VARIABLE).unwrap_or_else(|_| panic!("{DIRECTORY_VARIABLE} is not set"));
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
         let node = single(sled(Path::new(&folder)), |config| config.snapshot_every = 40)
@@ -227,7 +228,7 @@ async fn every_acknowledged_command_survives_kill_9() {
         let kill_after = 1 + seed % 150;
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "single::proposing_process", "--ignored", "--nocapture"])
-            .env(FOLDER, folder.path())
+            .env(DIRECTORY_VARIABLE, folder.path())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

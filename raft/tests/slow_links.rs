@@ -1,4 +1,4 @@
-//! Voters that reach each other at 5 Mbit/s with a round trip of 150 ms.
+//! Tests voters that reach each other at 5 Mbit/s with a round trip of 150 ms.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::testbed::{Node, config};
 const DELAY: Duration = Duration::from_millis(75);
 const PER_BYTE: Duration = Duration::from_nanos(1_600);
 
-/// One direction of a link, which all its connections share: when it is free again.
-type Wire = Arc<Mutex<Instant>>;
+/// One direction of a link, shared by all its connections: the time at which it is free again.
+type LinkBusyUntil = Arc<Mutex<Instant>>;
 
-async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, wire: Wire) {
+async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, wire: LinkBusyUntil) {
     let (sender, mut under_way) = mpsc::channel(1024);
     let send = async move {
         let mut piece = [0; 8 << 10];

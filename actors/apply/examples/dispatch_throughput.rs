@@ -1,5 +1,5 @@
-//! How many rows per second one core can find locks for and place, and how many the whole engine
-//! carries to a sink that does nothing.
+//! Measures the rows per second of conflict detection on one core, and of the whole apply engine with a sink that
+//! discards them.
 //!
 //! `cargo run --release -p oms-apply --example dispatch_throughput [lanes]`
 #![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
@@ -145,7 +145,7 @@ impl Claim for NullClaim {
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
         unreachable!()
     }
-    async fn receipts(&self, _table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
+    async fn receipts(&self, _: &TableName, _: u64, _: usize) -> Result<Vec<ChunkReceipt>, Failure> {
         unreachable!()
     }
     async fn clear_table(&self, _table: u32) -> Result<(), Failure> {
@@ -207,7 +207,7 @@ fn main() {
         let lane = loop {
             match graph.place(&keys) {
                 LanePlacement::Anywhere => break number as u32 % lanes,
-                LanePlacement::Behind(lane) => {
+                LanePlacement::OnLane(lane) => {
                     behind += 1;
                     break lane;
                 }

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 /// A batch of rows that took so long to write says that the destination is at its limit.
-const SLOW: Duration = Duration::from_secs(3);
+const SLOW_BATCH: Duration = Duration::from_secs(3);
 /// One that took so long says that it is beyond.
-const TOO_SLOW: Duration = Duration::from_secs(12);
+const TOO_SLOW_BATCH: Duration = Duration::from_secs(12);
 
 /// The worker limits and sampling parameters of [`AdaptiveConcurrency`].
 #[derive(Clone, Debug, PartialEq)]
@@ -55,11 +55,11 @@ pub enum OverloadLevel {
 }
 
 impl OverloadLevel {
-    /// What the time that a batch took says of the destination.
+    /// Classifies the destination's load by the time that a batch took.
     pub(crate) fn of_batch(took: Duration) -> Self {
-        if took >= TOO_SLOW {
+        if took >= TOO_SLOW_BATCH {
             Self::Ease
-        } else if took >= SLOW {
+        } else if took >= SLOW_BATCH {
             Self::Hold
         } else {
             Self::None
@@ -84,7 +84,7 @@ pub struct ThroughputSample {
 pub struct AdaptiveConcurrency {
     config: AdaptiveConfig,
     level: usize,
-    phase: Phase,
+    phase: TuningPhase,
     /// Samples still to be skipped.
     settling: usize,
     seen: Vec<f64>,
@@ -97,7 +97,7 @@ pub struct AdaptiveConcurrency {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Phase {
+enum TuningPhase {
     /// Going up from a level with a known throughput; nothing known: at the beginning.
     Adaptation { from: Option<(usize, f64)>, step: usize },
     /// Staying; the throughput when the rest began, if it is known.
@@ -119,7 +119,7 @@ impl AdaptiveConcurrency {
         };
         Self {
             level: config.start.clamp(config.least, config.most),
-            phase: Phase::Adaptation { from: None, step: 1 },
+            phase: TuningPhase::Adaptation { from: None, step: 1 },
             settling: config.settle,
             seen: Vec::with_capacity(config.window),
             rest: config.rest,
@@ -148,14 +148,14 @@ impl AdaptiveConcurrency {
             self.settling -= 1;
             return self.level;
         }
-        if let Phase::Rest { left, .. } = &mut self.phase {
+        if let TuningPhase::Rest { left, .. } = &mut self.phase {
             *left = left.saturating_sub(1);
         }
         self.seen.push(sample.throughput.max(0.0));
         if self.seen.len() >= self.config.window {
             let rate = median(&mut self.seen);
             self.seen.clear();
-            self.measured(rate);
+            self.record_rate(rate);
         }
         self.level
     }
@@ -165,7 +165,7 @@ impl AdaptiveConcurrency {
         let lower = (self.level - self.level.div_ceil(4)).max(self.config.least);
         self.ceiling = Some((lower, self.config.rest * 4));
         self.rest = self.config.rest;
-        self.stay(lower, None);
+        self.rest_at(lower, None);
         self.level
     }
 
@@ -180,11 +180,11 @@ impl AdaptiveConcurrency {
             .map_or(self.config.most, |(level, _)| level.min(self.config.most))
     }
 
-    fn measured(&mut self, rate: f64) {
+    fn record_rate(&mut self, rate: f64) {
         let more = 1.0 + self.config.gain;
         match self.phase {
-            Phase::Adaptation { from: None, step } => self.adaptive(self.level, rate, step),
-            Phase::Adaptation {
+            TuningPhase::Adaptation { from: None, step } => self.adaptive(self.level, rate, step),
+            TuningPhase::Adaptation {
                 from: Some((low, known)),
                 step,
             } => {
@@ -195,24 +195,24 @@ impl AdaptiveConcurrency {
                 } else if step > 1 {
                     // Perhaps half of the step pays.
                     let half = step / 2;
-                    self.go(
+                    self.move_to(
                         low + half,
-                        Phase::Adaptation {
+                        TuningPhase::Adaptation {
                             from: Some((low, known)),
                             step: half,
                         },
                     );
                 } else {
-                    self.stay(low, Some(known));
+                    self.rest_at(low, Some(known));
                 }
             }
-            Phase::Rest { rate: None, left } => {
-                self.phase = Phase::Rest {
+            TuningPhase::Rest { rate: None, left } => {
+                self.phase = TuningPhase::Rest {
                     rate: Some(rate),
                     left,
                 };
             }
-            Phase::Rest {
+            TuningPhase::Rest {
                 rate: Some(known),
                 left,
             } => {
@@ -225,7 +225,7 @@ impl AdaptiveConcurrency {
                     self.probe(rate);
                 }
             }
-            Phase::Probe { home, rate: known } => {
+            TuningPhase::Probe { home, rate: known } => {
                 let up = self.level > home;
                 if up && rate >= known * more {
                     self.rest = self.config.rest;
@@ -238,7 +238,7 @@ impl AdaptiveConcurrency {
                 } else {
                     self.rest = (self.rest * 2).min(self.config.rest * 4);
                     self.down_next = up;
-                    self.stay(home, Some(known));
+                    self.rest_at(home, Some(known));
                 }
             }
         }
@@ -248,15 +248,15 @@ impl AdaptiveConcurrency {
     fn adaptive(&mut self, level: usize, rate: f64, step: usize) {
         let next = (level + step.max(1)).min(self.top());
         if next > level {
-            self.go(
+            self.move_to(
                 next,
-                Phase::Adaptation {
+                TuningPhase::Adaptation {
                     from: Some((level, rate)),
                     step: next - level,
                 },
             );
         } else {
-            self.stay(level, Some(rate));
+            self.rest_at(level, Some(rate));
         }
     }
 
@@ -267,17 +267,17 @@ impl AdaptiveConcurrency {
         let down = (home > self.config.least).then_some(home - 1);
         let next = if self.down_next { down.or(up) } else { up.or(down) };
         match next {
-            Some(next) => self.go(next, Phase::Probe { home, rate }),
-            None => self.stay(home, Some(rate)),
+            Some(next) => self.move_to(next, TuningPhase::Probe { home, rate }),
+            None => self.rest_at(home, Some(rate)),
         }
     }
 
-    fn stay(&mut self, level: usize, rate: Option<f64>) {
+    fn rest_at(&mut self, level: usize, rate: Option<f64>) {
         let left = self.rest;
-        self.go(level, Phase::Rest { rate, left });
+        self.move_to(level, TuningPhase::Rest { rate, left });
     }
 
-    fn go(&mut self, level: usize, phase: Phase) {
+    fn move_to(&mut self, level: usize, phase: TuningPhase) {
         let level = level.clamp(self.config.least, self.top());
         if level != self.level {
             self.settling = self.config.settle;
@@ -302,13 +302,13 @@ mod tests {
     /// Throughput by number of workers: rises by `each` per worker up to `knee`, then falls by `fall` of itself
     /// with every further worker.
     #[derive(Clone, Debug)]
-    struct Curve {
+    struct ThroughputCurve {
         each: f64,
         knee: f64,
         fall: f64,
     }
 
-    impl Curve {
+    impl ThroughputCurve {
         fn at(&self, level: usize) -> f64 {
             let level = level as f64;
             let beyond = (level - self.knee).max(0.0);
@@ -322,12 +322,21 @@ mod tests {
         }
     }
 
-    fn curve() -> impl Strategy<Value = Curve> {
-        (1.0..1e6f64, 1.0..20.0f64, 0.0..0.3f64).prop_map(|(each, knee, fall)| Curve { each, knee, fall })
+    fn curve() -> impl Strategy<Value = ThroughputCurve> {
+        (1.0..1e6f64, 1.0..20.0f64, 0.0..0.3f64).prop_map(|(each, knee, fall)| ThroughputCurve {
+            each,
+            knee,
+            fall,
+        })
     }
 
     /// Runs so many samples with a noise of ±2 %, and gives the levels.
-    fn run(controller: &mut AdaptiveConcurrency, curve: &Curve, samples: usize, noise: &[f64]) -> Vec<usize> {
+    fn run(
+        controller: &mut AdaptiveConcurrency,
+        curve: &ThroughputCurve,
+        samples: usize,
+        noise: &[f64],
+    ) -> Vec<usize> {
         (0..samples)
             .map(|i| {
                 let factor = 1.0 + 0.02 * noise[i % noise.len()];
@@ -339,7 +348,7 @@ mod tests {
             .collect()
     }
 
-    fn mean_rate(curve: &Curve, levels: &[usize]) -> f64 {
+    fn mean_rate(curve: &ThroughputCurve, levels: &[usize]) -> f64 {
         levels.iter().map(|l| curve.at(*l)).sum::<f64>() / levels.len() as f64
     }
 

@@ -1,4 +1,4 @@
-//! Errors of this crate.
+//! Errors of incremental apply and full import.
 
 use oms_core::{Failure, LoggedDdl, Position, TableName, codes};
 use thiserror::Error;
@@ -34,15 +34,15 @@ pub enum ApplyError {
         database: String,
         /// The statement, shortened.
         statement: String,
-        /// The position behind it.
+        /// The position after it.
         position: Box<Position>,
     },
     /// Two positions are not ordered.
     #[error("{reached} was reached, which cannot be compared with {what} {bound}")]
     PositionsNotComparable {
-        /// The position behind a transaction of the log.
+        /// The position after a transaction of the log.
         reached: Box<Position>,
-        /// What the bound is for.
+        /// The purpose of the bound.
         what: &'static str,
         /// The bound.
         bound: Box<Position>,

@@ -19,11 +19,13 @@ pub use adaptive_concurrency::{AdaptiveConcurrency, AdaptiveConfig, OverloadLeve
 pub use cascade::CascadeScope;
 pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, LanePlacement, TransactionKeys};
 pub use error::ApplyError;
+pub use import::DirectLoadPolicy;
 pub use import::{
     ChunkPlan, ConflictedChunk, ExistingPolicy, ImportConfig, ImportEnd, ImportProgress, ImportReport,
     ImportTuning, ImportWorkers, Importer, InFlightCalls, RetryPolicy, TableProgress, TableReport,
     TableState, TokenBucket,
 };
+pub use import::{ImportLog, ImportShard, ImportShardSettings, ImportShards, ShardEvent, snapshot_reason};
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,
     FailureMemory, ReselectScope, RowByRowClaim, SyncConfig, SyncEnd, SyncPlan, Synchronizer,

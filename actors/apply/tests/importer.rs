@@ -39,13 +39,13 @@ fn small() -> ImportConfig {
     }
 }
 
-struct World {
+struct ImportFixture {
     tables: Vec<Arc<TableSchema>>,
     source: MemorySource,
     sink: MemorySink,
 }
 
-impl World {
+impl ImportFixture {
     fn new(seed: u64) -> Self {
         let tables = shapes();
         Self {
@@ -98,6 +98,83 @@ impl World {
     }
 }
 
+#[test]
+fn idle_workers_write_a_table_without_a_key_exactly_once() {
+    for at_step in 0..60 {
+        runtime().block_on(async {
+            let mut world = ImportFixture::new(at_step);
+            world.tables.retain(|table| table.name.table == "keyless");
+            world.source = MemorySource::new(world.tables.iter().cloned());
+            world.fill(60);
+            let fault = Fault {
+                at_step,
+                after_effect: false,
+                code: codes::dst::TRANSIENT,
+            };
+            world.sink.set_faults(vec![fault]);
+            // The snapshot is lost while batches are being written.
+            world.source.set_faults(vec![fault]);
+            let config = ImportConfig {
+                chunk_bytes: 100,
+                ..small()
+            };
+            assert!(world.import(config).await.is_complete());
+            assert!(world.is_equal(), "fault at step {at_step}");
+        });
+    }
+}
+
+#[test]
+fn ranges_of_a_table_without_a_key_are_copied_exactly_once() {
+    let mut resumed = 0;
+    for seed in 0..120 {
+        runtime().block_on(async {
+            let mut world = ImportFixture::new(seed);
+            world.tables.retain(|table| table.name.table == "keyless");
+            world.source = MemorySource::new(world.tables.iter().cloned());
+            world.source.renew_shared_snapshots();
+            world.fill(60);
+            let fault = |code| Fault {
+                at_step: seed / 2,
+                after_effect: false,
+                code,
+            };
+            match seed % 4 {
+                0 => world.sink.set_faults(vec![fault(codes::dst::TRANSIENT)]),
+                1 => world.source.set_faults(vec![fault(codes::src::TRANSIENT)]),
+                _ => {}
+            }
+            let config = ImportConfig {
+                range_copies: true,
+                ..small()
+            };
+            let (mut copied, cancel) = (0, CancellationToken::new());
+            let expires = seed % 4 == 2;
+            // Owners are killed while they copy, and while they empty the table after the snapshot has expired.
+            for (epoch, life) in [(1, 1 + seed / 3), (2, 1 + seed % 17), (3, 60_000)] {
+                let importer = world.importer(epoch, config.clone());
+                let run = Box::pin(importer.run(&cancel));
+                let end = tokio::time::timeout(Duration::from_millis(life), run).await;
+                copied += importer.counters().read().rows;
+                if let Ok(Ok(ImportEnd::Finished(report))) = end {
+                    assert!(report.is_complete(), "seed {seed}: {report:?}");
+                    assert_eq!(report.tables[0].rows, 60, "seed {seed}");
+                    assert_eq!(report.tables[0].snapshot, Some(world.source.end()));
+                    break;
+                }
+                assert!(epoch < 3, "seed {seed}: the import does not end");
+                resumed += u64::from(copied > 0 && !expires);
+                if expires {
+                    world.source.renew_shared_snapshots();
+                }
+            }
+            assert!(world.is_equal(), "seed {seed}");
+            assert!(expires || copied <= 60, "seed {seed}: {copied} rows were copied");
+        });
+    }
+    assert!(resumed > 0);
+}
+
 #[derive(Clone, Debug)]
 struct Disturbance {
     at_step: u64,
@@ -130,7 +207,7 @@ proptest! {
         sync_faults in prop::collection::vec((0u64..40, any::<bool>()), 0..3),
         seed in any::<u64>(),
     ) {
-        let world = World::new(seed);
+        let world = ImportFixture::new(seed);
         for entry in &before {
             append(&world.source, &world.tables, entry);
         }
@@ -197,7 +274,7 @@ proptest! {
 }
 
 async fn replay(
-    world: &World,
+    world: &ImportFixture,
     report: &ImportReport,
     start: Position,
     safe_until: Position,
@@ -248,7 +325,7 @@ async fn replay(
 
 #[test]
 fn chunks_with_a_receipt_are_not_read_again() {
-    let world = World::new(1);
+    let world = ImportFixture::new(1);
     world.fill(60);
     runtime().block_on(async {
         let cancel = CancellationToken::new();
@@ -285,7 +362,7 @@ fn chunks_with_a_receipt_are_not_read_again() {
 
 #[test]
 fn a_table_that_fails_does_not_stop_the_others() {
-    let world = World::new(2);
+    let world = ImportFixture::new(2);
     world.fill(5);
     for schema in [&world.tables[0], &world.tables[7]] {
         assert!(
@@ -317,7 +394,7 @@ fn a_table_that_fails_does_not_stop_the_others() {
 
 #[test]
 fn existing_rows_are_kept_and_counted() {
-    let world = World::new(3);
+    let world = ImportFixture::new(3);
     world.fill(6);
     let schema = &world.tables[0];
     let theirs = row(schema, 2, 0, 77);
@@ -340,7 +417,7 @@ fn existing_rows_are_kept_and_counted() {
                 .contains(&theirs)
         );
     });
-    let world = World::new(3);
+    let world = ImportFixture::new(3);
     world.fill(6);
     assert!(world.sink.insert_foreign_row(&schema.name, theirs));
     let config = ImportConfig {
@@ -356,7 +433,7 @@ fn existing_rows_are_kept_and_counted() {
 
 #[test]
 fn transient_failures_stand_after_the_window() {
-    let world = World::new(4);
+    let world = ImportFixture::new(4);
     world.fill(5);
     let faults = (0..100_000).map(|at_step| Fault {
         at_step,
@@ -386,7 +463,7 @@ fn transient_failures_stand_after_the_window() {
 
 #[test]
 fn the_throttle_limits_rows_per_second() {
-    let world = World::new(5);
+    let world = ImportFixture::new(5);
     world.fill(200);
     let rows: usize = source_contents(&world.tables, &world.source)
         .iter()
@@ -416,7 +493,7 @@ fn the_throttle_limits_rows_per_second() {
 #[test]
 fn limits_and_workers_change_while_it_runs() {
     runtime().block_on(async {
-        let world = World::new(12);
+        let world = ImportFixture::new(12);
         world.fill(150);
         let limited = ImportTuning {
             workers: ImportWorkers::Fixed(1),

@@ -1,4 +1,4 @@
-//! A lane is opened while others work: what happens to those counts all the same.
+//! Tests that a failure or a cancellation ends a run while a lane is still connecting.
 
 use crate::model;
 
@@ -16,9 +16,9 @@ use oms_core::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// What happens while the destination lets nobody in.
+/// The event that occurs while the destination accepts no connection.
 #[derive(Clone, Copy, Debug)]
-enum Meanwhile {
+enum EventWhileConnecting {
     /// Somebody else claims: the lane that works is refused.
     Takeover,
     Cancel,
@@ -26,16 +26,16 @@ enum Meanwhile {
 
 /// A claim of a destination that accepts the first lane's connection and answers no other.
 #[derive(Debug)]
-struct OneDoor {
+struct SingleConnectionClaim {
     claim: Arc<dyn Claim>,
     sink: MemorySink,
     pairs: Arc<Vec<TablePair>>,
-    meanwhile: Meanwhile,
+    meanwhile: EventWhileConnecting,
     cancel: CancellationToken,
 }
 
 #[async_trait]
-impl Claim for OneDoor {
+impl Claim for SingleConnectionClaim {
     fn number(&self) -> ClaimNumber {
         self.claim.number()
     }
@@ -53,11 +53,11 @@ impl Claim for OneDoor {
             return self.claim.applier(lane).await;
         }
         match self.meanwhile {
-            Meanwhile::Takeover => {
+            EventWhileConnecting::Takeover => {
                 let lanes = options(&self.pairs, 4);
                 self.sink.claim(token("incr-sync", 2), lanes).await?;
             }
-            Meanwhile::Cancel => self.cancel.cancel(),
+            EventWhileConnecting::Cancel => self.cancel.cancel(),
         }
         std::future::pending().await
     }
@@ -66,8 +66,13 @@ impl Claim for OneDoor {
         self.claim.chunk_writer().await
     }
 
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
-        self.claim.receipts(table).await
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure> {
+        self.claim.receipts(table, first, limit).await
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {
@@ -76,7 +81,7 @@ impl Claim for OneDoor {
 }
 
 /// The end of a run whose second lane is never let in.
-async fn end_of(meanwhile: Meanwhile) -> Result<SyncEnd, Failure> {
+async fn end_of(meanwhile: EventWhileConnecting) -> Result<SyncEnd, Failure> {
     let tables = shapes();
     let (source, pairs) = (MemorySource::new(tables.iter().cloned()), pairs(&tables));
     let sink = MemorySink::new(tables.iter().cloned(), 1, 300);
@@ -108,7 +113,7 @@ async fn end_of(meanwhile: Meanwhile) -> Result<SyncEnd, Failure> {
         .claim(token("incr-sync", 1), options(&pairs, 4))
         .await
         .unwrap();
-    let claim = OneDoor {
+    let claim = SingleConnectionClaim {
         claim,
         sink,
         pairs: pairs.clone(),
@@ -124,11 +129,14 @@ async fn end_of(meanwhile: Meanwhile) -> Result<SyncEnd, Failure> {
 
 #[tokio::test(start_paused = true)]
 async fn a_lane_that_fails_ends_the_run_while_another_is_opened() {
-    let failure = end_of(Meanwhile::Takeover).await.unwrap_err();
+    let failure = end_of(EventWhileConnecting::Takeover).await.unwrap_err();
     assert_eq!(failure.code(), codes::apply::FENCED);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_run_is_cancelled_while_a_lane_is_opened() {
-    assert_eq!(end_of(Meanwhile::Cancel).await.unwrap(), SyncEnd::Cancelled);
+    assert_eq!(
+        end_of(EventWhileConnecting::Cancel).await.unwrap(),
+        SyncEnd::Cancelled
+    );
 }

@@ -1,4 +1,4 @@
-//! A transaction of two million rows: whole, and in bounded memory.
+//! Tests that a transaction of two million rows is applied atomically and in bounded memory.
 #![allow(clippy::print_stdout)]
 
 use std::{
@@ -23,35 +23,35 @@ const ROWS: usize = 2_000_000;
 
 /// Bytes of rows that exist, counted by the rows themselves.
 #[derive(Debug, Default)]
-struct Alive {
+struct LiveBytes {
     now: AtomicUsize,
     peak: AtomicUsize,
 }
 
-struct Counted {
+struct CountedBuffer {
     bytes: Bytes,
-    alive: Arc<Alive>,
+    alive: Arc<LiveBytes>,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for CountedBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedBuffer {
     fn drop(&mut self) {
         self.alive.now.fetch_sub(self.bytes.len(), Ordering::Relaxed);
     }
 }
 
-impl Alive {
+impl LiveBytes {
     fn row(self: &Arc<Self>, id: usize) -> Row {
         let row = RowBuilder::build([Value::Int(id as i64), Value::Bytes(&[7; 80])].into_iter()).unwrap();
         let bytes = row.as_bytes().clone();
         let now = self.now.fetch_add(bytes.len(), Ordering::Relaxed) + bytes.len();
         self.peak.fetch_max(now, Ordering::Relaxed);
-        let counted = Counted {
+        let counted = CountedBuffer {
             bytes,
             alive: self.clone(),
         };
@@ -71,7 +71,7 @@ fn position(offset: u64) -> Position {
 
 #[derive(Clone)]
 struct Generator {
-    alive: Arc<Alive>,
+    alive: Arc<LiveBytes>,
     opened: Arc<AtomicUsize>,
     end: fn() -> LogEvent,
 }
@@ -131,7 +131,7 @@ impl EventFeed for Feed {
 
 /// Counts what is written.
 #[derive(Debug, Default)]
-struct Counting {
+struct WriteCounters {
     with_rows: AtomicUsize,
     written: AtomicUsize,
     committed: AtomicUsize,
@@ -139,10 +139,10 @@ struct Counting {
 }
 
 #[derive(Debug)]
-struct CountingClaim(Arc<Counting>);
+struct CountingClaim(Arc<WriteCounters>);
 
 struct CountingApplier {
-    counting: Arc<Counting>,
+    counting: Arc<WriteCounters>,
     open: usize,
 }
 
@@ -166,7 +166,7 @@ impl Claim for CountingClaim {
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
         unreachable!()
     }
-    async fn receipts(&self, _table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
+    async fn receipts(&self, _: &TableName, _: u64, _: usize) -> Result<Vec<ChunkReceipt>, Failure> {
         unreachable!()
     }
     async fn clear_table(&self, _table: u32) -> Result<(), Failure> {
@@ -239,13 +239,13 @@ fn table() -> Arc<TableSchema> {
     })
 }
 
-struct Outcome {
-    counting: Arc<Counting>,
+struct RunMeasurements {
+    counting: Arc<WriteCounters>,
     peak: usize,
     opened: usize,
 }
 
-fn run(end: fn() -> LogEvent, stop_at: Option<Position>, large_rows: usize) -> Outcome {
+fn run(end: fn() -> LogEvent, stop_at: Option<Position>, large_rows: usize) -> RunMeasurements {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build()
@@ -255,7 +255,7 @@ fn run(end: fn() -> LogEvent, stop_at: Option<Position>, large_rows: usize) -> O
         opened: Arc::default(),
         end,
     };
-    let counting = Arc::<Counting>::default();
+    let counting = Arc::<WriteCounters>::default();
     let plan = SyncPlan {
         tables: Arc::new(vec![TablePair::by_name(table(), table()).unwrap()]),
         foreign_keys: Vec::new(),
@@ -287,14 +287,14 @@ fn run(end: fn() -> LogEvent, stop_at: Option<Position>, large_rows: usize) -> O
     // The engine's own account agrees: it counts the same rows and a constant for each.
     assert!(engine.progress().borrow().peak_bytes >= peak / 2);
     assert_eq!(engine.progress().borrow().bytes_in_memory, 0);
-    Outcome {
+    RunMeasurements {
         counting,
         peak,
         opened: generator.opened.load(Ordering::Relaxed),
     }
 }
 
-const BOUND: usize = 22 << 20;
+const MEMORY_BOUND: usize = 22 << 20;
 
 #[test]
 fn two_million_rows_commit_at_once_in_bounded_memory() {
@@ -303,7 +303,7 @@ fn two_million_rows_commit_at_once_in_bounded_memory() {
     assert_eq!(outcome.counting.with_rows.load(Ordering::Relaxed), 1);
     assert_eq!(outcome.opened, 1);
     println!("peak of live row bytes: {}", outcome.peak);
-    assert!(outcome.peak < BOUND, "{} bytes", outcome.peak);
+    assert!(outcome.peak < MEMORY_BOUND, "{} bytes", outcome.peak);
 }
 
 #[test]
@@ -313,7 +313,7 @@ fn two_million_rows_before_an_abort_leave_nothing() {
     let written = outcome.counting.written.load(Ordering::Relaxed);
     assert!(written > ROWS / 2);
     assert_eq!(outcome.counting.rolled_back.load(Ordering::Relaxed), written);
-    assert!(outcome.peak < BOUND, "{} bytes", outcome.peak);
+    assert!(outcome.peak < MEMORY_BOUND, "{} bytes", outcome.peak);
 }
 
 #[test]
@@ -321,5 +321,5 @@ fn where_its_end_matters_it_is_read_twice() {
     let outcome = run(committed, Some(position(1)), 100_000);
     assert_eq!(outcome.counting.committed.load(Ordering::Relaxed), ROWS);
     assert_eq!(outcome.opened, 2);
-    assert!(outcome.peak < BOUND, "{} bytes", outcome.peak);
+    assert!(outcome.peak < MEMORY_BOUND, "{} bytes", outcome.peak);
 }

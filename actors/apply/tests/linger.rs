@@ -1,4 +1,4 @@
-//! How many transactions share a commit. Where ending one is dear, it is long under a backlog, and only then.
+//! Tests how many source transactions share a commit: where commits are costly, many under a backlog and few otherwise.
 
 use crate::model;
 
@@ -12,7 +12,7 @@ use oms_apply::{
 use oms_core::{RowChange, Sink};
 use tokio_util::sync::CancellationToken;
 
-/// How often the destination commits when the source commits a row behind each of these pauses, in milliseconds. Ten rows in 20 ms
+/// How often the destination commits when the source commits a row after each of these pauses, in milliseconds. Ten rows in 20 ms
 /// count as a backlog.
 async fn commits(pauses: &[u64]) -> usize {
     commits_with(pauses, 1, Duration::from_millis(20), Duration::ZERO).await
@@ -33,7 +33,7 @@ async fn commits_with(pauses: &[u64], lanes: u32, linger: Duration, row_time: Du
         lanes,
         write_rows: 10,
         linger,
-        // Far less than a transaction holds: reading has to go on before it is committed.
+        // Far less than a transaction holds: reading has to continue before it is committed.
         memory_bytes: 2_000,
         feed_bytes: 1_000,
         ..SyncConfig::default()
@@ -71,7 +71,7 @@ async fn a_backlog_is_one_transaction_although_the_lane_runs_dry() {
 #[tokio::test(start_paused = true)]
 async fn a_trickle_is_committed_as_it_comes() {
     assert_eq!(commits(&[10; 20]).await, 20);
-    // Also soon behind a burst.
+    // Also soon after a burst.
     assert!(commits(&[[0; 20], [10; 20]].concat()).await >= 15);
 }
 

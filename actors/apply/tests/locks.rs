@@ -1,4 +1,4 @@
-//! Which changes conflict.
+//! Tests which row changes take conflicting key locks.
 #![allow(clippy::print_stdout)]
 
 use crate::model;
@@ -67,9 +67,9 @@ fn conflict(a: &TransactionKeys, b: &TransactionKeys) -> bool {
     graph.place(b) != LanePlacement::Anywhere
 }
 
-struct Fixture(KeyExtractor);
+struct LockFixture(KeyExtractor);
 
-impl Fixture {
+impl LockFixture {
     fn new(tables: &[Arc<TableSchema>], edges: &[ForeignKeyEdge]) -> Self {
         Self(KeyExtractor::new(&pairs(tables), edges))
     }
@@ -91,7 +91,7 @@ fn unique_values_conflict_over_rows_and_nulls_do_not() {
         &[("id", int()), ("u", int())],
         &[("PRIMARY", &[0]), ("u", &[1])],
     );
-    let f = Fixture::new(&[t], &[]);
+    let f = LockFixture::new(&[t], &[]);
     let insert = |id, u| op(0, None, Some(&[Int(id), u]));
     assert!(f.conflict(&insert(1, Int(5)), &insert(2, Int(5))));
     assert!(!f.conflict(&insert(1, Int(5)), &insert(2, Int(6))));
@@ -104,13 +104,34 @@ fn unique_values_conflict_over_rows_and_nulls_do_not() {
 }
 
 #[test]
+fn range_deletes_conflict_with_the_rows_of_their_leading_value() {
+    let columns = [("id", int()), ("q", int()), ("u", int())];
+    let cells = table("cells", &columns, &[("PRIMARY", &[0, 1])]);
+    let unique = table("unique", &columns, &[("PRIMARY", &[0, 1]), ("u", &[2])]);
+    let f = LockFixture(KeyExtractor::new(&pairs(&[cells, unique]), &[]).with_range_deletes());
+    let range = |table, id, q| RowOp {
+        cascades: true,
+        ..op(table, Some(&[Int(id), q, Absent]), None)
+    };
+    let insert = |table, id, q| op(table, None, Some(&[Int(id), Int(q), Int(id)]));
+    assert!(f.conflict(&range(0, 1, Absent), &insert(0, 1, 7)));
+    assert!(f.conflict(&range(0, 1, Int(7)), &insert(0, 1, 7)));
+    assert!(f.conflict(&range(0, 1, Int(7)), &range(0, 1, Absent)));
+    assert!(!f.conflict(&range(0, 1, Absent), &insert(0, 2, 7)));
+    assert!(!f.conflict(&range(0, 1, Int(7)), &range(0, 2, Int(7))));
+    assert!(!f.conflict(&range(0, 1, Absent), &insert(1, 1, 7)));
+    // The range may hold the value of `u` that the other row takes.
+    assert!(f.conflict(&range(1, 1, Absent), &insert(1, 2, 7)));
+}
+
+#[test]
 fn partial_images_take_the_missing_from_before_or_stop() {
     let t = table(
         "t",
         &[("id", int()), ("u", int())],
         &[("PRIMARY", &[0]), ("u", &[1])],
     );
-    let f = Fixture::new(&[t], &[]);
+    let f = LockFixture::new(&[t], &[]);
     let partial = op(0, Some(&[Int(1), Int(5)]), Some(&[Absent, Int(6)]));
     assert!(f.conflict(&partial, &op(0, None, Some(&[Int(1), Null]))));
     assert!(f.conflict(&partial, &op(0, None, Some(&[Int(2), Int(6)]))));
@@ -126,7 +147,7 @@ fn changes_without_old_unique_values_keep_their_order() {
     let mut functional = TableSchema::clone(&table("f", &columns, &[("PRIMARY", &[0]), ("u", &[1])]));
     functional.keys[1].parts[0].column = None;
     let tables = pairs(&[plain, Arc::new(functional)]);
-    let f = Fixture(KeyExtractor::new(&tables, &[]).with_unlogged_keys());
+    let f = LockFixture(KeyExtractor::new(&tables, &[]).with_unlogged_keys());
     let insert = |n, id, u| op(n, None, Some(&[Int(id), Int(u)]));
     for n in [0, 1] {
         let update = op(n, Some(&[Int(1), Absent]), Some(&[Int(1), Int(6)]));
@@ -149,7 +170,7 @@ fn changes_without_old_unique_values_keep_their_order() {
 fn all_changes_of_a_table_without_a_key_conflict() {
     let t = table("t", &[("a", int()), ("b", text("utf8mb4_general_ci"))], &[]);
     let other = table("other", &[("a", int()), ("b", text("utf8mb4_general_ci"))], &[]);
-    let f = Fixture::new(&[t, other], &[]);
+    let f = LockFixture::new(&[t, other], &[]);
     let insert = |n, a, b: &'static str| op(n, None, Some(&[Int(a), Text(b.as_bytes())]));
     assert!(f.conflict(&insert(0, 1, "x"), &insert(0, 1, "X")));
     assert!(f.conflict(&insert(0, 1, "x"), &insert(0, 2, "y")));
@@ -167,7 +188,7 @@ fn an_unlisted_collation_serialises_the_rest_of_the_key() {
         &[("id", int()), ("g", int()), ("u", lithuanian)],
         &[("PRIMARY", &[0]), ("u", &[1, 2])],
     );
-    let f = Fixture::new(&[t], &[]);
+    let f = LockFixture::new(&[t], &[]);
     let insert = |id, g, u: &'static str| op(0, None, Some(&[Int(id), Int(g), Text(u.as_bytes())]));
     assert!(f.conflict(&insert(1, 1, "c"), &insert(2, 1, "ch")));
     assert!(!f.conflict(&insert(1, 1, "c"), &insert(2, 2, "c")));
@@ -192,7 +213,7 @@ fn referencing_rows_wait_for_the_referenced_one() {
         parent: 0,
         parent_columns: vec![1],
     };
-    let f = Fixture::new(&[parent, child], &[edge]);
+    let f = LockFixture::new(&[parent, child], &[edge]);
     let parent = |id, n: &'static str| op(0, None, Some(&[Int(id), Text(n.as_bytes())]));
     let child = |id, p: &'static str| op(1, None, Some(&[Int(id), Text(p.as_bytes()), Int(0)]));
     assert!(f.conflict(&parent(1, "a"), &child(1, "A ")));

@@ -1,6 +1,7 @@
 //! Full import and incremental apply against a model of a database.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod cascade_copy;
 mod importer;
 mod lane_opening;
 mod large_transaction;

@@ -1,4 +1,5 @@
-//! Several tables of a source as one: import, changes, keys that are in several of them.
+//! Tests import and apply of several source tables into one destination table, including keys that several of them
+//! hold.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,7 @@ fn named(name: &str) -> Arc<TableSchema> {
 }
 
 /// Three tables of a source, one at the destination.
-struct World {
+struct MergeFixture {
     tables: Vec<Arc<TableSchema>>,
     source: MemorySource,
     merged: MergedSource,
@@ -37,7 +38,7 @@ struct World {
     sink: MemorySink,
 }
 
-impl World {
+impl MergeFixture {
     fn new(seed: u64) -> Self {
         let tables: Vec<_> = MEMBERS.iter().map(|n| named(n)).collect();
         let all = named("all");
@@ -196,21 +197,26 @@ impl EventFeed for DecodedFeed {
     }
 }
 
-/// What a transaction does to a key, whichever table has it.
+/// A transaction's operation on a key, in whichever table has it.
 #[derive(Clone, Copy, Debug)]
-struct Step {
+struct KeyOperation {
     key: i64,
     table: u32,
     c: i64,
     what: u8,
 }
 
-fn step() -> impl Strategy<Value = Step> {
-    (0i64..12, 0u32..3, 0i64..4, 0u8..5).prop_map(|(key, table, c, what)| Step { key, table, c, what })
+fn step() -> impl Strategy<Value = KeyOperation> {
+    (0i64..12, 0u32..3, 0i64..4, 0u8..5).prop_map(|(key, table, c, what)| KeyOperation {
+        key,
+        table,
+        c,
+        what,
+    })
 }
 
 /// Commits steps in one transaction: at most one step of each key, and each key stays in one table.
-fn commit(world: &World, steps: &[Step]) {
+fn commit(world: &MergeFixture, steps: &[KeyOperation]) {
     let mut changes: Vec<RowChange> = Vec::new();
     let mut touched = Vec::new();
     for s in steps {
@@ -280,7 +286,7 @@ proptest! {
         seed in any::<u64>(),
     ) {
         runtime().block_on(async {
-            let world = World::new(seed);
+            let world = MergeFixture::new(seed);
             let mut start = world.source.end();
             for (number, steps) in before.iter().enumerate() {
                 if number == replayed {
@@ -313,7 +319,7 @@ fn insert(table: u32, row: Row) -> RowChange {
 
 #[tokio::test(start_paused = true)]
 async fn an_import_stops_at_a_key_that_two_tables_have() {
-    let world = World::new(1);
+    let world = MergeFixture::new(1);
     let rows = (0..20).map(|key| insert((key % 3) as u32, world.row(key, 0)));
     world.source.commit(rows.collect());
     world
@@ -326,7 +332,7 @@ async fn an_import_stops_at_a_key_that_two_tables_have() {
         failure.detail().contains("`d`.`one`") && !failure.detail().contains('9'),
         "{failure}"
     );
-    // Fixed, it goes on.
+    // After the fix it continues.
     for (table, row) in [(1, world.row(9, 1)), (0, world.row(14, 0))] {
         world.source.commit(vec![RowChange {
             table,
@@ -343,7 +349,7 @@ async fn an_import_stops_at_a_key_that_two_tables_have() {
 /// A key that comes a second time in another table stops synchronization, as a key would that is taken.
 #[tokio::test(start_paused = true)]
 async fn a_change_does_not_overwrite_a_row_of_another_table() {
-    let world = World::new(2);
+    let world = MergeFixture::new(2);
     let start = world.source.end();
     world.source.commit(vec![insert(0, world.row(7, 0))]);
     world.source.commit(vec![insert(2, world.row(7, 3))]);
@@ -356,7 +362,7 @@ async fn a_change_does_not_overwrite_a_row_of_another_table() {
 /// Reading by key gives the row of whichever table has it, and finds a key that two have.
 #[tokio::test(start_paused = true)]
 async fn rows_are_found_in_whichever_table_has_them() {
-    let world = World::new(3);
+    let world = MergeFixture::new(3);
     world
         .source
         .commit(vec![insert(0, world.row(1, 0)), insert(2, world.row(2, 0))]);

@@ -1,4 +1,4 @@
-//! Lanes and batches follow what the destination can take. Time is simulated.
+//! Tests, in simulated time, that the lane count and the batch size adapt to the destination's capacity.
 
 use crate::model;
 
@@ -21,7 +21,7 @@ struct Backlog {
 }
 
 impl Backlog {
-    fn of(count: i64) -> Self {
+    fn with_transactions(count: i64) -> Self {
         let tables = shapes();
         let source = MemorySource::new(tables.iter().cloned());
         for key in 0..count {
@@ -94,7 +94,7 @@ async fn lanes_after(seconds: u64, engine: &Synchronizer) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn a_batch_is_what_the_destination_writes_in_two_seconds_within_its_bounds() {
-    let backlog = Backlog::of(3_000);
+    let backlog = Backlog::with_transactions(3_000);
     let sizes = backlog.watched(fixed(1, 32), async |engine| {
         let mut sizes = Vec::new();
         for row_ms in [125, 250, 1_000, 20] {
@@ -108,7 +108,7 @@ async fn a_batch_is_what_the_destination_writes_in_two_seconds_within_its_bounds
 
 #[tokio::test(start_paused = true)]
 async fn a_destination_that_crawls_is_relieved_although_each_lane_adds_throughput_and_has_work() {
-    let backlog = Backlog::of(2_000);
+    let backlog = Backlog::with_transactions(2_000);
     let seen = backlog.watched(auto(), async |engine| {
         let climbed = lanes_after(30, engine).await;
         backlog.sink.set_row_time(0, Duration::from_secs(13));
@@ -123,7 +123,7 @@ async fn a_destination_that_crawls_is_relieved_although_each_lane_adds_throughpu
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_destination_gets_no_more_lanes() {
-    let backlog = Backlog::of(1_000);
+    let backlog = Backlog::with_transactions(1_000);
     backlog.sink.set_row_time(0, Duration::from_secs(4));
     let lanes = backlog.watched(auto(), async |engine| lanes_after(80, engine).await);
     assert_eq!(lanes.await, Some(2));
@@ -131,7 +131,7 @@ async fn a_slow_destination_gets_no_more_lanes() {
 
 #[tokio::test(start_paused = true)]
 async fn behind_a_failure_lanes_are_fewer_for_a_while() {
-    let backlog = Backlog::of(15_000);
+    let backlog = Backlog::with_transactions(15_000);
     let failed = backlog.watched(auto(), async |engine| {
         assert_eq!(lanes_after(30, engine).await, 4);
         backlog.sink.set_faults(vec![Fault {

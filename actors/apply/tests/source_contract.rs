@@ -1,4 +1,4 @@
-//! The contract of sources holds for the source that the other tests use.
+//! Runs the source contract suite on the in-memory source.
 
 use std::sync::Arc;
 
@@ -13,13 +13,13 @@ use oms_core::{
 };
 use tokio::sync::Mutex;
 
-struct Bed {
+struct MemorySourceFixture {
     source: MemorySource,
     /// The tables in the order of their numbers.
     tables: Mutex<Vec<SourceTable>>,
 }
 
-impl Bed {
+impl MemorySourceFixture {
     async fn changes(&self, changes: &[SourceChange]) -> Vec<RowChange> {
         let tables = self.tables.lock().await;
         let number = |c: &SourceChange| tables.iter().position(|t| t.name == c.table).expect("a table");
@@ -36,7 +36,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SourceFixture for Bed {
+impl SourceFixture for MemorySourceFixture {
     fn source(&self) -> Arc<dyn Source> {
         Arc::new(self.source.clone())
     }
@@ -64,7 +64,7 @@ impl SourceFixture for Bed {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn memory() {
-    let bed = Bed {
+    let bed = MemorySourceFixture {
         source: MemorySource::new([]),
         tables: Mutex::new(Vec::new()),
     };

@@ -1,4 +1,4 @@
-//! The destination against a serial model, under random interleavings, crashes and restarts.
+//! Compares incremental apply with a serial model, under random interleavings, crashes and restarts.
 #![allow(clippy::print_stdout)]
 
 use crate::model;
@@ -25,7 +25,7 @@ fn runtime() -> tokio::runtime::Runtime {
 
 /// How a run is disturbed.
 #[derive(Clone, Copy, Debug)]
-enum Trouble {
+enum InjectedFault {
     Fail { step: u64, after_effect: bool },
     Cancel { after_us: u64 },
     Drop { after_us: u64 },
@@ -33,7 +33,7 @@ enum Trouble {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Run {
+struct RunSettings {
     lanes: u32,
     batch_rows: usize,
     window: usize,
@@ -41,15 +41,15 @@ struct Run {
     /// The number of lanes changes while it runs.
     climbs: bool,
     order: CommitOrder,
-    trouble: Trouble,
+    trouble: InjectedFault,
 }
 
-fn run() -> impl Strategy<Value = Run> {
+fn run() -> impl Strategy<Value = RunSettings> {
     let trouble = prop_oneof![
-        (0u64..60, any::<bool>()).prop_map(|(step, after_effect)| Trouble::Fail { step, after_effect }),
-        (0u64..6_000).prop_map(|after_us| Trouble::Cancel { after_us }),
-        (0u64..6_000).prop_map(|after_us| Trouble::Drop { after_us }),
-        (0u64..6_000).prop_map(|after_us| Trouble::Takeover { after_us }),
+        (0u64..60, any::<bool>()).prop_map(|(step, after_effect)| InjectedFault::Fail { step, after_effect }),
+        (0u64..6_000).prop_map(|after_us| InjectedFault::Cancel { after_us }),
+        (0u64..6_000).prop_map(|after_us| InjectedFault::Drop { after_us }),
+        (0u64..6_000).prop_map(|after_us| InjectedFault::Takeover { after_us }),
     ];
     (
         1u32..5,
@@ -61,7 +61,7 @@ fn run() -> impl Strategy<Value = Run> {
         trouble,
     )
         .prop_map(
-            |(lanes, batch_rows, window, large_rows, climbs, order, trouble)| Run {
+            |(lanes, batch_rows, window, large_rows, climbs, order, trouble)| RunSettings {
                 lanes,
                 batch_rows,
                 window,
@@ -73,7 +73,7 @@ fn run() -> impl Strategy<Value = Run> {
         )
 }
 
-fn config(run: &Run) -> SyncConfig {
+fn config(run: &RunSettings) -> SyncConfig {
     // Looks often and believes everything, so it goes up and down.
     let restless = AdaptiveConfig {
         start: 1,
@@ -87,7 +87,7 @@ fn config(run: &Run) -> SyncConfig {
         adaptive: run.climbs.then_some(restless),
         adapt_interval: Duration::from_micros(700),
         commit_order: run.order,
-        turn_patience: Duration::from_micros(900),
+        turn_timeout: Duration::from_micros(900),
         batch_rows: run.batch_rows,
         // About what a batch takes, so that they grow and shrink.
         batch_time: Duration::from_millis(4),
@@ -103,7 +103,7 @@ fn config(run: &Run) -> SyncConfig {
     }
 }
 
-struct World {
+struct SyncFixture {
     tables: Vec<Arc<TableSchema>>,
     pairs: Arc<Vec<TablePair>>,
     source: MemorySource,
@@ -112,7 +112,7 @@ struct World {
     commits: Vec<Vec<RowChange>>,
 }
 
-impl World {
+impl SyncFixture {
     fn new(tables: Vec<Arc<TableSchema>>, history: &[Entry], seed: u64) -> Self {
         let source = MemorySource::new(tables.iter().cloned());
         let commits = history
@@ -152,7 +152,13 @@ impl World {
     }
 
     /// One run from a claim to its end; `None` when it was disturbed.
-    async fn run(&self, epoch: &mut u64, run: &Run, plan: SyncPlan, disturb: bool) -> Option<SyncEnd> {
+    async fn run(
+        &self,
+        epoch: &mut u64,
+        run: &RunSettings,
+        plan: SyncPlan,
+        disturb: bool,
+    ) -> Option<SyncEnd> {
         let options = options(&self.pairs, run.lanes);
         let claim = self
             .sink
@@ -169,7 +175,7 @@ impl World {
         }
         let after = |us| tokio::time::sleep(Duration::from_micros(us));
         let ended = match run.trouble {
-            Trouble::Fail { step, after_effect } => {
+            InjectedFault::Fail { step, after_effect } => {
                 let code = if after_effect {
                     codes::apply::COMMIT_UNKNOWN
                 } else {
@@ -183,14 +189,14 @@ impl World {
                 }]);
                 running.await
             }
-            Trouble::Cancel { after_us } => tokio::select! {
+            InjectedFault::Cancel { after_us } => tokio::select! {
                 ended = &mut running => ended,
                 () = after(after_us) => {
                     cancel.cancel();
                     running.await
                 }
             },
-            Trouble::Drop { after_us } => tokio::select! {
+            InjectedFault::Drop { after_us } => tokio::select! {
                 ended = &mut running => ended,
                 () = after(after_us) => {
                     drop(running);
@@ -199,7 +205,7 @@ impl World {
                     return None;
                 }
             },
-            Trouble::Takeover { after_us } => tokio::select! {
+            InjectedFault::Takeover { after_us } => tokio::select! {
                 ended = &mut running => ended,
                 () = after(after_us) => {
                     *epoch += 1;
@@ -249,7 +255,7 @@ proptest! {
         runs in prop::collection::vec(run(), 1..5),
         seed in any::<u64>(),
     ) {
-        let world = World::new(shapes(), &history, seed);
+        let world = SyncFixture::new(shapes(), &history, seed);
         runtime().block_on(async {
             let mut epoch = 1;
             let mut reached = 0;
@@ -271,15 +277,15 @@ proptest! {
         })?;
     }
 
-    /// In strict order whoever looks at the destination, at any moment, sees a transaction only with all before it.
+    /// In strict order a reader of the destination always sees a transaction only with all before it.
     #[test]
     fn strict_order_shows_prefixes_only(
         history in history(40),
         runs in prop::collection::vec(run(), 1..4),
         seed in any::<u64>(),
     ) {
-        let world = World::new(shapes(), &history, seed);
-        let strict = |run: &Run| Run { order: CommitOrder::Strict, ..*run };
+        let world = SyncFixture::new(shapes(), &history, seed);
+        let strict = |run: &RunSettings| RunSettings { order: CommitOrder::Strict, ..*run };
         runtime().block_on(async {
             let mut epoch = 1;
             for run in &runs {
@@ -309,7 +315,7 @@ proptest! {
         known in any::<bool>(),
         seed in any::<u64>(),
     ) {
-        let world = World::new(references::tables(), &references::without_orphans(history), seed);
+        let world = SyncFixture::new(references::tables(), &references::without_orphans(history), seed);
         let foreign_keys = if known { references::edges() } else { Vec::new() };
         let plan = SyncPlan { foreign_keys, ..plan(&world.pairs) };
         runtime().block_on(async {
@@ -350,7 +356,7 @@ proptest! {
         source.close();
         let (stop_at, expected) = stops[at.index(stops.len())].clone();
         let sink = MemorySink::new(tables.iter().cloned(), seed, 300);
-        let world = World { pairs: pairs(&tables), sink, source, commits, tables };
+        let world = SyncFixture { pairs: pairs(&tables), sink, source, commits, tables };
         runtime().block_on(async {
             let plan = SyncPlan { stop_at: Some(stop_at), ..plan(&world.pairs) };
             let end = world.run(&mut 1, &run, plan, false).await;
@@ -361,7 +367,11 @@ proptest! {
     }
 }
 
-async fn end_of(world: &World, plan: SyncPlan, config: SyncConfig) -> Result<SyncEnd, oms_core::Failure> {
+async fn end_of(
+    world: &SyncFixture,
+    plan: SyncPlan,
+    config: SyncConfig,
+) -> Result<SyncEnd, oms_core::Failure> {
     let claim = world
         .sink
         .claim(token("incr-sync", 1), options(&world.pairs, config.lanes))
@@ -388,7 +398,7 @@ fn insert(tables: &[Arc<TableSchema>], table: u32, a: i64) -> RowChange {
 #[test]
 fn ddl_stops_with_everything_before_it_applied() {
     let tables = shapes();
-    let world = World::new(tables.clone(), &[], 1);
+    let world = SyncFixture::new(tables.clone(), &[], 1);
     world.source.commit(vec![insert(&tables, 0, 1)]);
     let statement = format!(
         "/* x */ ALTER TABLE plain ADD d TEXT COMMENT '{}'",
@@ -418,7 +428,7 @@ fn ddl_stops_with_everything_before_it_applied() {
 #[test]
 fn an_idle_source_moves_the_durable_watermark() {
     let tables = shapes();
-    let world = World::new(tables.clone(), &[], 1);
+    let world = SyncFixture::new(tables.clone(), &[], 1);
     let source = MemorySource::new(tables.iter().cloned());
     runtime().block_on(async {
         let claim = world
@@ -459,7 +469,7 @@ fn an_idle_source_moves_the_durable_watermark() {
 #[test]
 fn positions_that_do_not_compare_stop() {
     let tables = shapes();
-    let world = World::new(tables.clone(), &[], 1);
+    let world = SyncFixture::new(tables.clone(), &[], 1);
     world.source.commit(vec![insert(&tables, 0, 1)]);
     let Position::Binlog(other) = world.source.end() else {
         unreachable!()
@@ -479,7 +489,7 @@ fn positions_that_do_not_compare_stop() {
 #[test]
 fn independent_transactions_spread_over_lanes() {
     let tables = shapes();
-    let world = World::new(tables.clone(), &[], 1);
+    let world = SyncFixture::new(tables.clone(), &[], 1);
     for a in 0..400 {
         world.source.commit(vec![insert(&tables, 0, a)]);
     }

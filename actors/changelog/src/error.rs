@@ -11,7 +11,7 @@ use crate::LogSeq;
 /// The result of a change-log operation.
 pub type Result<T, E = ChangeLogError> = std::result::Result<T, E>;
 
-/// What can go wrong with a change log. No message holds payload bytes.
+/// An error of a change log. No message holds payload bytes.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeLogError {
@@ -45,7 +45,7 @@ pub enum ChangeLogError {
         dir: PathBuf,
         /// Free bytes.
         free: u64,
-        /// Bytes that must be free to go on, the reserve included.
+        /// Bytes that must be free to continue, the reserve included.
         needed: u64,
         /// The last record that is kept, when appended records were discarded.
         rolled_back_to: Option<LogSeq>,
@@ -77,7 +77,7 @@ pub enum ChangeLogError {
         offset: u64,
         /// The record that should be there.
         seq: LogSeq,
-        /// What does not fit.
+        /// The violated ordering rule.
         reason: &'static str,
     },
     /// The log ends before a record that had been acknowledged.
@@ -109,7 +109,7 @@ pub enum ChangeLogError {
     /// The record was removed by retention.
     #[error("record {wanted} is no longer in the change log, which begins at {oldest}")]
     SeqPurged {
-        /// What was asked for.
+        /// The requested sequence number.
         wanted: LogSeq,
         /// The oldest record.
         oldest: LogSeq,
@@ -117,7 +117,7 @@ pub enum ChangeLogError {
     /// The record is not there yet.
     #[error("record {wanted} is not in the change log yet, the next one is {next}")]
     SeqAhead {
-        /// What was asked for.
+        /// The requested sequence number.
         wanted: LogSeq,
         /// The record that will be written next.
         next: LogSeq,
@@ -151,7 +151,7 @@ pub enum ChangeLogError {
     /// A position cannot be encoded or decoded.
     #[error("the position cannot be kept: {reason}")]
     PositionCodec {
-        /// What is wrong with it.
+        /// A description of the defect.
         reason: String,
     },
     /// A background operation ended without an answer.

@@ -1,5 +1,5 @@
-//! The Store's change log: what the capture worker read from the source, durable on local disk, in the
-//! source's order, until every reader is done with it.
+//! The Store's change log: keeps captured records on local disk, durable and in the source's order, until no reader
+//! needs them.
 //!
 //! - [`ChangeLog`] is the contract: one [`LogWriter`], any number of [`LogReader`]s, retention.
 //! - [`SegmentLog`] keeps the log in checksummed segment files; `MemoryLog` keeps it in bounded memory

@@ -20,19 +20,19 @@ use crate::{
 /// A change log in bounded memory, for simulation: what is committed counts as durable while the value lives.
 #[derive(Debug)]
 pub struct MemoryLog {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLog>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct SharedLog {
     capacity: usize,
-    state: Mutex<State>,
+    state: Mutex<LogState>,
     published: watch::Sender<(LogSeq, bool)>,
     writer_taken: AtomicBool,
 }
 
 #[derive(Debug)]
-struct State {
+struct LogState {
     records: VecDeque<LogRecord>,
     bytes: usize,
     /// The point before the first record held.
@@ -45,14 +45,14 @@ impl MemoryLog {
     /// An empty log that refuses, as a full disk does, to hold more than `capacity` bytes.
     pub fn new(start_position: &Position, capacity: usize) -> Result<Self> {
         let chain = SequenceState::start(EncodedPosition::encode(start_position)?);
-        let state = State {
+        let state = LogState {
             records: VecDeque::new(),
             bytes: 0,
             oldest: chain.clone(),
             chain,
             pins: RetentionPins::default(),
         };
-        let shared = Shared {
+        let shared = SharedLog {
             capacity,
             state: Mutex::new(state),
             published: watch::Sender::new((LogSeq::NONE, false)),
@@ -64,8 +64,8 @@ impl MemoryLog {
     }
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl SharedLog {
+    fn state(&self) -> MutexGuard<'_, LogState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -78,7 +78,7 @@ impl Shared {
     }
 }
 
-impl State {
+impl LogState {
     fn first(&self) -> LogSeq {
         self.oldest.last.next()
     }
@@ -109,22 +109,22 @@ impl State {
             }
             _ => {}
         }
-        let mut behind = (wanted.partial_cmp(&oldest) == Some(Ordering::Greater)).then(|| self.first());
+        let mut preceding = (wanted.partial_cmp(&oldest) == Some(Ordering::Greater)).then(|| self.first());
         for record in &self.records {
             let Some(position) = &record.position else {
                 continue;
             };
             match wanted.partial_cmp(&position.decode()?) {
                 Some(Ordering::Equal) => return Ok(record.seq.next()),
-                Some(Ordering::Greater) => behind = Some(record.seq.next()),
+                Some(Ordering::Greater) => preceding = Some(record.seq.next()),
                 Some(Ordering::Less) if between => {
-                    if let Some(seq) = behind {
+                    if let Some(seq) = preceding {
                         return Ok(seq);
                     }
                     break;
                 }
                 Some(Ordering::Less) => {}
-                None => behind = None,
+                None => preceding = None,
             }
         }
         if wanted.partial_cmp(&newest) == Some(Ordering::Greater) {
@@ -270,7 +270,7 @@ impl ChangeLog for MemoryLog {
 }
 
 struct MemoryWriter {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLog>,
     chain: SequenceState,
     staged: Vec<LogRecord>,
     staged_bytes: usize,
@@ -351,7 +351,7 @@ impl LogWriter for MemoryWriter {
 }
 
 struct MemoryReader {
-    shared: Arc<Shared>,
+    shared: Arc<SharedLog>,
     published: watch::Receiver<(LogSeq, bool)>,
     pin: ReaderPin,
     next: LogSeq,

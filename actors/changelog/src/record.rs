@@ -124,7 +124,7 @@ pub struct LogRecord {
 }
 
 impl LogRecord {
-    /// What the record counts against a byte budget.
+    /// The record's size, as counted against a byte budget.
     pub fn size(&self) -> usize {
         self.payload.len()
             + self

@@ -1,4 +1,4 @@
-//! The one contract suite, on both implementations.
+//! Runs the change log's contract suite on the in-memory log and the segment log.
 
 use std::sync::{Arc, Mutex};
 
@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use oms_changelog::testing::{ChangeLogFixture, position};
 use oms_changelog::{ChangeLog, LogConfig, LogId, LogOrigin, MemoryLog, SegmentLog};
 
-struct Memory;
+struct MemoryFixture;
 
 #[async_trait]
-impl ChangeLogFixture for Memory {
+impl ChangeLogFixture for MemoryFixture {
     async fn fresh(&self) -> Arc<dyn ChangeLog> {
         Arc::new(MemoryLog::new(&position(0), 16 << 20).unwrap())
     }
@@ -17,12 +17,12 @@ impl ChangeLogFixture for Memory {
 
 /// Small segments and buffers, so that every case crosses their borders.
 #[derive(Default)]
-struct Segments {
+struct SegmentFixture {
     folders: Mutex<Vec<tempfile::TempDir>>,
 }
 
 #[async_trait]
-impl ChangeLogFixture for Segments {
+impl ChangeLogFixture for SegmentFixture {
     async fn fresh(&self) -> Arc<dyn ChangeLog> {
         let folder = tempfile::tempdir().unwrap();
         let config = LogConfig {
@@ -43,5 +43,5 @@ impl ChangeLogFixture for Segments {
     }
 }
 
-oms_changelog::change_log_contract!(memory, Memory);
-oms_changelog::change_log_contract!(segments, Segments::default());
+oms_changelog::change_log_contract!(memory, MemoryFixture);
+oms_changelog::change_log_contract!(segments, SegmentFixture::default());

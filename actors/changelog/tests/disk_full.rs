@@ -1,4 +1,4 @@
-//! A full disk: the log stops before damage, stays readable, and goes on when there is room.
+//! Tests that on a full disk the log stops undamaged, stays readable, and continues when space is freed.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -9,7 +9,7 @@ use oms_changelog::{
     SegmentLog,
 };
 
-const FOLDER: &str = "OMS_CHANGELOG_TEST_LIMITED_FOLDER";
+const DIRECTORY_VARIABLE: &str = "OMS_CHANGELOG_TEST_LIMITED_FOLDER";
 
 /// A small file system of its own, unmounted at the end. `None` where mounting is not permitted.
 struct SmallDisk {
@@ -175,7 +175,7 @@ async fn a_small_file_system_fills_up() {
 #[tokio::test]
 #[ignore = "runs only as the child process of the test below"]
 async fn child_with_a_file_size_limit() {
-    let dir = std::env::var_os(FOLDER).unwrap();
+    let dir = std::env::var_os(DIRECTORY_VARIABLE).unwrap();
     let raise = || {
         let id = std::process::id().to_string();
         let done = Command::new("prlimit")
@@ -198,7 +198,7 @@ fn a_file_size_limit_stops_and_continues() {
             "trap '' XFSZ; ulimit -S -f 2048; exec \"$0\" --exact disk_full::child_with_a_file_size_limit --ignored --nocapture",
         ])
         .arg(std::env::current_exe().unwrap())
-        .env(FOLDER, folder.path())
+        .env(DIRECTORY_VARIABLE, folder.path())
         .output()
         .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);

@@ -1,4 +1,4 @@
-//! A killed writer process: every record it acknowledged is there.
+//! Tests that every acknowledged record survives a kill of the writer process.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -9,7 +9,7 @@ use oms_changelog::{
     ChangeLog, LogConfig, LogId, LogOrigin, LogSeq, NewRecord, ReadFrom, RecordFlags, SegmentLog,
 };
 
-const FOLDER: &str = "OMS_CHANGELOG_TEST_FOLDER";
+const DIRECTORY_VARIABLE: &str = "OMS_CHANGELOG_TEST_FOLDER";
 
 async fn open(dir: &Path) -> SegmentLog {
     let config = LogConfig {
@@ -28,7 +28,7 @@ async fn open(dir: &Path) -> SegmentLog {
 #[tokio::test]
 #[ignore = "runs only as the child process of the test below"]
 async fn child_that_writes_until_killed() {
-    let dir = std::env::var_os(FOLDER).unwrap();
+    let dir = std::env::var_os(DIRECTORY_VARIABLE).unwrap();
     let log = open(Path::new(&dir)).await;
     let mut writer = log.writer().await.unwrap();
     loop {
@@ -61,7 +61,7 @@ async fn acknowledged_records_survive_kill_9() {
                 "--ignored",
                 "--nocapture",
             ])
-            .env(FOLDER, folder.path())
+            .env(DIRECTORY_VARIABLE, folder.path())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

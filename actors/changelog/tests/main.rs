@@ -1,4 +1,4 @@
-//! The change log on a real disk: its contract, crashes and a full disk.
+//! The integration tests of the change log on a real disk: its contract, crashes and a full disk.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod contract;

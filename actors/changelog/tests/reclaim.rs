@@ -1,4 +1,4 @@
-//! Applied records give way when the disk is short of room, and no others.
+//! Tests that only applied records are removed when disk space runs short.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use oms_changelog::{ChangeLog, LogConfig, LogId, LogOrigin, LogSeq, NewRecord, R
 use oms_core::Position;
 
 /// A reserve that no disk has.
-const SHORT: u64 = u64::MAX;
+const UNREACHABLE_RESERVE: u64 = u64::MAX;
 
 async fn open(dir: &Path, segment_bytes: u64, reserve_bytes: u64) -> SegmentLog {
     let config = LogConfig {
@@ -47,7 +47,7 @@ async fn reclaim(log: &SegmentLog, name: &str, applied: Position) -> u64 {
 async fn only_applied_transactions_give_way() {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path(), 256 << 10, 1..=12).await;
-    let log = open(dir.path(), 256 << 10, SHORT).await;
+    let log = open(dir.path(), 256 << 10, UNREACHABLE_RESERVE).await;
     assert_eq!(reclaim(&log, "another", position(12)).await, 1);
     assert_eq!(reclaim(&log, "a", foreign_position(12)).await, 1);
     let reader = log.open_reader(ReadFrom::Start).await.unwrap();
@@ -59,7 +59,7 @@ async fn only_applied_transactions_give_way() {
     assert_eq!(reclaim(&log, "a", position(8)).await, 13);
     log.close().await.unwrap();
 
-    let log = open(dir.path(), 256 << 10, SHORT).await;
+    let log = open(dir.path(), 256 << 10, UNREACHABLE_RESERVE).await;
     let reader = log.open_reader(ReadFrom::Behind(position(8))).await.unwrap();
     assert_eq!(reader.next_seq(), LogSeq(17));
 }
@@ -68,7 +68,7 @@ async fn only_applied_transactions_give_way() {
 async fn the_last_segment_gives_way_too() {
     let dir = tempfile::tempdir().unwrap();
     write(dir.path(), 128 << 20, 1..=12).await;
-    let log = open(dir.path(), 128 << 20, SHORT).await;
+    let log = open(dir.path(), 128 << 20, UNREACHABLE_RESERVE).await;
     reclaim(&log, "a", position(12)).await;
     assert_eq!(reclaim(&log, "a", position(12)).await, 25);
     log.close().await.unwrap();

@@ -1,4 +1,4 @@
-//! Opening after a crash, and after damage.
+//! Tests the recovery of a segment log after a crash and after file damage.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -75,7 +75,7 @@ fn flip(path: &Path, at: usize) {
 }
 
 /// Cuts the only segment at `len` bytes and opens: exactly the whole records before the cut must be there,
-/// and the log must go on behind them.
+/// and the log must continue after them.
 async fn check_cut(image: &[u8], header: usize, records: &[LogRecord], len: usize) {
     let folder = tempfile::tempdir().unwrap();
     fs::write(folder.path().join("00000000000000000001.seg"), &image[..len]).unwrap();

@@ -12,11 +12,11 @@ pub struct Undecodable;
 #[derive(Clone)]
 pub struct Decoder {
     name: String,
-    form: Form,
+    form: EncodingForm,
 }
 
 #[derive(Clone)]
-enum Form {
+enum EncodingForm {
     Utf8,
     Utf16 {
         little: bool,
@@ -41,24 +41,24 @@ impl Decoder {
     pub fn find(charset: &str) -> Option<Self> {
         let name = charset.to_ascii_lowercase();
         let form = match name.as_str() {
-            "utf8" | "utf8mb3" | "utf8mb4" | "ascii" => Form::Utf8,
-            "ucs2" => Form::Utf16 {
+            "utf8" | "utf8mb3" | "utf8mb4" | "ascii" => EncodingForm::Utf8,
+            "ucs2" => EncodingForm::Utf16 {
                 little: false,
                 surrogates: false,
             },
-            "utf16" => Form::Utf16 {
+            "utf16" => EncodingForm::Utf16 {
                 little: false,
                 surrogates: true,
             },
-            "utf16le" => Form::Utf16 {
+            "utf16le" => EncodingForm::Utf16 {
                 little: true,
                 surrogates: true,
             },
-            "utf32" => Form::Utf32,
+            "utf32" => EncodingForm::Utf32,
             other => {
                 let codes = tables::find(other)?;
                 let ascii = (0..128u8).all(|b| codes.get(&u32::from(b)) == Some(&char::from(b)));
-                Form::Table {
+                EncodingForm::Table {
                     codes,
                     ascii,
                     gb18030: other == "gb18030",
@@ -71,9 +71,9 @@ impl Decoder {
     /// Whether bytes below 128 are ASCII characters.
     pub fn is_ascii_compatible(&self) -> bool {
         match &self.form {
-            Form::Utf8 => true,
-            Form::Utf16 { .. } | Form::Utf32 => false,
-            Form::Table { ascii, .. } => *ascii,
+            EncodingForm::Utf8 => true,
+            EncodingForm::Utf16 { .. } | EncodingForm::Utf32 => false,
+            EncodingForm::Table { ascii, .. } => *ascii,
         }
     }
 
@@ -83,7 +83,7 @@ impl Decoder {
     /// As there.
     pub fn read<'b>(&self, bytes: &'b [u8]) -> Result<Cow<'b, str>, Undecodable> {
         match self.form {
-            Form::Utf8 => std::str::from_utf8(bytes)
+            EncodingForm::Utf8 => std::str::from_utf8(bytes)
                 .map(Cow::Borrowed)
                 .map_err(|_| Undecodable),
             _ => self.decode(bytes).map(Cow::Owned),
@@ -96,11 +96,11 @@ impl Decoder {
     /// When any part is no character of the set; nothing is ever replaced.
     pub fn decode(&self, bytes: &[u8]) -> Result<String, Undecodable> {
         match &self.form {
-            Form::Utf8 => std::str::from_utf8(bytes)
+            EncodingForm::Utf8 => std::str::from_utf8(bytes)
                 .map(str::to_owned)
                 .map_err(|_| Undecodable),
-            Form::Utf16 { little, surrogates } => utf16(bytes, *little, *surrogates),
-            Form::Utf32 => {
+            EncodingForm::Utf16 { little, surrogates } => utf16(bytes, *little, *surrogates),
+            EncodingForm::Utf32 => {
                 let (quads, rest) = bytes.as_chunks::<4>();
                 if !rest.is_empty() {
                     return Err(Undecodable);
@@ -108,10 +108,10 @@ impl Decoder {
                 let chars = quads.iter().map(|q| char::from_u32(u32::from_be_bytes(*q)));
                 chars.collect::<Option<String>>().ok_or(Undecodable)
             }
-            Form::Table { ascii: true, .. } if bytes.is_ascii() => std::str::from_utf8(bytes)
+            EncodingForm::Table { ascii: true, .. } if bytes.is_ascii() => std::str::from_utf8(bytes)
                 .map(str::to_owned)
                 .map_err(|_| Undecodable),
-            Form::Table {
+            EncodingForm::Table {
                 codes,
                 ascii,
                 gb18030,

@@ -7,10 +7,10 @@ use std::{
 };
 
 /// All tables, packed by [`pack`] one after the other and compressed with zstd.
-const PACKED: &[u8] = include_bytes!("tables.bin");
+const PACKED_TABLES: &[u8] = include_bytes!("tables.bin");
 
 /// Decompressed size is about 0.4 MB; more is not ours.
-const LIMIT: u64 = 4 << 20;
+const MAX_UNPACKED_BYTES: u64 = 4 << 20;
 
 /// Unpacked once: every column of a table asks for its character set, for each lane that writes to it.
 static TABLES: LazyLock<HashMap<String, Arc<BTreeMap<u32, char>>>> = LazyLock::new(|| {
@@ -30,8 +30,8 @@ pub(super) fn find(charset: &str) -> Option<Arc<BTreeMap<u32, char>>> {
 
 fn decompressed() -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
-    let decoder = zstd::stream::read::Decoder::new(PACKED).ok()?;
-    decoder.take(LIMIT).read_to_end(&mut bytes).ok()?;
+    let decoder = zstd::stream::read::Decoder::new(PACKED_TABLES).ok()?;
+    decoder.take(MAX_UNPACKED_BYTES).read_to_end(&mut bytes).ok()?;
     Some(bytes)
 }
 

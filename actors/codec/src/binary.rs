@@ -22,8 +22,7 @@ pub(crate) fn hex(bytes: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// The big-endian bytes of a bit field of so many bits: all of them, or without those in front that are zero.
-/// At least one.
+/// The big-endian bytes of a bit field of so many bits: all of them, or without leading zeros. At least one.
 pub(crate) fn bit_bytes(value: &[u8; 8], bits: u8, whole: bool) -> &[u8] {
     let wanted = if whole {
         usize::from(bits.clamp(1, 64)).div_ceil(8)
@@ -35,16 +34,16 @@ pub(crate) fn bit_bytes(value: &[u8; 8], bits: u8, whole: bool) -> &[u8] {
 }
 
 /// Bytes that hold every exact number of 65 digits with its sign.
-const WIDEST: usize = 28;
+const MAX_UNSCALED_BYTES: usize = 28;
 
-/// The digits of an exact number as one integer, in two's complement with the highest byte in front, and where its
-/// shortest form begins. `None`: it is no number, or has more digits than there can be.
-pub(crate) fn unscaled(text: &str) -> Option<([u8; WIDEST], usize)> {
+/// The digits of an exact number as one integer, in two's complement and big-endian, and where its shortest form
+/// begins. `None`: it is no number, or has more digits than there can be.
+pub(crate) fn unscaled(text: &str) -> Option<([u8; MAX_UNSCALED_BYTES], usize)> {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text),
     };
-    let mut limbs = [0u32; WIDEST / 4];
+    let mut limbs = [0u32; MAX_UNSCALED_BYTES / 4];
     for digit in digits.bytes().filter(|b| *b != b'.') {
         let mut carry = u64::from(char::from(digit).to_digit(10)?);
         for limb in limbs.iter_mut().rev() {
@@ -62,11 +61,11 @@ pub(crate) fn unscaled(text: &str) -> Option<([u8; WIDEST], usize)> {
             (*limb, carry) = (!*limb).overflowing_add(u32::from(carry));
         }
     }
-    let mut bytes = [0u8; WIDEST];
+    let mut bytes = [0u8; MAX_UNSCALED_BYTES];
     for (four, limb) in bytes.as_chunks_mut::<4>().0.iter_mut().zip(limbs) {
         *four = limb.to_be_bytes();
     }
-    // A byte in front is idle if it only repeats the sign of the next.
+    // A leading byte is redundant if it only repeats the sign of the next.
     let idle = bytes
         .iter()
         .zip(bytes.iter().skip(1))

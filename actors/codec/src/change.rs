@@ -56,9 +56,9 @@ pub enum Change<'a> {
 pub struct Ddl<'a> {
     /// The database.
     pub database: &'a str,
-    /// The table; none where the statement does not tell (DROP INDEX in some dialects).
+    /// The table; none where the statement does not name it (DROP INDEX in some dialects).
     pub table: Option<&'a str>,
-    /// What kind of statement.
+    /// The kind of statement.
     pub kind: DdlKind,
     /// The statement as logged. A semicolon at its end is left out of messages.
     pub statement: &'a str,

@@ -47,7 +47,7 @@ impl Encoder {
     pub fn encode(
         &self,
         change: &Change<'_>,
-        moment: &ChangeMetadata<'_>,
+        metadata: &ChangeMetadata<'_>,
         out: &mut Vec<u8>,
     ) -> Result<EncodeOutcome, CodecError> {
         if matches!(change, Change::Truncate { .. }) && !self.settings.has_truncate_event() {
@@ -56,7 +56,7 @@ impl Encoder {
         let before = out.len();
         let input = EnvelopeInput {
             settings: &self.settings,
-            moment,
+            metadata,
             change,
         };
         let done = match (self.settings.tool(), self.settings.format) {
@@ -77,7 +77,7 @@ impl Encoder {
         done
     }
 
-    /// Whether the format can tell a statement at all.
+    /// Whether the format has messages for DDL.
     pub fn has_ddl(&self) -> bool {
         self.settings.has_ddl()
     }
@@ -88,14 +88,14 @@ impl Encoder {
     }
 
     /// Whether messages depend on [`ChangeMetadata::last`].
-    pub fn tells_last(&self) -> bool {
+    pub fn marks_last(&self) -> bool {
         self.settings.tool() == Some(UpstreamTool::Maxwell)
     }
 
     /// The columns of a change that the log does not carry, for the header [`Encoder::UNCHANGED_HEADER`]: `null` in
     /// the message then does not mean NULL.
     pub fn unchanged<'a>(&self, change: &Change<'a>) -> Vec<&'a str> {
-        let Some(images) = RowImages::of(change) else {
+        let Some(images) = RowImages::from_change(change) else {
             return Vec::new();
         };
         // Debezium's consumers know that a delete from PostgreSQL may have only its key.
@@ -113,7 +113,7 @@ impl Encoder {
     /// [`Encoder::REPLACED_HEADER`].
     pub fn replaced<'a>(&self, change: &Change<'a>) -> Vec<&'a str> {
         let Some((table, row)) =
-            RowImages::of(change).and_then(|images| Some((images.table, images.latest()?)))
+            RowImages::from_change(change).and_then(|images| Some((images.table, images.latest()?)))
         else {
             return Vec::new();
         };

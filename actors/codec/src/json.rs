@@ -39,10 +39,10 @@ pub(crate) fn escape(text: &str, out: &mut Vec<u8>) {
     loop {
         let (before, from) = rest.split_at(plain(rest));
         out.extend_from_slice(before);
-        let Some((&byte, behind)) = from.split_first() else {
+        let Some((&byte, tail)) = from.split_first() else {
             return;
         };
-        rest = behind;
+        rest = tail;
         match byte {
             b'"' => out.extend_from_slice(b"\\\""),
             b'\\' => out.extend_from_slice(b"\\\\"),

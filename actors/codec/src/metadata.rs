@@ -27,7 +27,7 @@ pub struct ChangeMetadata<'a> {
     pub offset: u64,
     /// The file of the source's log in which that is.
     pub file: Option<&'a str>,
-    /// Whether the change is the last of its transaction, as far as it is sent. Only Maxwell's own dialect tells it.
+    /// Whether the change is the last of its transaction, as far as it is sent. Only Maxwell's own dialect reports it.
     pub last: bool,
     /// A number that no other message has.
     pub message_id: u128,

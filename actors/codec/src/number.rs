@@ -17,7 +17,7 @@ pub(crate) fn unsigned(value: u64, out: &mut Vec<u8>) {
 
 /// How an exact number is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Notation {
+pub(crate) enum DecimalNotation {
     /// As `BigDecimal.toString`: with an exponent where it is below a millionth.
     Java,
     /// As `BigDecimal.toPlainString`: never with an exponent.
@@ -25,25 +25,25 @@ pub(crate) enum Notation {
 }
 
 /// Appends an exact number in the canonical text of [`oms_core::Value::Decimal`]. All digits of the scale are kept.
-pub(crate) fn decimal(text: &str, notation: Notation, out: &mut Vec<u8>) {
+pub(crate) fn decimal(text: &str, notation: DecimalNotation, out: &mut Vec<u8>) {
     let (negative, digits) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, text),
     };
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
     let leading = whole.trim_start_matches('0');
-    let behind = fraction.trim_start_matches('0');
-    let zero = leading.is_empty() && behind.is_empty();
+    let fraction_digits = fraction.trim_start_matches('0');
+    let zero = leading.is_empty() && fraction_digits.is_empty();
     if negative && !zero {
         out.push(b'-');
     }
     let precision = if leading.is_empty() {
-        behind.len().max(1)
+        fraction_digits.len().max(1)
     } else {
         leading.len() + fraction.len()
     };
     let below = fraction.len() + 1 - precision.min(fraction.len() + 1);
-    if notation == Notation::Plain || below <= 6 {
+    if notation == DecimalNotation::Plain || below <= 6 {
         out.extend_from_slice(if leading.is_empty() {
             b"0"
         } else {
@@ -55,7 +55,12 @@ pub(crate) fn decimal(text: &str, notation: Notation, out: &mut Vec<u8>) {
         }
         return;
     }
-    scientific(if zero { "0" } else { behind }, -(below as i64), true, out);
+    scientific(
+        if zero { "0" } else { fraction_digits },
+        -(below as i64),
+        true,
+        out,
+    );
 }
 
 /// `d[.ddd]E±n`.
@@ -80,7 +85,7 @@ pub(crate) const DOUBLE_DIGITS: usize = 16;
 
 /// Appends a float rounded (half to even) to so many significant digits, without zeros at the end of its
 /// fraction. Whole numbers of no more digits have neither point nor exponent. `false`: it is not finite.
-pub(crate) fn significant(value: f64, digits: usize, notation: Notation, out: &mut Vec<u8>) -> bool {
+pub(crate) fn significant(value: f64, digits: usize, notation: DecimalNotation, out: &mut Vec<u8>) -> bool {
     if !value.is_finite() {
         return false;
     }
@@ -104,7 +109,7 @@ pub(crate) fn significant(value: f64, digits: usize, notation: Notation, out: &m
         out.push(b'-');
     }
     let whole = exponent >= text.len() as i64 - 1;
-    let plain = notation == Notation::Plain
+    let plain = notation == DecimalNotation::Plain
         || if whole {
             exponent < digits as i64
         } else {
@@ -221,10 +226,10 @@ fn place(digits: &str, exponent: i64, out: &mut Vec<u8>) {
     let whole = exponent as usize + 1;
     match digits.split_at_checked(whole) {
         Some((front, "")) => out.extend_from_slice(front.as_bytes()),
-        Some((front, behind)) => {
+        Some((front, fraction_digits)) => {
             out.extend_from_slice(front.as_bytes());
             out.push(b'.');
-            out.extend_from_slice(behind.as_bytes());
+            out.extend_from_slice(fraction_digits.as_bytes());
         }
         None => {
             out.extend_from_slice(digits.as_bytes());
@@ -270,32 +275,36 @@ mod tests {
                 "-99999999999999999999999999999999999999",
             ),
         ] {
-            assert_eq!(text(|o| decimal(given, Notation::Java, o)), java);
-            assert_eq!(text(|o| decimal(given, Notation::Plain, o)), plain);
+            assert_eq!(text(|o| decimal(given, DecimalNotation::Java, o)), java);
+            assert_eq!(text(|o| decimal(given, DecimalNotation::Plain, o)), plain);
         }
     }
 
     #[test]
     fn floats_have_their_significant_digits() {
         let f = |v: f64, d, n| text(|o| assert!(significant(v, d, n, o)));
-        assert_eq!(f(f64::from(0.1f32), 7, Notation::Java), "0.1");
-        assert_eq!(f(f64::from(4_194_304.5f32), 7, Notation::Java), "4194304");
-        assert_eq!(f(f64::from(4_194_305.5f32), 7, Notation::Java), "4194306");
-        assert_eq!(f(0.1 + 0.2, 16, Notation::Java), "0.3");
+        assert_eq!(f(f64::from(0.1f32), 7, DecimalNotation::Java), "0.1");
+        assert_eq!(f(f64::from(4_194_304.5f32), 7, DecimalNotation::Java), "4194304");
+        assert_eq!(f(f64::from(4_194_305.5f32), 7, DecimalNotation::Java), "4194306");
+        assert_eq!(f(0.1 + 0.2, 16, DecimalNotation::Java), "0.3");
         assert_eq!(
-            f("9.999999999999999e-308".parse().unwrap(), 16, Notation::Java),
+            f(
+                "9.999999999999999e-308".parse().unwrap(),
+                16,
+                DecimalNotation::Java
+            ),
             "9.999999999999999E-308"
         );
-        assert_eq!(f(-0.0, 16, Notation::Java), "0");
-        assert_eq!(f(100.0, 16, Notation::Java), "100");
-        assert_eq!(f(1e15, 16, Notation::Java), "1000000000000000");
-        assert_eq!(f(1e16, 16, Notation::Java), "1E+16");
-        assert_eq!(f(-1.5e20, 16, Notation::Java), "-1.5E+20");
-        assert_eq!(f(-1.5e20, 16, Notation::Plain), "-150000000000000000000");
-        assert_eq!(f(1.5e-7, 16, Notation::Java), "1.5E-7");
-        assert_eq!(f(1.5e-7, 16, Notation::Plain), "0.00000015");
-        assert_eq!(f(1.5e-6, 16, Notation::Java), "0.0000015");
-        assert!(!significant(f64::NAN, 16, Notation::Java, &mut Vec::new()));
+        assert_eq!(f(-0.0, 16, DecimalNotation::Java), "0");
+        assert_eq!(f(100.0, 16, DecimalNotation::Java), "100");
+        assert_eq!(f(1e15, 16, DecimalNotation::Java), "1000000000000000");
+        assert_eq!(f(1e16, 16, DecimalNotation::Java), "1E+16");
+        assert_eq!(f(-1.5e20, 16, DecimalNotation::Java), "-1.5E+20");
+        assert_eq!(f(-1.5e20, 16, DecimalNotation::Plain), "-150000000000000000000");
+        assert_eq!(f(1.5e-7, 16, DecimalNotation::Java), "1.5E-7");
+        assert_eq!(f(1.5e-7, 16, DecimalNotation::Plain), "0.00000015");
+        assert_eq!(f(1.5e-6, 16, DecimalNotation::Java), "0.0000015");
+        assert!(!significant(f64::NAN, 16, DecimalNotation::Java, &mut Vec::new()));
     }
 
     #[test]
@@ -321,7 +330,7 @@ mod tests {
     proptest! {
         #[test]
         fn sixteen_digits_come_back_near(v in any::<f64>().prop_filter("finite", |v| v.is_finite())) {
-            let out = text(|o| assert!(significant(v, 16, Notation::Java, o)));
+            let out = text(|o| assert!(significant(v, 16, DecimalNotation::Java, o)));
             let back: f64 = out.parse().unwrap();
             prop_assert!((back - v).abs() <= v.abs() * 1e-15 || back == v);
         }

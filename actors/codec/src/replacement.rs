@@ -21,16 +21,16 @@ impl Encoder {
     pub fn encode_replacing(
         &self,
         change: &Change<'_>,
-        moment: &ChangeMetadata<'_>,
+        metadata: &ChangeMetadata<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(EncodeOutcome, ReplacementHeaders), CodecError> {
         let mut headers = Vec::new();
-        let Some(images) = RowImages::of(change) else {
-            return Ok((self.encode(change, moment, out)?, headers));
+        let Some(images) = RowImages::from_change(change) else {
+            return Ok((self.encode(change, metadata, out)?, headers));
         };
         let table = images.table;
         let mut valid = |row: Option<&Row>, header: &'static str| {
-            let (row, columns) = self.valid_row(table, row?.clone(), moment);
+            let (row, columns) = self.valid_row(table, row?.clone(), metadata);
             if !columns.is_empty() {
                 headers.push((header, columns.join(",")));
             }
@@ -52,13 +52,19 @@ impl Encoder {
             (Some(before), None) => Change::Delete { table, before },
             (None, None) => *change,
         };
-        Ok((self.encode(&replaced, moment, out)?, headers))
+        Ok((self.encode(&replaced, metadata, out)?, headers))
     }
 
     /// The row with the substitutes that are possible, and the names of their columns.
-    fn valid_row(&self, table: &TablePlan, mut row: Row, moment: &ChangeMetadata<'_>) -> (Row, Vec<String>) {
+    fn valid_row(
+        &self,
+        table: &TablePlan,
+        mut row: Row,
+        metadata: &ChangeMetadata<'_>,
+    ) -> (Row, Vec<String>) {
         let mut columns: Vec<String> = Vec::new();
-        while let Err(error) = self.encode(&Change::Insert { table, after: &row }, moment, &mut Vec::new()) {
+        while let Err(error) = self.encode(&Change::Insert { table, after: &row }, metadata, &mut Vec::new())
+        {
             let Some(name) = error.invalid_column().filter(|name| !columns.contains(*name)) else {
                 break;
             };

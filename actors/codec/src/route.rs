@@ -94,7 +94,7 @@ impl Router {
             _ => by(written),
         };
         if done.is_ok()
-            && let Some(images) = RowImages::of(change)
+            && let Some(images) = RowImages::from_change(change)
             && !self.hashes_whole_key(&images)
         {
             done = own_key(&images, start, key);
@@ -128,7 +128,8 @@ impl Router {
         part: &Change<'_>,
         twin: &Change<'_>,
     ) -> Result<Option<(&'static str, Vec<u8>)>, CodecError> {
-        let Some(images) = RowImages::of(twin).filter(|i| i.table.tool == Some(UpstreamTool::Debezium))
+        let Some(images) =
+            RowImages::from_change(twin).filter(|i| i.table.tool == Some(UpstreamTool::Debezium))
         else {
             return Ok(None);
         };
@@ -158,7 +159,7 @@ impl Router {
     }
 
     fn key(&self, change: &Change<'_>, key: &mut Vec<u8>) -> Result<(), CodecError> {
-        let Some(images) = RowImages::of(change) else {
+        let Some(images) = RowImages::from_change(change) else {
             match change {
                 Change::Ddl(ddl) => {
                     key.extend_from_slice(ddl.database.as_bytes());

@@ -131,7 +131,7 @@ pub enum Encoding {
     /// JSON.
     #[default]
     Json,
-    /// Avro behind the number of its schema, as Confluent's serializers write it. Debezium's own dialect only.
+    /// Avro prefixed with its schema id, as Confluent's serializers write it. Debezium's own dialect only.
     Avro,
 }
 
@@ -166,7 +166,7 @@ pub struct MessageSettings {
     pub format: Format,
     /// The source.
     pub db_type: DbType,
-    /// OceanBase's tenant, which Default puts in front of the database.
+    /// OceanBase's tenant, which Default puts before the database.
     pub tenant: Option<String>,
     /// SharePlex: the zone in which times are written, in seconds east of UTC.
     pub zone_seconds: i32,
@@ -182,11 +182,11 @@ pub struct MessageSettings {
     pub message_ids: bool,
     /// Maxwell: the label of a grey release.
     pub mesh: Option<String>,
-    /// What is written for a column that the log does not carry.
+    /// The value written for a column that the log does not carry.
     pub unchanged: Unchanged,
     /// In whose variant the format is written.
     pub dialect: Dialect,
-    /// What messages are made of.
+    /// The serialization of messages.
     pub encoding: Encoding,
     /// Whether a message without content follows that of a deleted row.
     pub tombstones: bool,
@@ -274,7 +274,7 @@ impl MessageSettings {
         self.is_debezium_3() && self.debezium.send_truncates
     }
 
-    /// Whether consumers can be told to forget a table's rows, by a statement or an event.
+    /// Whether the format can express a truncation, by a statement or an event.
     pub fn can_truncate(&self) -> bool {
         self.has_ddl() || self.has_truncate_event()
     }
@@ -292,7 +292,7 @@ impl MessageSettings {
         }
     }
 
-    /// What Debezium calls its connector for the source.
+    /// The name of Debezium's connector for the source.
     pub fn connector(&self) -> &'static str {
         match self.db_type {
             DbType::Postgresql => "postgresql",

@@ -32,7 +32,7 @@ pub struct TablePlan {
     pub(crate) encoding: Encoding,
     /// One for each column in the dialect `debezium_3`, else none.
     pub(crate) mappings: Vec<ColumnMapping>,
-    /// Of Debezium's own messages, where their schemas are told.
+    /// The schemas of Debezium's own messages, if they are sent.
     pub(crate) schemas: Option<MessageSchemas>,
     /// Whether keys in JSON are wrapped with their schema.
     pub(crate) key_has_schema: bool,

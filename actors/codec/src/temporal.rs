@@ -6,7 +6,7 @@ use crate::number;
 
 /// How a fraction of a second is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fraction {
+pub(crate) enum FractionStyle {
     /// Without zeros at its end, and not at all if it is zero.
     Trimmed,
     /// With exactly so many digits, 0 to 6; no point for none.
@@ -26,16 +26,16 @@ pub(crate) fn padded(value: u64, digits: u32, out: &mut Vec<u8>) {
     number::unsigned(value, out);
 }
 
-fn fraction(micros: u32, form: Fraction, out: &mut Vec<u8>) {
+fn fraction(micros: u32, form: FractionStyle, out: &mut Vec<u8>) {
     let (mut value, mut digits) = (u64::from(micros), 6u8);
     match form {
-        Fraction::Digits(wanted) => {
+        FractionStyle::Digits(wanted) => {
             for _ in wanted.min(6)..6 {
                 value /= 10;
                 digits -= 1;
             }
         }
-        Fraction::Trimmed => {
+        FractionStyle::Trimmed => {
             while digits > 0 && value % 10 == 0 {
                 value /= 10;
                 digits -= 1;
@@ -58,7 +58,7 @@ pub(crate) fn date(date: CivilDate, out: &mut Vec<u8>) {
 }
 
 /// A date, something between, a time of day.
-pub(crate) fn date_time(at: CivilDateTime, between: u8, form: Fraction, out: &mut Vec<u8>) {
+pub(crate) fn date_time(at: CivilDateTime, between: u8, form: FractionStyle, out: &mut Vec<u8>) {
     date(at.date, out);
     out.push(between);
     padded(u64::from(at.hour), 2, out);
@@ -70,7 +70,7 @@ pub(crate) fn date_time(at: CivilDateTime, between: u8, form: Fraction, out: &mu
 }
 
 /// `HH:mm:ss` with as many digits of hours as there are, and a sign if it is negative.
-pub(crate) fn time(span: Duration, form: Fraction, out: &mut Vec<u8>) {
+pub(crate) fn time(span: Duration, form: FractionStyle, out: &mut Vec<u8>) {
     if span.0 < 0 {
         out.push(b'-');
     }
@@ -91,7 +91,7 @@ pub(crate) fn unix_seconds(micros: i64, out: &mut Vec<u8>) {
     }
     let micros = micros.unsigned_abs();
     number::unsigned(micros / 1_000_000, out);
-    fraction((micros % 1_000_000) as u32, Fraction::Trimmed, out);
+    fraction((micros % 1_000_000) as u32, FractionStyle::Trimmed, out);
 }
 
 /// Days from 1970-01-01 to a date; `None` where the calendar does not have it.
@@ -115,7 +115,7 @@ pub(crate) fn zoned_seconds(seconds: i64, zone_seconds: i32, out: &mut Vec<u8>) 
     let at = CivilDateTime::from_epoch_micros(micros)
         .or_else(|| CivilDateTime::from_epoch_micros(0))
         .unwrap_or_default();
-    date_time(at, b'T', Fraction::Digits(0), out);
+    date_time(at, b'T', FractionStyle::Digits(0), out);
 }
 
 #[cfg(test)]
@@ -131,9 +131,9 @@ mod tests {
     #[test]
     fn spans_and_instants() {
         let t = |micros, form| text(|o| time(Duration(micros), form, o));
-        assert_eq!(t(37_230_250_000, Fraction::Trimmed), "10:20:30.25");
-        assert_eq!(t(-3_020_399_000_001, Fraction::Trimmed), "-838:59:59.000001");
-        assert_eq!(t(1_000_000, Fraction::Digits(3)), "00:00:01.000");
+        assert_eq!(t(37_230_250_000, FractionStyle::Trimmed), "10:20:30.25");
+        assert_eq!(t(-3_020_399_000_001, FractionStyle::Trimmed), "-838:59:59.000001");
+        assert_eq!(t(1_000_000, FractionStyle::Digits(3)), "00:00:01.000");
         assert_eq!(text(|o| unix_seconds(1_709_605_230_120_000, o)), "1709605230.12");
         assert_eq!(text(|o| unix_seconds(-1_500_000, o)), "-1.5");
         assert_eq!(

@@ -3,20 +3,20 @@
 use std::io::Write as _;
 
 /// How deep collections may lie in each other.
-const DEEPEST: u8 = 32;
+const MAX_DEPTH: u8 = 32;
 
 /// Appends a geometry in its well-known binary form as well-known text. `None`: it is cut off or of an unknown kind.
 pub(crate) fn well_known_text(wkb: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let mut rest = wkb;
-    geometry(&mut rest, true, DEEPEST, out)?;
+    geometry(&mut rest, true, MAX_DEPTH, out)?;
     rest.is_empty().then_some(())
 }
 
 fn geometry(rest: &mut &[u8], named: bool, depth: u8, out: &mut Vec<u8>) -> Option<()> {
     let depth = depth.checked_sub(1)?;
-    let (order, behind) = rest.split_first()?;
+    let (order, tail) = rest.split_first()?;
     let little = *order == 1;
-    *rest = behind;
+    *rest = tail;
     let kind = count(rest, little)?;
     let name = match kind {
         1 => "POINT",
@@ -73,8 +73,8 @@ fn list(
 
 fn point(rest: &mut &[u8], little: bool, out: &mut Vec<u8>) -> Option<()> {
     for i in 0..2 {
-        let (eight, behind) = rest.split_first_chunk::<8>()?;
-        *rest = behind;
+        let (eight, tail) = rest.split_first_chunk::<8>()?;
+        *rest = tail;
         let number = if little {
             f64::from_le_bytes(*eight)
         } else {
@@ -89,8 +89,8 @@ fn point(rest: &mut &[u8], little: bool, out: &mut Vec<u8>) -> Option<()> {
 }
 
 fn count(rest: &mut &[u8], little: bool) -> Option<u32> {
-    let (four, behind) = rest.split_first_chunk::<4>()?;
-    *rest = behind;
+    let (four, tail) = rest.split_first_chunk::<4>()?;
+    *rest = tail;
     Some(if little {
         u32::from_le_bytes(*four)
     } else {

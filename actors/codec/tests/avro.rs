@@ -1,4 +1,4 @@
-//! Messages in Avro, read by another library with the schemas that a registry is given.
+//! Decodes Avro messages with an independent library and the registered schemas.
 
 use crate::bed;
 
@@ -20,7 +20,7 @@ fn avro() -> MessageSettings {
     }
 }
 
-/// What the same message says in JSON.
+/// Converts an Avro value to its JSON equivalent.
 fn plain(value: Avro) -> Json {
     match value {
         Avro::Null => Json::Null,
@@ -84,7 +84,7 @@ fn messages_say_in_avro_what_they_say_in_json() {
             },
         ]
     };
-    let moment = ChangeMetadata {
+    let metadata = ChangeMetadata {
         event_seconds: 1_709_605_230,
         processed_ms: 1_709_605_230_911,
         transaction: Some("0-77-20"),
@@ -96,7 +96,9 @@ fn messages_say_in_avro_what_they_say_in_json() {
         let (mut key, mut message) = (Vec::new(), Vec::new());
         let target = router.route(change, 12, &mut key).expect("a key");
         let encoder = Encoder::new(settings.clone()).expect("an encoder");
-        let _ = encoder.encode(change, &moment, &mut message).expect("a message");
+        let _ = encoder
+            .encode(change, &metadata, &mut message)
+            .expect("a message");
         (target, key, message)
     };
     for (change, twin) in changes(&table).iter().zip(&changes(&twin)) {

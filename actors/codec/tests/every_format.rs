@@ -1,4 +1,4 @@
-//! What holds for every format, and for keys and partitions.
+//! Tests the properties common to all formats, and message keys and partitions.
 
 use crate::bed;
 

@@ -1,4 +1,4 @@
-//! Every format × operation × type, byte by byte.
+//! Compares the messages of every format, operation and column type with golden files, byte by byte.
 //!
 //! The files under `tests/golden` are written from the formats' description by another program than this crate: a
 //! line with the case's name, a line with the message (`-`: the format has none).
@@ -12,7 +12,7 @@ use oms_codec::{
 };
 use oms_core::Value;
 
-fn moment() -> ChangeMetadata<'static> {
+fn metadata() -> ChangeMetadata<'static> {
     ChangeMetadata {
         event_seconds: 1_709_605_230,
         processed_ms: 1_709_605_230_911,
@@ -176,7 +176,7 @@ fn check(settings: MessageSettings, golden: &str) {
         assert_eq!(lines.next(), Some(format!("# {name}").as_str()));
         let start = buffer.len();
         let written = encoder
-            .encode(change, &moment(), &mut buffer)
+            .encode(change, &metadata(), &mut buffer)
             .expect("the golden change is a message");
         let message = match written {
             EncodeOutcome::Nothing => "-",

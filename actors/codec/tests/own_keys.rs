@@ -1,4 +1,4 @@
-//! Keys, headers and tombstones in the dialects of the tools.
+//! Tests keys, headers and tombstones in the upstream dialects.
 
 use crate::bed;
 
@@ -95,9 +95,15 @@ fn debezium_always_splits_a_changed_key_and_names_the_other() {
     let router = Router::new(PartitionRule::Hash, false);
     let [gone, new] = router.split(&update).expect("two changes");
     let header = |part, twin| router.twin_header(part, twin).expect("a key");
-    let told = |name, key: &str| Some((name, key.as_bytes().to_vec()));
-    assert_eq!(header(&gone, &new), told("__debezium.newkey", r#"{"line":2}"#));
-    assert_eq!(header(&new, &gone), told("__debezium.oldkey", r#"{"line":1}"#));
+    let expected = |name, key: &str| Some((name, key.as_bytes().to_vec()));
+    assert_eq!(
+        header(&gone, &new),
+        expected("__debezium.newkey", r#"{"line":2}"#)
+    );
+    assert_eq!(
+        header(&new, &gone),
+        expected("__debezium.oldkey", r#"{"line":1}"#)
+    );
 }
 
 #[test]

@@ -52,7 +52,7 @@ fn only_invalid_values_outside_the_key_are_replaced() {
     let (bad, good) = (Value::Text(b"\xff"), Value::Text(b"ok"));
     let (invalid, valid) = (row(b"1", bad, bad), row(b"1", good, good));
     let substituted = row(b"1", Value::Null, Value::Text(b""));
-    let moment = ChangeMetadata::default();
+    let metadata = ChangeMetadata::default();
     for settings in all_settings() {
         let table = &plan(&schema, &settings);
         let encoder = Encoder::new(settings.clone()).unwrap();
@@ -64,7 +64,7 @@ fn only_invalid_values_outside_the_key_are_replaced() {
         };
         assert!(
             encoder
-                .encode(&insert(&invalid), &moment, &mut Vec::new())
+                .encode(&insert(&invalid), &metadata, &mut Vec::new())
                 .is_err()
         );
         for (change, like, header) in [
@@ -76,8 +76,8 @@ fn only_invalid_values_outside_the_key_are_replaced() {
             ),
         ] {
             let (mut found, mut wanted) = (Vec::new(), Vec::new());
-            let (outcome, headers) = encoder.encode_replacing(&change, &moment, &mut found).unwrap();
-            assert_eq!(outcome, encoder.encode(&like, &moment, &mut wanted).unwrap());
+            let (outcome, headers) = encoder.encode_replacing(&change, &metadata, &mut found).unwrap();
+            assert_eq!(outcome, encoder.encode(&like, &metadata, &mut wanted).unwrap());
             assert_eq!(
                 (found, headers),
                 (wanted, vec![(header, "v,w".to_owned())]),
@@ -85,7 +85,7 @@ fn only_invalid_values_outside_the_key_are_replaced() {
             );
         }
         let after = &row(b"\xff", good, good);
-        let refused = encoder.encode_replacing(&Change::Insert { table, after }, &moment, &mut Vec::new());
+        let refused = encoder.encode_replacing(&Change::Insert { table, after }, &metadata, &mut Vec::new());
         assert_eq!(refused.unwrap_err().invalid_column().unwrap(), "id");
     }
 }

@@ -1,4 +1,4 @@
-//! Checks of how an application will fare at the destination.
+//! The trait that checks an application's statements for compatibility with the destination.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,8 +8,8 @@ use oms_plan::Findings;
 use oms_proto::v1::ApplicationStatement;
 use oms_schema::NameMapping;
 
-/// What the switchover's rehearsal has found, by the names of its items: the destination accepts the object, or why it does not.
-/// An object that was not tried is absent.
+/// The results of the switchover's rehearsal by item name: the destination accepts the object, or why it does not. An
+/// object that was not tried is absent.
 pub type RehearsedObjects = BTreeMap<String, Result<(), String>>;
 
 /// The input of [`ApplicationCheck::statements`].
@@ -35,7 +35,7 @@ pub struct Workload<'a> {
 /// valid.
 #[async_trait]
 pub trait ApplicationCheck: Send + Sync {
-    /// Has the destination prepare and plan each statement, and replays those that provably only read if that is wanted. Never
+    /// Prepares and plans each statement at the destination and, if requested, replays those that are provably read-only. Never
     /// executes any other.
     async fn statements(&self, workload: &Workload<'_>, findings: &mut Findings) -> Result<(), Failure>;
 }

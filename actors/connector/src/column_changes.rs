@@ -77,7 +77,7 @@ pub struct ColumnPlan {
     pub changes: Vec<ColumnChange>,
 }
 
-/// What happens to a column.
+/// The kind of change to a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ColumnChangeKind {
     /// It is added.
@@ -97,12 +97,12 @@ pub struct ColumnChange {
     pub table: TableName,
     /// Its name there.
     pub column: String,
-    /// What happens to it.
+    /// The kind of change.
     pub kind: ColumnChangeKind,
     /// Unless it is added, a number that no other change of the project has. Such a change stays listed after it was made.
     pub number: Option<u64>,
     /// No rows may be applied between them.
     pub statements: Vec<String>,
-    /// What the destination's column lacks of the source's.
+    /// The attributes of the source's column that the destination's column lacks.
     pub losses: Vec<String>,
 }

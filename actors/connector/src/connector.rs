@@ -17,7 +17,7 @@ pub struct ConnectorDescriptor {
     pub kind: DataSourceKind,
     /// The feature level from which nodes have the connector.
     pub feature_level: u32,
-    /// What it can do.
+    /// The features that this kind supports.
     pub capabilities: Capabilities,
 }
 
@@ -72,7 +72,7 @@ pub trait Database: Any + Send + Sync {
         Ok(None)
     }
 
-    /// Returns when the server started, in seconds since 1970 by its own clock. `None` if it does not tell, or loses no commits
+    /// Returns when the server started, in seconds since 1970 by its own clock. `None` if it is not reported, or the server loses no commits
     /// in a restart.
     ///
     /// # Errors

@@ -22,12 +22,12 @@ pub struct DataSource {
 }
 
 impl DataSource {
-    /// What is known of its kind.
+    /// The descriptor of its connector.
     pub fn descriptor(&self) -> &ConnectorDescriptor {
         &self.descriptor
     }
 
-    /// What it can do.
+    /// The features that it supports.
     pub fn capabilities(&self) -> &Capabilities {
         &self.descriptor.capabilities
     }

@@ -16,13 +16,13 @@ pub struct SourceFacts {
     pub flavor: Flavor,
     /// Its version as versioned comments say it.
     pub version: u32,
-    /// What its definitions leave unsaid.
+    /// The server's defaults for what its definitions do not specify.
     pub traits: SourceTraits,
     /// Character set and collation by the number of the collation.
     pub collations: BTreeMap<u16, (String, String)>,
-    /// `explicit_defaults_for_timestamp`, where the log does not tell.
+    /// `explicit_defaults_for_timestamp`, used where the log does not record it.
     pub explicit_timestamps: bool,
-    /// What its time zone `SYSTEM` is.
+    /// The time zone that `SYSTEM` stands for.
     pub system_zone: String,
     /// How far that is ahead of UTC, in seconds, if that does not change with the seasons.
     pub system_offset_s: Option<i32>,
@@ -33,7 +33,7 @@ pub struct SourceFacts {
 }
 
 impl SourceFacts {
-    /// What a statement was run under.
+    /// The settings under which a statement ran.
     pub fn context(&self, database: &str, logged: &DdlContext) -> StatementContext {
         let mut context = StatementContext::new(self.flavor, self.version).with_sql_mode(logged.sql_mode);
         if !database.is_empty() {
@@ -87,8 +87,8 @@ impl ZoneFacts {
 
 /// Whether a server means UTC by this name of a time zone.
 fn is_utc(zone: &str) -> bool {
-    const NAMES: [&str; 7] = ["+00:00", "-00:00", "UTC", "GMT", "Etc/UTC", "Universal", "Zulu"];
-    NAMES.iter().any(|name| name.eq_ignore_ascii_case(zone))
+    const UTC_NAMES: [&str; 7] = ["+00:00", "-00:00", "UTC", "GMT", "Etc/UTC", "Universal", "Zulu"];
+    UTC_NAMES.iter().any(|name| name.eq_ignore_ascii_case(zone))
 }
 
 /// The seconds of a time zone that is written as `+08:00`.
@@ -131,10 +131,10 @@ pub trait SchemaReader: Send + Sync {
 /// The queries that DDL replication sends to the source and the destination.
 #[async_trait]
 pub trait DdlPorts: SchemaReader {
-    /// The names of the source's present databases.
+    /// Returns the names of the source's current databases.
     async fn databases(&self) -> Result<Vec<String>, Failure>;
 
-    /// Those of the tables that currently exist at the source.
+    /// Returns the given tables that currently exist at the source.
     async fn existing(&self, tables: &BTreeSet<TableName>) -> Result<BTreeSet<TableName>, Failure>;
 
     /// Resolves a session time zone of the source, and converts the strings `times` to instants in that zone.
@@ -153,7 +153,7 @@ pub trait DdlPorts: SchemaReader {
         tables: &[TableName],
     ) -> Result<BTreeMap<TableName, Option<TableDefinition>>, Failure>;
 
-    /// The columns of a destination table to which an insert must give a value.
+    /// Returns the columns of a destination table to which an insert must give a value.
     async fn required_columns(&self, table: &TableName) -> Result<Vec<String>, Failure>;
 
     /// Returns the schema conversion options that the user chose.

@@ -36,7 +36,7 @@ pub trait DestinationDatabase: Send + Sync {
     /// Opens a connection that creates the objects of a schema migration.
     async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure>;
 
-    /// Returns what replaces tables here by the schema plan of a route to this database, or `None` if none can be replaced.
+    /// Returns the table rebuilder, which uses the route's schema plan, or `None` if tables cannot be replaced here.
     fn rebuilder(&self, _route: Arc<dyn Route>) -> Option<Arc<dyn TableRebuilder>> {
         None
     }

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use oms_core::Failure;
 
-/// What is sent to measure the rate; within the smallest usual `max_allowed_packet`.
-const BYTES: usize = 1_000_000;
-/// Of each measurement the best of so many counts, as far as they begin within `PATIENCE`.
-const TRIES: usize = 5;
-const PATIENCE: Duration = Duration::from_millis(500);
+/// Bytes sent to measure the rate; within the smallest usual `max_allowed_packet`.
+const PROBE_BYTES: usize = 1_000_000;
+/// The maximum attempts per measurement, as far as they begin within `PROBE_TIME_LIMIT`. The best one counts.
+const MAX_ATTEMPTS: usize = 5;
+const PROBE_TIME_LIMIT: Duration = Duration::from_millis(500);
 
 /// A connection for measuring the network. Its statements must put negligible load on the server.
 #[async_trait]
@@ -23,7 +23,7 @@ pub trait LinkProbe: Send {
 pub struct LinkSpeed {
     /// Without a payload.
     pub round_trip: Duration,
-    /// What is left beside the link's other traffic.
+    /// The throughput that is available beside the link's other traffic.
     pub bytes_per_second: u64,
 }
 
@@ -34,22 +34,30 @@ impl LinkSpeed {
     /// Those of the probe.
     pub async fn measure(probe: &mut dyn LinkProbe, upload: bool) -> Result<Self, Failure> {
         let round_trip = fastest(probe, (0, 0)).await?;
-        let loaded = fastest(probe, if upload { (BYTES, 0) } else { (0, BYTES) }).await?;
+        let loaded = fastest(
+            probe,
+            if upload {
+                (PROBE_BYTES, 0)
+            } else {
+                (0, PROBE_BYTES)
+            },
+        )
+        .await?;
         let micros = loaded.saturating_sub(round_trip).as_micros().max(1);
         Ok(Self {
             round_trip,
-            bytes_per_second: u64::try_from(BYTES as u128 * 1_000_000 / micros).unwrap_or(u64::MAX),
+            bytes_per_second: u64::try_from(PROBE_BYTES as u128 * 1_000_000 / micros).unwrap_or(u64::MAX),
         })
     }
 }
 
 async fn fastest(probe: &mut dyn LinkProbe, (up, down): (usize, usize)) -> Result<Duration, Failure> {
     let (first, mut best) = (Instant::now(), Duration::MAX);
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let begun = Instant::now();
         probe.exchange(up, down).await?;
         best = best.min(begun.elapsed());
-        if first.elapsed() > PATIENCE {
+        if first.elapsed() > PROBE_TIME_LIMIT {
             break;
         }
     }

@@ -21,7 +21,7 @@ impl ConnectorRegistry {
         })
     }
 
-    /// What is known of a kind.
+    /// Returns the descriptor of a kind.
     ///
     /// # Errors
     /// `OMS-API-0001` for a kind without a connector.
@@ -29,7 +29,7 @@ impl ConnectorRegistry {
         self.connector(kind).map(Connector::descriptor)
     }
 
-    /// What is known of a data source.
+    /// Returns the descriptor of a data source.
     ///
     /// # Errors
     /// `OMS-API-0001` for a kind without a connector, and for a way to capture that the kind does not have.

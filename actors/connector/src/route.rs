@@ -28,8 +28,8 @@ pub trait Route: Send + Sync {
         selection: &[SelectedObject],
     ) -> Result<SchemaPlan, Failure>;
 
-    /// As [`Route::plan_schema`], after trying at the destination what the plan needs and not every release has. This and all
-    /// later plans do without what the destination lacks. Scratch objects are removed, and no project replicates or verifies
+    /// Like [`Route::plan_schema`], but first probes the destination for the release-dependent constructs that the plan uses. This and all
+    /// later plans avoid the unsupported ones. Scratch objects are removed, and no project replicates or verifies
     /// them.
     ///
     /// The precheck item is `None` if there was nothing to try, and passes only if everything was tried.
@@ -57,8 +57,8 @@ pub trait Route: Send + Sync {
         None
     }
 
-    /// Compares views, keys, checks and defaults, and applies the source's changes as far as `action` allows. What the user changed
-    /// at the destination stays. Safe to repeat. Whatever is refused, lost or unreadable is an item. The default is for sources
+    /// Compares views, keys, checks and defaults, and applies the source's changes as far as `action` allows. The user's changes
+    /// at the destination are kept. Idempotent. Anything refused, lost or unreadable is reported as an item. The default is for sources
     /// without such objects.
     ///
     /// # Errors
@@ -108,7 +108,7 @@ pub trait ServerObjects: Send + Sync {
     /// and leaves nothing changed.
     async fn list(&self) -> Result<ObjectsReport, Failure>;
 
-    /// As [`ServerObjects::list`], and creates the objects that do nothing by themselves while changes are still applied. Their
+    /// Like [`ServerObjects::list`], but also creates the objects that have no effect while changes are still applied. Their
     /// items stay open: [`ServerObjects::create`] brings them up to date.
     async fn prepare(&self) -> Result<ObjectsReport, Failure> {
         self.list().await
@@ -133,13 +133,13 @@ pub trait ServerObjects: Send + Sync {
     /// replicated back.
     async fn activate(&self) -> Result<ObjectsReport, Failure>;
 
-    /// Reads what [`ServerObjects::create_kept`] needs, while the source lives. Read-only. The caller adds the time and the constraints.
+    /// Reads the input of [`ServerObjects::create_kept`] while the source is available. Read-only. The caller adds the time and the constraints.
     async fn keep(&self) -> Result<KeptObjects, Failure>;
 
-    /// As [`ServerObjects::create`], from what was kept, which may be nothing. Does not use the source. The caller adds `kept.items`.
+    /// Like [`ServerObjects::create`], but from the saved objects, of which there may be none. Does not use the source. The caller adds `kept.items`.
     async fn create_kept(&self, kept: &KeptObjects) -> Result<ObjectsReport, Failure>;
 
-    /// The part of [`ServerObjects::activate`] that is done at the destination. Does not use the source.
+    /// Runs the destination's part of [`ServerObjects::activate`]. Does not use the source.
     async fn activate_kept(&self) -> Result<ObjectsReport, Failure>;
 }
 
@@ -159,7 +159,7 @@ pub struct ObjectsPreview {
 pub struct ObjectsReport {
     /// One line for the user.
     pub summary: String,
-    /// What omsnode has done or will do, and what is left to the user.
+    /// The completed and planned actions, and those left to the user.
     pub items: Vec<SwitchoverItem>,
     /// The accounts that have privileges on what moves.
     pub accounts: Vec<SwitchoverAccount>,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_core::{Position, TableName};
 
-/// What a schema change has done to its objects.
+/// The effect of a schema change on its objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaEffect {
     /// Columns were added, dropped or widened. The rows still replicate.
@@ -27,7 +27,7 @@ pub struct SchemaChange {
     pub objects: BTreeSet<TableName>,
     /// They are views.
     pub are_views: bool,
-    /// What it has done to them.
+    /// The effect of the change on the tables.
     pub effect: SchemaEffect,
     /// Rows or values of one of them may now have the name of another, or a new one.
     pub may_rename: bool,

@@ -21,9 +21,9 @@ pub trait SchemaCheck: Send + Sync {
 pub struct SchemaFindings {
     /// Tables that the selection covers and the project does not list, and that the destination has: their rows are compared.
     pub unlisted: Vec<TableNameMapping>,
-    /// Those that the destination does not have.
+    /// The tables that the destination lacks.
     pub missing: Vec<TableNameMapping>,
-    /// What differs in definitions, by the table's name at the source.
+    /// The schema differences, by the table's name at the source.
     pub differing: BTreeMap<TableName, String>,
     /// Differences that are the user's decision or do no harm, and what could not be compared.
     pub remarks: Vec<String>,

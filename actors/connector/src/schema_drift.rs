@@ -2,14 +2,14 @@
 
 use oms_proto::v1::SwitchoverItem;
 
-/// What [`crate::Route::schema_drift`] may do at the destination.
+/// The actions that [`crate::Route::schema_drift`] may take at the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DriftAction {
     /// Nothing: it only reads.
     List,
-    /// What is safe while changes are still applied there.
+    /// Only the changes that are safe while replication still writes to the destination.
     BeforeWriteStop,
-    /// Of that, only what concerns tables: replication has settled, and the last verification would report it.
+    /// Like `BeforeWriteStop`, but only for tables: replication has caught up, and the last verification would report the drift.
     BeforeVerification,
     /// All that is left, when nothing is applied any more.
     AfterWriteStop,
@@ -18,7 +18,7 @@ pub enum DriftAction {
 /// The result of [`crate::Route::schema_drift`].
 #[derive(Clone, Debug, Default)]
 pub struct DriftReport {
-    /// What was changed at the destination or, with [`DriftAction::List`], would be; one line each.
+    /// The changes made at the destination or, with [`DriftAction::List`], planned; one line each.
     pub changes: Vec<String>,
     /// All have `schema_difference`. Open ones are losses of behaviour; the others say what was done or left alone.
     pub items: Vec<SwitchoverItem>,

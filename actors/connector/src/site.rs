@@ -1,4 +1,4 @@
-//! The role of a database at which applications write while other sites replicate to it.
+//! The trait of a database in active-active replication, which applications write while other sites replicate to it.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ pub trait Site: Send + Sync {
     /// Returns the server's global settings for generated keys, and those of `tables` that generate any.
     async fn auto_increment(&self, tables: &[TableName]) -> Result<AutoIncrement, Failure>;
 
-    /// Returns the databases and names of the triggers on these tables that [`Site::guard_triggers`] has work for. Read-only.
+    /// Returns the databases and names of the triggers on these tables that [`Site::guard_triggers`] would change. Read-only.
     ///
     /// # Errors
     /// `OMS-PRECHECK-0007` if the account may not see all triggers.
@@ -30,10 +30,10 @@ pub trait Site: Send + Sync {
     /// `OMS-PRECHECK-0007` names the trigger that the server refuses.
     async fn guard_triggers(&self, tables: &[TableName]) -> Result<(), Failure>;
 
-    /// Returns a number that changes with the triggers, routines and events of the databases of these tables. Read-only.
+    /// Returns a checksum of the triggers, routines and events in the databases of these tables. Read-only.
     async fn programs_checksum(&self, tables: &[TableName]) -> Result<u32, Failure>;
 
-    /// Brings the triggers, routines and events of a link's source to this site: triggers guarded, events disabled. It replaces
+    /// Copies the triggers, routines and events of a link's source to this site: triggers guarded, events disabled. It replaces
     /// and drops only what `copies` shows to be an unchanged copy, and keeps `copies` up to date. Idempotent and cancel safe.
     async fn copy_programs(
         &self,

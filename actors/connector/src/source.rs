@@ -16,11 +16,11 @@ use crate::{Address, ColumnChanges, DataSource, DdlPorts, SchemaReader};
 /// Options for opening a source. The default is enough to read schemas, log positions and current rows.
 #[derive(Clone, Debug)]
 pub struct SourceOptions {
-    /// Tells this reader from others at the server; the same after a restart and on another node. 0: it will not capture.
+    /// Identifies this reader at the server; stable across restarts and nodes. 0: it will not capture.
     pub reader_id: u32,
     /// The project that reads: what a source keeps for a capture, such as a replication slot, is named after it.
     pub project: Option<ProjectId>,
-    /// Captures take the project's replication slot and may advance it, without [`Source::prepare`]. Only after the Store has ended.
+    /// Captures take the project's replication slot and may advance it, without [`oms_core::LogSlot::prepare`]. Only after the Store has ended.
     pub takes_slot: bool,
     /// The tables whose changes are needed.
     pub tables: CapturedTables,
@@ -30,7 +30,7 @@ pub struct SourceOptions {
     pub for_messages: bool,
     /// Decoders give [`oms_core::EventCoordinates`] where the log has them, and captures store what that takes. Feature level 8.
     pub coordinates: bool,
-    /// [`Source::prepare`] may alter tables so that they log these old values, until [`Source::release`].
+    /// [`oms_core::LogSlot::prepare`] may alter tables so that they log these old values, until [`oms_core::LogSlot::release`].
     pub alters_tables_for: Option<OldRowNeeds>,
     /// Row images that lack columns are delivered instead of refused.
     pub partial_rows: bool,
@@ -45,7 +45,7 @@ pub struct SourceOptions {
     /// Chunks and their checksums come from the data source's standby, if it names one. They hold at least what the primary had
     /// committed when this source's first reader was opened. All other reads are as recent as the primary's.
     pub standby: bool,
-    /// Rows are read for a full import. Without `as_of`, a source that can shows all its readers the rows of one moment.
+    /// Rows are read for a full import. Without `as_of`, a source that can gives all its readers one snapshot.
     pub imports: bool,
     /// Where a capture may keep temporary files; `None`: in the system's directory for them.
     pub spill_dir: Option<PathBuf>,
@@ -114,7 +114,7 @@ pub trait SourceDatabase: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Whether the server stores texts without checking that they are valid in their encoding.
+    /// Whether the server stores strings without checking that they are valid in their encoding.
     async fn has_unchecked_text(&self) -> Result<bool, Failure> {
         Ok(false)
     }
@@ -157,7 +157,7 @@ pub trait SourceDatabase: Send + Sync {
     }
 
     /// For a source whose log does not mark omsnode's writes: returns what anyone outside the project's topology has done to the
-    /// tables since a position. `None` if the source cannot tell. Read-only.
+    /// tables since a position. `None` if the source cannot determine that. Read-only.
     ///
     /// # Errors
     /// `OMS-SRC-0008` if the source no longer knows that position.
@@ -217,7 +217,8 @@ pub struct ForeignWrites {
     pub written: Vec<TableName>,
     /// Other tables, which have lost rows that could not all be traced to omsnode's commits.
     pub untraced: Vec<TableName>,
-    /// Those that DDL has changed or emptied, or why the account cannot see that. Dropped and renamed ones may be left out.
+    /// The tables that DDL has changed or emptied, or why the account cannot see that. Dropped and renamed ones may be
+    /// left out.
     pub redefined: Result<Vec<TableName>, Failure>,
     /// The position up to which it has looked.
     pub until: Position,
@@ -235,7 +236,7 @@ pub enum OpenTransactions {
 /// An open writing transaction. Nothing here holds statements or values; a text that the server does not show is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// Tells it from other transactions of its session.
+    /// Distinguishes it from other transactions of its session.
     pub id: String,
     /// The number by which the server ends its session.
     pub session: String,
@@ -255,10 +256,10 @@ pub trait Catalog: Send + Sync {
     /// Returns the names of the databases, including the system databases.
     async fn databases(&self) -> Result<Vec<String>, Failure>;
 
-    /// The tables and views of each of these databases, by name. A database that does not exist has no entry.
+    /// Returns the tables and views of each of these databases, by name. A database that does not exist has no entry.
     async fn objects(&self, databases: &[String]) -> Result<BTreeMap<String, Vec<CatalogObject>>, Failure>;
 
-    /// The triggers, stored routines and events of these databases.
+    /// Returns the triggers, stored routines and events of these databases.
     async fn routines(&self, databases: &[String]) -> Result<Vec<Routine>, Failure>;
 
     /// Whether a switchover creates the triggers, stored routines and events at the destination.

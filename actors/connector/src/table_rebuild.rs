@@ -1,4 +1,4 @@
-//! The DDL that replaces tables of the destination with new ones of the source's present definitions.
+//! Rebuilds destination tables from the source's current definitions, through shadow tables.
 
 use async_trait::async_trait;
 use oms_core::{DdlExecutor, Failure, TableName, TableNameMapping};
@@ -20,15 +20,15 @@ pub struct RebuiltTable {
 impl RebuiltTable {
     /// The table that is filled beside it.
     pub fn shadow(&self) -> TableName {
-        self.beside("new")
+        self.auxiliary_name("new")
     }
 
     /// Its name between the swap and its removal.
     pub fn retired(&self) -> TableName {
-        self.beside("old")
+        self.auxiliary_name("old")
     }
 
-    fn beside(&self, role: &str) -> TableName {
+    fn auxiliary_name(&self, role: &str) -> TableName {
         let TableName { database, table } = &self.names.destination;
         let start: String = table.chars().take(NAME_CHARACTERS).collect();
         let hash = oms_plan::server_id(table);
@@ -49,7 +49,7 @@ pub struct KeptForeignKey {
 }
 
 /// Creates shadow tables and swaps them in. All DDL goes through the caller's fenced session. Every method may be repeated
-/// after an interruption, once that session has [settled](DdlExecutor::settle). Methods that return texts return warnings for
+/// after an interruption, once that session has [settled](DdlExecutor::settle). Returned strings are warnings for
 /// the component's log.
 #[async_trait]
 pub trait TableRebuilder: Send + Sync {
@@ -68,7 +68,7 @@ pub trait TableRebuilder: Send + Sync {
     ) -> Result<Vec<String>, Failure>;
 
     /// Converts the present definitions of tables that have one destination, and returns the first difference between them in
-    /// columns or unique keys. The order of columns is none. Read-only.
+    /// columns or unique keys. Column order is ignored. Read-only.
     async fn merge_problem(
         &self,
         project: &ProjectRecord,
@@ -99,7 +99,7 @@ pub trait TableRebuilder: Send + Sync {
         session: &mut dyn DdlExecutor,
     ) -> Result<Vec<String>, Failure>;
 
-    /// Gives views their present definitions, in the order of their dependencies, and drops those with
+    /// Replaces views with their current definitions, in dependency order, and drops those with
     /// [`RebuiltTable::is_dropped`] that the source does not have. One that schema migration skips is left as it is.
     ///
     /// # Errors

@@ -26,7 +26,7 @@ pub(crate) struct Barriers {
 }
 
 impl Barriers {
-    /// Goes on after barrier `read`, with logs that are read again from `positions`. Writes that are read again get new numbers.
+    /// Resumes after barrier `read`, with logs that are read again from `positions`. Writes that are read again get new numbers.
     pub(crate) fn resume(read: u64, positions: Option<Vec<u8>>) -> Self {
         Self {
             read,
@@ -42,12 +42,12 @@ impl Barriers {
         self.read
     }
 
-    /// The barrier behind the writes that are being read.
+    /// The barrier that follows the writes being read.
     pub(crate) fn next(&self) -> u64 {
         self.read + 1
     }
 
-    /// The first barrier that is behind everything committed until now. The ends of the next one may have been taken already.
+    /// The first barrier that follows everything committed until now. The ends of the next one may have been taken already.
     pub(crate) fn after_now(&self) -> u64 {
         self.read + 2
     }

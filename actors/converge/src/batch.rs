@@ -7,8 +7,8 @@ use oms_core::Failure;
 
 use crate::barriers::Barriers;
 use crate::orphans::Tombstones;
-use crate::rule::{Rank, counter_source};
-use crate::tracked::{KeyId, Stage, TrackedKey, TrackedKeys, key_id};
+use crate::rule::{VersionRank, counter_source};
+use crate::tracked::{KeyId, KeyStage, TrackedKey, TrackedKeys, key_id};
 use crate::{
     Correction, CorrectionCause, CorrectionOutcome, RoundReport, RowKey, RowVersion, SiteId, Sites, TableRule,
 };
@@ -102,16 +102,16 @@ fn digests(row: &Option<RowVersion>) -> Option<(&[u8], &[u8])> {
 
 /// The row that all sites are to hold.
 #[derive(Debug)]
-struct Decision {
+struct RowDecision {
     read: KeyRows,
-    winner: Rank,
+    winner: VersionRank,
     counters_from: SiteId,
     cause: CorrectionCause,
     /// The winner has no parent, and is removed instead of copied.
     removes_orphan: bool,
 }
 
-impl Decision {
+impl RowDecision {
     fn correction(&self, site: SiteId) -> Option<Correction> {
         let rows = &self.read.rows;
         let source = self.winner.source();
@@ -134,13 +134,13 @@ impl Decision {
     }
 }
 
-enum Verdict {
+enum KeyVerdict {
     /// The rows are equal and stay.
     Keep,
     /// A parent is decided first. The key holds back no barrier before the given one.
     Defer(u64),
     Correct {
-        winner: Rank,
+        winner: VersionRank,
         cause: CorrectionCause,
         removes_orphan: bool,
     },
@@ -158,7 +158,7 @@ fn judge(
     read: &KeyRows,
     tracked: &TrackedKeys,
     tombstones: &Tombstones,
-) -> Verdict {
+) -> KeyVerdict {
     let (rows, history, is_equal) = (&read.rows, &key.history, read.is_equal());
     let may_defer = key.deferrals < MAX_DEFERRALS;
     let mut orphaned_at = BTreeSet::new();
@@ -175,28 +175,28 @@ fn judge(
     }
     // Only equal rows wait without limit. A parent that some site lacks is not among them, so there is no cycle.
     if let Some(holds) = parent_holds.filter(|_| is_equal || may_defer) {
-        return Verdict::Defer(holds);
+        return KeyVerdict::Defer(holds);
     }
     // An orphan is removed only if every site that has it agrees.
     let is_orphan = |site: SiteId| orphaned_at.contains(&site);
     let is_valid = |site: SiteId| rows[site].is_some() && !is_orphan(site);
     if is_equal && (read.is_absent() || (0..rows.len()).any(is_valid)) {
         return if has_parent_elsewhere && may_defer {
-            Verdict::Defer(0)
+            KeyVerdict::Defer(0)
         } else {
-            Verdict::Keep
+            KeyVerdict::Keep
         };
     }
-    // A cascade that ran at some sites only: the parent's correction tells whether the child is restored.
+    // A cascade that ran at some sites only: the parent's correction determines whether the child is restored.
     if !is_equal && key.had_parents && key.written == 0 && key.deferrals == 0 {
-        return Verdict::Defer(0);
+        return KeyVerdict::Defer(0);
     }
     let Some(winner) = rule.winner(history, rows, |_| true) else {
-        return Verdict::Keep;
+        return KeyVerdict::Keep;
     };
     if is_orphan(winner.source()) {
         if let Some(winner) = rule.winner(history, rows, is_valid) {
-            return Verdict::Correct {
+            return KeyVerdict::Correct {
                 winner,
                 cause: CorrectionCause::Orphan,
                 removes_orphan: false,
@@ -207,7 +207,7 @@ fn judge(
             .iter()
             .all(|row| row.is_none() || digests(row) == digests(&rows[winner.source()]))
         {
-            return Verdict::Correct {
+            return KeyVerdict::Correct {
                 winner,
                 cause: CorrectionCause::Orphan,
                 removes_orphan: true,
@@ -222,7 +222,7 @@ fn judge(
     } else {
         CorrectionCause::Divergence
     };
-    Verdict::Correct {
+    KeyVerdict::Correct {
         winner,
         cause,
         removes_orphan: false,
@@ -232,12 +232,12 @@ fn judge(
 /// The keys of the last [`Sites::read_rows`], until they are corrected.
 #[derive(Debug)]
 pub(crate) struct Batch {
-    /// The barrier that is behind the read.
+    /// The barrier that follows the read.
     pub(crate) confirmed_by: u64,
     /// The barrier that the links had applied before the read.
     applied: u64,
     undecided: Vec<KeyRows>,
-    decisions: BTreeMap<KeyId, Decision>,
+    decisions: BTreeMap<KeyId, RowDecision>,
     /// The site that is corrected next.
     site: SiteId,
 }
@@ -245,7 +245,7 @@ pub(crate) struct Batch {
 impl Batch {
     pub(crate) fn new(read: Vec<KeyRows>, barriers: &Barriers, tracked: &mut TrackedKeys) -> Self {
         for one in &read {
-            tracked.set_stage(&key_id(&one.key), Stage::InBatch);
+            tracked.set_stage(&key_id(&one.key), KeyStage::InBatch);
         }
         Self {
             confirmed_by: barriers.after_now(),
@@ -266,7 +266,7 @@ impl Batch {
         next_barrier: u64,
         report: &mut RoundReport,
     ) {
-        let is_quiet = |key: &TrackedKey| key.stage == Stage::InBatch;
+        let is_quiet = |key: &TrackedKey| key.stage == KeyStage::InBatch;
         self.decisions
             .retain(|id, _| tracked.get(id).is_some_and(is_quiet));
         for read in std::mem::take(&mut self.undecided) {
@@ -274,10 +274,10 @@ impl Batch {
             let Some(key) = tracked.get_mut(&id).filter(|key| is_quiet(key)) else {
                 continue;
             };
-            // No log names the rows of a cascade. One that was in transit at an earlier read has ended by the barrier behind that read.
-            let first_seen = key.see(read.fingerprint(), self.confirmed_by);
+            // No log names the rows of a cascade. One that was in transit at an earlier read has ended by the barrier after that read.
+            let first_seen = key.note_rows_hash(read.fingerprint(), self.confirmed_by);
             if first_seen > self.applied && !read.is_consistent() {
-                key.stage = Stage::Decide(first_seen);
+                key.stage = KeyStage::Decide(first_seen);
                 continue;
             }
             for (site, row) in key.history.sites.iter_mut().zip(&read.rows) {
@@ -285,13 +285,13 @@ impl Batch {
             }
             let rule = rules.get(id.0 as usize).copied().unwrap_or(TableRule::Stop);
             let verdict = match tracked.get(&id) {
-                Some(key) if unrepaired.contains(&id.0) && is_unexplained(key) => Verdict::Keep,
+                Some(key) if unrepaired.contains(&id.0) && is_unexplained(key) => KeyVerdict::Keep,
                 Some(key) if rule != TableRule::Stop => judge(rule, key, &read, tracked, tombstones),
-                _ => Verdict::Keep,
+                _ => KeyVerdict::Keep,
             };
             let Some(key) = tracked.get_mut(&id) else { continue };
             match verdict {
-                Verdict::Keep => {
+                KeyVerdict::Keep => {
                     if read.is_absent() {
                         tombstones.add(key, next_barrier);
                     } else if !read.is_equal() {
@@ -299,12 +299,12 @@ impl Batch {
                     }
                     tracked.remove(&id);
                 }
-                Verdict::Defer(holds) => {
+                KeyVerdict::Defer(holds) => {
                     key.deferrals = key.deferrals.saturating_add(1);
                     key.holds = key.holds.max(holds);
-                    key.stage = Stage::Decide(next_barrier);
+                    key.stage = KeyStage::Decide(next_barrier);
                 }
-                Verdict::Correct {
+                KeyVerdict::Correct {
                     winner,
                     cause,
                     removes_orphan,
@@ -312,7 +312,7 @@ impl Batch {
                     let counters_from = counter_source(&key.history, &read.rows, winner.source());
                     self.decisions.insert(
                         id,
-                        Decision {
+                        RowDecision {
                             read,
                             winner,
                             counters_from,
@@ -325,7 +325,7 @@ impl Batch {
         }
     }
 
-    /// Goes on correcting the sites. Returns whether the batch is done; its keys are then compared again.
+    /// Continues correcting the sites. Returns whether the batch is done; its keys are then compared again.
     pub(crate) async fn correct(
         &mut self,
         sites: &mut dyn Sites,
@@ -375,7 +375,7 @@ impl Batch {
             }
         }
         for id in std::mem::take(&mut self.decisions).keys() {
-            tracked.set_stage(id, Stage::Compare(next_barrier));
+            tracked.set_stage(id, KeyStage::Compare(next_barrier));
         }
         Ok(true)
     }
@@ -384,7 +384,7 @@ impl Batch {
     fn postpone(&mut self, id: &KeyId, tracked: &mut TrackedKeys, next_barrier: u64) -> bool {
         let was_decided = self.decisions.remove(id).is_some();
         if was_decided {
-            tracked.set_stage(id, Stage::Decide(next_barrier));
+            tracked.set_stage(id, KeyStage::Decide(next_barrier));
         }
         was_decided
     }

@@ -1,4 +1,4 @@
-//! The state with which anti-entropy goes on after a restart.
+//! The checkpoint from which anti-entropy resumes after a restart.
 
 use std::collections::BTreeSet;
 
@@ -6,13 +6,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::barriers::Barriers;
 use crate::orphans::{Tombstone, Tombstones};
-use crate::tracked::{Stage, TrackedKey, TrackedKeys};
+use crate::tracked::{KeyStage, TrackedKey, TrackedKeys};
 
 /// A position in the logs, and a bounded amount of what reading them again does not show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Checkpoint {
-    /// Where the logs are read from again. `None`: no barrier has been settled yet, and all tables need a scan.
+    /// The resume position in the logs. `None`: no barrier has been settled yet, and all tables need a scan.
     pub barrier: Option<Vec<u8>>,
     barriers_read: u64,
     sites: usize,
@@ -54,7 +54,7 @@ impl Checkpoint {
             if let Some(left) = room.checked_sub(key.bytes()) {
                 room = left;
                 keys.push(TrackedKey {
-                    stage: Stage::default(),
+                    stage: KeyStage::default(),
                     seen: None,
                     deferrals: 0,
                     blockers: Vec::new(),
@@ -78,7 +78,7 @@ impl Checkpoint {
         }
     }
 
-    /// Fills empty collections, and returns the barriers to go on with.
+    /// Fills empty collections, and returns the barriers to resume from.
     pub(crate) fn restore(
         self,
         tracked: &mut TrackedKeys,
@@ -101,7 +101,7 @@ impl Checkpoint {
         if is_same_topology {
             for key in self.keys {
                 tracked.restore(TrackedKey {
-                    stage: Stage::Compare(next),
+                    stage: KeyStage::Compare(next),
                     holds: next,
                     ..key
                 });

@@ -7,7 +7,7 @@ use oms_core::Failure;
 use crate::barriers::Barriers;
 use crate::batch::{Batch, KeyRows};
 use crate::orphans::Tombstones;
-use crate::tracked::{Admission, KeyId, Stage, TrackedKeys, key_id};
+use crate::tracked::{KeyId, KeyStage, TrackedKeys, TrackingCause, key_id};
 use crate::{Checkpoint, CorrectionCause, RowKey, SiteId, Sites, TableRule};
 
 /// The most calls of [`Sites::read_logs`] in a round, and of [`Sites::read_rows`] for comparisons.
@@ -15,7 +15,7 @@ const READS_PER_ROUND: usize = 16;
 
 /// Bounds on memory and on the size of calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct AntiEntropyLimits {
     /// Of the tracked keys. Tombstones take up to an eighth more.
     pub memory_bytes: usize,
     /// Of the keys and tombstones in a checkpoint, as they are counted in memory.
@@ -24,11 +24,11 @@ pub struct Limits {
     pub compared_keys: usize,
     /// The keys that are corrected in one transaction, without the rows that block them.
     pub corrected_keys: usize,
-    /// The same with those rows, and so the longest cycle of unique values that can be corrected.
+    /// The size limit of a batch including those rows, and so the longest cycle of unique values that can be corrected.
     pub batch_keys: usize,
 }
 
-impl Default for Limits {
+impl Default for AntiEntropyLimits {
     fn default() -> Self {
         Self {
             memory_bytes: 128 << 20,
@@ -48,7 +48,7 @@ pub struct RoundReport {
     pub settled: u64,
     /// The tracked keys.
     pub pending: usize,
-    /// Those of them that were given to [`AntiEntropy::suspect`] and have not been written since.
+    /// The pending keys that were given to [`AntiEntropy::suspect`] and have not been written since.
     pub pending_suspects: usize,
     /// There is nothing to do but wait, so the caller may pause.
     pub is_idle: bool,
@@ -84,7 +84,7 @@ pub struct AntiEntropy {
     rules: Vec<TableRule>,
     /// The tables in which a scan's findings are only reported.
     unrepaired: BTreeSet<u32>,
-    limits: Limits,
+    limits: AntiEntropyLimits,
     barriers: Barriers,
     tracked: TrackedKeys,
     tombstones: Tombstones,
@@ -94,7 +94,7 @@ pub struct AntiEntropy {
 impl AntiEntropy {
     /// Starts without tracked keys. `rules` are by table. All sites are trusted.
     pub fn new(rules: Vec<TableRule>, sites: usize) -> Self {
-        let limits = Limits::default();
+        let limits = AntiEntropyLimits::default();
         Self {
             rules,
             unrepaired: BTreeSet::new(),
@@ -106,7 +106,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Goes on from a checkpoint, with logs that are read from its barrier. All sites are trusted.
+    /// Resumes from a checkpoint, with logs that are read from its barrier. All sites are trusted.
     pub fn restore(rules: Vec<TableRule>, sites: usize, checkpoint: Checkpoint) -> Self {
         let mut engine = Self::new(rules, sites);
         engine.barriers = checkpoint.restore(&mut engine.tracked, &mut engine.tombstones, engine.rules.len());
@@ -114,7 +114,7 @@ impl AntiEntropy {
     }
 
     /// Replaces the default limits.
-    pub fn with_limits(mut self, limits: Limits) -> Self {
+    pub fn with_limits(mut self, limits: AntiEntropyLimits) -> Self {
         self.limits = limits;
         self.tracked.set_max_bytes(limits.memory_bytes);
         self
@@ -144,7 +144,10 @@ impl AntiEntropy {
     /// Tracks keys whose rows a scan found different. If one does not fit, its table needs another scan.
     pub fn suspect(&mut self, keys: Vec<RowKey>) {
         for key in keys {
-            if let Some(tracked) = self.tracked.track(&key, self.barriers.next(), Admission::Scan) {
+            if let Some(tracked) = self
+                .tracked
+                .track(&key, self.barriers.next(), TrackingCause::Scan)
+            {
                 tracked.is_suspect = true;
             }
         }
@@ -182,7 +185,7 @@ impl AntiEntropy {
         self.tracked.take_untracked(self.barriers.applied())
     }
 
-    /// Does a bounded amount of work, and never sleeps. After an error, or if the future is dropped, go on from a checkpoint.
+    /// Does a bounded amount of work, and never sleeps. After an error, or if the future is dropped, resume from a checkpoint.
     pub async fn round(&mut self, sites: &mut dyn Sites) -> Result<RoundReport, Failure> {
         let mut report = RoundReport::default();
         let is_behind = self.read_logs(sites).await?;
@@ -224,7 +227,7 @@ impl AntiEntropy {
                 self.tracked.record(write, next);
             }
             for key in &read.suspects {
-                if let Some(child) = self.tracked.track(key, next, Admission::Log) {
+                if let Some(child) = self.tracked.track(key, next, TrackingCause::Log) {
                     child.had_parents = true;
                 }
             }
@@ -243,7 +246,7 @@ impl AntiEntropy {
     fn forget_equal(&mut self) {
         let read = self.barriers.read();
         let confirmed = self.tracked.iter().filter_map(|(id, key)| match key.stage {
-            Stage::Equal {
+            KeyStage::Equal {
                 confirmed_by,
                 is_absent,
             } if confirmed_by <= read => Some((id.clone(), is_absent)),
@@ -257,7 +260,7 @@ impl AntiEntropy {
     }
 
     /// The keys whose barrier is applied, those that have waited longest first.
-    fn due(&self, barrier: impl Fn(Stage) -> Option<u64>) -> Vec<&RowKey> {
+    fn due_keys(&self, barrier: impl Fn(KeyStage) -> Option<u64>) -> Vec<&RowKey> {
         let waiting = self
             .tracked
             .iter()
@@ -271,8 +274,8 @@ impl AntiEntropy {
 
     /// Compares the rows of due keys. Returns whether more are due.
     async fn compare(&mut self, sites: &mut dyn Sites) -> Result<bool, Failure> {
-        let due = self.due(|stage| {
-            if let Stage::Compare(barrier) = stage {
+        let due = self.due_keys(|stage| {
+            if let KeyStage::Compare(barrier) = stage {
                 Some(barrier)
             } else {
                 None
@@ -295,12 +298,12 @@ impl AntiEntropy {
                     continue;
                 };
                 key.stage = if read.is_consistent() {
-                    Stage::Equal {
+                    KeyStage::Equal {
                         confirmed_by: self.barriers.after_now(),
                         is_absent: read.is_absent(),
                     }
                 } else {
-                    Stage::Decide(key.see(read.fingerprint(), self.barriers.after_now()))
+                    KeyStage::Decide(key.note_rows_hash(read.fingerprint(), self.barriers.after_now()))
                 };
             }
         }
@@ -309,8 +312,8 @@ impl AntiEntropy {
 
     /// Reads the next keys to decide, each followed by the rows that blocked it.
     async fn start_batch(&mut self, sites: &mut dyn Sites) -> Result<(), Failure> {
-        let due = self.due(|stage| {
-            if let Stage::Decide(barrier) = stage {
+        let due = self.due_keys(|stage| {
+            if let KeyStage::Decide(barrier) = stage {
                 Some(barrier)
             } else {
                 None
@@ -327,7 +330,7 @@ impl AntiEntropy {
                     continue;
                 };
                 let is_applied = match key.stage {
-                    Stage::Compare(barrier) => barrier <= self.barriers.applied(),
+                    KeyStage::Compare(barrier) => barrier <= self.barriers.applied(),
                     _ => true,
                 };
                 if is_applied && seen.insert(id) {

@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use crate::{RowVersion, RowWrite, SiteId};
 
 /// The number of a site's latest bases that are kept.
-const BASES: usize = 3;
+const MAX_BASES: usize = 3;
 
 /// The first bytes of a row's content digest. `None`: no row.
-pub(crate) type Content = Option<u64>;
+pub(crate) type ContentDigest = Option<u64>;
 
-pub(crate) fn content(row: Option<&RowVersion>) -> Content {
+pub(crate) fn content(row: Option<&RowVersion>) -> ContentDigest {
     row.map(|row| {
         row.content[..8]
             .iter()
@@ -22,17 +22,17 @@ pub(crate) fn content(row: Option<&RowVersion>) -> Content {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastWrite {
     pub(crate) commit_time_us: i64,
-    pub(crate) after: Content,
+    pub(crate) after: ContentDigest,
     /// The site may have lost later writes, which then are in no log.
     pub(crate) is_doubtful: bool,
     barrier: u64,
     /// The before image of the site's first write.
-    origin: Content,
-    /// Before images that the site had not written itself, each with the barrier behind the write that replaced it.
-    bases: Vec<(Content, u64)>,
+    origin: ContentDigest,
+    /// Before images that the site had not written itself, each with the barrier after the write that replaced it.
+    bases: Vec<(ContentDigest, u64)>,
 }
 
-/// What is known about a key at one site.
+/// The write history of a key at one site.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SiteHistory {
     pub(crate) last: Option<LastWrite>,
@@ -46,7 +46,7 @@ pub(crate) struct SiteHistory {
     pub(crate) is_distrusted: bool,
 }
 
-/// What is known about a key at all sites.
+/// The write history of a key at all sites.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyHistory {
     pub(crate) sites: Vec<SiteHistory>,
@@ -54,7 +54,8 @@ pub(crate) struct KeyHistory {
 
 impl KeyHistory {
     /// The most heap memory that a history takes for each site.
-    pub(crate) const BYTES_PER_SITE: usize = size_of::<SiteHistory>() + BASES * size_of::<(Content, u64)>();
+    pub(crate) const BYTES_PER_SITE: usize =
+        size_of::<SiteHistory>() + MAX_BASES * size_of::<(ContentDigest, u64)>();
 
     pub(crate) fn new(distrusted: impl Iterator<Item = bool>) -> Self {
         let site = |is_distrusted| SiteHistory {
@@ -87,7 +88,7 @@ impl KeyHistory {
             .map_or((before, Vec::new()), |last| (last.origin, last.bases));
         if !is_own_base {
             bases.retain(|(base, _)| *base != before);
-            if bases.len() == BASES {
+            if bases.len() == MAX_BASES {
                 bases.remove(0);
             }
             bases.reserve_exact(1);
@@ -130,14 +131,15 @@ impl KeyHistory {
     }
 
     /// Whether another site wrote the row after it had received `write`, the last write of `site`. `held` is each site's row now.
-    pub(crate) fn is_superseded(&self, site: SiteId, write: &LastWrite, held: &[Content]) -> bool {
+    pub(crate) fn is_superseded(&self, site: SiteId, write: &LastWrite, held: &[ContentDigest]) -> bool {
         self.last_writes()
             .filter(|(other, _)| *other != site)
             .any(|(other, later)| {
                 let both_hold = |write: &LastWrite| held[site] == write.after && held[other] == write.after;
                 // The ends of a barrier are not taken at one instant, so an effect can be read one barrier before its cause.
-                let is_base =
-                    |&(base, barrier): &(Content, u64)| base == write.after && barrier + 1 >= write.barrier;
+                let is_base = |&(base, barrier): &(ContentDigest, u64)| {
+                    base == write.after && barrier + 1 >= write.barrier
+                };
                 // If the site returned the row to its first state, the other site may have seen that state instead.
                 let is_ambiguous = write.after == write.origin;
                 later.bases.iter().any(is_base) && !both_hold(write) && (!is_ambiguous || both_hold(later))

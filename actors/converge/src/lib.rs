@@ -13,7 +13,7 @@ mod sites;
 mod tracked;
 
 pub use checkpoint::Checkpoint;
-pub use engine::{AntiEntropy, Limits, RoundReport};
+pub use engine::{AntiEntropy, AntiEntropyLimits, RoundReport};
 pub use rule::TableRule;
 pub use sites::{
     Correction, CorrectionCause, CorrectionOutcome, LogRead, RowDigest, RowKey, RowVersion, RowWrite, SiteId,

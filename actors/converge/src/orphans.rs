@@ -1,4 +1,4 @@
-//! Tells the orphans that replication made from those that an application made or that are older.
+//! Distinguishes orphan rows caused by replication from older ones and from those that an application made.
 
 use std::collections::{BTreeMap, BTreeSet};
 

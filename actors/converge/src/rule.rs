@@ -1,11 +1,11 @@
-//! The choice among the rows that the sites hold.
+//! Conflict rules: choose the winner among the versions of a row that the sites hold.
 
 use std::cmp::Reverse;
 
-use crate::history::{Content, KeyHistory, LastWrite, content};
+use crate::history::{ContentDigest, KeyHistory, LastWrite, content};
 use crate::{RowVersion, SiteId};
 
-/// How a table's concurrent writes are decided.
+/// The rule that resolves a table's concurrent writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableRule {
     /// Differences are reported, and nothing is corrected.
@@ -21,7 +21,7 @@ pub enum TableRule {
 /// The strength of a row; the greatest wins. Fields compare in their order. Rows of different keys compare too, and equal ranks have
 /// the same source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
+pub(crate) struct VersionRank {
     /// It is a site's last write, and no other site's write followed it.
     is_last_write: bool,
     is_trusted: bool,
@@ -33,7 +33,7 @@ pub(crate) struct Rank {
     source: Reverse<SiteId>,
 }
 
-impl Rank {
+impl VersionRank {
     /// The site that holds the row.
     pub(crate) fn source(&self) -> SiteId {
         self.source.0
@@ -51,11 +51,11 @@ impl TableRule {
         history: &KeyHistory,
         rows: &[Option<RowVersion>],
         is_eligible: impl Fn(SiteId) -> bool,
-    ) -> Option<Rank> {
-        let held: Vec<Content> = rows.iter().map(|row| content(row.as_ref())).collect();
+    ) -> Option<VersionRank> {
+        let held: Vec<ContentDigest> = rows.iter().map(|row| content(row.as_ref())).collect();
         let eligible = || (0..rows.len()).filter(|site| is_eligible(*site));
         let is_trusted = |site: SiteId| !history.sites[site].is_distrusted;
-        let rank = |source: SiteId, writer: SiteId, write: Option<&LastWrite>| Rank {
+        let rank = |source: SiteId, writer: SiteId, write: Option<&LastWrite>| VersionRank {
             is_last_write: false,
             is_trusted: is_trusted(source),
             is_present: rows[source].is_some(),
@@ -82,7 +82,7 @@ impl TableRule {
             if (may_be_outdated && has_unlogged_row) || history.is_superseded(writer, write, &held) {
                 return None;
             }
-            Some(Rank {
+            Some(VersionRank {
                 is_last_write: true,
                 is_trusted: true,
                 is_present: self != Self::Newest || write.after.is_some(),

@@ -35,7 +35,7 @@ pub struct RowVersion {
 /// An application's committed change of one row. A change of the key is a delete and an insert.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowWrite {
-    /// Where it was committed.
+    /// The site that committed it.
     pub site: SiteId,
     /// The row.
     pub key: RowKey,

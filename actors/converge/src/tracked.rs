@@ -9,7 +9,7 @@ use crate::history::KeyHistory;
 use crate::{RowKey, RowWrite, SiteId};
 
 /// The number of a key's latest blockers that are kept.
-const BLOCKERS: usize = 16;
+const MAX_BLOCKERS: usize = 16;
 
 /// A key's table and identity.
 pub(crate) type KeyId = (u32, Vec<u8>);
@@ -20,7 +20,7 @@ pub(crate) fn key_id(key: &RowKey) -> KeyId {
 
 /// The next step for a key. Numbers are barriers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
+pub(crate) enum KeyStage {
     /// Its rows are compared once the barrier is applied.
     Compare(u64),
     /// Its rows were equal. It is forgotten once the barrier is read.
@@ -31,7 +31,7 @@ pub(crate) enum Stage {
     InBatch,
 }
 
-impl Default for Stage {
+impl Default for KeyStage {
     fn default() -> Self {
         Self::Compare(0)
     }
@@ -42,9 +42,9 @@ impl Default for Stage {
 pub(crate) struct TrackedKey {
     pub(crate) key: RowKey,
     pub(crate) history: KeyHistory,
-    /// The barrier behind the event with which tracking began.
+    /// The barrier after the event with which tracking began.
     pub(crate) since: u64,
-    /// The barrier behind the last write; 0 without one.
+    /// The barrier after the last write; 0 without one.
     pub(crate) written: u64,
     /// The first barrier that is not settled while the key is tracked.
     pub(crate) holds: u64,
@@ -54,8 +54,8 @@ pub(crate) struct TrackedKey {
     pub(crate) had_parents: bool,
     pub(crate) is_corrected: bool,
     #[serde(skip)]
-    pub(crate) stage: Stage,
-    /// A hash of its rows when they were last read, and the barrier behind the first read that found them so.
+    pub(crate) stage: KeyStage,
+    /// A hash of its rows when they were last read, and the barrier after the first read that found them so.
     #[serde(skip)]
     pub(crate) seen: Option<(u64, u64)>,
     /// How often its decision has waited for that of a parent.
@@ -67,8 +67,8 @@ pub(crate) struct TrackedKey {
 }
 
 impl TrackedKey {
-    /// Notes the hash of rows that were read before `barrier`. Returns the barrier behind the first read that found them so.
-    pub(crate) fn see(&mut self, rows: u64, barrier: u64) -> u64 {
+    /// Notes the hash of rows that were read before `barrier`. Returns the barrier after the first read that found them so.
+    pub(crate) fn note_rows_hash(&mut self, rows: u64, barrier: u64) -> u64 {
         self.seen.take_if(|(seen, _)| *seen != rows);
         self.seen.get_or_insert((rows, barrier)).1
     }
@@ -84,9 +84,9 @@ impl TrackedKey {
     }
 }
 
-/// Why a key is tracked. Later ones may use more memory, so that scans and corrections go on while writes overflow.
+/// Why a key is tracked. Later ones may use more memory, so that scans and corrections continue while writes overflow.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Admission {
+pub(crate) enum TrackingCause {
     Log,
     Scan,
     Blocker,
@@ -98,11 +98,11 @@ pub(crate) struct TrackedKeys {
     keys: BTreeMap<KeyId, TrackedKey>,
     bytes: usize,
     max_bytes: usize,
-    /// By table, the barriers behind the first and the last untracked change.
+    /// By table, the barriers after the first and the last untracked change.
     untracked: BTreeMap<u32, (u64, u64)>,
-    /// By table, the barrier behind the last untracked change, even if it was taken.
+    /// By table, the barrier after the last untracked change, even if it was taken.
     last_untracked: BTreeMap<u32, u64>,
-    /// For each distrusted site, the barrier behind all that it may have written before it lost commits.
+    /// For each distrusted site, the barrier after all that it may have written before it lost commits.
     distrusted: Vec<Option<u64>>,
 }
 
@@ -147,7 +147,7 @@ impl TrackedKeys {
         self.keys.iter()
     }
 
-    pub(crate) fn set_stage(&mut self, id: &KeyId, stage: Stage) {
+    pub(crate) fn set_stage(&mut self, id: &KeyId, stage: KeyStage) {
         if let Some(tracked) = self.keys.get_mut(id) {
             tracked.stage = stage;
         }
@@ -170,14 +170,14 @@ impl TrackedKeys {
         &mut self,
         key: &RowKey,
         barrier: u64,
-        admission: Admission,
+        admission: TrackingCause,
     ) -> Option<&mut TrackedKey> {
         let id = key_id(key);
         if !self.keys.contains_key(&id) {
             let sixteenths = match admission {
-                Admission::Log => 13,
-                Admission::Scan => 15,
-                Admission::Blocker => 16,
+                TrackingCause::Log => 13,
+                TrackingCause::Scan => 15,
+                TrackingCause::Blocker => 16,
             };
             if self.bytes >= self.max_bytes / 16 * sixteenths {
                 self.mark_untracked(key.table, barrier);
@@ -192,14 +192,14 @@ impl TrackedKeys {
                 is_suspect: false,
                 had_parents: false,
                 is_corrected: false,
-                stage: Stage::default(),
+                stage: KeyStage::default(),
                 seen: None,
                 deferrals: 0,
                 blockers: Vec::new(),
             });
         }
         let tracked = self.keys.get_mut(&id)?;
-        tracked.stage = Stage::Compare(barrier);
+        tracked.stage = KeyStage::Compare(barrier);
         tracked.seen = None;
         Some(tracked)
     }
@@ -207,7 +207,7 @@ impl TrackedKeys {
     /// Tracks a write that lies before `barrier`.
     pub(crate) fn record(&mut self, write: &RowWrite, barrier: u64) {
         let doubtful_until = self.distrusted.get(write.site).copied().flatten();
-        if let Some(tracked) = self.track(&write.key, barrier, Admission::Log) {
+        if let Some(tracked) = self.track(&write.key, barrier, TrackingCause::Log) {
             tracked.history.record(
                 write,
                 barrier,
@@ -227,7 +227,7 @@ impl TrackedKeys {
             return;
         };
         if blocker_holds.is_none() {
-            match self.track(blocker, barrier, Admission::Blocker) {
+            match self.track(blocker, barrier, TrackingCause::Blocker) {
                 Some(blocker) => blocker.holds = holds,
                 None => drop(self.remove(id)),
             }
@@ -238,7 +238,7 @@ impl TrackedKeys {
         tracked.holds = holds.max(blocker_holds.unwrap_or(0));
         self.bytes -= tracked.bytes();
         tracked.blockers.retain(|known| *known != blocker_id);
-        if tracked.blockers.len() == BLOCKERS {
+        if tracked.blockers.len() == MAX_BLOCKERS {
             tracked.blockers.remove(0);
         }
         tracked.blockers.push(blocker_id);
@@ -280,7 +280,7 @@ impl TrackedKeys {
         self.last_untracked.get(&table).is_none_or(|last| *last < barrier)
     }
 
-    /// The tables with untracked changes, each with the barrier behind the first.
+    /// The tables with untracked changes, each with the barrier after the first.
     pub(crate) fn untracked(&self) -> impl Iterator<Item = (u32, u64)> {
         self.untracked.iter().map(|(table, (first, _))| (*table, *first))
     }

@@ -1,10 +1,10 @@
-//! Random histories. `CONVERGE_SEEDS=FIRST..END` runs other seeds.
+//! Tests convergence on random write histories. `CONVERGE_SEEDS=FIRST..END` runs other seeds.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use oms_converge::{Limits, TableRule};
+use oms_converge::{AntiEntropyLimits, TableRule};
 
-use crate::model::{Action, Component, Random, Row, Table, Workload, World};
+use crate::model::{Action, ModelComponent, Random, Row, Table, TopologyModel, Workload};
 
 fn for_each_seed(test: impl Fn(u64)) {
     let seeds = std::env::var("CONVERGE_SEEDS").unwrap_or_else(|_| "0..60".into());
@@ -17,7 +17,7 @@ fn for_each_seed(test: impl Fn(u64)) {
 }
 
 /// Small batches, so that a few rows fill them.
-const LIMITS: Limits = Limits {
+const LIMITS: AntiEntropyLimits = AntiEntropyLimits {
     memory_bytes: 1 << 20,
     checkpoint_bytes: 64 << 10,
     compared_keys: 5,
@@ -26,7 +26,7 @@ const LIMITS: Limits = Limits {
 };
 
 /// Starts a random topology of up to three tables, of which each is the parent of the next.
-fn start(seed: u64, sites: Option<usize>, limits: Limits) -> Component {
+fn start(seed: u64, sites: Option<usize>, limits: AntiEntropyLimits) -> ModelComponent {
     let mut random = Random(!seed);
     let tables = (0..random.pick(&[1, 2, 3, 3])).map(|_| Table {
         rule: random.pick(&[TableRule::Priority, TableRule::LastWriter, TableRule::Newest]),
@@ -34,7 +34,7 @@ fn start(seed: u64, sites: Option<usize>, limits: Limits) -> Component {
         action: random.pick(&[Action::Restrict, Action::Cascade, Action::SetNull]),
     });
     let tables = tables.collect();
-    let mut world = World::new(seed, sites.unwrap_or(2 + random.below(2)), tables);
+    let mut world = TopologyModel::new(seed, sites.unwrap_or(2 + random.below(2)), tables);
     world.clock_skew_us = [(); 3].map(|()| random.pick(&[-100_000, -50, 0, 0, 30, 100_000]));
     let ids = random.pick(&[2, 3, 5, 10]);
     for table in 0..world.tables.len() {
@@ -49,7 +49,7 @@ fn start(seed: u64, sites: Option<usize>, limits: Limits) -> Component {
             );
         }
     }
-    let mut component = Component::start(world, limits);
+    let mut component = ModelComponent::start(world, limits);
     component.world().workload = Workload {
         transactions: random.pick(&[10, 40, 120]),
         ids,
@@ -62,7 +62,7 @@ fn start(seed: u64, sites: Option<usize>, limits: Limits) -> Component {
 }
 
 /// Runs rounds until no more than so many transactions are left.
-fn run_until(component: &mut Component, transactions: usize) {
+fn run_until(component: &mut ModelComponent, transactions: usize) {
     while component.world().workload.transactions > transactions {
         component.round();
         if component.world().random.one_in(4) {
@@ -71,12 +71,12 @@ fn run_until(component: &mut Component, transactions: usize) {
     }
 }
 
-fn run(component: &mut Component) {
+fn run(component: &mut ModelComponent) {
     run_until(component, 0);
     component.finish();
 }
 
-fn assert_equal(world: &World) {
+fn assert_equal(world: &TopologyModel) {
     for key in world.keys() {
         assert!(!world.differs(key), "{key:?} differs: {:?}", world.rows(key));
         let database = &world.sites[0].database;
@@ -88,7 +88,7 @@ fn assert_equal(world: &World) {
     }
 }
 
-fn assert_no_orphan(world: &World) {
+fn assert_no_orphan(world: &TopologyModel) {
     let database = &world.sites[0].database;
     for key in world.keys() {
         assert_eq!(
@@ -99,7 +99,7 @@ fn assert_no_orphan(world: &World) {
     }
 }
 
-fn assert_counted(world: &World) {
+fn assert_counted(world: &TopologyModel) {
     for (key, sum) in &world.ledger.counters {
         // If a link left out an insert, or an increment overtook it, only the inserter's site has all increments. There must be one such
         // site, and no lost commit may hide it.
@@ -118,7 +118,7 @@ fn assert_counted(world: &World) {
     }
 }
 
-fn assert_losses_listed(world: &World) {
+fn assert_losses_listed(world: &TopologyModel) {
     let ledger = &world.ledger;
     for &(key, tag) in ledger.written.difference(&ledger.replaced) {
         let is_kept = world.rows(key)[0].is_some_and(|row| row.tag == tag);
@@ -147,7 +147,7 @@ fn assert_losses_listed(world: &World) {
     }
 }
 
-fn assert_all(world: &World) {
+fn assert_all(world: &TopologyModel) {
     assert_equal(world);
     assert_no_orphan(world);
     assert_counted(world);
@@ -180,7 +180,7 @@ fn histories_converge_through_restarts() {
 fn histories_converge_when_memory_and_checkpoints_overflow() {
     let overflows = std::cell::Cell::new(0);
     for_each_seed(|seed| {
-        let limits = Limits {
+        let limits = AntiEntropyLimits {
             memory_bytes: 8000,
             checkpoint_bytes: 1500,
             ..LIMITS

@@ -1,10 +1,10 @@
-//! Single histories whose outcome the rules name.
+//! Tests fixed write histories whose outcome the conflict rules prescribe.
 
 use oms_converge::TableRule::{LastWriter, Newest, Priority, Stop};
-use oms_converge::{CorrectionCause, Limits, TableRule};
+use oms_converge::{AntiEntropyLimits, CorrectionCause, TableRule};
 
 use crate::model::Operation::{Add, ChangeKey, Delete, Put, Toggle};
-use crate::model::{Action, Component, Key, Row, Table, World};
+use crate::model::{Action, Key, ModelComponent, Row, Table, TopologyModel};
 
 const RULES: [TableRule; 3] = [Priority, LastWriter, Newest];
 const ROW: Key = (0, 1);
@@ -12,8 +12,8 @@ const NEW: Key = (0, 2);
 const CHILD: Key = (1, 1);
 
 /// Sites that hold `ROW`. Their links are cut until the test finishes or drains them.
-fn start(sites: usize, rule: TableRule, has_counter: bool, action: Action) -> Component {
-    let mut world = World::new(
+fn start(sites: usize, rule: TableRule, has_counter: bool, action: Action) -> ModelComponent {
+    let mut world = TopologyModel::new(
         1,
         sites,
         vec![
@@ -26,7 +26,7 @@ fn start(sites: usize, rule: TableRule, has_counter: bool, action: Action) -> Co
         ],
     );
     world.load(ROW, Row::default());
-    Component::start(world, Limits::default())
+    ModelComponent::start(world, AntiEntropyLimits::default())
 }
 
 fn row(tag: u32, stamp: u8) -> Row {
@@ -45,7 +45,7 @@ fn child(tag: u32, parent: u16) -> Row {
 }
 
 /// The row that all sites hold in the end.
-fn outcome(component: &mut Component, key: Key) -> Option<Row> {
+fn outcome(component: &mut ModelComponent, key: Key) -> Option<Row> {
     component.finish();
     assert!(!component.world().differs(key));
     component.world().rows(key)[0]

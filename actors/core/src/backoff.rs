@@ -10,7 +10,7 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// From the first pause to the longest.
+    /// Creates a back-off that grows from the first pause to the longest.
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self { first, longest }
     }

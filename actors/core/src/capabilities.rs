@@ -16,10 +16,10 @@ pub struct Capabilities {
     pub cells: bool,
     /// It has values that other products lack, which the section `values` of a spec converts.
     pub converts_values: bool,
-    /// A change is the present content of a range of keys: a range delete, then the rows. One lane applies them, in safe mode.
+    /// A change is the present content of a range of keys: a range delete, then the rows. They are applied in safe mode.
     pub range_changes: bool,
-    /// It sends changes until it hears that they are applied, and those that were lost with a node come again with other
-    /// positions. So no position tells what a table holds.
+    /// It sends changes until they are acknowledged as applied, and those that were lost with a node come again with
+    /// other positions. So no position determines what a table holds.
     pub awaits_apply: bool,
     /// Its log may give an update as an insert, and a deleted row by its key alone: changes are always applied in safe mode.
     pub upserts: bool,
@@ -45,7 +45,7 @@ pub struct Capabilities {
     pub omits_unchanged: bool,
     /// It keeps changes only for a reader that exists already, so no project can begin at an earlier position.
     pub needs_slot: bool,
-    /// How omsnode's own writes are told from those of applications.
+    /// How omsnode's own writes are distinguished from those of applications.
     pub loop_prevention: LoopPrevention,
     /// It lists its replicas with their lag (`full.max_replica_lag_seconds`).
     pub replica_lag: bool,

@@ -44,7 +44,7 @@ impl CapturedTables {
         }
     }
 
-    /// The same, whose predicate also decides about the tables of all other user databases, if so wanted.
+    /// Sets whether the predicate also applies to the tables of all other user databases.
     #[must_use]
     pub fn with_other_databases(mut self, wanted: bool) -> Self {
         if let Self::Selected {

@@ -18,7 +18,7 @@ pub enum ObjectType {
 pub struct CatalogObject {
     /// Its name.
     pub name: TableName,
-    /// What it is.
+    /// The kind of object.
     pub object_type: ObjectType,
     /// Storage engine; empty for views.
     pub engine: String,

@@ -55,7 +55,7 @@ pub struct LoggedDdl {
     pub position: Position,
     /// When the source executed it, in microseconds since the epoch.
     pub source_time_us: i64,
-    /// What it was run under.
+    /// The settings of the session that ran it.
     pub context: DdlContext,
 }
 
@@ -64,15 +64,15 @@ pub struct LoggedDdl {
 pub struct DdlContext {
     /// The bits of the session's `sql_mode`.
     pub sql_mode: u64,
-    /// The number of `collation_server` in the session; `None` where the log does not tell.
+    /// The number of `collation_server` in the session; `None` if the log does not record it.
     pub server_collation: Option<u16>,
-    /// `explicit_defaults_for_timestamp` of the session; `None` where the log does not tell.
+    /// `explicit_defaults_for_timestamp` of the session; `None` if the log does not record it.
     pub explicit_timestamps: Option<bool>,
     /// `auto_increment_increment` and `auto_increment_offset` of the session, unless both are 1.
     pub auto_increment: Option<(u16, u16)>,
     /// The session's time zone, in the source's words, if the statement depended on it.
     pub time_zone: Option<String>,
-    /// When the statement began by the source's clock, in microseconds since the epoch; 0 where the log does not tell.
+    /// When the statement began by the source's clock, in microseconds since the epoch; 0 if the log does not record it.
     pub now_us: i64,
     /// Whether the text is exactly what was logged. False where bytes had no meaning as UTF-8.
     pub exact: bool,
@@ -147,8 +147,8 @@ impl TableMap {
         }
     }
 
-    /// The same tables, with every statement given that may define a table, of whichever database: so that
-    /// the definitions of tables can be followed that are not numbered here (yet).
+    /// Requests every statement that may define a table in any database, so that the schemas of tables that are not
+    /// (yet) numbered here can be tracked.
     #[must_use]
     pub fn following_definitions(mut self) -> Self {
         self.follows = true;

@@ -13,7 +13,7 @@ use crate::{ContinuityProof, Position};
 pub struct Watermark {
     /// Number of the last transaction of the gapless prefix.
     pub applied: u64,
-    /// The source position behind it.
+    /// The source position after it.
     pub position: Position,
 }
 
@@ -89,8 +89,8 @@ impl AppliedSet {
     }
 }
 
-/// What one lane writes into its row of the fence table, in the transaction that applies a batch:
-/// the low watermark that was known, and what *this lane* has applied above it.
+/// The state that one lane writes into its row of the fence table, in the transaction that applies a batch: the low
+/// watermark that was known, and what *this lane* has applied above it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LaneState {
     /// The low watermark, when the batch was formed.

@@ -102,7 +102,7 @@ pub enum ConflictDecision {
     SourceWins,
     /// It is left out.
     DestinationWins,
-    /// The rule does not tell.
+    /// The rule cannot decide.
     Undecided(&'static str),
 }
 
@@ -146,7 +146,7 @@ pub struct RowConflict {
     pub at_us: u64,
     /// The destination's table.
     pub table: TableName,
-    /// What the source did to the row.
+    /// The kind of the source's change.
     pub change: ChangeKind,
     /// Whether the source's change was written.
     pub source_won: bool,
@@ -179,7 +179,7 @@ pub enum ConflictCause {
 
 impl RowConflict {
     /// Lanes whose decisions of one microsecond have numbers of their own.
-    const LANES: u64 = 1 << 10;
+    const MAX_NUMBERED_LANES: u64 = 1 << 10;
 
     /// The text that stands for a value which is too long to be recorded.
     pub fn omitted(bytes: usize) -> String {
@@ -199,17 +199,17 @@ impl RowConflict {
 
     /// The least number that the record of a decision at this time has, in microseconds since the epoch.
     pub fn first_number(at_us: u64) -> u64 {
-        at_us.saturating_mul(Self::LANES)
+        at_us.saturating_mul(Self::MAX_NUMBERED_LANES)
     }
 
     /// The number of its record, when the same lane's last decision has the number `last`. Numbers rise with the time.
     pub fn number(&self, lane: LaneId, last: u64) -> u64 {
-        let first = Self::first_number(self.at_us) + u64::from(lane.0) % Self::LANES;
-        first.max(last + Self::LANES)
+        let first = Self::first_number(self.at_us) + u64::from(lane.0) % Self::MAX_NUMBERED_LANES;
+        first.max(last + Self::MAX_NUMBERED_LANES)
     }
 }
 
-/// What a change does to a row.
+/// The kind of change to a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {

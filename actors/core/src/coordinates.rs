@@ -1,4 +1,4 @@
-//! The place of one event in a source's log, for messages that name it.
+//! The coordinates of one event in a source's log, for message metadata.
 
 use serde::{Deserialize, Serialize};
 

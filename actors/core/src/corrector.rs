@@ -49,6 +49,6 @@ pub trait RowCorrector: Send {
     /// unique keys. Foreign keys are not checked, and their actions do not run.
     ///
     /// # Errors
-    /// `OMS-APPLY-0004` when the claim is no longer the latest; `OMS-VERIFY-0010` when the row in the way cannot be identified.
+    /// `OMS-APPLY-0004` when the claim is no longer the latest; `OMS-VERIFY-0010` when a conflicting row cannot be identified.
     async fn replace(&mut self, replacements: &[RowReplacement]) -> Result<ReplacementOutcome, Failure>;
 }

@@ -1,4 +1,4 @@
-//! The parts of a column's definition that only the schemas of messages state.
+//! Declared column attributes, such as defaults, that only message schemas need.
 
 use serde::{Deserialize, Serialize};
 

@@ -27,7 +27,7 @@ pub struct DigestColumn {
     pub column: usize,
     /// How its value enters.
     pub form: DigestForm,
-    /// Whether NULL is told apart. The same on both sides, whatever the definitions say.
+    /// Whether NULL is encoded distinctly. The same on both sides, whatever the definitions say.
     pub nullable: bool,
 }
 

@@ -16,13 +16,14 @@ pub struct Failure {
     detail: String,
     source: Option<Box<dyn StdError + Send + Sync>>,
     lasting: Duration,
-    subject: Option<Box<Subject>>,
+    subject: Option<Box<FailureSubject>>,
 }
 
-/// What a failure is about. Boxed, because every result on the data path has room for a failure.
+/// The table and the fields that a failure concerns. Boxed, because every result on the data path has room for a
+/// failure.
 #[derive(Debug, Default)]
-struct Subject {
-    /// The table that replication could go on without.
+struct FailureSubject {
+    /// The table that replication could continue without.
     table: Option<TableName>,
     fields: ErrorFields,
 }
@@ -39,7 +40,7 @@ impl Failure {
         }
     }
 
-    /// Attributes it to one table, named as at the source: replication could go on without that table.
+    /// Attributes it to one table, named as at the source: replication could continue without that table.
     pub fn of_table(mut self, table: &TableName) -> Self {
         self.subject.get_or_insert_default().table = Some(table.clone());
         self.about_table(table)
@@ -119,12 +120,12 @@ impl Failure {
         self
     }
 
-    /// Puts words in front of the detail, for example the table that was being worked on. Words that it
-    /// begins with already are not repeated.
-    pub fn context(mut self, words: impl fmt::Display) -> Self {
-        let words = format!("{words}: ");
-        if !self.detail.starts_with(&words) {
-            self.detail.insert_str(0, &words);
+    /// Prefixes the detail with context, for example the table that was being worked on. A prefix that it already has
+    /// is not repeated.
+    pub fn context(mut self, context: impl fmt::Display) -> Self {
+        let prefix = format!("{context}: ");
+        if !self.detail.starts_with(&prefix) {
+            self.detail.insert_str(0, &prefix);
         }
         self
     }
@@ -146,7 +147,7 @@ impl Failure {
         whole.strip_prefix(&code).map_or(whole.clone(), str::to_owned)
     }
 
-    /// What a component does about it.
+    /// How a component must react to it.
     pub fn disposition(&self) -> Disposition {
         self.code.disposition()
     }

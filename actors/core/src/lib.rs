@@ -21,8 +21,10 @@ mod conflict_rule;
 mod coordinates;
 mod corrector;
 mod declaration;
+mod delegation;
 mod dialect;
 mod digest;
+mod direct_load;
 mod engine;
 mod error;
 mod gtid;
@@ -40,14 +42,19 @@ mod precheck;
 mod pressure;
 mod progress;
 mod proof;
+mod reader_extensions;
 mod record_flags;
 mod records;
 mod row;
 mod row_writer;
 mod schema_registry;
 mod secret;
+mod shard;
+mod shard_balancer;
 mod sink;
+mod snapshot_reader;
 mod source;
+mod source_extensions;
 mod table;
 mod table_pair;
 pub mod table_rules;
@@ -74,8 +81,10 @@ pub use conflict_rule::{
 pub use coordinates::EventCoordinates;
 pub use corrector::{PairedRow, ReplacementOutcome, RowCorrector, RowReplacement};
 pub use declaration::{ColumnDeclaration, ColumnDefault};
+pub use delegation::{WriterDelegation, WriterSlot};
 pub use dialect::SqlDialect;
 pub use digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};
+pub use direct_load::{DirectLoader, StagingTable, direct_load_obstacle};
 pub use engine::StorageEngineClass;
 pub use error::Failure;
 pub use gtid::{Gtid, GtidParseError, MariaDbGtidPosition, MysqlGtidSet};
@@ -95,20 +104,24 @@ pub use precheck::{
 pub use pressure::{Memstore, PressureGauge, ReplicaLag};
 pub use progress::{CountersSnapshot, ProgressCounters};
 pub use proof::{BinlogProof, BinlogSample, ContinuityProof, MessageProof, ScnProof, WalProof};
+pub use reader_extensions::{ChunkDigester, KeyEstimator, RangeReader};
 pub use record_flags::RecordFlags;
 pub use records::{Record, RecordReader, RecordWriter};
 pub use row::{Row, RowBuilder, RowError};
 pub use row_writer::RowWriter;
 pub use schema_registry::SchemaRegistry;
 pub use secret::Secret;
+pub use shard::{ShardSession, Shards};
+pub use shard_balancer::{ShardBalancer, WorkerPlacement};
 pub use sink::{
     Applier, ApplyMode, ChunkReceipt, ChunkWriter, Claim, ClaimToken, DdlAnnouncement, DdlExecutor,
     DdlStatementKind, ExistingRows, FenceEpochs, LaneId, META_DATABASE, RowOp, Sink, SinkOptions,
     TransactionOrigin, WriteOutcome,
 };
-pub use source::{
-    BackfillValues, Capture, CapturedRecord, ChunkRange, DecodeProgress, KeyOrder, LogDecoder, LogRetention,
-    RowBatch, SnapshotReader, Source, TableRead,
+pub use snapshot_reader::{ChunkRange, KeyOrder, RowBatch, SnapshotReader, TableRead};
+pub use source::{BackfillValues, Capture, CapturedRecord, DecodeProgress, LogDecoder, Source};
+pub use source_extensions::{
+    DecoderStates, LogRetention, LogSlot, NamedPositions, RetentionReport, SourceExtensions, TimeSearch,
 };
 pub use table::{Column, ColumnType, GeneratedKind, Key, KeyPart, TableSchema};
 pub use table_pair::{ColumnPair, TablePair};

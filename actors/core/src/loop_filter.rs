@@ -15,7 +15,7 @@ pub const DDL_MARKER: &str = "omsnode_ddl_";
 /// polling cycle: links pass it, and anti-entropy scans the table.
 pub const UNSEEN_WRITES: &str = "/* omsnode_unseen_writes */";
 
-/// Tells a source to skip the transactions that a project or its reverse projects wrote, and counts them. Clones share
+/// Makes a source skip the transactions that a project or its reverse projects wrote, and counts them. Clones share
 /// the count.
 #[derive(Clone, Debug)]
 pub struct LoopFilter {
@@ -26,7 +26,7 @@ pub struct LoopFilter {
 }
 
 impl LoopFilter {
-    /// For all projects of one [`ProjectId::family`].
+    /// Creates the filter for all projects of one [`ProjectId::family`].
     pub fn of(project: &ProjectId) -> Self {
         Self {
             project: project.clone(),
@@ -36,8 +36,8 @@ impl LoopFilter {
         }
     }
 
-    /// The same, which also skips writes that cannot carry a marker if their session had a sink's settings. An application may have
-    /// these too, so this is not for a reader that replicates.
+    /// Makes the filter also skip writes that cannot carry a marker if their session had a sink's settings. An
+    /// application may have these too, so this is not for a reader that replicates.
     #[must_use]
     pub fn guessing(self) -> Self {
         Self {

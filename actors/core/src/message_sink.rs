@@ -15,7 +15,7 @@ use crate::{ApplyCheckpoint, ClaimNumber, ClaimToken, ComponentId, Failure, Lane
 /// transactions in the checkpoint. A producer can only be obtained from a claim, which fences all earlier claims.
 #[async_trait]
 pub trait MessageSink: Send + Sync + std::fmt::Debug {
-    /// The number of partitions of a topic; `None` if there is no such topic.
+    /// Returns the number of partitions of a topic, or `None` if there is no such topic.
     async fn partitions(&self, topic: &str) -> Result<Option<u32>, Failure>;
 
     /// Creates a topic. One that exists already is left as it is.
@@ -47,8 +47,8 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// `OMS-VERIFY-0014` if this kind of queue is not read back.
     async fn reader(&self) -> Result<Box<dyn crate::MessageReader>, Failure> {
-        let words = "its topics are not read back";
-        Err(Failure::new(codes::verify::QUEUE_NOT_VERIFIED, words))
+        let message = "its topics are not read back";
+        Err(Failure::new(codes::verify::QUEUE_NOT_VERIFIED, message))
     }
 
     /// The name of the empty topic whose existence marks a project as ended. A topic is used because a record in a
@@ -62,8 +62,8 @@ pub trait MessageSink: Send + Sync + std::fmt::Debug {
     fn keeps(&self, component: &ComponentId) -> String;
 }
 
-/// What names of notes begin with that say how messages are spread over the partitions of topics. Whoever writes to these topics next
-/// takes such notes over, also those that the queue itself has made.
+/// The name prefix of the notes that record how messages are spread over the partitions of topics. The next writer of
+/// these topics takes such notes over, also those that the queue itself has made.
 pub const PARTITION_NOTES: &str = "partitions/";
 
 /// The settings with which a topic is created.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct TableName {
     /// The database (schema) it is in.
     pub database: String,
-    /// Its own name.
+    /// The unqualified name.
     pub table: String,
 }
 
@@ -28,14 +28,14 @@ impl fmt::Display for TableName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "`{}`.`{}`",
-            self.database.replace('`', "``"),
-            self.table.replace('`', "``")
+            "{}.{}",
+            oms_sql::quote_identifier(&self.database),
+            oms_sql::quote_identifier(&self.table)
         )
     }
 }
 
-/// What kind of object a schema migration creates.
+/// The kind of object that a schema migration creates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ObjectKind {

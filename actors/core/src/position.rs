@@ -129,10 +129,10 @@ pub struct ScnPosition {
     pub server: String,
     /// The system change number: of OceanBase nanoseconds since the epoch by the tenant's clock.
     pub scn: u64,
-    /// What the tables that are followed were like at that moment: their storage and columns, as a digest. Rows of
-    /// two moments can be compared only if it is the same at both. Takes no part in the order.
+    /// A checksum of the storage and columns of the replicated tables at that SCN. Rows of two SCNs can be compared
+    /// only if it is equal at both. Takes no part in the order.
     pub shape: String,
-    /// The last DDL statement which is before the position, of those behind `scn`. `None`: none of them is.
+    /// The last DDL statement which is before the position, of those after `scn`. `None`: none of them is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defined: Option<ScnStatement>,
     /// Evidence of its history.
@@ -196,7 +196,7 @@ pub enum GtidState {
 }
 
 impl BinlogPosition {
-    /// Number of the file: the digits behind the last dot.
+    /// Number of the file: the digits after the last dot.
     pub fn file_number(&self) -> Option<u64> {
         let (_, digits) = self.file.rsplit_once('.')?;
         (!digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()))

@@ -30,7 +30,7 @@ pub struct PostgresType {
     pub class: PostgresTypeClass,
     /// `pg_type.typname`.
     pub name: String,
-    /// `atttypmod`; of `money`, the digits behind its point.
+    /// `atttypmod`; of `money`, the digits after its point.
     pub modifier: i32,
     /// Whether it is an array.
     pub is_array: bool,

@@ -20,7 +20,7 @@ pub trait PressureGauge: Send {
 /// The usage, in bytes, of the memory in which a server buffers writes until they are flushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Memstore {
-    /// What it holds.
+    /// The memory in use.
     pub used: u64,
     /// Above this the server flushes.
     pub flush_at: u64,

@@ -100,7 +100,7 @@ pub struct ScnProof {
 
 impl Position {
     /// Whether the proofs show that this position is of another history than a log whose last position at or before it is
-    /// `border`. False where they cannot tell.
+    /// `border`. False if they are inconclusive.
     pub fn contradicts(&self, border: &Self) -> bool {
         match (self, border) {
             (Self::Binlog(at), Self::Binlog(border)) if at.server == border.server => {

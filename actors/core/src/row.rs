@@ -127,7 +127,7 @@ impl Row {
         let Some((table, values)) = self.bytes.split_at_checked(head(self.len())) else {
             return false;
         };
-        let (ends, _) = table.get(COUNT..).unwrap_or_default().as_chunks();
+        let (ends, _) = table.get(COUNT_BYTES..).unwrap_or_default().as_chunks();
         let mut start = 0;
         ends.iter().any(|end| {
             let tag = values.get(start);
@@ -216,14 +216,14 @@ pub struct RowBuilder {
 }
 
 /// The largest allocation that rows share.
-const LARGEST_BLOCK: usize = 64 << 10;
-/// Bytes of the number of values, in front of their ends.
-const COUNT: usize = 2;
+const MAX_BLOCK_BYTES: usize = 64 << 10;
+/// Bytes of the value count, which precedes the end offsets.
+const COUNT_BYTES: usize = 2;
 
-/// Bytes in front of the values.
+/// Bytes before the values.
 #[inline]
 fn head(columns: usize) -> usize {
-    COUNT + columns * 4
+    COUNT_BYTES + columns * 4
 }
 
 impl RowBuilder {
@@ -248,8 +248,8 @@ impl RowBuilder {
         loop {
             if let Some((table, room)) = self.room.split_at_mut_checked(head(self.columns)) {
                 let free = room.len();
-                let ends = table.get_mut(COUNT..).unwrap_or_default();
-                let row = values(RowWriter::behind(0, ends, room))?;
+                let ends = table.get_mut(COUNT_BYTES..).unwrap_or_default();
+                let row = values(RowWriter::resume(0, ends, room))?;
                 if row.filled <= free {
                     (self.filled, self.pushed) = (row.filled, row.pushed);
                     return Ok(self.finish()?);
@@ -288,8 +288,8 @@ impl RowBuilder {
                 && let Some(rest) = room.get_mut(self.filled..)
             {
                 let free = self.filled + rest.len();
-                let ends = table.get_mut(COUNT + 4 * self.pushed..).unwrap_or_default();
-                let mut row = RowWriter::behind(self.filled, ends, rest);
+                let ends = table.get_mut(COUNT_BYTES + 4 * self.pushed..).unwrap_or_default();
+                let mut row = RowWriter::resume(self.filled, ends, rest);
                 one(&mut row);
                 if row.filled <= free {
                     self.filled = row.filled;
@@ -305,7 +305,7 @@ impl RowBuilder {
     /// Moves the row, of which so many bytes are written, to where there is room for more.
     #[cold]
     fn make_room(&mut self, written: usize, needed: usize) {
-        self.block = (self.block * 2).clamp(256, LARGEST_BLOCK).max(needed);
+        self.block = (self.block * 2).clamp(256, MAX_BLOCK_BYTES).max(needed);
         let mut room = BytesMut::zeroed(self.block);
         if let (Some(new), Some(old)) = (room.get_mut(..written), self.room.get(..written)) {
             new.copy_from_slice(old);
@@ -332,7 +332,7 @@ impl RowBuilder {
         if let Some(count) = self.room.first_chunk_mut() {
             *count = (columns as u16).to_le_bytes();
         }
-        let bytes = if size > LARGEST_BLOCK {
+        let bytes = if size > MAX_BLOCK_BYTES {
             // What is left of its block would keep all of it from being freed with the row.
             let mut all = std::mem::take(&mut self.room);
             all.truncate(size);
@@ -364,13 +364,13 @@ mod tests {
     #[test]
     fn a_large_row_belongs_to_nobody_else() {
         let mut builder = RowBuilder::new();
-        for size in [10, LARGEST_BLOCK, 3 << 20, 10, 1 << 20] {
+        for size in [10, MAX_BLOCK_BYTES, 3 << 20, 10, 1 << 20] {
             let value = vec![7; size];
             builder.begin(1);
             builder.push(Value::Bytes(&value));
             let row = builder.finish().unwrap();
             assert_eq!(row.get(0), Value::Bytes(&value));
-            assert!(size < LARGEST_BLOCK || row.as_bytes().is_unique(), "{size}");
+            assert!(size < MAX_BLOCK_BYTES || row.as_bytes().is_unique(), "{size}");
         }
     }
 

@@ -20,9 +20,9 @@ pub struct RowWriter<'r> {
 }
 
 impl<'r> RowWriter<'r> {
-    /// Goes on behind values that take so many bytes.
+    /// Continues a row whose values so far take `filled` bytes.
     #[inline]
-    pub(crate) fn behind(filled: usize, ends: &'r mut [u8], room: &'r mut [u8]) -> Self {
+    pub(crate) fn resume(filled: usize, ends: &'r mut [u8], room: &'r mut [u8]) -> Self {
         Self {
             ends,
             room,
@@ -39,15 +39,15 @@ impl<'r> RowWriter<'r> {
         match value {
             Value::Null | Value::Absent => self.fixed([tag]),
             Value::Int(v) | Value::Timestamp(v) | Value::Time(Duration(v)) => {
-                self.eight(tag, v.to_le_bytes())
+                self.push_eight_bytes(tag, v.to_le_bytes())
             }
-            Value::UInt(v) | Value::Bit(v) | Value::Set(v) => self.eight(tag, v.to_le_bytes()),
-            Value::Double(v) => self.eight(tag, v.to_bits().to_le_bytes()),
+            Value::UInt(v) | Value::Bit(v) | Value::Set(v) => self.push_eight_bytes(tag, v.to_le_bytes()),
+            Value::Double(v) => self.push_eight_bytes(tag, v.to_bits().to_le_bytes()),
             Value::Float(v) => {
                 let [c0, c1, c2, c3] = v.to_bits().to_le_bytes();
                 self.fixed([tag, c0, c1, c2, c3]);
             }
-            Value::Decimal(v) | Value::Json(v) => self.long(tag, v.as_bytes()),
+            Value::Decimal(v) | Value::Json(v) => self.push_long(tag, v.as_bytes()),
             Value::Year(v) | Value::Enum(v) => {
                 let [low, high] = v.to_le_bytes();
                 self.fixed([tag, low, high]);
@@ -64,7 +64,7 @@ impl<'r> RowWriter<'r> {
                     tag, low, high, month, day, v.hour, v.minute, v.second, m0, m1, m2, m3,
                 ]);
             }
-            Value::Text(v) | Value::Bytes(v) | Value::Geometry(v) => self.long(tag, v),
+            Value::Text(v) | Value::Bytes(v) | Value::Geometry(v) => self.push_long(tag, v),
         }
     }
 
@@ -77,12 +77,12 @@ impl<'r> RowWriter<'r> {
     }
 
     #[inline(always)]
-    fn eight(&mut self, tag: u8, [c0, c1, c2, c3, c4, c5, c6, c7]: [u8; 8]) {
+    fn push_eight_bytes(&mut self, tag: u8, [c0, c1, c2, c3, c4, c5, c6, c7]: [u8; 8]) {
         self.fixed([tag, c0, c1, c2, c3, c4, c5, c6, c7]);
     }
 
     #[inline(always)]
-    fn long(&mut self, tag: u8, payload: &[u8]) {
+    fn push_long(&mut self, tag: u8, payload: &[u8]) {
         if let Some((first, rest)) = self.place(1 + payload.len()).and_then(|p| p.split_first_mut()) {
             *first = tag;
             rest.copy_from_slice(payload);
@@ -106,7 +106,7 @@ impl<'r> RowWriter<'r> {
             *end = (self.filled as u32).to_le_bytes();
             self.ends = rest;
         }
-        // Without room for one value there is none for those behind it.
+        // Without room for one value there is none for those after it.
         let (place, rest) = take(&mut self.room).split_at_mut_checked(bytes)?;
         self.room = rest;
         Some(place)

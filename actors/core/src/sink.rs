@@ -21,7 +21,7 @@ use crate::{
 #[async_trait]
 pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Returns the schemas of the tables in the order requested, with `None` for a table that does not exist.
-    /// A sink that [announces](Self::announces) has none, and refuses.
+    /// A sink that [publishes DDL](Self::announces) has no tables, and returns an error.
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure>;
 
     /// Lists all foreign keys of loaded tables in [`TableSchema::cascades`], also those without an action. Lists none if the
@@ -46,6 +46,23 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// `OMS-APPLY-0004` when a higher epoch has already claimed.
     async fn claim(&self, token: ClaimToken, options: SinkOptions) -> Result<Arc<dyn Claim>, Failure>;
+
+    /// Returns a claim that the component's owner has made on another node, without claiming. Only its
+    /// [`Claim::delegation`] may be used.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0008` if the destination's claims have no delegation.
+    async fn adopt_claim(
+        &self,
+        _token: ClaimToken,
+        _number: ClaimNumber,
+        _options: SinkOptions,
+    ) -> Result<Arc<dyn Claim>, Failure> {
+        Err(Failure::new(
+            codes::apply::INTERNAL,
+            "this destination takes no shards",
+        ))
+    }
 
     /// Reads a component's currently committed checkpoint without claiming. The owner may commit more at any time.
     /// `None` if nothing was ever applied.
@@ -80,7 +97,7 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
         false
     }
 
-    /// The interval at which the sink wants to be told the source time that reading has reached
+    /// The interval at which the sink wants to receive the source time that reading has reached
     /// ([`Applier::tell_time`]), or `None` for never.
     fn heartbeat(&self) -> Option<Duration> {
         None
@@ -89,6 +106,11 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Returns a reader of the destination's load signals, or `None` if it has none.
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         None
+    }
+
+    /// Why the server has no direct load ([`Claim::direct_loader`]), or `None` if it has. Read-only.
+    async fn direct_load_obstacle(&self) -> Result<Option<String>, Failure> {
+        Ok(Some("only OceanBase has direct load".to_owned()))
     }
 
     /// Drops the indexes that appliers added to these tables to look up rows without a key, and returns their number.
@@ -101,7 +123,8 @@ pub trait Sink: Send + Sync + std::fmt::Debug {
     /// Idempotent.
     async fn forget(&self, component: &ComponentId) -> Result<(), Failure>;
 
-    /// The same, but its [`CONFLICTS`](crate::CONFLICTS) stay readable. A sink that records conflicts must override this.
+    /// Forgets the component, but its [`CONFLICTS`](crate::CONFLICTS) stay readable. A sink that records conflicts must
+    /// override this.
     async fn forget_except_conflicts(&self, component: &ComponentId) -> Result<(), Failure> {
         self.forget(component).await
     }
@@ -138,8 +161,8 @@ pub struct SinkOptions {
     pub tables: Arc<Vec<TablePair>>,
     /// Number of lanes that will be used: 0 to `lanes - 1`.
     pub lanes: u32,
-    /// What becomes of a row that is not as a strict change expects it. `None`: a row that is missing or there too many is an
-    /// error, and what a row holds is not compared.
+    /// The rules for a row that differs from what a strict change expects. `None`: a missing or duplicate row is an
+    /// error, and row values are not compared.
     pub conflicts: Option<ConflictRules>,
 }
 
@@ -205,7 +228,7 @@ pub struct DdlAnnouncement {
     /// Which of the component's announcements: these numbers only rise. First the statement in the component's history, then
     /// its part.
     pub number: (u64, u64),
-    /// What kind of statement.
+    /// The kind of statement.
     pub kind: DdlStatementKind,
     /// Its text.
     pub statement: String,
@@ -213,11 +236,11 @@ pub struct DdlAnnouncement {
     pub is_rebuild: bool,
     /// The tables of the project that it is about, before and after it: at the source and at the destination.
     pub tables: Vec<(TableName, TableName)>,
-    /// The position behind it.
+    /// The position after it.
     pub position: Position,
     /// When the source executed it, in microseconds since the epoch.
     pub source_time_us: i64,
-    /// Its log event, where the source tells it.
+    /// Its log event, where the source reports it.
     pub coordinates: Option<Box<crate::EventCoordinates>>,
 }
 
@@ -239,6 +262,11 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
     /// Opens a writer of import chunks, on its own connection. Any number may exist at a time.
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure>;
 
+    /// Returns the interface that lets other nodes write chunks, or `None` if the destination cannot fence them one by one.
+    fn delegation(&self) -> Option<&dyn crate::WriterDelegation> {
+        None
+    }
+
     /// Returns the writer of the component's records.
     ///
     /// # Errors
@@ -250,7 +278,12 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
         ))
     }
 
-    /// Returns the compare-and-set of rows. It writes as lane 0, so at most one may exist, and no applier of that lane.
+    /// Returns the direct loader, or `None` if the destination or the component does not support direct load.
+    fn direct_loader(&self) -> Option<Box<dyn crate::DirectLoader>> {
+        None
+    }
+
+    /// Returns the row corrector. It writes as lane 0, so at most one may exist, and no applier of that lane.
     ///
     /// # Errors
     /// `OMS-APPLY-0008` if the destination has none.
@@ -309,8 +342,14 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
     /// Notes that the table with this number was empty when the import began.
     fn expect_no_rows(&self, _table: u32) {}
 
-    /// Returns a table's chunk checkpoints, ordered by chunk number.
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure>;
+    /// Returns a page of a table's chunk checkpoints: the lowest `limit` numbers from `first` on, in order. A shorter page is
+    /// the last.
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure>;
 
     /// Deletes all rows of a destination table and its chunk checkpoints, in fenced transactions of bounded size. It
     /// never uses TRUNCATE, which a former owner could execute too late.
@@ -347,7 +386,7 @@ pub struct RowOp {
     pub before: Option<Row>,
     /// The row after: of inserts and updates.
     pub after: Option<Row>,
-    /// The transaction it is of, for destinations that tell it. `None` where nobody asked.
+    /// The source transaction, for destinations that publish it. `None` unless it was requested.
     pub origin: Option<Arc<TransactionOrigin>>,
     /// It is the action of a foreign key ([`crate::TableSchema::cascades`]) or a range delete, and no change of one row: every row
     /// whose columns equal those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
@@ -360,14 +399,15 @@ pub struct RowOp {
 pub struct TransactionOrigin {
     /// Its number in the component.
     pub number: u64,
-    /// The source's name of it.
+    /// Its GTID at the source.
     pub id: Option<crate::Gtid>,
-    /// When the source committed it, in microseconds since the epoch. `None` of one that is written before its end is
+    /// When the source committed it, in microseconds since the epoch. `None` if it is streamed before its end is
     /// known, because it does not fit into memory.
     pub source_time_us: Option<i64>,
-    /// The position in front of it.
+    /// The position before it.
     pub behind: Position,
-    /// The change's log event, where the source tells it. Changes of one event then share one origin, and no others do.
+    /// The change's log event, where the source reports it. Changes of one event then share one origin, and no others
+    /// do.
     pub event: Option<Box<crate::EventCoordinates>>,
     /// The position after it. Only beside `event` and `source_time_us`.
     pub end: Option<Position>,
@@ -402,6 +442,12 @@ pub trait Applier: Send {
         self.write(ops).await
     }
 
+    /// Returns the round-trip time to the destination, if it is long and larger transactions may make up for it. Batches then grow,
+    /// and each is offered to [`Applier::try_at_once`].
+    fn network_delay(&self) -> Option<Duration> {
+        None
+    }
+
     /// Tries to run a whole transaction, from [`Applier::begin`] to [`Applier::commit`], in one round trip and without
     /// waiting for a lock. Returns `true` if it committed. Returns `false` if it had no effect, for whatever reason;
     /// running it step by step then either succeeds or reports the cause.
@@ -421,7 +467,7 @@ pub trait Applier: Send {
     /// `OMS-APPLY-0001`/`-0002` in strict mode, naming the table and key columns but no values.
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure>;
 
-    /// Like [`Applier::write`], but a failure that `is_refusal` accepts is given back with this call undone and the transaction
+    /// Like [`Applier::write`], but a failure that `is_refusal` accepts is returned with this call undone and the transaction
     /// still open. A destination without savepoints fails as `write` does.
     async fn try_write(
         &mut self,
@@ -437,7 +483,7 @@ pub trait Applier: Send {
         Ok(())
     }
 
-    /// Writes the lane's state and commits. The commit is as durable as the destination makes it.
+    /// Writes the lane's state and commits it atomically with the changes. The commit is as durable as the destination makes it.
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure>;
 
     /// Rolls the transaction back.
@@ -490,6 +536,6 @@ pub trait ChunkWriter: Send {
     /// Inserts rows, which have the source table's schema.
     async fn write(&mut self, rows: &[Row]) -> Result<WriteOutcome, Failure>;
 
-    /// Writes the chunk checkpoint and commits.
+    /// Writes the chunk checkpoint, in place of one with its number, and commits.
     async fn commit(&mut self, receipt: &ChunkReceipt) -> Result<(), Failure>;
 }

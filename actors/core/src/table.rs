@@ -67,7 +67,7 @@ pub enum ColumnType {
     Decimal {
         /// Total digits.
         precision: u8,
-        /// Digits behind the point.
+        /// Digits after the point.
         scale: u8,
         /// Whether negative values are refused.
         unsigned: bool,

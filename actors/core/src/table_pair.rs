@@ -50,7 +50,8 @@ impl TablePair {
         Self::by_name_without(source, destination, &[])
     }
 
-    /// The same, but source columns of these names may be missing at the destination. Their values go nowhere.
+    /// As [`TablePair::by_name`], but source columns of these names may be missing at the destination. Their values go
+    /// nowhere.
     ///
     /// # Errors
     /// As [`TablePair::by_name`].

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::{Column, ColumnType, TableName, TableSchema};
 
-/// What complicates looking up rows at the destination by a row key column.
+/// A problem with looking up destination rows by a row key column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyProblem {
     /// It is generated, and the destination computes its own values.

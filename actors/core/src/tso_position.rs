@@ -24,7 +24,7 @@ pub struct TsoPosition {
     /// The changefeed's topic; empty without one.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub topic: String,
-    /// For each partition of the topic an offset before which lies no change that is behind the position.
+    /// For each partition of the topic an offset before which lies no change that is after the position.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub offsets: Vec<i64>,
     /// Evidence of its history.

@@ -19,8 +19,8 @@ pub enum Value<'a> {
     Float(f32),
     /// A double-precision number.
     Double(f64),
-    /// An exact number as the server prints it: `-` if negative, at least one digit before the
-    /// point, exactly as many digits behind it as the column's scale, no exponent.
+    /// An exact number as the server prints it: `-` if negative, at least one digit before the point, exactly as many
+    /// digits after it as the column's scale, no exponent.
     Decimal(&'a str),
     /// A bit field, its bits in the low end.
     Bit(u64),

@@ -1,4 +1,4 @@
-//! Both ends of a link that are written at once become equal, whichever order changes cross in.
+//! Tests that two concurrently written databases converge under a conflict rule, in any order of delivery.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,7 +8,7 @@ use proptest::prelude::*;
 /// A row: the value of the deciding column, and everything else, which is new with each change.
 type Row = (u32, u32);
 
-/// What a transaction did to a key.
+/// One transaction's change to a key.
 #[derive(Clone, Copy, Debug)]
 struct Change {
     key: u8,
@@ -17,7 +17,7 @@ struct Change {
 }
 
 #[derive(Default)]
-struct End {
+struct ModelSite {
     rows: BTreeMap<u8, Row>,
     /// Changes of applications that are still on their way to the other end.
     log: VecDeque<Change>,
@@ -25,7 +25,7 @@ struct End {
     baseline: Option<BTreeMap<u8, Row>>,
 }
 
-impl End {
+impl ModelSite {
     fn write(&mut self, key: u8, after: Option<Row>) {
         let before = match after {
             Some(row) => self.rows.insert(key, row),
@@ -80,7 +80,7 @@ impl End {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum ScheduleStep {
     /// An application changes a row (or inserts it) and raises its column by so much.
     Write(usize, u8, u32),
     /// An application deletes one of the rows that there were from the beginning.
@@ -94,13 +94,13 @@ enum Step {
 const KEYS: u8 = 6;
 
 /// Whether each end has a log, or gives the net changes of rounds.
-type Logs = [bool; 2];
+type CaptureMode = [bool; 2];
 
-fn steps(deletes: bool) -> impl Strategy<Value = Vec<Step>> {
-    let write = (0..2usize, 0..KEYS, 1..3u32).prop_map(|(end, key, by)| Step::Write(end, key, by));
-    let cross = (0..2usize).prop_map(Step::Cross);
-    let delete = (0..2usize, 0..3u8).prop_map(|(end, key)| Step::Delete(end, key));
-    let round = (0..2usize).prop_map(Step::Round);
+fn steps(deletes: bool) -> impl Strategy<Value = Vec<ScheduleStep>> {
+    let write = (0..2usize, 0..KEYS, 1..3u32).prop_map(|(end, key, by)| ScheduleStep::Write(end, key, by));
+    let cross = (0..2usize).prop_map(ScheduleStep::Cross);
+    let delete = (0..2usize, 0..3u8).prop_map(|(end, key)| ScheduleStep::Delete(end, key));
+    let round = (0..2usize).prop_map(ScheduleStep::Round);
     let weight = if deletes { 1 } else { 0 };
     prop::collection::vec(
         prop_oneof![4 => write, 4 => cross, 2 => round, weight => delete],
@@ -109,15 +109,15 @@ fn steps(deletes: bool) -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// Runs the steps, lets everything cross and gives both ends.
-fn run(rules: [ConflictRule; 2], logs: Logs, steps: Vec<Step>) -> [BTreeMap<u8, Row>; 2] {
+fn run(rules: [ConflictRule; 2], logs: CaptureMode, steps: Vec<ScheduleStep>) -> [BTreeMap<u8, Row>; 2] {
     let rows: BTreeMap<u8, Row> = (0..3).map(|key| (key, (1, u32::from(key)))).collect();
-    let mut ends = logs.map(|has_log| End {
+    let mut ends = logs.map(|has_log| ModelSite {
         rows: rows.clone(),
         log: VecDeque::new(),
         baseline: (!has_log).then(|| rows.clone()),
     });
     let mut content = 100;
-    let cross = |ends: &mut [End; 2], from: usize| {
+    let cross = |ends: &mut [ModelSite; 2], from: usize| {
         if let Some(change) = ends[from].log.pop_front() {
             assert!(
                 ends[1 - from].receive(&rules[from], change),
@@ -127,7 +127,7 @@ fn run(rules: [ConflictRule; 2], logs: Logs, steps: Vec<Step>) -> [BTreeMap<u8, 
     };
     for step in steps {
         match step {
-            Step::Write(end, key, by) => {
+            ScheduleStep::Write(end, key, by) => {
                 // A row that was deleted does not come again: that is what the rules need.
                 let now = ends[end].rows.get(&key).copied();
                 if now.is_some() || key >= 3 {
@@ -135,14 +135,14 @@ fn run(rules: [ConflictRule; 2], logs: Logs, steps: Vec<Step>) -> [BTreeMap<u8, 
                     ends[end].write(key, Some((now.map_or(0, |r| r.0) + by, content)));
                 }
             }
-            Step::Delete(end, key) if ends[end].rows.contains_key(&key) => ends[end].write(key, None),
-            Step::Delete(..) => {}
-            Step::Cross(from) => cross(&mut ends, from),
-            Step::Round(end) => ends[end].round(),
+            ScheduleStep::Delete(end, key) if ends[end].rows.contains_key(&key) => ends[end].write(key, None),
+            ScheduleStep::Delete(..) => {}
+            ScheduleStep::Cross(from) => cross(&mut ends, from),
+            ScheduleStep::Round(end) => ends[end].round(),
         }
     }
     loop {
-        ends.iter_mut().for_each(End::round);
+        ends.iter_mut().for_each(ModelSite::round);
         if ends.iter().all(|end| end.log.is_empty()) {
             break;
         }
@@ -163,13 +163,13 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4_000))]
 
     #[test]
-    fn one_end_wins(logs: Logs, steps in steps(true)) {
+    fn one_end_wins(logs: CaptureMode, steps in steps(true)) {
         let [a, b] = run([ConflictRule::Source, ConflictRule::Destination], logs, steps);
         prop_assert_eq!(a, b);
     }
 
     #[test]
-    fn the_newest_wins(logs: Logs, steps in steps(false)) {
+    fn the_newest_wins(logs: CaptureMode, steps in steps(false)) {
         let [a, b] = run([newest(true), newest(false)], logs, steps);
         prop_assert_eq!(a, b);
     }
@@ -178,7 +178,7 @@ proptest! {
 /// Shows that the test can fail: two ends that both prefer their own rows differ.
 #[test]
 fn rules_that_contradict_each_other_do_not_converge() {
-    let crossing = vec![Step::Write(0, 1, 1), Step::Write(1, 1, 1)];
+    let crossing = vec![ScheduleStep::Write(0, 1, 1), ScheduleStep::Write(1, 1, 1)];
     let rules = [ConflictRule::Destination, ConflictRule::Destination];
     let [a, b] = run(rules, [true, true], crossing);
     assert_ne!(a, b);

@@ -1,4 +1,4 @@
-//! Rules that all components share.
+//! The integration tests of `oms-core`.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod conflict_rule;

@@ -11,7 +11,7 @@ use crate::{
     support::copy_obstacle,
 };
 
-/// Gives the spec of a project to a queue its section about messages, so that the spec alone tells that it publishes.
+/// Gives the spec of a project to a queue its section about messages, so that the spec alone shows that it publishes.
 pub fn add_message_section(spec: &mut ProjectSpec, destination: &Capabilities) {
     match destination.messages {
         Some(MessageSection::Kafka) => {
@@ -74,7 +74,7 @@ fn messages(spec: &ProjectSpec, destination: &Capabilities) -> Option<String> {
     Some(format!("{name}: {:?} is not {name}", spec.destination))
 }
 
-/// What the source's way of capturing changes rules out.
+/// Rejects the options that the source's capture method does not support.
 fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     let product = source.product;
     if spec.share_log && !source.shared_log {
@@ -115,8 +115,8 @@ fn capture(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
 /// A parked or incomplete table comes back only by a copy.
 fn parking(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
     if spec.skips_bad_values() && spec.publishes() {
-        let words = "a queue cannot take back a part of a transaction; set `on_table_error: park`";
-        return Some(format!("incremental.on_bad_value: {words}"));
+        let message = "a queue cannot take back a part of a transaction; set `on_table_error: park`";
+        return Some(format!("incremental.on_bad_value: {message}"));
     }
     let keys = [
         ("on_table_error", spec.parks_tables()),

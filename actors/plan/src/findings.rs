@@ -6,9 +6,9 @@ use oms_core::{ErrorCode, Failure};
 use oms_proto::v1::{Finding, FindingSeverity, FindingSubject};
 
 /// Subjects of one finding that are listed; all are counted.
-const LISTED: usize = 1_000;
+const MAX_LISTED_SUBJECTS: usize = 1_000;
 /// Characters of a subject's name, and of its detail.
-const CHARACTERS: usize = 1_000;
+const MAX_SUBJECT_CHARS: usize = 1_000;
 
 /// The findings of an assessment. Those with the same severity, key and title are one.
 #[derive(Debug, Default)]
@@ -44,7 +44,7 @@ impl Findings {
             finding
                 .subjects
                 .sort_by_key(|subject| Reverse(subject.executions));
-            finding.subjects.truncate(LISTED);
+            finding.subjects.truncate(MAX_LISTED_SUBJECTS);
         }
         all.sort_by_key(|finding| (finding.severity, Reverse((finding.executions, finding.count))));
         all
@@ -82,7 +82,7 @@ impl FindingEntry<'_> {
 }
 
 fn shortened(text: &str) -> String {
-    let mut kept: String = text.chars().take(CHARACTERS).collect();
+    let mut kept: String = text.chars().take(MAX_SUBJECT_CHARS).collect();
     if kept.len() < text.len() {
         kept.push('…');
     }
@@ -96,7 +96,7 @@ mod tests {
     #[test]
     fn like_findings_are_one_and_frequent_blockers_come_first() {
         let mut findings = Findings::default();
-        for _ in 0..=LISTED {
+        for _ in 0..=MAX_LISTED_SUBJECTS {
             findings
                 .entry(FindingSeverity::Warning, "A", "lossy")
                 .subject("column", "");

@@ -14,9 +14,9 @@ use oms_types::ProjectId;
 use crate::{check_spec, options::schema::choose_conversions};
 
 /// Characters of a group's name.
-const NAME: usize = 64;
-/// How many of them fit into a link's name, beside those of two data sources.
-const NAME_IN_LINK: usize = 62;
+const MAX_NAME_CHARS: usize = 64;
+/// The characters of a group's name that fit into a link's name, beside those of two data sources.
+const MAX_NAME_CHARS_IN_LINK: usize = 62;
 /// The number of links grows with its square.
 const MAX_SITES: usize = 16;
 
@@ -47,8 +47,8 @@ pub fn check_group(record: &GroupRecord, sites: &[Capabilities]) -> Result<(), F
     let group = record.public.clone().unwrap_or_default();
     let spec = group.spec.clone().unwrap_or_default();
     let mut problems = Vec::new();
-    if !(1..=NAME).contains(&spec.name.chars().count()) {
-        problems.push(format!("name: 1 to {NAME} characters"));
+    if !(1..=MAX_NAME_CHARS).contains(&spec.name.chars().count()) {
+        problems.push(format!("name: 1 to {MAX_NAME_CHARS} characters"));
     }
     check_sites(record, &group, sites, &mut problems);
     check_options(&spec, &mut problems);
@@ -170,7 +170,7 @@ pub fn link_spec(
             .map(|site| site.name.clone())
             .unwrap_or_default()
     };
-    let group_name: String = spec.name.chars().take(NAME_IN_LINK).collect();
+    let group_name: String = spec.name.chars().take(MAX_NAME_CHARS_IN_LINK).collect();
     let needs_journal =
         [source.loop_prevention, destination.loop_prevention].contains(&LoopPrevention::Journal);
     let mut link = ProjectSpec {

@@ -1,4 +1,4 @@
-//! Validates the ends of a link, which replicates DDL although both of them take writes.
+//! Validates the source and destination of a replication-group link that replicates DDL while both take writes.
 
 use oms_core::{Capabilities, Failure};
 use oms_proto::v1::{DdlSynchronization, ProjectSpec};

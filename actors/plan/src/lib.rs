@@ -35,8 +35,8 @@ pub use group_ddl::check_link_ends;
 pub use ids::{log_family, server_id};
 pub use messages::indistinct_tables;
 pub use messages::{
-    MessageOrigin, creates_topics, in_common, message_options, message_settings, oversized, publication,
-    published, published_tables, published_to_rocketmq, resolved_rocketmq, topic_plan, topics,
+    MessageOrigin, as_kafka_options, creates_topics, message_options, message_settings, oversized,
+    publication, published, published_tables, published_to_rocketmq, resolved_rocketmq, topic_plan, topics,
 };
 pub use messages::{RemovalMessages, follows_debezium};
 pub use messages::{check_topic_collisions, project_topics, rules_with_own_topic};
@@ -45,7 +45,7 @@ pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use old_rows::old_row_needs;
 pub use options::conflicts::table_conflict_rule;
 pub use record::{facts, position, spec_of, steps_include};
-pub use reverse::{ReverseProjectRequest, ReverseStart, named_besides, reverse_record};
+pub use reverse::{ReverseProjectRequest, ReverseStart, disallowed_reverse_keys, reverse_record};
 pub use selection::{
     NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, table_transforms,
     transforms,

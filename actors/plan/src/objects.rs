@@ -2,7 +2,7 @@
 
 use oms_proto::v1::{self, ObjectKind, ObjectState, SchemaObject};
 
-/// What of an object is lost.
+/// The losses in an object's conversion.
 pub fn losses(object: &SchemaObject) -> impl Iterator<Item = &v1::Conversion> {
     use v1::ConversionSeverity::{Lossy, NotMoved};
     object

@@ -9,7 +9,7 @@ use oms_proto::{
 
 use crate::{MessageOrigin, message_options, message_settings, published_tables, table_name, transforms};
 
-/// What the project needs of old rows. `destination` is the connection of its destination.
+/// The project's requirements for before images. `destination` is the connection of its destination.
 pub fn old_row_needs(
     spec: &ProjectSpec,
     selection: &[SelectedObject],
@@ -35,7 +35,7 @@ pub fn old_row_needs(
     let Some(options) = message_options(spec) else {
         return needs;
     };
-    // Old brokers drop the header that tells a value that was not logged from NULL.
+    // Old brokers drop the header that distinguishes a value that was not logged from NULL.
     let has_headers = destination.is_none_or(|connection| connection.broker_version.is_empty());
     let settings = message_settings(&options, &MessageOrigin::default());
     needs.whole_rows |= !has_headers || settings.needs_old_rows();

@@ -33,7 +33,7 @@ pub fn position(text: Option<&str>) -> Result<Option<Position>, Failure> {
     }
 }
 
-/// What a component has found so far, under whichever owner.
+/// The facts that a component has reported so far, under any owner.
 pub fn facts(project: &ProjectRecord, kind: ComponentKind) -> Option<ComponentFacts> {
     let component = project.components.iter().find(|c| c.kind == kind.as_str())?;
     component.facts.clone()

@@ -1,4 +1,4 @@
-//! Says what a route supports, and why not.
+//! Determines which operations a route supports, and the reason for each that it does not.
 
 use oms_core::Capabilities;
 use oms_meta::has_step;
@@ -17,7 +17,7 @@ pub enum Operation {
     CopyTable,
     /// Replace a table at the destination, on request.
     RebuildTable,
-    /// The same after a schema change, without being asked.
+    /// Rebuilding a table automatically after a schema change.
     AutomaticRebuild,
     /// Leave out a transaction that the destination refuses.
     SkipTransaction,

@@ -1,4 +1,4 @@
-//! Kinds of data sources for tests.
+//! Capability sets of data sources, as test fixtures.
 
 use oms_core::{Capabilities, LoopPrevention};
 

@@ -26,20 +26,20 @@ pub(crate) struct ClaimCheck {
     partitions: u32,
     /// Contents of more bytes are put aside, in parts of at most so many.
     most: NonZeroUsize,
-    /// Tells the contents of a claim apart.
+    /// Distinguishes the contents of a claim.
     run: String,
     next: AtomicU64,
 }
 
-/// What a message says instead of its content.
+/// The reference that a message carries instead of its payload.
 #[derive(Serialize)]
-struct Ticket<'a> {
-    claim_check: Place<'a>,
+struct ClaimCheckReference<'a> {
+    claim_check: PayloadLocation<'a>,
 }
 
 /// Where a content is: its first part, and how much follows.
 #[derive(Serialize)]
-struct Place<'a> {
+struct PayloadLocation<'a> {
     topic: &'a str,
     partition: u32,
     offset: u64,
@@ -59,7 +59,7 @@ impl ClaimCheck {
         }
     }
 
-    /// Puts the large contents of the messages aside, in the producer's transaction and in front of them.
+    /// Writes oversized payloads to the claim-check topic, in the producer's transaction and before their messages.
     ///
     /// # Errors
     /// Those of the producer.
@@ -109,8 +109,8 @@ impl ClaimCheck {
             });
         }
         let offset = producer.place(&messages).await?;
-        let ticket = Ticket {
-            claim_check: Place {
+        let ticket = ClaimCheckReference {
+            claim_check: PayloadLocation {
                 topic: &self.topic,
                 partition,
                 offset,

@@ -1,4 +1,5 @@
-//! What the dialect `debezium_3` sends besides rows: context headers, heartbeats and transaction boundaries.
+//! Builds the metadata that the dialect `debezium_3` sends besides rows: context headers, heartbeats and transaction
+//! boundaries.
 
 use std::{
     fmt::Write as _,

@@ -15,10 +15,10 @@ use crate::{
     topic_sink::Clock,
 };
 
-/// What stands for every text.
+/// The example value of every text column.
 const TEXT: &str = "text";
 /// 2026-01-31 08:30:00.
-const MOMENT: CivilDateTime = CivilDateTime {
+const EXAMPLE_TIME: CivilDateTime = CivilDateTime {
     date: CivilDate {
         year: 2026,
         month: 1,
@@ -52,9 +52,8 @@ pub fn example(
     let pair = TablePair::by_name(table.clone(), Arc::new(destination))?;
     let mut publication = publication.clone();
     publication.settings.encoding = Encoding::Json;
-    let subjects = ComposerContext::new(&publication, &[pair], "example".to_owned(), |_| Some(partitions))?;
-    let (messages, _) =
-        MessageComposer::new(Arc::new(subjects), clock).changes(&[insert(table, 1)?], None)?;
+    let context = ComposerContext::new(&publication, &[pair], "example".to_owned(), |_| Some(partitions))?;
+    let (messages, _) = MessageComposer::new(Arc::new(context), clock).changes(&[insert(table, 1)?], None)?;
     Ok(messages)
 }
 
@@ -67,7 +66,7 @@ fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
             server: 1,
             sequence,
         }),
-        source_time_us: MOMENT.to_epoch_micros(),
+        source_time_us: EXAMPLE_TIME.to_epoch_micros(),
         event: None,
         end: None,
         behind: Position::from(BinlogPosition {
@@ -82,14 +81,14 @@ fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
         table: 0,
         mode: ApplyMode::Strict,
         before: None,
-        after: Some(invented(table)?),
+        after: Some(example_row(table)?),
         origin: Some(Arc::new(origin)),
         cascades: false,
     })
 }
 
 /// A row of which every value is made up from its column's type.
-fn invented(table: &TableSchema) -> Result<Row, Failure> {
+fn example_row(table: &TableSchema) -> Result<Row, Failure> {
     let wrong = |what: String| Failure::new(codes::message::TABLE, format!("{}: {what}", table.name));
     let columns = u16::try_from(table.columns.len()).map_err(|e| wrong(e.to_string()))?;
     let mut row = RowBuilder::new();
@@ -117,13 +116,13 @@ fn push(column: &Column, row: &mut RowBuilder) {
         ColumnType::Float => row.push(Value::Float(1.5)),
         ColumnType::Double => row.push(Value::Double(1.5)),
         ColumnType::Bit { .. } => row.push(Value::Bit(1)),
-        ColumnType::Year => row.push(Value::Year(MOMENT.date.year)),
-        ColumnType::Date => row.push(Value::Date(MOMENT.date)),
+        ColumnType::Year => row.push(Value::Year(EXAMPLE_TIME.date.year)),
+        ColumnType::Date => row.push(Value::Date(EXAMPLE_TIME.date)),
         ColumnType::Time { .. } => row.push(Value::Time(Duration(30_600_000_000))),
-        ColumnType::DateTime { .. } => row.push(Value::DateTime(MOMENT)),
-        ColumnType::Timestamp { .. } => {
-            row.push(Value::Timestamp(MOMENT.to_epoch_micros().unwrap_or_default()))
-        }
+        ColumnType::DateTime { .. } => row.push(Value::DateTime(EXAMPLE_TIME)),
+        ColumnType::Timestamp { .. } => row.push(Value::Timestamp(
+            EXAMPLE_TIME.to_epoch_micros().unwrap_or_default(),
+        )),
         ColumnType::Char { length, charset, .. } | ColumnType::VarChar { length, charset, .. } => {
             row.push(Value::Text(&text(charset, *length)));
         }
@@ -147,7 +146,7 @@ fn push(column: &Column, row: &mut RowBuilder) {
 
 /// As many characters of the text as fit, in the column's character set.
 fn text(charset: &str, length: u32) -> Vec<u8> {
-    let (before, behind) = match charset {
+    let (before, after) = match charset {
         "ucs2" | "utf16" => (1, 0),
         "utf16le" => (0, 1),
         "utf32" => (3, 0),
@@ -158,7 +157,7 @@ fn text(charset: &str, length: u32) -> Vec<u8> {
     for character in TEXT.bytes().take(length) {
         bytes.resize(bytes.len() + before, 0);
         bytes.push(character);
-        bytes.resize(bytes.len() + behind, 0);
+        bytes.resize(bytes.len() + after, 0);
     }
     bytes
 }
@@ -293,8 +292,8 @@ pub(crate) mod tests {
         let table = table();
         let pairs = [TablePair::by_name(table.clone(), table.clone()).unwrap()];
         let publication = publication(Format::Shareplex, &table, &table.name);
-        let subjects = ComposerContext::new(&publication, &pairs, "s".to_owned(), |_| Some(1)).unwrap();
-        let mut composer = MessageComposer::new(Arc::new(subjects), Arc::new(|| 0));
+        let context = ComposerContext::new(&publication, &pairs, "s".to_owned(), |_| Some(1)).unwrap();
+        let mut composer = MessageComposer::new(Arc::new(context), Arc::new(|| 0));
         for sequence in [1, 2] {
             composer.forget();
             let (messages, _) = composer

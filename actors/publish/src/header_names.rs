@@ -1,4 +1,4 @@
-//! Gives the header names that a spec chooses the lifetime that messages need.
+//! Interns the header names from a spec, because messages need static strings.
 
 use std::collections::BTreeSet;
 

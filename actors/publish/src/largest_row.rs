@@ -5,7 +5,7 @@ use std::fmt;
 use oms_core::{Position, Row, TableSchema, Value};
 
 /// Messages of fewer bytes fit every topic, so their columns are not looked at.
-const SMALL: usize = 1_000;
+const SMALL_MESSAGE_BYTES: usize = 1_000;
 
 /// The size of a row's messages, and what finds the row at the source.
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ impl LargestRow {
             return;
         }
         self.bytes = bytes;
-        if bytes < SMALL {
+        if bytes < SMALL_MESSAGE_BYTES {
             return;
         }
         let values = rows

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use crate::state_store::{SharedNotes, StateStore};
 
-/// What names of these notes begin with.
+/// The name prefix of these notes.
 const PREFIX: &str = "record/";
 
 /// Numbers have as many digits as the largest, so that names are in the order of numbers.

@@ -16,13 +16,13 @@ pub struct Publication {
     pub split_key_change: bool,
     /// The tables.
     pub tables: Vec<PublishedTable>,
-    /// What becomes of large contents.
+    /// The handling of oversized payloads.
     pub oversized: OversizePolicy,
     /// Values that no message can hold are replaced, and named in a header.
     pub replaces_invalid_values: bool,
-    /// DDL statements are told, and tables may come while the project runs.
+    /// Set if DDL statements are published and tables may be added while the project runs.
     pub follows: Option<NewTableTopics>,
-    /// How often every partition is told up to when the source was read. `None`: never.
+    /// The interval of heartbeats to every partition. `None`: never.
     pub heartbeat: Option<Duration>,
     /// Where the schemas of messages are registered that need it.
     pub registry: Option<Arc<dyn SchemaRegistry>>,
@@ -35,9 +35,9 @@ pub struct Publication {
 pub enum OversizePolicy {
     /// They are sent whole, whatever their size.
     Whole,
-    /// Those of more bytes are sent in parts of at most so many.
+    /// Larger messages are sent in parts of at most so many.
     Split(NonZeroUsize),
-    /// Those of more bytes are put into a topic of their own, in such parts.
+    /// Larger messages are put into a topic of their own, in such parts.
     PutAside {
         /// The bytes.
         most: NonZeroUsize,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use oms_core::{ChunkRange, ChunkReceipt, Failure, Position, Row, TableName, codes};
 use serde::{Deserialize, Serialize};
 
-/// What names of these notes begin with.
+/// The name prefix of these notes.
 const PREFIX: &str = "chunk/";
 
 #[derive(Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use oms_codec::SnapshotMarker;
 use oms_core::{ChunkReceipt, Row, TableName};
 
-/// The progress of a full import, as far as Debezium's `source.snapshot` tells it.
+/// The progress of a full import, as far as Debezium's `source.snapshot` reports it.
 #[derive(Debug)]
 pub(crate) struct SnapshotMarkers {
     /// By the tables' numbers.
@@ -18,7 +18,7 @@ struct TableProgress {
     is_complete: bool,
     /// It had no rows when the import began, so the last row does not wait for it.
     was_empty: bool,
-    /// Those that are committed, or about to be.
+    /// The chunks that are committed, or about to be.
     chunks: BTreeMap<u64, ChunkReceipt>,
     /// The unsent last row of the latest chunk of a table that is read in one snapshot. Only an empty chunk shows the end of such
     /// a table, and without that chunk it is read again from its start, so the row cannot be lost.

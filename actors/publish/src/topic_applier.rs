@@ -8,17 +8,17 @@ use crate::composer::MessageComposer;
 pub(crate) struct TopicApplier {
     pub(crate) producer: Box<dyn MessageProducer>,
     pub(crate) composer: MessageComposer,
-    /// Where messages tell the last change of a transaction: one of which it is not known yet.
+    /// A change held back until it is known whether it ends its transaction, for formats that mark that.
     pub(crate) held: Option<RowOp>,
 }
 
 impl TopicApplier {
     /// While the queue takes one portion of messages the next is composed.
-    async fn send(&mut self, ops: &[RowOp], behind: Option<&RowOp>) -> Result<(), Failure> {
+    async fn send(&mut self, ops: &[RowOp], following: Option<&RowOp>) -> Result<(), Failure> {
         let Self {
             producer, composer, ..
         } = self;
-        let subjects = composer.subjects();
+        let context = composer.context();
         let mut rest = ops;
         let mut composed = Vec::new();
         loop {
@@ -26,7 +26,7 @@ impl TopicApplier {
                 if composed.is_empty() {
                     return Ok(());
                 }
-                subjects
+                context
                     .write(std::mem::take(&mut composed), &mut **producer)
                     .await
             };
@@ -34,7 +34,7 @@ impl TopicApplier {
                 if rest.is_empty() {
                     return Ok((Vec::new(), 0));
                 }
-                composer.changes(rest, behind)
+                composer.changes(rest, following)
             };
             let (written, next) = tokio::join!(biased; write, compose);
             written.map_err(|failure| composer.with_table(failure))?;
@@ -57,7 +57,7 @@ impl Applier for TopicApplier {
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        if !self.composer.tells_last() {
+        if !self.composer.marks_last() {
             return self.send(ops, None).await;
         }
         let Some((last, front)) = ops.split_last() else {

@@ -46,8 +46,8 @@ impl TopicChunkWriter {
                 .composer
                 .rows(self.table, rest, std::mem::take(&mut marker))?;
             let producer = self.producer.as_mut().ok_or_else(no_producer)?;
-            let subjects = self.composer.subjects();
-            let written = subjects.write(messages, &mut **producer).await;
+            let context = self.composer.context();
+            let written = context.write(messages, &mut **producer).await;
             written.map_err(|failure| self.composer.with_table(failure))?;
             rest = rest.get(done..).unwrap_or_default();
         }

@@ -23,17 +23,17 @@ use crate::{
     topic_sink::{Clock, TopicSink},
 };
 
-/// What names of the notes begin with that say whose numbers of partitions were taken over.
-const TAKEN_OVER: &str = "taken_over/";
+/// The name prefix of the notes that record whose partition counts were adopted.
+const TAKEN_OVER_PREFIX: &str = "taken_over/";
 /// The name of the note that holds the number of the last announcement.
-const TOLD: &str = "told";
+const ANNOUNCEMENT_NOTE: &str = "told";
 /// How long brokers may take to learn of a new topic, and how often they are asked.
-const KNOWN_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const NEW_TOPIC_TIMEOUT: Duration = Duration::from_secs(30);
+const NEW_TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) struct TopicClaim {
     claim: Arc<dyn MessageClaim>,
-    subjects: Arc<ComposerContext>,
+    context: Arc<ComposerContext>,
     clock: Clock,
     import: Arc<ImportState>,
     options: SinkOptions,
@@ -61,11 +61,11 @@ impl TopicClaim {
     ) -> Result<Self, Failure> {
         let partitions = partitions(sink, &*claim, &options, &state_store).await?;
         let find = |topic: &str| partitions.get(topic).copied();
-        let mut subjects = ComposerContext::new(&sink.publication, &options.tables, stream, find)?;
+        let mut context = ComposerContext::new(&sink.publication, &options.tables, stream, find)?;
         if let Some(registry) = &sink.publication.registry {
-            subjects.register(&**registry).await?;
+            context.register(&**registry).await?;
         }
-        if let Some(envelope) = &mut subjects.envelope {
+        if let Some(envelope) = &mut context.envelope {
             Box::pin(envelope.open(sink)).await?;
         }
         if let OversizePolicy::PutAside { most, topic } = &sink.publication.oversized {
@@ -74,7 +74,7 @@ impl TopicClaim {
                 Failure::new(codes::message::TOPIC_MISSING, what)
             })?;
             let run = format!("{run}.{}", claim.number());
-            subjects.put_aside_by(ClaimCheck::new(topic, partitions, *most, run));
+            context.put_aside_by(ClaimCheck::new(topic, partitions, *most, run));
         }
         let mut receipts = BTreeMap::new();
         for (name, note) in claim.notes() {
@@ -83,7 +83,7 @@ impl TopicClaim {
             }
         }
         // Tables that are sent again beside the stream are no snapshot that could begin or end.
-        let markers = (subjects.envelope.is_some() && !sink.is_for_copies)
+        let markers = (context.envelope.is_some() && !sink.is_for_copies)
             .then(|| SnapshotMarkers::new(options.tables.iter().map(|pair| &pair.source.name), &receipts));
         let import = ImportState {
             markers: markers.map(parking_lot::Mutex::new),
@@ -92,7 +92,7 @@ impl TopicClaim {
         };
         Ok(Self {
             claim,
-            subjects: Arc::new(subjects),
+            context: Arc::new(context),
             clock: sink.clock.clone(),
             import: Arc::new(import),
             options,
@@ -103,7 +103,7 @@ impl TopicClaim {
     }
 
     fn composer(&self) -> MessageComposer {
-        MessageComposer::new(self.subjects.clone(), self.clock.clone())
+        MessageComposer::new(self.context.clone(), self.clock.clone())
     }
 }
 
@@ -161,7 +161,7 @@ async fn taken_over(
 ) -> Result<Vec<(String, Option<Bytes>)>, Failure> {
     let mut new = Vec::new();
     for forerunner in &sink.forerunners {
-        let mark = format!("{TAKEN_OVER}{forerunner}");
+        let mark = format!("{TAKEN_OVER_PREFIX}{forerunner}");
         if known.contains_key(&mark) {
             continue;
         }
@@ -233,13 +233,13 @@ pub(crate) async fn existing_topic(
     let mut there = queue.partitions(topic).await?;
     if let (None, Some(plan)) = (there, creation) {
         queue.create_topic(&plan).await?;
-        let deadline = tokio::time::Instant::now() + KNOWN_WITHIN;
+        let deadline = tokio::time::Instant::now() + NEW_TOPIC_TIMEOUT;
         while there.is_none() {
             if tokio::time::Instant::now() > deadline {
                 let what = format!("topic `{topic}` was created, and is not known yet");
                 return Err(Failure::new(codes::dst::TRANSIENT, what));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(NEW_TOPIC_POLL_INTERVAL).await;
             there = queue.partitions(topic).await?;
         }
     }
@@ -307,7 +307,7 @@ impl Claim for TopicClaim {
 
     async fn forget_announcements(&self) -> Result<(), Failure> {
         self.state_store
-            .write(Vec::new(), vec![(TOLD.to_owned(), None)])
+            .write(Vec::new(), vec![(ANNOUNCEMENT_NOTE.to_owned(), None)])
             .await
     }
 
@@ -315,19 +315,19 @@ impl Claim for TopicClaim {
     async fn announce(&self, announcement: &DdlAnnouncement) -> Result<(), Failure> {
         let state_store = &self.state_store;
         let known = state_store.notes().lock().clone();
-        let told: Option<(u64, u64)> = match known.get(TOLD) {
+        let announced: Option<(u64, u64)> = match known.get(ANNOUNCEMENT_NOTE) {
             None => None,
             Some(note) => Some(serde_json::from_slice(note).map_err(|e| {
                 let what = "the note of the last announcement cannot be read";
                 Failure::new(codes::apply::INTERNAL, what).with_source(e)
             })?),
         };
-        if told.is_some_and(|told| told >= announcement.number) {
+        if announced.is_some_and(|announced| announced >= announcement.number) {
             return Ok(());
         }
         let note = serde_json::to_vec(&announcement.number)
             .map_err(|e| Failure::new(codes::apply::INTERNAL, "writing a note").with_source(e))?;
-        let mut notes = vec![(TOLD.to_owned(), Some(Bytes::from(note)))];
+        let mut notes = vec![(ANNOUNCEMENT_NOTE.to_owned(), Some(Bytes::from(note)))];
         let (mut messages, mut done) = (Vec::new(), Vec::new());
         for (source, published) in &announcement.tables {
             let topic = self.publication.table(source, published)?.topic.clone();
@@ -341,7 +341,7 @@ impl Claim for TopicClaim {
                 notes.push((note_of(&topic), Some(Bytes::from(used.to_string()))));
             }
             let about = self
-                .subjects
+                .context
                 .statement(announcement, (&topic, used), published, (self.clock)())?;
             messages.extend(about);
             done.push(topic);
@@ -359,9 +359,15 @@ impl Claim for TopicClaim {
         }
     }
 
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure> {
         let receipts = self.import.receipts.lock();
-        Ok(receipts.values().filter(|r| r.table == *table).cloned().collect())
+        let page = receipts.range((table.clone(), first)..=(table.clone(), u64::MAX));
+        Ok(page.take(limit).map(|(_, receipt)| receipt.clone()).collect())
     }
 
     /// Messages stay where they are; the receipts go, so that the table is read again.
@@ -377,7 +383,7 @@ impl Claim for TopicClaim {
         }
         let name = &pair.source.name;
         let gone: Vec<_> = self
-            .receipts(name)
+            .receipts(name, 0, usize::MAX)
             .await?
             .iter()
             .map(|r| (receipt_note::name(name, r.number), None))

@@ -55,21 +55,21 @@ impl TopicSink {
         }
     }
 
-    /// The same behind components that wrote about its tables, or to their topics, before: it goes on using as many partitions of
-    /// each topic as they did. Their notes must be there until it has claimed.
+    /// Names the components that published its tables, or wrote to their topics, before it. It keeps their partition
+    /// counts. Their notes must be there until it has claimed.
     #[must_use]
     pub fn after(self, forerunners: Vec<ComponentId>) -> Self {
         Self { forerunners, ..self }
     }
 
-    /// The same with what the dialect `debezium_3` needs besides its tables.
+    /// Sets the options of the dialect `debezium_3`.
     #[must_use]
     pub fn with_envelope(self, envelope: EnvelopeOptions) -> Self {
         Self { envelope, ..self }
     }
 
-    /// The same for the main stream of `main`, and another for the claims of `copies`, which send single tables beside it. Both
-    /// use the same partitions, and their messages name one stream.
+    /// Returns one sink for the main stream of `main`, and another for the claims of `copies`, which send single tables
+    /// beside it. Both use the same partitions, and their messages name one stream.
     pub fn with_copies(self, main: ComponentId, copies: ComponentId) -> (Self, Self) {
         let for_copies = Self {
             queue: self.queue.clone(),

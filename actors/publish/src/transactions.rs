@@ -1,4 +1,4 @@
-//! Follows source transactions for the dialect `debezium_3`: the place of each change, and the BEGIN and END messages.
+//! Tracks source transactions for the dialect `debezium_3`: the order of each change, and the BEGIN and END messages.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -152,7 +152,7 @@ impl TransactionTracker {
     }
 }
 
-/// What stands for the offset where the source has no log events.
+/// The substitute for the offset where the source has no log events.
 fn coordinate(position: &Position) -> u64 {
     match position {
         Position::Scn(at) => at.scn,

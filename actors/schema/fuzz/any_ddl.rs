@@ -18,7 +18,7 @@ pub(crate) fn read(text: &str) -> usize {
             match DdlStatement::parse(text, &context) {
                 Ok(statement) => {
                     understood += 1;
-                    again(&statement, &StatementContext::new(flavor, version));
+                    check_round_trip(&statement, &StatementContext::new(flavor, version));
                 }
                 Err(error) => place(&error, text),
             }
@@ -27,7 +27,7 @@ pub(crate) fn read(text: &str) -> usize {
     understood
 }
 
-fn again(statement: &DdlStatement, context: &StatementContext) {
+fn check_round_trip(statement: &DdlStatement, context: &StatementContext) {
     if let DdlStatement::Other(_) = statement {
         return;
     }

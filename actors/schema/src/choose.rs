@@ -80,7 +80,7 @@ impl ColumnProjection {
 }
 
 impl ConvertOptions {
-    /// What is chosen of a table.
+    /// The column projection of a table, if it has one.
     pub fn choice(&self, table: &TableName) -> Option<&ColumnProjection> {
         self.columns
             .iter()
@@ -99,10 +99,10 @@ fn note(object: String, why: &str, lossy: bool) -> ConversionNote {
     }
 }
 
-const OMITTED: &str = "one of its columns does not move";
+const OMITTED_COLUMN_REASON: &str = "one of its columns does not move";
 
-/// Leaves out the columns of a definition that do not move, with what is built on them, renames and adds columns. Tells
-/// what was left out besides.
+/// Removes the columns that are not migrated and everything that depends on them, then renames and adds columns. Reports
+/// the dependent parts that were removed.
 ///
 /// # Errors
 /// In words, what cannot be left out: the definition would mean something else.
@@ -135,7 +135,11 @@ pub(crate) fn choose_columns(
         if let Some(check) = column.check.take() {
             column.check = rewritten(&check);
             if column.check.is_none() {
-                notes.push(note(format!("check of column `{old}`"), OMITTED, true));
+                notes.push(note(
+                    format!("check of column `{old}`"),
+                    OMITTED_COLUMN_REASON,
+                    true,
+                ));
             }
         }
     }
@@ -156,7 +160,11 @@ pub(crate) fn choose_columns(
             },
         });
         if !kept {
-            notes.push(note(format!("key `{}`", index.name), OMITTED, index.is_unique()));
+            notes.push(note(
+                format!("key `{}`", index.name),
+                OMITTED_COLUMN_REASON,
+                index.is_unique(),
+            ));
         }
         kept
     });
@@ -169,7 +177,7 @@ pub(crate) fn choose_columns(
             }
             None => {
                 let name = check.name.clone().unwrap_or_default();
-                notes.push(note(format!("check `{name}`"), OMITTED, true));
+                notes.push(note(format!("check `{name}`"), OMITTED_COLUMN_REASON, true));
                 false
             }
         });
@@ -219,7 +227,11 @@ fn foreign_keys(
                 true
             }
             _ => {
-                notes.push(note(format!("foreign key `{}`", key.name), OMITTED, true));
+                notes.push(note(
+                    format!("foreign key `{}`", key.name),
+                    OMITTED_COLUMN_REASON,
+                    true,
+                ));
                 false
             }
         }

@@ -13,7 +13,7 @@ pub const OTHER_COLUMN_ORDER: &str = "the columns have another order";
 pub struct SchemaDifference {
     /// The column or key; empty for the table itself.
     pub object: String,
-    /// What differs, with both sides.
+    /// A description of the difference, with both sides.
     pub reason: String,
 }
 
@@ -65,8 +65,8 @@ pub fn compatible(source: &TableSchema, destination: &TableSchema) -> Vec<Schema
     list
 }
 
-/// What makes an existing destination table another one than the wanted one: columns by name and
-/// order, types, NULL, generated or not, primary and unique keys. Empty: they are the same.
+/// Lists the differences between an existing destination table and the wanted one: columns by name and order, types,
+/// NULL, generated or not, primary and unique keys. Empty: they are the same.
 pub fn differences(wanted: &TableSchema, existing: &TableSchema) -> Vec<SchemaDifference> {
     let mut list = Vec::new();
     let same_name = |a: &Column, b: &Column| a.name.to_lowercase() == b.name.to_lowercase();
@@ -91,30 +91,33 @@ pub fn differences(wanted: &TableSchema, existing: &TableSchema) -> Vec<SchemaDi
         list.push(difference("", OTHER_COLUMN_ORDER));
     }
     let missing = wanted.keys.iter().filter(|key| !has_key(wanted, key, existing));
-    list.extend(
-        missing.map(|key| difference(&key.name, format!("no unique key over ({})", shown(wanted, key)))),
-    );
+    list.extend(missing.map(|key| {
+        difference(
+            &key.name,
+            format!("no unique key over ({})", key_label(wanted, key)),
+        )
+    }));
     let extra = existing.keys.iter().filter(|key| !has_key(existing, key, wanted));
     list.extend(extra.map(|key| {
         difference(
             &key.name,
-            format!("an extra unique key over ({})", shown(existing, key)),
+            format!("an extra unique key over ({})", key_label(existing, key)),
         )
     }));
     list
 }
 
 fn column_differences(wanted: &Column, existing: &Column, list: &mut Vec<SchemaDifference>) {
-    let (a, b) = (normal(&wanted.ty), normal(&existing.ty));
+    let (a, b) = (normalized(&wanted.ty), normalized(&existing.ty));
     if a != b {
         list.push(difference(&wanted.name, format!("{b:?} instead of {a:?}")));
     }
     if wanted.nullable != existing.nullable {
-        let words = |nullable| if nullable { "NULL" } else { "NOT NULL" };
+        let nullability = |nullable| if nullable { "NULL" } else { "NOT NULL" };
         let reason = format!(
             "{} instead of {}",
-            words(existing.nullable),
-            words(wanted.nullable)
+            nullability(existing.nullable),
+            nullability(wanted.nullable)
         );
         list.push(difference(&wanted.name, reason));
     }
@@ -128,7 +131,7 @@ fn column_differences(wanted: &Column, existing: &Column, list: &mut Vec<SchemaD
 }
 
 /// With one name for `utf8` and `utf8mb3`, and for the two names of geometry collections.
-fn normal(ty: &ColumnType) -> ColumnType {
+fn normalized(ty: &ColumnType) -> ColumnType {
     let mut ty = ty.clone();
     match &mut ty {
         ColumnType::Char {
@@ -178,15 +181,15 @@ fn has_key(table: &TableSchema, key: &Key, other: &TableSchema) -> bool {
     other.keys.iter().any(|k| parts(other, k) == wanted)
 }
 
-fn shown(table: &TableSchema, key: &Key) -> String {
-    let words: Vec<_> = parts(table, key)
+fn key_label(table: &TableSchema, key: &Key) -> String {
+    let labels: Vec<_> = parts(table, key)
         .into_iter()
         .map(|(name, prefix)| {
             let name = name.unwrap_or_else(|| "an expression".to_owned());
             prefix.map_or(name.clone(), |n| format!("{name}({n})"))
         })
         .collect();
-    words.join(", ")
+    labels.join(", ")
 }
 
 /// Bytes that a TEXT or BLOB of this tier holds.

@@ -1,11 +1,11 @@
-//! The constructs that only some releases of a family have, and the statements by which a server is asked for them.
+//! Lists the DDL constructs that only some server releases support, with the statements that probe for them.
 
 use crate::{
     DefaultValue, Flavor, IndexDefinition, IndexKind, IndexPartKey, SupportedFeatures, TableDefinition,
     TableName, convert::is_multivalued, syntax,
 };
 
-/// A construct that [`SupportedFeatures::of`] assumes, and that a release or a configuration may lack.
+/// A construct that [`SupportedFeatures::for_flavor`] assumes, and that a release or a configuration may lack.
 ///
 /// Each is ordered after the one that it [requires](Self::requires).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +79,7 @@ impl Construct {
         }
     }
 
-    /// What the conversion makes of it for a server that lacks it.
+    /// Describes its conversion for a server that lacks it.
     pub fn conversion(self) -> &'static str {
         match self {
             Self::PostponedFullTextIndex => "created with its table",
@@ -162,7 +162,8 @@ impl Construct {
         }
     }
 
-    /// What `SHOW CREATE TABLE` must print after the trial, where some releases accept the construct and ignore it.
+    /// The text that `SHOW CREATE TABLE` must print after the trial, where some releases accept the construct and
+    /// ignore it.
     pub fn printed(self) -> Option<&'static str> {
         match self {
             Self::Check => Some(" CHECK ("),
@@ -171,7 +172,7 @@ impl Construct {
         }
     }
 
-    /// Those that a table has. Whether an index is postponed is known only to the plan.
+    /// The constructs that a table uses. Whether an index is postponed is known only to the plan.
     pub(crate) fn of_table(table: &TableDefinition) -> Vec<Self> {
         let mut found: Vec<Self> = table.indexes.iter().flat_map(Self::of_index).collect();
         for column in &table.columns {

@@ -58,14 +58,14 @@ pub struct TableDrift {
     pub name: String,
     /// Which end has changed.
     pub origin: DriftOrigin,
-    /// What the source has now, as SQL; `None`: it has dropped the part.
+    /// The source's current definition, as SQL; `None`: it has dropped the part.
     pub wanted: Option<String>,
-    /// They make the destination's part the source's. Empty where its counterpart cannot be told.
+    /// They make the destination's part the source's. Empty where its counterpart cannot be identified.
     pub statements: Vec<String>,
 }
 
 /// A key or check.
-struct Constraint {
+struct ComparedConstraint {
     name: String,
     /// Equal for constraints that have the same effect, however a server prints them.
     effect: String,
@@ -77,7 +77,7 @@ struct Constraint {
     dropping: Vec<String>,
 }
 
-impl Constraint {
+impl ComparedConstraint {
     fn is_version_of(&self, other: &Self) -> bool {
         (!self.subject.is_empty() && self.subject == other.subject)
             || (!self.name.is_empty() && self.name.to_lowercase() == other.name.to_lowercase())
@@ -116,16 +116,17 @@ pub fn table_drift(
 fn constraint_drift(
     table: &TableName,
     part: DriftPart,
-    (wanted, former): (&[Constraint], Option<&[Constraint]>),
-    existing: &[Constraint],
+    (wanted, former): (&[ComparedConstraint], Option<&[ComparedConstraint]>),
+    existing: &[ComparedConstraint],
 ) -> Vec<TableDrift> {
-    let has = |list: &[Constraint], one: &Constraint| list.iter().any(|c| c.effect == one.effect);
+    let has =
+        |list: &[ComparedConstraint], one: &ComparedConstraint| list.iter().any(|c| c.effect == one.effect);
     let alter = |clause: &String| format!("ALTER TABLE {table} {clause}");
-    let name = |one: &Constraint, at: usize| match one.name.is_empty() {
+    let name = |one: &ComparedConstraint, at: usize| match one.name.is_empty() {
         true => (at + 1).to_string(),
         false => one.name.clone(),
     };
-    let (mut found, mut replaced) = (Vec::new(), Vec::<&Constraint>::new());
+    let (mut found, mut replaced) = (Vec::new(), Vec::<&ComparedConstraint>::new());
     for (at, one) in wanted.iter().enumerate() {
         // The effect of a check leaves out its parentheses.
         let is_regrouped = part == DriftPart::Check
@@ -190,7 +191,7 @@ fn constraint_drift(
     found
 }
 
-fn foreign_keys(definition: &TableDefinition, table: &TableName) -> Vec<Constraint> {
+fn foreign_keys(definition: &TableDefinition, table: &TableName) -> Vec<ComparedConstraint> {
     let action = |action: Option<ReferenceAction>| match action {
         None | Some(ReferenceAction::NoAction) => ReferenceAction::Restrict.words(),
         Some(action) => action.words(),
@@ -199,7 +200,7 @@ fn foreign_keys(definition: &TableDefinition, table: &TableName) -> Vec<Constrai
     for key in &definition.foreign_keys {
         let database = key.database.as_deref().unwrap_or(&table.database);
         let subject = format!("{:?}", (&key.columns, database, &key.table, &key.referenced)).to_lowercase();
-        all.push(Constraint {
+        all.push(ComparedConstraint {
             name: key.name.clone(),
             effect: format!("{subject} {} {}", action(key.on_delete), action(key.on_update)),
             subject,
@@ -210,7 +211,7 @@ fn foreign_keys(definition: &TableDefinition, table: &TableName) -> Vec<Constrai
     all
 }
 
-fn unique_keys(definition: &TableDefinition, flavor: Flavor) -> Vec<Constraint> {
+fn unique_keys(definition: &TableDefinition, flavor: Flavor) -> Vec<ComparedConstraint> {
     let begins_with = |index: &IndexDefinition, columns: &[String]| {
         let parts = index.whole_columns().unwrap_or_default();
         parts.len() >= columns.len() && parts.iter().zip(columns).all(|(a, b)| a.eq_ignore_ascii_case(b))
@@ -235,7 +236,7 @@ fn unique_keys(definition: &TableDefinition, flavor: Flavor) -> Vec<Constraint> 
             }
         }
         dropping.push(format!("DROP INDEX {}", identifier(&index.name)));
-        all.push(Constraint {
+        all.push(ComparedConstraint {
             name: index.name.clone(),
             effect: format!("{parts:?}"),
             subject: String::new(),
@@ -246,7 +247,7 @@ fn unique_keys(definition: &TableDefinition, flavor: Flavor) -> Vec<Constraint> 
     all
 }
 
-fn checks(definition: &TableDefinition, flavor: Flavor) -> Vec<Constraint> {
+fn checks(definition: &TableDefinition, flavor: Flavor) -> Vec<ComparedConstraint> {
     let of_columns = definition.columns.iter().filter_map(|column| {
         Some(CheckDefinition {
             name: None,
@@ -259,7 +260,7 @@ fn checks(definition: &TableDefinition, flavor: Flavor) -> Vec<Constraint> {
         Flavor::MySql | Flavor::OceanBase => "CHECK",
     };
     let all = definition.checks.iter().cloned().chain(of_columns);
-    all.map(|check| Constraint {
+    all.map(|check| ComparedConstraint {
         name: check.name.clone().unwrap_or_default(),
         effect: format!("{} {}", comparable(&check.expression), check.enforced),
         subject: String::new(),
@@ -282,7 +283,7 @@ fn default_of(column: &ColumnDefinition) -> Option<&DefaultValue> {
     })
 }
 
-/// Whether two columns get the same value by default; `None`: that cannot be told from how they are printed.
+/// Whether two columns get the same value by default; `None`: that cannot be decided from how they are printed.
 fn same_default(a: &ColumnDefinition, b: &ColumnDefinition) -> Option<bool> {
     use DefaultValue::{Expression, Number, Text};
     if a.on_update_now.is_some() != b.on_update_now.is_some() {

@@ -9,13 +9,12 @@ pub enum SchemaError {
     /// The text holds something that is not known at this place.
     #[error("not understood: {construct} at offset {offset}")]
     NotUnderstood {
-        /// What was found, and where that helps what was expected.
+        /// The construct that was found and, where that helps, the expected one.
         construct: String,
         /// Bytes from the start of the text.
         offset: usize,
     },
-    /// A statement of the log does not fit the schema that was followed, or what it leaves behind
-    /// cannot be known from its text.
+    /// A statement of the log does not fit the schema that is tracked, or its effect cannot be derived from its text.
     #[error("cannot track the definition of {object}: {reason}")]
     NotFollowed {
         /// The table, database or view.

@@ -11,7 +11,7 @@
 //! * [`DdlStatement::parse`] parses a logged statement, [`SchemaTracker`] applies statements to the source's schema,
 //!   and [`convert_ddl`] converts a statement for the destination.
 //! * [`table_drift`] compares the keys, checks and defaults of a destination table with the source's present ones.
-//! * [`compatible`] tells whether an existing destination table can hold every row of a source table.
+//! * [`compatible`] checks whether an existing destination table can hold every row of a source table.
 
 mod add_column;
 mod choose;

@@ -64,7 +64,7 @@ pub struct DestinationTraits {
 }
 
 impl DestinationTraits {
-    /// What servers of a family support, with the character sets that were probed.
+    /// The traits of a server family, with the character sets that were probed.
     pub fn new(
         flavor: Flavor,
         default_collations: BTreeMap<String, String>,
@@ -75,7 +75,7 @@ impl DestinationTraits {
             default_collations,
             collations,
             lower_case_names: false,
-            supports: SupportedFeatures::of(flavor),
+            supports: SupportedFeatures::for_flavor(flavor),
         }
     }
 
@@ -87,7 +87,7 @@ impl DestinationTraits {
         self.default_collations.get(charset).map(String::as_str)
     }
 
-    /// Those of [`Self::session_statements`] that every server takes: character set and SQL mode.
+    /// The subset of [`Self::session_statements`] that every server takes: character set and SQL mode.
     pub fn settings(&self) -> [&'static str; 2] {
         let mode = match self.flavor {
             Flavor::OceanBase => "SET SESSION sql_mode = 'STRICT_ALL_TABLES'",
@@ -194,9 +194,8 @@ pub struct SupportedFeatures {
 }
 
 impl SupportedFeatures {
-    /// What the servers of a family do: OceanBase kernel 4.3.5, MySQL 8.0.16 and later, MariaDB
-    /// 10.8 and later.
-    pub fn of(flavor: Flavor) -> Self {
+    /// The features of a server family: OceanBase kernel 4.3.5, MySQL 8.0.16 and later, MariaDB 10.8 and later.
+    pub fn for_flavor(flavor: Flavor) -> Self {
         let set = |names: &[&str]| names.iter().map(|n| (*n).to_owned()).collect();
         let (oceanbase, mysql, mariadb) = (
             flavor == Flavor::OceanBase,

@@ -1,5 +1,5 @@
-//! Everything that is promised of statements and definitions, on its way from a real source: each runs there while the
-//! project follows, and the destination is compared behind it, rows and all.
+//! Runs every case of the DDL support matrix at a real source, replicates it, and compares the destination's schema and
+//! rows.
 //!
 //! The list is that from which the page of what converts how is made.
 #![allow(clippy::print_stdout, reason = "tests")]
@@ -14,14 +14,14 @@ use oms_proto::v1::{
 use oms_schema::{DdlOutcome, Flavor};
 use oms_testbed::{Client, Scenario, ServerKind, columns, identifier};
 
-/// Rows are chosen by filters there, which `ddl_objects` shows.
-const ELSEWHERE: &str = "rows and columns are chosen";
+/// The section with row filters and projections, which `ddl_objects` tests.
+const FILTERED_SECTION: &str = "rows and columns are chosen";
 
-/// Statements of the lists that a server of this kind does not take are left out; so many must remain.
-const ENOUGH: usize = 60;
+/// The minimum number of cases that remain after those that a server does not accept are left out.
+const MIN_CASES: usize = 60;
 
-/// Cells that one project has. Behind each statement it looks at all of its tables.
-const GROUP: usize = 20;
+/// The number of cells per project. After each statement it inspects all of its tables.
+const CELLS_PER_PROJECT: usize = 20;
 
 /// Are refused as statements. The log has the rows instead, and the table.
 const LOGGED_AS_ROWS: &[&str] = &["CREATE TABLE n AS SELECT 1 AS a", "UPDATE t SET a = 1"];
@@ -42,9 +42,9 @@ struct Case {
     own: String,
     /// Not selected. In the lists it is `outside`.
     other: String,
-    /// What is there before the project is, with rows.
+    /// The statements that create and fill tables before the project starts.
     first: Vec<String>,
-    /// What runs while it follows.
+    /// The statements that run during replication.
     then: Vec<String>,
 }
 
@@ -185,9 +185,9 @@ async fn fill(client: &mut Client, database: &str, rows: &[u64]) {
     }
 }
 
-/// Waits until everything has arrived; or gives the statement at which the project stopped. An error: it stopped at
-/// something else, and cannot go on.
-async fn arrived(scenario: &Scenario) -> Result<Option<DdlStatement>, String> {
+/// Waits until replication has caught up, or returns the statement at which the project stopped. Fails if it stopped
+/// for another reason.
+async fn wait_for_replication(scenario: &Scenario) -> Result<Option<DdlStatement>, String> {
     let (project, node) = (&scenario.project, &scenario.node);
     let failed = project.wait(node, "the end", |p| p.state() == ProjectState::Failed);
     let error = tokio::select! {
@@ -231,7 +231,7 @@ async fn skip(scenario: &Scenario, number: u64) {
     project.wait_step(&scenario.node, step, &follows).await.unwrap();
 }
 
-/// What a tool does before it swaps two tables in `RENAME TABLE t TO _t_old, _t_new TO t`.
+/// Copies rows as a tool does before it swaps two tables in `RENAME TABLE t TO _t_old, _t_new TO t`.
 async fn copy_rows(client: &mut Client, swap: &str) {
     let names: Vec<&str> = swap.split([' ', ',']).filter(|word| !word.is_empty()).collect();
     let [_, _, table, _, _, copy, ..] = names[..] else {
@@ -272,7 +272,7 @@ async fn run(client: &mut Client, case: &Case) -> bool {
     true
 }
 
-/// What differs between both sides.
+/// Returns the differences between both sides.
 async fn differences(scenario: &Scenario, case: &Case, from: &mut Client, to: &mut Client) -> Vec<String> {
     let mut found = Vec::new();
     // Tables of tools are not carried over.
@@ -305,16 +305,16 @@ async fn differences(scenario: &Scenario, case: &Case, from: &mut Client, to: &m
     found
 }
 
-/// What was seen of all cases.
+/// The findings of all cases.
 #[derive(Default)]
-struct Seen {
+struct CaseFindings {
     carried: usize,
     refused: usize,
     wrong: Vec<String>,
 }
 
 /// Moves the databases of some cases and follows what happens to them.
-async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut Seen) {
+async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut CaseFindings) {
     let mut from = scenario.source.client().await.unwrap();
     let mut to = scenario.destination.client().await.unwrap();
     let mut there = Vec::new();
@@ -374,7 +374,7 @@ async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut Seen) {
         }
     }
     loop {
-        let stopped = match arrived(scenario).await {
+        let stopped = match wait_for_replication(scenario).await {
             Ok(Some(stopped)) => stopped,
             Ok(None) => break,
             Err(error) => {
@@ -398,7 +398,7 @@ async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut Seen) {
         if !run(&mut from, &case).await {
             continue;
         }
-        match arrived(scenario).await {
+        match wait_for_replication(scenario).await {
             Err(error) => {
                 seen.wrong.push(error);
                 return;
@@ -409,8 +409,8 @@ async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut Seen) {
             }
             Ok(None) => {
                 let (converted, ..) = cells::convert_cell(&case.cell, &cells::destination(Flavor::OceanBase));
-                let words = format!("{}\nis promised to stop: {:?}", case.label(), converted.outcome);
-                seen.wrong.push(words);
+                let message = format!("{}\nis promised to stop: {:?}", case.label(), converted.outcome);
+                seen.wrong.push(message);
             }
         }
     }
@@ -419,12 +419,14 @@ async fn group(scenario: &Scenario, cases: Vec<Case>, seen: &mut Seen) {
     project.wait_released(node).await.unwrap();
 }
 
-async fn everything(source: ServerKind, flavor: Flavor) {
+async fn run_all_cases(source: ServerKind, flavor: Flavor) {
     let mut scenario = Scenario::start(source, ServerKind::SeekDb).await.unwrap();
     let all = cells::tables_of(flavor).into_iter().chain(cells::statements());
     let cases = all
-        // The log has it so, and sessions cannot go on behind it: `ddl` creates tables from queries.
-        .filter(|cell| cell.section != ELSEWHERE && !cell.statements.join(" ").ends_with("START TRANSACTION"))
+        // The log has it so, and sessions cannot continue after it: `ddl` creates tables from queries.
+        .filter(|cell| {
+            cell.section != FILTERED_SECTION && !cell.statements.join(" ").ends_with("START TRANSACTION")
+        })
         .filter(|cell| flavor != Flavor::MariaDb || cell.statements.last() != Some(&UNCHECKED))
         .enumerate()
         .map(|(number, cell)| {
@@ -437,9 +439,9 @@ async fn everything(source: ServerKind, flavor: Flavor) {
             )
         });
     let mut cases: Vec<Case> = cases.collect();
-    let mut seen = Seen::default();
+    let mut seen = CaseFindings::default();
     while !cases.is_empty() {
-        let rest = cases.split_off(cases.len().min(GROUP));
+        let rest = cases.split_off(cases.len().min(CELLS_PER_PROJECT));
         scenario.project.name = format!("before_{}", rest.len());
         group(&scenario, cases, &mut seen).await;
         cases = rest;
@@ -452,7 +454,7 @@ async fn everything(source: ServerKind, flavor: Flavor) {
         seen.wrong.join("\n\n")
     );
     assert!(
-        seen.carried >= ENOUGH && seen.refused > 5,
+        seen.carried >= MIN_CASES && seen.refused > 5,
         "{} and {}",
         seen.carried,
         seen.refused
@@ -461,10 +463,10 @@ async fn everything(source: ServerKind, flavor: Flavor) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_from_mysql() {
-    everything(ServerKind::Mysql97, Flavor::MySql).await;
+    run_all_cases(ServerKind::Mysql97, Flavor::MySql).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_from_mariadb() {
-    everything(ServerKind::MariaDb, Flavor::MariaDb).await;
+    run_all_cases(ServerKind::MariaDb, Flavor::MariaDb).await;
 }

@@ -1,5 +1,4 @@
-//! Every cell that is promised to be converted runs on a real server of the destination, and leaves
-//! there what was meant.
+//! Runs every converted case of the DDL support matrix on a real destination, and checks the resulting schema.
 
 use crate::cells;
 
@@ -41,7 +40,7 @@ async fn traits(client: &mut Client, flavor: Flavor) -> DestinationTraits {
     DestinationTraits::new(flavor, charsets, collations)
 }
 
-/// What the destination says about a table, as far as facts need it.
+/// Reads a destination table's definition, as far as postconditions need it.
 async fn catalogue(client: &mut Client, name: &TableName) -> Option<TableDefinition> {
     let (d, t) = (&name.database, &name.table);
     let mut query = async |what: &str| client.query_strings(what).await.unwrap();
@@ -196,7 +195,7 @@ async fn create(client: &mut Client, traits: &DestinationTraits, tracker: &Schem
         source: &cells::source(),
         destination: traits,
         options: &cells::options(),
-        selection: &cells::Everything,
+        selection: &cells::SelectAll,
     });
     assert_eq!(converted.outcome, DdlOutcome::Converted, "{name}");
     for step in &converted.steps {

@@ -1,6 +1,7 @@
-//! The page of what converts how says what the cells say, and the cells run on real servers (`cells_servers.rs`).
+//! Checks the reference page of conversions against the DDL support matrix, which `cells_servers.rs` runs on real
+//! servers.
 //!
-//! `WRITE_PAGES=1 cargo test -p oms-schema --test it conversions_page` writes it anew.
+//! `WRITE_PAGES=1 cargo test -p oms-schema --test it conversions_page` regenerates it.
 
 use crate::cells;
 
@@ -20,7 +21,7 @@ const HEAD: &str = "# What converts how
 This page is generated from the cells that the tests of `actors/schema` run on real servers of each destination: every
 statement that is converted was accepted there, and left there what was meant. `WRITE_PAGES=1 cargo test -p oms-schema
 --test it conversions_page` writes it anew; a test fails while page and cells differ. The rules behind it are in
-[schema-conversion.md](../design/schema-conversion.md).
+[conversion-rules.md](conversion-rules.md).
 
 The first part is about tables as schema migration creates them, the second about statements of the log. Tables of the
 source are in the database `d`, which becomes `dest`; `outside` is a database that is not selected. The destination that

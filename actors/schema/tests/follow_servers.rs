@@ -1,4 +1,4 @@
-//! Definitions that were followed statement by statement are those that the servers show.
+//! Compares the definitions that the schema tracker derives from DDL statements with those that real servers print.
 
 use std::collections::BTreeMap;
 
@@ -12,9 +12,9 @@ use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 const COMMON: &str = include_str!("statements/followed.sql");
 
 /// A small generator: every run gives the same statements.
-struct Random(u64);
+struct SeededRandom(u64);
 
-impl Random {
+impl SeededRandom {
     fn below(&mut self, bound: usize) -> usize {
         self.0 = self
             .0
@@ -23,7 +23,7 @@ impl Random {
         ((self.0 >> 33) as usize) % bound.max(1)
     }
 
-    fn of<'a>(&mut self, list: &[&'a str]) -> &'a str {
+    fn choose<'a>(&mut self, list: &[&'a str]) -> &'a str {
         list[self.below(list.len())]
     }
 
@@ -32,7 +32,7 @@ impl Random {
     }
 
     fn definition(&mut self) -> String {
-        let ty = self.of(&[
+        let ty = self.choose(&[
             "int",
             "bigint unsigned",
             "varchar(20)",
@@ -50,7 +50,7 @@ impl Random {
             "tinytext CHARACTER SET latin1",
             "date",
         ]);
-        let rest = self.of(&[
+        let rest = self.choose(&[
             "",
             "",
             " NOT NULL",
@@ -80,7 +80,7 @@ impl Random {
             12 => format!("ADD PRIMARY KEY ({a})"),
             13 => "DROP PRIMARY KEY".to_owned(),
             14 => self
-                .of(&[
+                .choose(&[
                     "CONVERT TO CHARACTER SET latin1",
                     "CONVERT TO CHARACTER SET utf8mb4",
                     "DEFAULT CHARSET latin1",
@@ -94,7 +94,7 @@ impl Random {
     }
 
     fn statement(&mut self) -> String {
-        let table = self.of(&["r1", "r2", "r3"]);
+        let table = self.choose(&["r1", "r2", "r3"]);
         match self.below(20) {
             0 => format!(
                 "CREATE TABLE {table} ({} {}, {} {}, {} {})",
@@ -105,8 +105,8 @@ impl Random {
                 "c2",
                 self.definition()
             ),
-            1 => format!("RENAME TABLE {table} TO {}", self.of(&["r1", "r2", "r3"])),
-            2 => format!("CREATE TABLE {table} LIKE {}", self.of(&["r1", "r2", "r3"])),
+            1 => format!("RENAME TABLE {table} TO {}", self.choose(&["r1", "r2", "r3"])),
+            2 => format!("CREATE TABLE {table} LIKE {}", self.choose(&["r1", "r2", "r3"])),
             _ => {
                 let clauses: Vec<_> = (0..=self.below(3)).map(|_| self.clause()).collect();
                 format!("ALTER TABLE {table} {}", clauses.join(", "))
@@ -115,15 +115,15 @@ impl Random {
     }
 }
 
-struct Followed {
+struct TrackedServer {
     client: Client,
     tracker: SchemaTracker,
     context: StatementContext,
-    /// What went wrong, all of it.
+    /// All failures so far.
     failures: Vec<String>,
 }
 
-impl Followed {
+impl TrackedServer {
     async fn start(server: &Server, flavor: Flavor, version: u32) -> Self {
         let mut client = server.client().await.unwrap();
         for sql in [
@@ -218,14 +218,14 @@ impl Followed {
 
 async fn follow(kind: ServerKind, flavor: Flavor, version: u32, own: &str) {
     let server = Server::start(kind, ServerOptions::source()).await.unwrap();
-    let mut followed = Followed::start(&server, flavor, version).await;
+    let mut followed = TrackedServer::start(&server, flavor, version).await;
     for sql in COMMON.lines().chain(own.lines()) {
         match followed.run(sql).await {
             Ok(()) => followed.follow(sql).await,
             Err(error) => followed.failures.push(error),
         }
     }
-    let mut random = Random(7);
+    let mut random = SeededRandom(7);
     let (mut done, mut refused) = (0, 0);
     while done < 150 && refused < 6000 {
         let sql = random.statement();

@@ -1,4 +1,4 @@
-//! Parsing and converting definitions, alone and against real servers.
+//! The integration tests of `oms-schema`: parsing and conversion, with and without real servers.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 #[allow(dead_code)]

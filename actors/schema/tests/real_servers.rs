@@ -1,5 +1,4 @@
-//! The corpus is created on real sources, read back, converted, executed on real destinations, and
-//! what is there then is what was meant.
+//! Creates the corpus on real sources, converts it, executes it on real destinations, and checks the resulting schema.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

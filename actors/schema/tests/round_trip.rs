@@ -1,4 +1,4 @@
-//! Whatever definition is written, reading it gives it back.
+//! Tests that printing and parsing any table definition gives the same definition.
 
 use oms_core::{GeneratedKind, TableName};
 use oms_schema::{

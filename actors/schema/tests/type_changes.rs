@@ -1,5 +1,4 @@
-//! A column that changes its type has the same values on both sides behind it, or the change is refused: types of every
-//! kind to every kind, on real servers.
+//! Tests on real servers that every change of a column's type leaves equal values on both sides, or is refused.
 
 #![allow(clippy::print_stdout)]
 
@@ -65,7 +64,7 @@ const TYPES: &[(&str, &[&str])] = &[
     ("json", &["'{\"b\": 1.50, \"a\": [1, 2]}'", "'\"x\"'", "'1'"]),
 ];
 
-/// What columns become: the widest type of each kind, so that the source takes most values.
+/// The target types: the widest type of each kind, so that the source accepts most values.
 const TARGETS: &[&str] = &[
     "bigint",
     "decimal(30,5)",
@@ -105,13 +104,13 @@ fn convert(tracker: &mut SchemaTracker, flavor: Flavor, sql: &str) -> ConvertedD
         source: &cells::source_of(flavor),
         destination: &cells::destination(Flavor::OceanBase),
         options: &cells::options(),
-        selection: &cells::Everything,
+        selection: &cells::SelectAll,
     })
 }
 
-/// What was found of one old type.
+/// The findings for one old type.
 #[derive(Default)]
-struct Found {
+struct TypeFindings {
     same: usize,
     refused: usize,
     stops: Vec<String>,
@@ -122,8 +121,8 @@ async fn from_type(
     flavor: Flavor,
     (from, to): (&mut Client, &mut Client),
     (old, values): (&str, &[&str]),
-) -> Found {
-    let mut found = Found::default();
+) -> TypeFindings {
+    let mut found = TypeFindings::default();
     let types: Vec<&str> = TARGETS.iter().copied().filter(|ty| *ty != old).collect();
     let columns: Vec<String> = (0..types.len()).map(|i| format!("c{i} {old}")).collect();
     let create = format!("CREATE TABLE n (id int PRIMARY KEY, {})", columns.join(", "));

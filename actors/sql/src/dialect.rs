@@ -25,7 +25,7 @@ pub enum CommentSyntax {
 pub struct Dialect {
     /// Double quotes enclose identifiers (`ANSI_QUOTES`).
     pub ansi_quotes: bool,
-    /// What backslashes mean in strings.
+    /// The meaning of backslashes in strings.
     pub escapes: EscapeMode,
     /// How comments are read.
     pub comments: CommentSyntax,
@@ -35,7 +35,7 @@ pub struct Dialect {
 }
 
 impl Dialect {
-    /// What a client writes under the default `sql_mode`.
+    /// The dialect of clients under the default `sql_mode`.
     pub const CLIENT: Self = Self {
         ansi_quotes: false,
         escapes: EscapeMode::Server,
@@ -43,14 +43,14 @@ impl Dialect {
         unicode_spaces: false,
     };
 
-    /// What `SHOW CREATE` prints.
+    /// The dialect of `SHOW CREATE` output.
     pub const PRINTED: Self = Self {
         comments: CommentSyntax::Printed,
         unicode_spaces: true,
         ..Self::CLIENT
     };
 
-    /// The same under the two parts of `sql_mode` that decide where a quote ends.
+    /// Applies the two parts of `sql_mode` that decide where a quote ends.
     #[must_use]
     pub fn with_modes(self, ansi_quotes: bool, no_backslash_escapes: bool) -> Self {
         Self {
@@ -69,7 +69,7 @@ impl Dialect {
         quote == '\'' || quote == '"' && !self.ansi_quotes
     }
 
-    /// What backslashes mean between such quotes.
+    /// The meaning of backslashes between such quotes.
     pub fn escapes_in(self, quote: char) -> EscapeMode {
         if self.begins_string(quote) {
             self.escapes

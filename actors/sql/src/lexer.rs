@@ -20,7 +20,7 @@ pub enum TokenKind {
 /// A token of a statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token<'t> {
-    /// What it is.
+    /// The kind of token.
     pub kind: TokenKind,
     /// As it is written.
     pub text: &'t str,
@@ -104,7 +104,7 @@ impl<'t> Lexer<'t> {
         self.at
     }
 
-    /// What is not read yet.
+    /// The unread text.
     pub fn rest(&self) -> &'t str {
         self.text.get(self.at..).unwrap_or_default()
     }

@@ -9,13 +9,13 @@ use crate::{Dialect, fingerprint, leading_tokens};
 
 /// A statement is cut off after so many bytes, and is then reported as not checked.
 const STATEMENT_BYTES: usize = 1 << 20;
-/// What one request carries.
-const STATEMENTS: usize = 20_000;
+/// The most statements that one request carries.
+const MAX_STATEMENTS: usize = 20_000;
 const TOTAL_BYTES: usize = 32 << 20;
 
 /// The first statement of a fingerprint.
 pub struct LoggedStatement {
-    /// The session's default database; empty if the log does not tell.
+    /// The session's default database; empty if the log does not record it.
     pub database: String,
     /// With literals.
     pub text: String,
@@ -146,7 +146,7 @@ impl LoggedStatements {
         );
         if let Some(known) = self.statements.get_mut(&key) {
             known.executions += 1;
-        } else if self.statements.len() < STATEMENTS && self.bytes + text.len() <= TOTAL_BYTES {
+        } else if self.statements.len() < MAX_STATEMENTS && self.bytes + text.len() <= TOTAL_BYTES {
             self.bytes += text.len();
             let statement = LoggedStatement {
                 database,

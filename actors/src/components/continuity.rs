@@ -8,7 +8,7 @@ use oms_core::{Failure, Position, Source, codes};
 use super::store::failure_of;
 
 /// The first and the longest pause between two checks of a position that stands still.
-const PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+const CHECK_PAUSE_RANGE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 
 /// `OMS-SRC-0035` if `at` is a position of a binary log that was reset since. Only that kind of log goes back without
 /// closing the capture's connection. Other errors are left to the capture.
@@ -22,19 +22,19 @@ pub(super) async fn find_reset(source: &dyn Source, at: &Position) -> Option<Fai
 
 /// Returns when a binary log was reset under the capture: MariaDB's dump then stays in the deleted file, and sends heartbeats.
 pub(super) async fn until_reset(source: &dyn Source, log: &dyn ChangeLog) -> Failure {
-    let (mut before, mut pause) = (log.resume_position().ok(), PAUSES.0);
+    let (mut before, mut pause) = (log.resume_position().ok(), CHECK_PAUSE_RANGE.0);
     let mut waited = Duration::ZERO;
     loop {
-        tokio::time::sleep(PAUSES.0).await;
-        waited += PAUSES.0;
+        tokio::time::sleep(CHECK_PAUSE_RANGE.0).await;
+        waited += CHECK_PAUSE_RANGE.0;
         let now = log.resume_position().ok();
         if now != before {
-            (before, pause, waited) = (now, PAUSES.0, Duration::ZERO);
+            (before, pause, waited) = (now, CHECK_PAUSE_RANGE.0, Duration::ZERO);
         } else if let Some(at) = now.filter(|_| waited >= pause) {
             if let Some(reset) = find_reset(source, &at).await {
                 return reset;
             }
-            (pause, waited) = ((pause * 2).min(PAUSES.1), Duration::ZERO);
+            (pause, waited) = ((pause * 2).min(CHECK_PAUSE_RANGE.1), Duration::ZERO);
         }
     }
 }

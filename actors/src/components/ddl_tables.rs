@@ -1,4 +1,4 @@
-//! Finds the tables that a DDL statement affects, for the actions that are offered when it stops a project. Pure.
+//! Finds the tables that a logged DDL statement affects, and whether it only adds indexes. Pure.
 
 use std::collections::BTreeSet;
 
@@ -7,18 +7,36 @@ use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
 
 use crate::DdlTables;
 
-/// Only names matter here, so the source's grammar is not needed: the first of these that parses the statement will do.
+/// Only names and kinds of clauses matter here, so the source's grammar is not needed: the first of these that parses the statement will do.
 const GRAMMARS: [(Flavor, u32); 2] = [(Flavor::MySql, 80_400), (Flavor::MariaDb, 110_800)];
 
-pub(super) fn affected_by(ddl: &LoggedDdl) -> DdlTables {
-    let parsed = GRAMMARS.into_iter().find_map(|(flavor, version)| {
+fn parse(ddl: &LoggedDdl) -> Option<DdlStatement> {
+    GRAMMARS.into_iter().find_map(|(flavor, version)| {
         let mut context = StatementContext::new(flavor, version).with_sql_mode(ddl.context.sql_mode);
         if !ddl.database.is_empty() {
             context = context.in_database(ddl.database.as_str());
         }
         DdlStatement::parse(&ddl.statement, &context).ok()
-    });
-    parsed.as_ref().map(tables_of).unwrap_or_default()
+    })
+}
+
+pub(super) fn affected_by(ddl: &LoggedDdl) -> DdlTables {
+    parse(ddl).as_ref().map(tables_of).unwrap_or_default()
+}
+
+/// Whether the statement only adds indexes that are not unique. `false` if it cannot be parsed.
+pub(super) fn only_adds_indexes(ddl: &LoggedDdl) -> bool {
+    match parse(ddl) {
+        Some(DdlStatement::CreateIndex {
+            index, or_replace, ..
+        }) => !index.is_unique() && !or_replace,
+        Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().all(|clause| match clause {
+            AlterClause::AddIndex { index, .. } => !index.is_unique(),
+            AlterClause::Algorithm(_) | AlterClause::Lock(_) => true,
+            _ => false,
+        }),
+        _ => false,
+    }
 }
 
 fn tables_of(statement: &DdlStatement) -> DdlTables {
@@ -53,7 +71,40 @@ fn tables_of(statement: &DdlStatement) -> DdlTables {
 
 #[cfg(test)]
 mod tests {
+    use oms_core::{BinlogPosition, ContinuityProof, DdlContext, GtidState, Position};
+
     use super::*;
+
+    #[test]
+    fn only_indexes_that_are_not_unique_count_as_added() {
+        for (statement, expected) in [
+            ("CREATE INDEX i ON a (n)", true),
+            (
+                "ALTER TABLE a ADD INDEX i (n), ALGORITHM=INPLACE, LOCK=NONE",
+                true,
+            ),
+            ("CREATE UNIQUE INDEX i ON a (n)", false),
+            ("ALTER TABLE a ADD UNIQUE i (n)", false),
+            ("ALTER TABLE a ADD INDEX i (n), ADD m INT", false),
+            ("ALTER TABLE a DROP PARTITION p", false),
+            ("TRUNCATE a", false),
+        ] {
+            let ddl = LoggedDdl {
+                database: "d".into(),
+                statement: statement.into(),
+                position: Position::from(BinlogPosition {
+                    server: "1".into(),
+                    file: "log.000001".into(),
+                    offset: 4,
+                    gtid: GtidState::None,
+                    proof: ContinuityProof::default(),
+                }),
+                source_time_us: 0,
+                context: DdlContext::default(),
+            };
+            assert_eq!(only_adds_indexes(&ddl), expected, "{statement}");
+        }
+    }
 
     #[test]
     fn a_table_is_dropped_if_its_name_is_free_afterwards() {

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Context, ReportedFact, SyncBlocker};
 
 /// The list of records that holds it. It is kept at the destination, because row values belong in no log and no metadata.
-const LIST: &str = "failed-change";
+const RECORD_LIST: &str = "failed-change";
 /// Bytes of a condition, so that it fits into a record.
 const CONDITION_BYTES: usize = 8 << 10;
 
@@ -22,7 +22,7 @@ const CONDITION_BYTES: usize = 8 << 10;
 pub struct FailedChange {
     /// The number of its transaction.
     pub transaction: u64,
-    /// What it does.
+    /// The kind of change.
     pub change: ChangeKind,
     /// The SQL condition that finds its row at the destination.
     pub condition: String,
@@ -30,7 +30,7 @@ pub struct FailedChange {
 
 impl FailedChange {
     /// Describes a change, without its transaction.
-    pub(super) fn of(
+    pub(super) fn describe(
         op: &RowOp,
         pair: &TablePair,
         dialect: &dyn SqlDialect,
@@ -51,7 +51,7 @@ impl FailedChange {
     /// # Errors
     /// Those of the destination; `OMS-APPLY-0008` when the record cannot be read.
     pub async fn read(records: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        let found = records.read(LIST, 0, 1).await?;
+        let found = records.read(RECORD_LIST, 0, 1).await?;
         let parsed = found
             .first()
             .map(|record| serde_json::from_slice(&record.content));
@@ -87,7 +87,7 @@ pub(super) struct FailedChangeSearch<'a> {
     pub(super) log: &'a dyn EventSource,
     /// The run that failed had begun no later transaction.
     pub(super) last_number: u64,
-    /// How the change's key is written. `None`: only its table is wanted, and the user is offered no skip.
+    /// The dialect and character sets that format the key. `None`: only its table is wanted, and the user is offered no skip.
     pub(super) key_format: Option<(&'a dyn SqlDialect, &'a dyn Charsets)>,
 }
 
@@ -140,7 +140,7 @@ impl FailedChangeSearch<'_> {
         };
         let change = FailedChange {
             transaction: origin.number,
-            ..FailedChange::of(&op, pair, dialect, charsets)
+            ..FailedChange::describe(&op, pair, dialect, charsets)
         };
         if has_row && let Err(why) = keep(&*self.claim, &change).await {
             context
@@ -158,7 +158,7 @@ impl FailedChangeSearch<'_> {
     }
 }
 
-/// Removes the lane's own mention of the transaction, so that the message names it once.
+/// Removes the apply worker's own mention of the transaction, so that the message names it once.
 fn without_transaction(failure: Failure, number: u64) -> Failure {
     let mention = format!("{}: transaction {number}, ending at ", failure.code().title());
     let text = failure.text();
@@ -217,7 +217,7 @@ async fn keep(claim: &dyn Claim, change: &FailedChange) -> Result<(), Failure> {
     let content =
         serde_json::to_vec(change).map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
     let record = Record {
-        list: LIST.to_owned(),
+        list: RECORD_LIST.to_owned(),
         number: 0,
         content: content.into(),
     };

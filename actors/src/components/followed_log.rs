@@ -19,36 +19,36 @@ use super::{
 use crate::ComponentLog;
 
 /// Longest pause.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Pauses after errors.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), LONGEST_PAUSE);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), MAX_PAUSE);
 
 /// Attempts to find a position in a log that others read, too, and that does not reach back to it.
-const PATIENCE: u32 = 30;
+const MAX_OPEN_ATTEMPTS: u32 = 30;
 
 /// A handle to the change log that is currently read, for reporting which records are still needed.
 #[derive(Default)]
 pub(crate) struct CurrentLogHandle {
-    now: Mutex<Option<Linked>>,
+    now: Mutex<Option<ConnectedLog>>,
 }
 
 #[derive(Clone)]
-struct Linked {
+struct ConnectedLog {
     log_id: LogId,
     site: StoreSite,
     consumer: Arc<dyn LogConsumer>,
 }
 
 impl CurrentLogHandle {
-    fn set(&self, linked: Option<Linked>) {
+    fn set(&self, linked: Option<ConnectedLog>) {
         *self.now.lock().unwrap_or_else(PoisonError::into_inner) = linked;
     }
 
-    fn get(&self) -> Option<Linked> {
+    fn get(&self) -> Option<ConnectedLog> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Tells the log that no record before this one is needed. Does nothing when that log is not the one
+    /// Notifies the log that no record before this one is needed. Does nothing when that log is not the one
     /// that is read: numbers of one log mean nothing in another.
     pub(crate) async fn needs_from(&self, log_id: LogId, seq: LogSeq) -> Result<(), Failure> {
         match self.get() {
@@ -57,7 +57,7 @@ impl CurrentLogHandle {
         }
     }
 
-    /// Where the log is read, for people.
+    /// Describes where the log is read, for messages.
     pub(crate) fn place(&self) -> String {
         match self.get() {
             Some(now) => format!("reading the log of {}", owner(now.site)),
@@ -66,7 +66,7 @@ impl CurrentLogHandle {
     }
 }
 
-/// Whose log it is, for people.
+/// Names the node that holds the log, for messages.
 fn owner(site: StoreSite) -> String {
     match site {
         StoreSite::On { node, .. } => format!("node {node}"),
@@ -83,15 +83,15 @@ fn owner(site: StoreSite) -> String {
 /// full.
 pub(crate) struct ResumingLogReader {
     log_registry: Arc<LogRegistry>,
-    /// Whose log it is.
+    /// The project that owns the log.
     project: ProjectId,
     consumer: String,
     /// Attempts to find a position that the log does not reach back to.
-    patience: u32,
+    max_attempts: u32,
     link: Arc<CurrentLogHandle>,
     log: Arc<ComponentLog>,
     /// The last border that was handed out.
-    border: Border,
+    border: TransactionBoundary,
     /// Another log must carry that very position.
     exact: bool,
     next: Option<(LogId, LogSeq)>,
@@ -104,13 +104,13 @@ pub(crate) struct ResumingLogReader {
     errors: u32,
 }
 
-enum Border {
+enum TransactionBoundary {
     Known(Position),
     Encoded(EncodedPosition),
 }
 
 impl ResumingLogReader {
-    /// Opens the log behind a position; waits for the Store, and for the log to come there. Unless `exact`, a transaction that
+    /// Opens the log after a position; waits for the Store, and for the log to reach it. Unless `exact`, a transaction that
     /// began before the position may come first.
     ///
     /// # Errors
@@ -126,11 +126,11 @@ impl ResumingLogReader {
         let mut followed = Self {
             log_registry,
             consumer: log_consumer(&project, reader),
-            patience: 0,
+            max_attempts: 0,
             project,
             link,
             log,
-            border: Border::Known(from.clone()),
+            border: TransactionBoundary::Known(from.clone()),
             exact,
             next: None,
             last_time_us: 0,
@@ -140,13 +140,13 @@ impl ResumingLogReader {
             errors: 0,
         };
         followed.connect().await?;
-        // What was found once and is gone is in a log that was begun anew meanwhile.
-        followed.patience = PATIENCE;
+        // A position that was found once and is gone means that the log was recreated meanwhile.
+        followed.max_attempts = MAX_OPEN_ATTEMPTS;
         Ok(followed)
     }
 
-    /// The same of a position that the metadata has as this reader's need. Where others read the log, too, its Store may learn of
-    /// that only now, and then begins the log anew.
+    /// Opens the log at the position that the metadata records as this reader's need. The Store of a shared log may learn of
+    /// that need only now, and then recreates the log.
     ///
     /// # Errors
     /// As [`ResumingLogReader::open`].
@@ -165,10 +165,10 @@ impl ResumingLogReader {
                 Err(failure)
                     if shared
                         && failure.code() == codes::apply::POSITION_BEHIND_STORE
-                        && attempts < PATIENCE =>
+                        && attempts < MAX_OPEN_ATTEMPTS =>
                 {
                     attempts += 1;
-                    sleep(LONGEST_PAUSE).await;
+                    sleep(MAX_PAUSE).await;
                 }
                 opened => return opened,
             }
@@ -184,7 +184,7 @@ impl ResumingLogReader {
         ))
     }
 
-    /// The next records: at least one. Not cancel safe: reading then begins anew.
+    /// The next records: at least one. Not cancel safe: the reader then reconnects.
     ///
     /// # Errors
     /// As [`ResumingLogReader::open`]. Everything that passes by itself is waited for.
@@ -223,10 +223,10 @@ impl ResumingLogReader {
         }
     }
 
-    /// Keeps where to go on.
+    /// Records the resume position.
     fn note(&mut self, log_id: LogId, records: &[LogRecord]) {
         if let Some(position) = records.iter().rev().find_map(|record| record.position.as_ref()) {
-            self.border = Border::Encoded(position.clone());
+            self.border = TransactionBoundary::Encoded(position.clone());
         }
         if let Some(record) = records.last() {
             let ends = record.position.is_some() || record.flags.has(RecordFlags::TXN_ABORT);
@@ -260,8 +260,8 @@ impl ResumingLogReader {
     fn start(&self) -> Result<LogStart, Failure> {
         Ok(LogStart {
             position: match &self.border {
-                Border::Known(position) => position.clone(),
-                Border::Encoded(position) => position.decode().map_err(failure_of)?,
+                TransactionBoundary::Known(position) => position.clone(),
+                TransactionBoundary::Encoded(position) => position.decode().map_err(failure_of)?,
             },
             next: self.next,
             consumer: self.consumer.clone(),
@@ -304,7 +304,7 @@ impl ResumingLogReader {
 
     fn begin(&mut self, site: StoreSite, stream: Box<dyn LogStream>) {
         let log_id = stream.log_id();
-        self.link.set(Some(Linked {
+        self.link.set(Some(ConnectedLog {
             log_id,
             site,
             consumer: stream.consumer(),
@@ -323,7 +323,7 @@ impl ResumingLogReader {
 
     /// Waits a while before the next attempt; gives back what no attempt can fix.
     async fn pause(&mut self, site: StoreSite, failure: Failure) -> Result<(), Failure> {
-        let may_come = self.consumer != CONSUMER && self.errors < self.patience;
+        let may_come = self.consumer != CONSUMER && self.errors < self.max_attempts;
         if failure.code() == codes::store::POSITION_PURGED && !may_come {
             let border = self.start()?.position;
             return Err(Failure::new(
@@ -333,8 +333,8 @@ impl ResumingLogReader {
         }
         if self.exact && failure.code() == codes::store::POSITION_UNKNOWN {
             // Not waited for: the next log begins at the checkpoint, which may be before the border.
-            let words = "the change log has other polling cycles than were applied, and is begun again";
-            return Err(Failure::new(codes::src::TRANSIENT, words));
+            let message = "the change log has other polling cycles than were applied, and is begun again";
+            return Err(Failure::new(codes::src::TRANSIENT, message));
         }
         if !failure.is_transient() && failure.code() != codes::store::POSITION_PURGED {
             return Err(failure);

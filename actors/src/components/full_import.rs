@@ -13,21 +13,21 @@ use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::FilterCounters;
 
 use super::{
-    ImportHandover,
+    ImportHandover, ImportLogSettings, ShardAccess,
     continuity::find_reset,
     definitions::{Baseline, BaselineReader},
-    incr_sync::left_out_words,
+    incr_sync::left_out_summary,
     pairs::{load_pairs, with_reproduced_keys},
     plural::counted,
 };
 use crate::{
-    Behavior, Context, Live, ReportedFact, RetriedError, RunCompletion, destination::DestinationGuard,
+    Behavior, Context, LiveOption, ReportedFact, RetriedError, RunCompletion, destination::DestinationGuard,
 };
 
 /// How often progress is published.
-const TICK: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// Failed tables that are named in the component's error.
-const NAMED: usize = 5;
+const MAX_NAMED_TABLES: usize = 5;
 
 /// The tables and options of a full import.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub struct FullImportSettings {
     /// Sizes and policies.
     pub config: ImportConfig,
     /// Workers and limits, which may change at any time.
-    pub tuning: Live<ImportTuning>,
+    pub tuning: LiveOption<ImportTuning>,
     /// Note the end of the source's log afterwards, for incremental synchronization.
     pub log_position: bool,
     /// The position from which incremental synchronization will replay the log over the copied rows, if it is known.
@@ -52,9 +52,11 @@ pub struct FullImport {
     settings: FullImportSettings,
     left_out: Option<Arc<FilterCounters>>,
     cascades: Option<CascadeScope>,
+    change_log: Option<ImportLogSettings>,
     guard: Option<Arc<DestinationGuard>>,
     baseline: Option<(BaselineReader, Vec<TableName>)>,
     handover: Option<ImportHandover>,
+    shards: Option<ShardAccess>,
 }
 
 impl FullImport {
@@ -66,9 +68,11 @@ impl FullImport {
             settings,
             left_out: None,
             cascades: None,
+            change_log: None,
             guard: None,
             baseline: None,
             handover: None,
+            shards: None,
         }
     }
 
@@ -78,7 +82,7 @@ impl FullImport {
         self
     }
 
-    /// Tells in its progress what the source leaves out.
+    /// Reports the source's filter counts in its progress.
     pub fn leaving_out(self, left_out: Option<Arc<FilterCounters>>) -> Self {
         Self { left_out, ..self }
     }
@@ -88,6 +92,12 @@ impl FullImport {
     pub fn cascading(mut self, scope: CascadeScope) -> Self {
         self.cascades = Some(scope);
         self
+    }
+
+    /// Copies tables that foreign keys change by chunks, with the help of this log.
+    #[must_use]
+    pub(crate) fn with_change_log(self, change_log: Option<ImportLogSettings>) -> Self {
+        Self { change_log, ..self }
     }
 
     /// Stores the definitions of these tables before their first row, for the schema history.
@@ -100,6 +110,12 @@ impl FullImport {
     #[must_use]
     pub(crate) fn handing_over(self, handover: Option<ImportHandover>) -> Self {
         Self { handover, ..self }
+    }
+
+    /// Lets other nodes copy chunks.
+    #[must_use]
+    pub(crate) fn with_shards(self, shards: Option<ShardAccess>) -> Self {
+        Self { shards, ..self }
     }
 
     async fn claim(&self, token: ClaimToken) -> Result<Arc<dyn Claim>, Failure> {
@@ -135,10 +151,10 @@ impl FullImport {
 async fn follow(
     context: &Context,
     importer: &Importer,
-    tuning: &Live<ImportTuning>,
+    tuning: &LiveOption<ImportTuning>,
     left_out: Option<&FilterCounters>,
 ) {
-    let mut tick = tokio::time::interval(TICK);
+    let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
     let mut known = tuning.now();
     let mut held = false;
     loop {
@@ -147,7 +163,7 @@ async fn follow(
         if now != known {
             known = now;
             importer.tune(now);
-            context.log.info(format!("goes on with {}", words(&now)));
+            context.log.info(format!("goes on with {}", tuning_summary(&now)));
         }
         let reason = importer.held_back();
         match (std::mem::replace(&mut held, reason.is_some()), reason) {
@@ -155,7 +171,7 @@ async fn follow(
             (true, None) => context.log.info("no longer held back"),
             _ => {}
         }
-        let (waits, tick_ms) = (importer.progress(), TICK.as_millis() as u64);
+        let (waits, tick_ms) = (importer.progress(), PROGRESS_INTERVAL.as_millis() as u64);
         context.progress.update(|p| {
             p.reading_ms += waits.reading.now() * tick_ms;
             p.writing_ms += waits.writing.now() * tick_ms;
@@ -165,8 +181,8 @@ async fn follow(
 }
 
 /// Workers and limits for people.
-fn words(tuning: &ImportTuning) -> String {
-    let mut words = match tuning.workers {
+fn tuning_summary(tuning: &ImportTuning) -> String {
+    let mut summary = match tuning.workers {
         ImportWorkers::Fixed(1) => "1 worker".to_owned(),
         ImportWorkers::Fixed(n) => format!("{n} workers"),
         ImportWorkers::Auto(most) => format!("up to {most} workers, as many as make it faster"),
@@ -176,16 +192,19 @@ fn words(tuning: &ImportTuning) -> String {
         (tuning.bytes_per_second, "bytes/s"),
     ] {
         if let Some(limit) = limit {
-            words.push_str(&format!(", at most {limit} {unit}"));
+            summary.push_str(&format!(", at most {limit} {unit}"));
         }
     }
     if let Some(lag) = tuning.replica_lag {
-        words.push_str(&format!(", replica lag at most {} s", lag.as_secs()));
+        summary.push_str(&format!(", replica lag at most {} s", lag.as_secs()));
     }
-    words
+    summary
 }
 
 fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCounters>) {
+    for line in importer.take_direct_load_lines() {
+        context.log.info(line);
+    }
     let tables = importer.progress().read();
     let running: Vec<_> = tables
         .iter()
@@ -224,7 +243,10 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
         p.objects = tables.iter().filter(|t| t.state == TableState::Finished).count() as u64;
         p.total_objects = tables.len() as u64;
         let was_retrying = p.retrying.is_some();
-        p.work = held_back.is_none().then_some(p.rows.wrapping_add(p.objects));
+        p.work = held_back
+            .is_none()
+            .then_some(p.rows.wrapping_add(p.objects).wrapping_add(p.commits));
+        p.work = p.work.filter(|_| !importer.is_finishing_load());
         p.retrying = importer
             .progress()
             .retrying()
@@ -235,7 +257,7 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
             });
         p.detail = match held_back.filter(|_| !running.is_empty()) {
             Some(reason) => format!("held back: {reason}"),
-            None => running.join(", ") + &left_out_words(left_out),
+            None => running.join(", ") + &left_out_summary(left_out),
         };
         if p.retrying.is_some() != was_retrying {
             p.retried_at_ms = context.clock.now_ms();
@@ -251,19 +273,22 @@ pub(super) fn verdict(report: &ImportReport) -> Result<String, Failure> {
         .filter_map(|t| t.failure.as_ref().map(|f| (&t.table, f)));
     if let Some((table, first)) = failed.next() {
         let name = format!("{table}: ");
-        let mut words = format!(
+        let mut message = format!(
             "{name}{}",
             first.detail().strip_prefix(&name).unwrap_or(first.detail())
         );
         let rest: Vec<_> = failed.collect();
-        for (table, failure) in rest.iter().take(NAMED - 1) {
+        for (table, failure) in rest.iter().take(MAX_NAMED_TABLES - 1) {
             let failure = failure.to_string().replacen(&format!(": {table}: "), ": ", 1);
-            words.push_str(&format!("; {table}: {failure}"));
+            message.push_str(&format!("; {table}: {failure}"));
         }
-        if rest.len() >= NAMED {
-            words.push_str(&format!("; and {} more tables", rest.len() + 1 - NAMED));
+        if rest.len() >= MAX_NAMED_TABLES {
+            message.push_str(&format!(
+                "; and {} more tables",
+                rest.len() + 1 - MAX_NAMED_TABLES
+            ));
         }
-        return Err(Failure::new(first.code(), words)
+        return Err(Failure::new(first.code(), message)
             .with_fields_of(first)
             .of_table(table));
     }
@@ -311,13 +336,22 @@ impl Behavior for FullImport {
             Some(stored) => stored?,
             None => return Ok(RunCompletion::Stopped),
         }
+        let shards = self.shards.as_ref();
+        let shards = shards.map(|shards| shards.logging_to(context.log.clone(), self.left_out.clone()));
+        let has_cascades = pairs.iter().any(|pair| !pair.source.cascades.is_empty());
+        let log = match self.change_log.as_ref().filter(|_| has_cascades) {
+            Some(log) => Some(Box::pin(log.for_full_import(context, self.source.clone(), tables)).await?),
+            None => None,
+        };
         let importer = Importer::new(
             self.source.clone(),
             self.sink.clone(),
             token.clone(),
             pairs.clone(),
             self.config(),
-        );
+        )
+        .with_shards(shards)
+        .with_log(log);
         let end = tokio::select! {
             end = importer.run(&context.cancel) => end,
             () = follow(context, &importer, &self.settings.tuning, self.left_out.as_deref()) => return Ok(RunCompletion::Stopped),
@@ -332,7 +366,7 @@ impl Behavior for FullImport {
         };
         if let Some(handover) = handover {
             handover
-                .excuse(&*self.source, (&pairs, &mut report), &mut changed)
+                .drop_recoverable_failures(&*self.source, (&pairs, &mut report), &mut changed)
                 .await?;
         }
         for table in report.tables.iter().filter(|t| t.conflicts > 0) {
@@ -342,7 +376,7 @@ impl Behavior for FullImport {
                 counted(table.conflicts, "row")
             ));
         }
-        let summary = verdict(&report)? + &left_out_words(self.left_out.as_deref());
+        let summary = verdict(&report)? + &left_out_summary(self.left_out.as_deref());
         let mut claim = importer.take_claim();
         let unfinished = importer
             .progress()

@@ -15,15 +15,17 @@ use oms_verify::{
     VerifyResults,
 };
 
-use super::{LateSchemaChanges, ShardColumnWatch, pairs::load_pairs_each, plural::counted};
-use crate::{Behavior, Context, Live, ProgressCell, ReportedFact, RunCompletion};
+use super::{
+    LateSchemaChanges, ShardColumnWatch, VerificationShardAccess, pairs::load_pairs_each, plural::counted,
+};
+use crate::{Behavior, Context, LiveOption, ProgressCell, ReportedFact, RunCompletion};
 
 /// How often progress is published.
-const TICK: Duration = Duration::from_millis(250);
-/// How often the destination is asked what was applied.
-const ASK: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+/// Pauses between reads of the destination's applied position.
+const APPLIED_POLL_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// How long DDL may take to be applied before a difference in definitions counts.
-const DDL_APPLIED_WITHIN: Duration = Duration::from_secs(60);
+const DDL_APPLY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The tables and options of a full verification.
 #[derive(Clone)]
@@ -32,20 +34,20 @@ pub struct FullVerificationSettings {
     pub tables: Vec<TableNameMapping>,
     /// Number of the run.
     pub run: u32,
-    /// What to look at.
+    /// The tables and rows to compare.
     pub scope: RunScope,
     /// Settings of the engine.
     pub options: VerifyOptions,
     /// Decodes texts where both sides use different character sets.
     pub charsets: Arc<dyn Charsets>,
-    /// Incremental synchronization runs: differences are proven behind what it has applied.
+    /// Incremental synchronization runs: differences are proven after what it has applied.
     pub synchronized: bool,
     /// The last run has expired: this one begins when the backlog of changes is applied.
     pub awaits_backlog: bool,
     /// Tables that the source does not give in the order of their keys: several tables are seen as one.
     pub unordered: BTreeSet<TableName>,
     /// The tables that are not streaming. None of them is ever called equal.
-    pub table_states: Live<Vec<TableStatus>>,
+    pub table_states: LiveOption<Vec<TableStatus>>,
     /// Compares the set of tables and their definitions.
     pub schema: Arc<dyn SchemaCheck>,
 }
@@ -56,6 +58,7 @@ pub struct FullVerification {
     source: Arc<dyn Source>,
     sink: Arc<dyn Sink>,
     settings: FullVerificationSettings,
+    node_shards: Option<VerificationShardAccess>,
     shards: Option<ShardColumnWatch>,
     late_changes: Option<Box<LateSchemaChanges>>,
     comparer: Option<Arc<dyn TableComparer>>,
@@ -75,29 +78,36 @@ impl FullVerification {
             source,
             sink,
             settings,
+            node_shards: None,
             shards: None,
             late_changes: None,
             comparer: None,
         }
     }
 
-    /// The same, whose tables are compared by `comparer` if there is one.
+    /// Compares tables with `comparer`, if there is one.
     #[must_use]
     pub(crate) fn comparing_by(self, comparer: Option<Arc<dyn TableComparer>>) -> Self {
         Self { comparer, ..self }
     }
 
-    /// The same, whose run expires if the columns of merged tables change under it.
+    /// Makes a run expire if the columns of merged tables change during it.
     #[must_use]
     pub(crate) fn watching(self, shards: Option<ShardColumnWatch>) -> Self {
         Self { shards, ..self }
     }
 
-    /// The same, which has these applied if definitions differ.
+    /// Applies these late schema changes if definitions differ.
     #[must_use]
-    pub(crate) fn applying(self, late_changes: Option<LateSchemaChanges>) -> Self {
+    pub(crate) fn with_late_changes(self, late_changes: Option<LateSchemaChanges>) -> Self {
         let late_changes = late_changes.map(Box::new);
         Self { late_changes, ..self }
+    }
+
+    /// Lets other nodes compare chunks.
+    #[must_use]
+    pub(crate) fn with_shards(self, node_shards: Option<VerificationShardAccess>) -> Self {
+        Self { node_shards, ..self }
     }
 
     /// Tables that the run before this one found equal; none where it is not kept, or nothing is applied between the two.
@@ -130,7 +140,7 @@ impl FullVerification {
             context
                 .progress
                 .update(|p| p.detail = "waiting for tables that are copied again".to_owned());
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
         }
         match self.barrier(context).filter(|_| self.settings.awaits_backlog) {
             Some(barrier) => barrier.settled().await,
@@ -138,7 +148,7 @@ impl FullVerification {
         }
     }
 
-    /// How tables and definitions differ. Like a row, a definition that differs is read again after the barrier.
+    /// Compares the table lists and definitions. Like a row, a definition that differs is read again after the barrier.
     pub(super) async fn compare_schemas(&self, context: &Context) -> Result<SchemaFindings, Failure> {
         let mut first = self.settings.schema.compare().await?;
         if let Some(late_changes) = &self.late_changes
@@ -150,7 +160,7 @@ impl FullVerification {
         let Some(barrier) = self.barrier(context).filter(|_| first.differ()) else {
             return Ok(first);
         };
-        if let Ok(settled) = tokio::time::timeout(DDL_APPLIED_WITHIN, barrier.settled()).await {
+        if let Ok(settled) = tokio::time::timeout(DDL_APPLY_TIMEOUT, barrier.settled()).await {
             settled?;
         }
         Ok(self.settings.schema.compare().await?.confirmed_by(&first))
@@ -193,7 +203,7 @@ impl FullVerification {
             lanes: 0,
             conflicts: None,
         };
-        // Nothing of an earlier owner comes behind what is read from here on.
+        // No write of an earlier owner can follow the reads from here on.
         let claim = self.sink.claim(token, options).await?;
         let results = VerifyResults::at(&*self.sink, &context.id)?;
         let mut tables: Vec<TablePair> = Vec::new();
@@ -201,13 +211,13 @@ impl FullVerification {
         let mut pairs = load_pairs_each(&*self.source, &*self.sink, &s.tables).await?;
         for mapping in self.further_tables(&results, found).await? {
             if found.missing.contains(&mapping) {
-                let words = format!(
+                let message = format!(
                     "{} was created after the project and has not been moved",
                     mapping.source
                 );
                 pairs.push((
                     mapping,
-                    Err(Failure::new(codes::verify::TABLE_NOT_MIGRATED, words)),
+                    Err(Failure::new(codes::verify::TABLE_NOT_MIGRATED, message)),
                 ));
             } else {
                 pairs.extend(load_pairs_each(&*self.source, &*self.sink, &[mapping]).await?);
@@ -216,11 +226,11 @@ impl FullVerification {
         for status in s.table_states.now() {
             let name = status.table.clone().unwrap_or_default();
             let name = TableName::new(name.database, name.table);
-            let words = format!(
+            let message = format!(
                 "{name} is {}",
                 status.state().name().to_lowercase().replace('_', " ")
             );
-            let failure = Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words));
+            let failure = Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message));
             match pairs.iter_mut().find(|(mapping, _)| mapping.source == name) {
                 Some((_, pair)) => *pair = failure,
                 None => {
@@ -240,14 +250,18 @@ impl FullVerification {
             sink: self.sink.clone(),
         });
         let mut plan = VerifyPlan::new(results, claim.record_writer()?, s.run, tables, sides);
+        plan.shards = self
+            .node_shards
+            .as_ref()
+            .map(|access| access.logging_to(context.log.clone()));
         plan.scope = s.scope;
         plan.unpaired = unpaired;
         plan.options = s.options.clone();
         plan.charsets = s.charsets.clone();
         plan.unordered = s.unordered.clone();
         plan.comparer = self.comparer.clone();
-        for (table, words) in &found.differing {
-            let failure = Failure::new(codes::verify::DEFINITION_DIFFERS, words.clone());
+        for (table, message) in &found.differing {
+            let failure = Failure::new(codes::verify::DEFINITION_DIFFERS, message.clone());
             plan.misdefined.insert(table.clone(), Arc::new(failure));
         }
         if let Some(barrier) = self.barrier(context) {
@@ -293,14 +307,14 @@ impl FullVerification {
                 }
                 let run = results.run(self.settings.run).await.map_err(Failure::from)?;
                 let tables = run.tables().await?;
-                let mut line = words(&summary, &tables);
+                let mut line = result_summary(&summary, &tables);
                 let changed: Vec<String> = newly_different(&tables, &equal_before)
                     .map(|(table, rows)| format!("{table} ({})", counted(rows, "row")))
                     .collect();
                 if !changed.is_empty() {
-                    let words = format!("equal in the run before, different now: {}", changed.join(", "));
-                    context.log.warn(words.clone());
-                    line.push_str(&format!("; {words}"));
+                    let message = format!("equal in the run before, different now: {}", changed.join(", "));
+                    context.log.warn(message.clone());
+                    line.push_str(&format!("; {message}"));
                 }
                 if let Some((first, more)) = found.remarks.split_first() {
                     line.push_str(&format!("; note on definitions: {first}"));
@@ -321,7 +335,7 @@ impl FullVerification {
     }
 }
 
-/// Waits until incremental synchronization has applied the source's log of now. The destination tells, so it
+/// Waits until incremental synchronization has applied the source's log up to its current end. The destination is asked, so it
 /// does not matter on which node that runs.
 struct AppliedBarrier {
     source: Arc<dyn Source>,
@@ -342,14 +356,14 @@ impl ReplicationBarrier for AppliedBarrier {
                 return Ok(());
             }
             self.progress.advance();
-            tokio::time::sleep(ASK.pause(asked)).await;
+            tokio::time::sleep(APPLIED_POLL_BACKOFF.pause(asked)).await;
             asked = asked.saturating_add(1);
         }
     }
 }
 
 async fn follow(context: &Context, progress: Arc<VerifyProgress>) {
-    let mut tick = tokio::time::interval(TICK);
+    let mut tick = tokio::time::interval(PROGRESS_INTERVAL);
     let mut seen = None;
     loop {
         tick.tick().await;
@@ -388,32 +402,32 @@ fn publish(context: &Context, progress: &VerifyProgress) {
     });
 }
 
-fn words(summary: &RunSummary, tables: &[TableResult]) -> String {
+fn result_summary(summary: &RunSummary, tables: &[TableResult]) -> String {
     let differences = summary.source_only + summary.destination_only + summary.mismatched;
-    let mut words = format!(
+    let mut message = format!(
         "{} in {}: ",
         counted(summary.rows, "row"),
         counted(summary.tables, "table")
     );
     if summary.consistent {
-        words.push_str("no differences");
-        return words;
+        message.push_str("no differences");
+        return message;
     }
-    words.push_str(&counted(differences, "difference"));
+    message.push_str(&counted(differences, "difference"));
     if summary.failed_tables > 0 {
-        words.push_str(&format!(
+        message.push_str(&format!(
             ", {} not compared",
             counted(summary.failed_tables, "table")
         ));
         if let Some(first) = tables.iter().find(|t| t.error.is_some()) {
-            words.push_str(&format!(
+            message.push_str(&format!(
                 " ({}: {})",
                 first.source,
                 first.error.as_deref().unwrap_or_default()
             ));
         }
     }
-    words
+    message
 }
 
 /// Tables that the run before found equal, with how many rows are proven to differ now. That does not show the cause: a write at the

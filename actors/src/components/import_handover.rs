@@ -1,5 +1,5 @@
 //! Leaves tables that full import cannot finish to incremental synchronization: those whose definition has changed since schema
-//! migration, and all that remain when the source no longer shows the moment that the import reads.
+//! migration, and all that remain when the source no longer serves the snapshot that the import reads.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -13,10 +13,10 @@ use oms_proto::meta::{RequestTableCopy, TableRequest};
 use super::{pairs::load_pairs_each, plural::counted};
 use crate::{Context, Metadata};
 
-/// What a full import may leave to incremental synchronization.
+/// Decides which tables a full import may leave to incremental synchronization.
 pub(crate) struct ImportHandover {
     pub(crate) metadata: Metadata,
-    /// The source as it is now, if the import reads an earlier moment.
+    /// The source as it is now, if the import reads an earlier snapshot.
     pub(crate) present: Option<Arc<dyn Source>>,
     /// `None` unless the source logs no DDL.
     pub(crate) catalog: Option<Arc<dyn ColumnChanges>>,
@@ -44,7 +44,7 @@ fn has_outgrown(pair: &TablePair) -> bool {
 }
 
 impl ImportHandover {
-    /// Whether this failure says that the source no longer shows the import's moment, and the import may end all the same.
+    /// Whether this failure says that the source no longer serves the import's snapshot, and the import may end all the same.
     pub(super) fn has_expired(&self, failure: &Failure) -> bool {
         let is_followed = failure.code() == codes::src::REDEFINED && !self.rebuildable.is_empty();
         self.present.is_some() && (failure.code() == codes::src::LOG_PURGED || is_followed)
@@ -82,7 +82,7 @@ impl ImportHandover {
     }
 
     /// Takes the failures out of the report that a copy will overcome. Adds the tables that have changed meanwhile to `changed`.
-    pub(super) async fn excuse(
+    pub(super) async fn drop_recoverable_failures(
         &self,
         source: &dyn Source,
         (pairs, report): (&[TablePair], &mut ImportReport),
@@ -144,7 +144,7 @@ impl ImportHandover {
             ..TableRequest::default()
         };
         for table in unfinished.difference(changed) {
-            match claim.receipts(table).await?.is_empty() {
+            match claim.receipts(table, 0, 1).await?.is_empty() {
                 true => request.added.push(qualified_name(table)),
                 false => request.emptied.push(qualified_name(table)),
             }

@@ -25,12 +25,12 @@ use super::{
 use crate::ComponentLog;
 
 /// Records between two marks.
-const MARK_EVERY: u64 = 2_000;
+const RECORDS_PER_MARK: u64 = 2_000;
 
 /// Opens feeds over the project's change log.
 pub(crate) struct LogEventSource {
     pub(crate) log_registry: Arc<LogRegistry>,
-    /// Whose log it is, and who reads it.
+    /// The project that owns the log, and its reader.
     pub(crate) project: ProjectId,
     pub(crate) reader: ProjectId,
     pub(crate) source: Arc<dyn Source>,
@@ -48,7 +48,7 @@ pub(crate) struct PositionIndex {
 }
 
 impl PositionIndex {
-    /// How many batches of events were read.
+    /// The number of event batches read.
     pub(crate) fn batches(&self) -> u64 {
         self.batches.load(Ordering::Relaxed)
     }
@@ -129,7 +129,7 @@ impl LogEventFeed {
     fn mark(&mut self, record: &CapturedRecord, next: LogSeq) {
         let Some(position) = &record.position else { return };
         self.since_mark += 1;
-        if self.since_mark >= MARK_EVERY || record.flags.has(RecordFlags::HEARTBEAT) {
+        if self.since_mark >= RECORDS_PER_MARK || record.flags.has(RecordFlags::HEARTBEAT) {
             self.since_mark = 0;
             // Records of one log only wait at a time: they were read together.
             if let Some((log_id, next)) = self.reader.lasting(next) {

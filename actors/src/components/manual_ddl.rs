@@ -19,7 +19,7 @@ pub struct DdlPosition {
 }
 
 impl DdlPosition {
-    pub(super) fn of(ddl: &LoggedDdl) -> Self {
+    pub(super) fn from_ddl(ddl: &LoggedDdl) -> Self {
         Self {
             position: ddl.position.clone(),
             in_transaction: ddl.context.in_transaction,
@@ -47,13 +47,13 @@ impl ManualDdl {
 #[async_trait]
 impl DdlHandler for ManualDdl {
     fn concerns(&self, ddl: &LoggedDdl) -> bool {
-        !self.applied.contains(&DdlPosition::of(ddl))
+        !self.applied.contains(&DdlPosition::from_ddl(ddl))
     }
 
     async fn on_ddl(&self, ddl: &LoggedDdl, _: &Watermark) -> Result<AfterDdl, Failure> {
         let error = ApplyError::not_followed(ddl);
         let blocker = SyncBlocker::Ddl {
-            at: DdlPosition::of(ddl),
+            at: DdlPosition::from_ddl(ddl),
             tables: super::ddl_tables::affected_by(ddl),
             description: error.to_string(),
         };

@@ -11,6 +11,8 @@ mod full_import;
 mod full_verification;
 mod idle_log;
 mod import_handover;
+mod import_log;
+mod import_shard;
 mod incr_sync;
 mod log_feed;
 mod log_registry;
@@ -37,6 +39,7 @@ mod topic_creation;
 mod trigger_watch;
 mod truncation;
 mod unsent_tables;
+mod verification_shard;
 
 pub(crate) use anti_entropy::AntiEntropyComponent;
 pub use anti_entropy::DIVERGENCE_ALERT_MS;
@@ -52,6 +55,8 @@ pub use failed_change::FailedChange;
 pub use full_import::{FullImport, FullImportSettings};
 pub use full_verification::{FullVerification, FullVerificationSettings};
 pub(crate) use import_handover::ImportHandover;
+pub(crate) use import_log::ImportLogSettings;
+pub(crate) use import_shard::{ImportShardService, ShardAccess};
 pub use incr_sync::{
     DdlReplicationSettings, IncrSync, IncrSyncSettings, LoopCount, SafeModeTables, SettleTarget,
     UserInterventions,
@@ -81,3 +86,4 @@ pub(crate) use table_sync::{
 pub(crate) use topic_creation::TopicCreation;
 pub(crate) use trigger_watch::TriggerWatch;
 pub(crate) use unsent_tables::UnsentTables;
+pub(crate) use verification_shard::{VerificationShardAccess, VerificationShardService};

@@ -17,10 +17,10 @@ use tokio::time::Instant;
 use crate::{Context, Metadata};
 
 /// The least pause between two looks at the catalog, and how many times as long as a look it is.
-const PAUSE: Duration = Duration::from_secs(10);
+const MIN_PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_FACTOR: u32 = 100;
 /// After a look that took long because the source was unreachable, too.
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// Compares the source's catalog with a project's tables.
 pub(crate) struct NewTableWatch {
@@ -38,10 +38,10 @@ impl NewTableWatch {
                 Ok(()) => began.elapsed().saturating_mul(PAUSE_FACTOR),
                 Err(failure) => {
                     tracing::debug!(component = %context.id, "looking for new tables: {failure}");
-                    PAUSE
+                    MIN_PAUSE
                 }
             };
-            tokio::time::sleep(pause.clamp(PAUSE, LONGEST_PAUSE)).await;
+            tokio::time::sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE)).await;
         }
     }
 

@@ -28,10 +28,10 @@ pub enum StoreSite {
 /// The point at which a reader starts in a change log.
 #[derive(Clone, Debug)]
 pub struct LogStart {
-    /// A border of the source: every transaction that ends behind it is wanted.
+    /// A transaction boundary of the source: every transaction that ends after it is wanted.
     pub position: Position,
     /// The record that comes next if the log is this very one; it may lie within a transaction. In any
-    /// other log reading begins behind `position`.
+    /// other log reading begins after `position`.
     pub next: Option<(LogId, LogSeq)>,
     /// The name by which the log remembers what this reader needs ([`log_consumer`]).
     pub consumer: String,

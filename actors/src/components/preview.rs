@@ -20,7 +20,7 @@ impl LogPreview {
         self.0.send_modify(|shown| shown.extend(records));
     }
 
-    /// What was shown is in the log now.
+    /// Drops the previewed records, which are durable now.
     pub(crate) fn clear(&self) {
         self.0.send_if_modified(|shown| {
             shown.clear();
@@ -28,7 +28,7 @@ impl LogPreview {
         });
     }
 
-    /// Goes on where this reader of the same log stands.
+    /// Continues from the position of `durable`, a reader of the same log.
     pub(crate) fn ahead_of(&self, durable: Box<dyn LogReader>) -> PreviewReader {
         PreviewReader {
             next: durable.next_seq(),
@@ -40,7 +40,7 @@ impl LogPreview {
 
 /// Gives each record once and in order, from the preview or from the log, whichever has it first.
 pub(crate) struct PreviewReader {
-    /// Reads what was previewed, too: that tells what has become durable, and lets retention go on.
+    /// Reads what was previewed, too: that shows what has become durable, and lets retention advance.
     durable: Box<dyn LogReader>,
     shown: watch::Receiver<Vec<LogRecord>>,
     next: LogSeq,

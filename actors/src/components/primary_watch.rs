@@ -28,7 +28,7 @@ impl PrimaryWatch {
     /// # Errors
     /// `OMS-SRC-0029` when it has been, `OMS-SRC-0030` when several servers are writable.
     pub async fn look(&self) -> Result<(), Failure> {
-        // Without the metadata nothing can be told; a node that lacks them for long stops its components.
+        // Without the metadata nothing can be decided; a node that lacks them for long stops its components.
         let Ok(state) = self.metadata.state() else {
             return Ok(());
         };
@@ -40,8 +40,8 @@ impl PrimaryWatch {
             Ok(()) => "the data source follows".to_owned(),
             Err(failure) => format!("the data source has not followed: {}", failure.detail()),
         };
-        let words = format!("{primary} is the primary of {:?}; {outcome}", source.record.name);
-        Err(Failure::new(codes::src::PRIMARY_MOVED, words))
+        let message = format!("{primary} is the primary of {:?}; {outcome}", source.record.name);
+        Err(Failure::new(codes::src::PRIMARY_MOVED, message))
     }
 
     /// Looks again and again, until there is something to say.

@@ -43,7 +43,7 @@ pub(crate) struct Recopy {
 pub(crate) struct StoppedSync {
     /// Higher than that of all its owners so far; `None` if it had none.
     pub(crate) epoch: Option<Epoch>,
-    /// Where capture has begun again, if it has.
+    /// The position at which capture restarted, if it did.
     pub(crate) restart: Option<Position>,
 }
 
@@ -116,11 +116,11 @@ impl Recopy {
         // For metadata that is restored from before this recopy.
         self.guard.mark(context, &*claim, None).await?;
         for (number, pair) in (0..).zip(pairs.iter()) {
-            show(context, format!("emptying {}", pair.destination.name));
+            set_progress_detail(context, format!("emptying {}", pair.destination.name));
             claim.clear_table(number).await?;
         }
         for table in &self.repaired {
-            show(context, format!("repairing {}", table.destination));
+            set_progress_detail(context, format!("repairing {}", table.destination));
             // Nobody reads this component's checkpoint, but a commit needs one.
             let state = lane_state(0, self.source.current_position().await?);
             let repair = TableRepair {
@@ -140,7 +140,7 @@ impl Recopy {
                 counted(changes, "change")
             ));
         }
-        // A destination that goes back to before this has the former receipts again.
+        // A destination that goes back to before this has the former chunk receipts again.
         drop(claim);
         let claim = self.claim(context, Arc::default()).await?;
         self.guard.mark(context, &*claim, None).await?;
@@ -149,7 +149,7 @@ impl Recopy {
 }
 
 /// Deleting or comparing a large table shows no progress for long, which is no stall.
-fn show(context: &Context, detail: String) {
+fn set_progress_detail(context: &Context, detail: String) {
     context.log.info(detail.clone());
     context.progress.update(|p| (p.work, p.detail) = (None, detail));
 }

@@ -32,11 +32,11 @@ pub(super) struct CaptureWriter<'a> {
     last_heartbeat: Option<Instant>,
     /// The last record was a heartbeat.
     idle: bool,
-    open: Uncommitted,
+    open: UncommittedBatch,
 }
 
 #[derive(Default)]
-struct Uncommitted {
+struct UncommittedBatch {
     /// One for each record.
     permits: Vec<OwnedSemaphorePermit>,
     bytes: u64,
@@ -60,7 +60,7 @@ impl<'a> CaptureWriter<'a> {
             acknowledge,
             last_heartbeat: None,
             idle: false,
-            open: Uncommitted::default(),
+            open: UncommittedBatch::default(),
         }
     }
 
@@ -87,7 +87,7 @@ impl<'a> CaptureWriter<'a> {
         Ok(())
     }
 
-    /// Makes what was appended durable, and tells of it.
+    /// Makes the appended records durable, and reports them.
     pub(super) async fn commit(&mut self) -> Result<(), Failure> {
         self.writer.commit().await.map_err(failure_of)?;
         if let Some(preview) = self.preview {
@@ -114,7 +114,7 @@ impl<'a> CaptureWriter<'a> {
         Ok(())
     }
 
-    /// Makes what was appended durable at the end of a run. Nobody is told: the last batch may not have been appended.
+    /// Makes what was appended durable at the end of a run. Reports nothing: the last batch may not have been appended.
     pub(super) async fn finish(mut self) -> Result<(), Failure> {
         self.writer.commit().await.map(|_| ()).map_err(failure_of)
     }

@@ -30,7 +30,7 @@ pub(super) async fn move_checkpoint(
     to: &Position,
     floor: u64,
 ) -> Result<LaneState, Failure> {
-    // The highest number of all lanes decides.
+    // The highest number of all apply workers decides.
     let last = claim.checkpoint().await?.map_or(0, |checkpoint| {
         let above = checkpoint.above.ranges().last();
         above.map_or(checkpoint.watermark.applied, |range| range.1)

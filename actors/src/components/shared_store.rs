@@ -11,7 +11,7 @@ use super::{
     log_registry::LogRegistry,
     store::{Store, StoreSettings},
 };
-use crate::{Behavior, Context, Live, ReportedFact, RunCompletion};
+use crate::{Behavior, Context, LiveOption, ReportedFact, RunCompletion};
 
 /// Finds the project's start position in a change log that another project writes, and has no further work after that.
 ///
@@ -24,18 +24,18 @@ pub struct SharedStore {
     log_registry: Arc<LogRegistry>,
     log_project: ProjectId,
     start_at_us: Option<i64>,
-    /// What is recorded: whether the start lies in the shared log; `None` while there is no start.
-    decided: Live<Option<bool>>,
+    /// Whether the recorded start lies in the shared log; `None` while there is no start.
+    decided: LiveOption<Option<bool>>,
 }
 
 impl SharedStore {
-    /// Over the log of a project. `decided` tells whether the recorded start lies in it; `None` while there is no start.
+    /// Creates the Store for another project's log. `decided` yields whether the recorded start lies in it; `None` while there is no start.
     pub fn new(
         source: Arc<dyn Source>,
         log_registry: Arc<LogRegistry>,
         log_project: ProjectId,
         settings: StoreSettings,
-        decided: Live<Option<bool>>,
+        decided: LiveOption<Option<bool>>,
     ) -> Self {
         Self {
             source: source.clone(),

@@ -28,20 +28,20 @@ use super::{
     retention, store_log,
     switchover::note_capture,
 };
-use crate::{Behavior, Context, Live, Metadata, ReportedFact, RunCompletion};
+use crate::{Behavior, Context, LiveOption, Metadata, ReportedFact, RunCompletion};
 
 /// Name under which incremental synchronization holds back retention.
 pub(crate) const CONSUMER: &str = "incr-sync";
 /// Bytes that may be between the network and the disk.
 const IN_FLIGHT: usize = 32 << 20;
 /// Records of one commit, at most.
-const BATCH: usize = 4_096;
-/// How often it is looked who reads the log, and whether the disk is short of room.
-const LOOK: Duration = Duration::from_secs(1);
-/// How often a source that waits for it is told what is applied.
-const CONFIRM: Duration = Duration::from_millis(100);
+const MAX_COMMIT_RECORDS: usize = 4_096;
+/// The interval between checks of the log's readers and of free disk space.
+const RETENTION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the applied position is confirmed to a source that waits for it.
+const CONFIRM_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a record that is previewed waits for others to share its commit.
-const PREVIEW: Duration = Duration::from_millis(20);
+const PREVIEW_COMMIT_DELAY: Duration = Duration::from_millis(20);
 
 /// The settings of a [`Store`].
 #[derive(Clone, Debug)]
@@ -54,23 +54,23 @@ pub struct StoreSettings {
     pub reserve_bytes: u64,
     /// How long records are kept after they were applied.
     pub retention: Duration,
-    /// Where capture began, if that was recorded already. Never changes.
+    /// The start position of capture, if it was recorded already. Never changes.
     pub start: Option<Position>,
     /// Without a start: the time from which on changes are wanted, in microseconds since 1970; `None`: from now on.
     pub start_at_us: Option<i64>,
-    /// The same as a position in the source's terms.
+    /// The requested start as a position in the source's notation.
     pub start_position: Option<String>,
-    /// What incremental synchronization has noted as applied, if anything: a log that is begun anew
+    /// The position that incremental synchronization has recorded as applied, if any: a recreated log
     /// begins here.
     pub applied: Option<Position>,
     /// Of a log that several projects read: who they are, instead of `applied`. `None`: the project's own log.
-    pub readers: Option<Live<LogReaders>>,
+    pub readers: Option<LiveOption<LogReaders>>,
 }
 
 /// The projects that read a shared change log, according to the metadata.
 #[derive(Clone, Debug, Default)]
 pub struct LogReaders {
-    /// By the name that the log knows each by ([`log_consumer`](crate::log_consumer)): behind which position it needs every
+    /// By the name that the log knows each by ([`log_consumer`](crate::log_consumer)): after which position it needs every
     /// change. `None`: that is not decided yet.
     pub needs: BTreeMap<String, Option<Position>>,
     /// The longest time that any of them wants records to be kept after they were applied.
@@ -78,7 +78,7 @@ pub struct LogReaders {
 }
 
 impl LogReaders {
-    /// What is needed, the least first.
+    /// The needed positions, earliest first.
     ///
     /// # Errors
     /// `OMS-APPLY-0009` for positions that do not compare.
@@ -122,14 +122,14 @@ pub struct Store {
     idle: IdleLog,
     /// Found once: later runs must not report a later position as the start.
     start: OnceLock<Position>,
-    recreates_log: Option<Live<bool>>,
+    recreates_log: Option<LiveOption<bool>>,
     starts_at_present: bool,
     restarted_server: Option<DataSource>,
     moves_checkpoint: Option<(Arc<dyn Sink>, StoppedSync)>,
-    imported: Option<Live<Option<Position>>>,
-    applied: Option<Live<Option<Position>>>,
+    imported: Option<LiveOption<Option<Position>>>,
+    applied: Option<LiveOption<Option<Position>>>,
     awaits_apply: bool,
-    keeps_slot: Option<Live<bool>>,
+    keeps_slot: Option<LiveOption<bool>>,
     primary: Option<PrimaryWatch>,
     notes_node: Option<Metadata>,
 }
@@ -156,15 +156,15 @@ impl Store {
         }
     }
 
-    /// The same, which begins a log at the present when the source has lost what follows the one there is, while that is wanted:
+    /// While `wanted` is true, starts a new log at the present if the source has lost the changes after the current log:
     /// incremental synchronization then makes up for what is missing. Otherwise it stops.
     #[must_use]
-    pub fn recreating_log(mut self, wanted: Live<bool>) -> Self {
+    pub fn recreating_log(mut self, wanted: LiveOption<bool>) -> Self {
         self.recreates_log = Some(wanted);
         self
     }
 
-    /// The same, which without a recorded start begins at the present, whatever log is on the disk.
+    /// Without a recorded start, begins at the present, whatever log is on the disk.
     #[must_use]
     pub fn starting_at_present(self, starts_at_present: bool) -> Self {
         Self {
@@ -173,13 +173,13 @@ impl Store {
         }
     }
 
-    /// The same, which begins again where this server last started: what was committed there since its restore is not skipped.
+    /// Restarts capture where this server last started: what was committed there since its restore is not skipped.
     pub(crate) fn starting_with_server(mut self, server: Option<DataSource>) -> Self {
         self.restarted_server = server;
         self
     }
 
-    /// Where capture begins again.
+    /// The position at which capture restarts.
     async fn restart_position(&self) -> Result<Position, Failure> {
         let Some(server) = &self.restarted_server else {
             return self.source.start_position().await;
@@ -193,40 +193,40 @@ impl Store {
         }
     }
 
-    /// The same, which moves the destination's checkpoint to a new start before it reports that start.
+    /// Moves the destination's checkpoint to a new start before it reports that start.
     pub(crate) fn moving_checkpoint(mut self, sync: Option<(Arc<dyn Sink>, StoppedSync)>) -> Self {
         self.moves_checkpoint = sync;
         self
     }
 
-    /// The same, which also checks continuity up to the end of full import, whose rows may be ahead of the log.
-    pub(crate) fn after_import(mut self, end: Live<Option<Position>>) -> Self {
+    /// Also checks continuity up to the end of full import, whose rows may be ahead of the log.
+    pub(crate) fn after_import(mut self, end: LiveOption<Option<Position>>) -> Self {
         self.imported = Some(end);
         self
     }
 
-    /// The same, which tells its capture what incremental synchronization has noted as applied ([`oms_core::Capture::confirm`]).
+    /// Confirms to the source the position that incremental synchronization has recorded as applied ([`oms_core::Capture::confirm`]).
     /// `awaited`: the source sends no more until it has heard.
     #[must_use]
-    pub fn confirming(mut self, applied: Live<Option<Position>>, awaited: bool) -> Self {
+    pub fn confirming(mut self, applied: LiveOption<Option<Position>>, awaited: bool) -> Self {
         (self.applied, self.awaits_apply) = (Some(applied), awaited);
         self
     }
 
-    /// The same, which neither advances nor drops a replication slot while this is true: somebody else reads from it.
+    /// Neither advances nor drops a replication slot while this is true: somebody else reads from it.
     #[must_use]
-    pub fn keeping_slot(mut self, wanted: Live<bool>) -> Self {
+    pub fn keeping_slot(mut self, wanted: LiveOption<bool>) -> Self {
         self.keeps_slot = Some(wanted);
         self
     }
 
-    /// The same, which captures only while no other server of the source is writable.
+    /// Captures only while no other server of the source is writable.
     #[must_use]
     pub fn watching(self, primary: Option<PrimaryWatch>) -> Self {
         Self { primary, ..self }
     }
 
-    /// The same, which records its node whenever it has reached the source, so that an emergency cut-over finds the log.
+    /// Records its node whenever it has reached the source, so that an emergency cut-over finds the log.
     pub(crate) fn noting_node(self, notes_node: Option<Metadata>) -> Self {
         Self { notes_node, ..self }
     }
@@ -239,11 +239,11 @@ impl Store {
     }
 
     fn keeps_slot(&self) -> bool {
-        self.keeps_slot.as_ref().is_some_and(Live::now)
+        self.keeps_slot.as_ref().is_some_and(LiveOption::now)
     }
 
     fn recreates_log(&self) -> bool {
-        self.recreates_log.as_ref().is_some_and(Live::now)
+        self.recreates_log.as_ref().is_some_and(LiveOption::now)
     }
 
     /// Removes the directory of a change log that no Store will use again, with everything in it. Idempotent.
@@ -273,7 +273,7 @@ impl Store {
         if let Some(end) = self
             .imported
             .as_ref()
-            .and_then(Live::now)
+            .and_then(LiveOption::now)
             .filter(|end| *end > from)
         {
             self.source.check_continuity(&end).await?;
@@ -289,14 +289,18 @@ impl Store {
         context.log.info(format!("capturing from {from}"));
         let mut capture = self.source.open_capture(&from).await?;
 
-        // A reader ahead of a shared log would have it begun anew for all others, too.
+        // A reader ahead of a shared log would have it recreated for all others, too.
         let previewed = capture.is_repeatable() && self.settings.readers.is_none();
         let preview = previewed.then_some(&open_log.preview);
 
-        let (sender, mut receiver) = mpsc::channel::<BufferedRecord>(BATCH);
+        let (sender, mut receiver) = mpsc::channel::<BufferedRecord>(MAX_COMMIT_RECORDS);
         let (acknowledge, mut acknowledged) = mpsc::channel::<Position>(1);
         let budget = Arc::new(Semaphore::new(IN_FLIGHT >> 10));
-        let mut confirm = interval(if self.awaits_apply { CONFIRM } else { LOOK });
+        let mut confirm = interval(if self.awaits_apply {
+            CONFIRM_INTERVAL
+        } else {
+            RETENTION_CHECK_INTERVAL
+        });
         let mut applied_check = AppliedCheck::new(from, self.settings.applied.as_ref());
         let reading = async move {
             loop {
@@ -315,7 +319,7 @@ impl Store {
                     }
                     _ = confirm.tick(), if self.applied.is_some() => {
                         // In this order: a state that has a position after a switchover's stop has the switchover, too.
-                        if let Some(applied) = self.applied.as_ref().and_then(Live::now) && !self.keeps_slot() {
+                        if let Some(applied) = self.applied.as_ref().and_then(LiveOption::now) && !self.keeps_slot() {
                             applied_check.check(&applied, &*self.source, &**log).await?;
                             capture.confirm(&applied);
                         }
@@ -359,8 +363,8 @@ impl Store {
         // Grows with the load: a node may have a hundred Stores at rest.
         let mut batch = Vec::new();
         let mut sweep = interval(Duration::from_secs(30));
-        let mut look = interval(LOOK);
-        let mut due = pin!(sleep(PREVIEW));
+        let mut look = interval(RETENTION_CHECK_INTERVAL);
+        let mut due = pin!(sleep(PREVIEW_COMMIT_DELAY));
         let mut served = BTreeSet::new();
         loop {
             let waiting = recorder.is_open();
@@ -375,13 +379,13 @@ impl Store {
                     self.sweep(context, open_log).await?;
                 }
                 () = &mut due, if waiting => recorder.commit().await?,
-                got = receiver.recv_many(&mut batch, BATCH) => {
+                got = receiver.recv_many(&mut batch, MAX_COMMIT_RECORDS) => {
                     if got == 0 {
                         return Ok(());
                     }
                     recorder.take(batch.drain(..)).await?;
                     if !waiting && recorder.is_open() {
-                        due.as_mut().reset(Instant::now() + PREVIEW);
+                        due.as_mut().reset(Instant::now() + PREVIEW_COMMIT_DELAY);
                     }
                 }
             }
@@ -398,7 +402,7 @@ impl Store {
         open_log: &OpenLog,
         served: &mut BTreeSet<String>,
     ) -> Result<(), Failure> {
-        let Some(readers) = self.settings.readers.as_ref().map(Live::now) else {
+        let Some(readers) = self.settings.readers.as_ref().map(LiveOption::now) else {
             return Ok(());
         };
         let log = &open_log.log;
@@ -416,7 +420,7 @@ impl Store {
             let Some(position) = needs.as_ref().filter(|_| !served.contains(name)) else {
                 continue;
             };
-            if store_log::misses(&**log, position).await?.is_some() {
+            if store_log::missing_reason(&**log, position).await?.is_some() {
                 match self.source.check_position(position).await {
                     Ok(()) => {
                         let what = format!(
@@ -424,7 +428,7 @@ impl Store {
                         );
                         return Err(Failure::new(codes::src::TRANSIENT, what));
                     }
-                    // It stops by itself, and the others go on.
+                    // It stops by itself, and the others continue.
                     Err(failure) if store_log::is_gone(&failure) => {}
                     Err(failure) => return Err(failure),
                 }
@@ -439,7 +443,11 @@ impl Store {
     async fn reclaim(&self, context: &Context, open_log: &OpenLog) -> Result<(), Failure> {
         let needs = match &self.settings.readers {
             Some(readers) => readers.now().needs,
-            None => [(CONSUMER.to_owned(), self.applied.as_ref().and_then(Live::now))].into(),
+            None => [(
+                CONSUMER.to_owned(),
+                self.applied.as_ref().and_then(LiveOption::now),
+            )]
+            .into(),
         };
         let Some(applied) = needs.into_iter().map(|(name, at)| Some((name, at?))).collect() else {
             return Ok(());
@@ -489,7 +497,7 @@ impl Store {
         let applied = self
             .applied
             .as_ref()
-            .and_then(Live::now)
+            .and_then(LiveOption::now)
             .or_else(|| settings.applied.clone());
         Ok(match &settings.readers {
             Some(readers) => readers.now().positions()?,

@@ -17,7 +17,7 @@ const START_FILE: &str = "start.json";
 
 /// Opens the log in the Store's directory if it holds what is needed, otherwise begins one there.
 ///
-/// Needed is every transaction behind each of the positions, the least of which comes first; without one, as before the Store
+/// The log must hold every transaction after each of the positions, which come earliest first; without one, as before the Store
 /// has a start, nothing. A log that an earlier life of the Store left here and that does not hold this is discarded,
 /// but only when the source can still give it. What neither has is no reason to keep the others waiting.
 pub(crate) async fn open(
@@ -26,7 +26,7 @@ pub(crate) async fn open(
     source: &dyn Source,
     log: &ComponentLog,
 ) -> Result<(SegmentLog, LogId), Failure> {
-    let doomed = doomed(&settings.dir);
+    let doomed = discarded_path(&settings.dir);
     remove(&doomed).await?;
     if is_of_another_start(settings).await {
         log.warn("the change log on this node is from before capture was restarted; it is discarded");
@@ -42,8 +42,8 @@ pub(crate) async fn open(
             None => source.current_position().await?,
         };
         let (segments, recovery) = open_as(settings, found, unused).await?;
-        tell(log, &recovery);
-        let Some(at) = lacking(&segments, &needed, source, log).await? else {
+        log_recovery(log, &recovery);
+        let Some(at) = first_unserved(&segments, &needed, source, log).await? else {
             return Ok((segments, found));
         };
         needed.drain(..at);
@@ -51,7 +51,7 @@ pub(crate) async fn open(
         drop(segments);
         discard(&settings.dir, &doomed).await?;
     }
-    let start = match first_given(&needed, source, log).await? {
+    let start = match first_available(&needed, source, log).await? {
         Some(position) => {
             log.info(format!(
                 "there is no change log on this node; beginning one at {position}"
@@ -61,7 +61,7 @@ pub(crate) async fn open(
         None => match (&settings.start_position, settings.start_at_us) {
             (Some(text), _) => source.position_named(text).await?,
             (None, Some(time_us)) => match source.position_at(time_us).await {
-                // One of several projects asks for too early a time, which its precheck tells it.
+                // One of several projects asks for too early a time, which its precheck reports.
                 Err(failure) if settings.readers.is_some() && is_gone(&failure) => {
                     source.start_position().await?
                 }
@@ -94,7 +94,7 @@ pub(crate) async fn note_start(settings: &StoreSettings, start: &Position) {
     }
 }
 
-/// Positions cannot tell this: a source that went back gives the same ones again.
+/// Positions cannot show this: a source that went back gives the same ones again.
 async fn is_of_another_start(settings: &StoreSettings) -> bool {
     let noted = tokio::fs::read_to_string(settings.dir.join(START_FILE)).await;
     let noted = noted.ok().and_then(|text| Position::decode(&text).ok());
@@ -132,19 +132,19 @@ pub(crate) async fn recreate(
     let now = source.start_position().await?;
     segments.close().await.map_err(failure_of)?;
     drop(segments);
-    discard(&settings.dir, &doomed(&settings.dir)).await?;
+    discard(&settings.dir, &discarded_path(&settings.dir)).await?;
     begin(settings, now).await
 }
 
 /// Which of the positions a log does not serve although the source can: the first, for which another log is to be begun.
-async fn lacking(
+async fn first_unserved(
     segments: &SegmentLog,
     needed: &[Position],
     source: &dyn Source,
     log: &ComponentLog,
 ) -> Result<Option<usize>, Failure> {
     for (at, position) in needed.iter().enumerate() {
-        let Some(why) = misses(segments, position).await? else {
+        let Some(why) = missing_reason(segments, position).await? else {
             // Such a log is of no use, even if the source has lost the position.
             if is_inside_cycle(segments, position).await {
                 log.warn(
@@ -178,7 +178,7 @@ async fn is_inside_cycle(log: &SegmentLog, position: &Position) -> bool {
 
 /// The first of the positions from which the source can give its log. The last one is not asked about: capture says what is
 /// wrong with it.
-async fn first_given(
+async fn first_available(
     needed: &[Position],
     source: &dyn Source,
     log: &ComponentLog,
@@ -223,15 +223,18 @@ async fn open_as(
     SegmentLog::open(config, origin).await.map_err(failure_of)
 }
 
-fn tell(log: &ComponentLog, recovery: &RecoveryReport) {
+fn log_recovery(log: &ComponentLog, recovery: &RecoveryReport) {
     if recovery.torn_bytes > 0 {
         log.warn(format!("cut off a torn end of {} bytes", recovery.torn_bytes));
     }
 }
 
-/// Whether, and in words why, the log lacks something behind the position or has not come to it. The log's own look-up
+/// The reason, if any, why the log lacks changes after the position or has not reached it. The log's own look-up
 /// decides, so that a reader that asks for the position later gets the same answer.
-pub(crate) async fn misses(log: &dyn ChangeLog, needed: &Position) -> Result<Option<&'static str>, Failure> {
+pub(crate) async fn missing_reason(
+    log: &dyn ChangeLog,
+    needed: &Position,
+) -> Result<Option<&'static str>, Failure> {
     match log.open_reader(ReadFrom::Behind(needed.clone())).await {
         Ok(_) => Ok(None),
         Err(ChangeLogError::PositionPurged { .. }) => Ok(Some("does not reach back to what is needed")),
@@ -246,7 +249,7 @@ pub(crate) fn is_gone(failure: &Failure) -> bool {
     failure.code() == codes::src::SERVER_CHANGED || is_lost(failure)
 }
 
-/// The source says for certain that it cannot tell what changed behind a position.
+/// Whether the source has definitely lost the changes after a position.
 pub(crate) fn is_lost(failure: &Failure) -> bool {
     [
         codes::src::LOG_PURGED,
@@ -257,7 +260,7 @@ pub(crate) fn is_lost(failure: &Failure) -> bool {
 }
 
 /// The name under which a discarded log waits for its removal.
-fn doomed(dir: &Path) -> PathBuf {
+fn discarded_path(dir: &Path) -> PathBuf {
     let mut name = dir.file_name().unwrap_or_default().to_owned();
     name.push(".discarded");
     dir.with_file_name(name)
@@ -276,31 +279,31 @@ async fn discard(dir: &Path, doomed: &Path) -> Result<(), Failure> {
     moved
         .await
         .map_err(|e| Failure::new(codes::store::INTERNAL, e.to_string()))?
-        .map_err(|e| broken(dir, &e))?;
+        .map_err(|e| io_failure(dir, &e))?;
     remove(doomed).await
 }
 
 /// Removes a log that is not open. A Store that comes meanwhile finds it in use, and then gone.
 pub(crate) async fn discard_unused(dir: &Path) -> Result<(), Failure> {
-    let doomed = doomed(dir);
+    let doomed = discarded_path(dir);
     remove(&doomed).await?;
     let path = dir.join("lock");
     let lock = match std::fs::OpenOptions::new().write(true).open(&path) {
         Ok(lock) => lock,
         // Nothing of a log is there.
         Err(e) if e.kind() == io::ErrorKind::NotFound => return remove(dir).await,
-        Err(e) => return Err(broken(&path, &e)),
+        Err(e) => return Err(io_failure(&path, &e)),
     };
     lock.try_lock().map_err(|_| {
-        let words = format!("the change log {} is in use", dir.display());
-        Failure::new(codes::store::IN_USE, words)
+        let message = format!("the change log {} is in use", dir.display());
+        Failure::new(codes::store::IN_USE, message)
     })?;
     discard(dir, &doomed).await
 }
 
 /// Removes the Store's directory and what was left of an earlier one. Idempotent.
 pub(crate) async fn remove_all(dir: &Path) -> Result<(), Failure> {
-    remove(&doomed(dir)).await?;
+    remove(&discarded_path(dir)).await?;
     remove(dir).await
 }
 
@@ -308,11 +311,11 @@ async fn remove(dir: &Path) -> Result<(), Failure> {
     match tokio::fs::remove_dir_all(dir).await {
         Ok(()) => Ok(()),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(e) => Err(broken(dir, &e)),
+        Err(e) => Err(io_failure(dir, &e)),
     }
 }
 
-fn broken(dir: &Path, error: &io::Error) -> Failure {
+fn io_failure(dir: &Path, error: &io::Error) -> Failure {
     Failure::new(
         codes::store::IO,
         format!("cannot remove {}: {error}", dir.display()),

@@ -12,8 +12,8 @@ use super::plural::counted;
 use crate::{Behavior, Context, RunCompletion};
 
 /// How long brokers may take to learn of a topic, and how often they are asked.
-const KNOWN_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Creates the topics that are missing.
 pub(crate) struct TopicCreation {
@@ -36,15 +36,15 @@ impl TopicCreation {
         })
     }
 
-    /// Brokers learn of a new topic a moment after it was created.
+    /// Brokers learn of a new topic shortly after it was created.
     async fn wait_for(&self, topic: &str) -> Result<(), Failure> {
-        let deadline = tokio::time::Instant::now() + KNOWN_WITHIN;
+        let deadline = tokio::time::Instant::now() + PROPAGATION_TIMEOUT;
         while self.queue.partitions(topic).await?.is_none() {
             if tokio::time::Instant::now() > deadline {
                 let what = format!("topic `{topic}` was created, and is not known yet");
                 return Err(Failure::new(codes::dst::TRANSIENT, what));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Keeps the triggers at a link's destination guarded, and brings the programs of the group's DDL site there. The design is in
+//! Keeps the triggers at a link's destination guarded, and copies the stored routines of the group's DDL site there. The design is in
 //! `node/docs/design/triggers.md`.
 
 use std::{
@@ -26,12 +26,12 @@ use crate::{BEHIND_MS, Behavior, Context, Metadata, ReportedFact, Reporter, RunC
 pub(crate) const TRIGGER_KEY: &str = "DB_TRIGGER";
 
 /// The least and the longest pause between two looks, and how many times as long as a look it is.
-const PAUSE: Duration = Duration::from_secs(2);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(30);
 const PAUSE_FACTOR: u32 = 20;
 /// The time after which programs are compared although the catalogs look unchanged: with problems, and without.
-const RETRY: Duration = Duration::from_secs(30);
-const REFRESH: Duration = Duration::from_secs(3_600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// Whether the spec leaves triggers to the user.
 pub(crate) fn skips_triggers(spec: &ProjectSpec) -> bool {
@@ -47,8 +47,8 @@ fn is_watched(state: &MetaState, record: &ProjectRecord) -> bool {
 /// The data source as a site.
 pub(crate) fn site_of(end: &DataSource) -> Result<&dyn Site, Failure> {
     end.as_destination()?.site().ok_or_else(|| {
-        let words = format!("{} is neither MySQL, MariaDB nor OceanBase", end.record.name);
-        Failure::new(codes::api::INVALID_ARGUMENT, words)
+        let message = format!("{} is neither MySQL, MariaDB nor OceanBase", end.record.name);
+        Failure::new(codes::api::INVALID_ARGUMENT, message)
     })
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn guard_link(
     Ok(())
 }
 
-/// What is known from the last comparison of programs.
+/// The result of the last comparison of stored programs.
 #[derive(Default)]
 struct LastCopy {
     copies: ProgramCopies,
@@ -165,9 +165,9 @@ impl LinkPrograms {
             }
         }
         let lasts = if report.problems.is_empty() {
-            REFRESH
+            REFRESH_INTERVAL
         } else {
-            RETRY
+            RETRY_INTERVAL
         };
         last.checksums = is_confirmed.then(|| (checksums, Instant::now() + lasts));
         last.problems = report.problems;
@@ -222,12 +222,12 @@ impl Reporter for CatchUpReporter {
             self.context.progress.update(|p| p.work = None);
             let lacking = Box::pin(self.programs.copy(&self.context, true)).await?;
             if !lacking.is_empty() {
-                let words = format!(
+                let message = format!(
                     "site {}: {}",
                     self.programs.destination.record.name,
                     listed(&lacking)
                 );
-                return Err(Failure::new(codes::precheck::TRIGGER_MISSING, words));
+                return Err(Failure::new(codes::precheck::TRIGGER_MISSING, message));
             }
             self.has_caught_up.store(true, Ordering::Relaxed);
         }
@@ -274,7 +274,7 @@ impl TriggerWatch {
 
     /// Runs until a trigger cannot be guarded.
     async fn watch(&self, context: &Context, reporter: &CatchUpReporter) -> Failure {
-        let mut pause = PAUSE;
+        let mut pause = MIN_PAUSE;
         loop {
             tokio::time::sleep(pause).await;
             let began = Instant::now();
@@ -283,11 +283,11 @@ impl TriggerWatch {
                     pause = began
                         .elapsed()
                         .saturating_mul(PAUSE_FACTOR)
-                        .clamp(PAUSE, LONGEST_PAUSE)
+                        .clamp(MIN_PAUSE, MAX_PAUSE)
                 }
                 Err(failure) if failure.is_transient() => {
                     tracing::debug!(component = %context.id, "guarding triggers: {failure}");
-                    pause = LONGEST_PAUSE;
+                    pause = MAX_PAUSE;
                 }
                 Err(failure) => return failure,
             }

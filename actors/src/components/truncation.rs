@@ -86,8 +86,8 @@ impl DdlHandler for ClaimedTruncation {
         } = self;
         let is_merged = |table: &&TableName| merged.is_hidden(table) || merged.members(table).is_some();
         if let Some(table) = ddl.context.truncated.iter().find(is_merged) {
-            let words = format!("{table} was truncated, and is merged with other tables");
-            return Err(Failure::new(codes::apply::DDL_NOT_FOLLOWED, words).of_table(table));
+            let message = format!("{table} was truncated, and is merged with other tables");
+            return Err(Failure::new(codes::apply::DDL_NOT_FOLLOWED, message).of_table(table));
         }
         let due = ddl
             .context

@@ -1,4 +1,4 @@
-//! The schema check of a project to a queue, which has no definitions of its own.
+//! The schema check of a project to a queue, which stores no table schemas.
 
 use async_trait::async_trait;
 use oms_connector::{DataSource, SchemaCheck, SchemaFindings};

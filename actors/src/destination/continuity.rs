@@ -8,7 +8,7 @@ use oms_meta::direction_ended;
 use oms_plan::{facts, mappings, message_options, position, project_topics, spec_of, topics};
 use oms_proto::meta::{ProjectRecord, TopicEnd};
 
-use super::{ProjectDestination, Target};
+use super::{DestinationSink, ProjectDestination};
 
 /// Topics whose offsets are read at the same time.
 const TOPICS_AT_ONCE: usize = 8;
@@ -63,7 +63,7 @@ fn check_replay(record: &ProjectRecord, at: &Position) -> Result<(), Failure> {
 /// Arguments that say what is expected must have been read before the destination is. A loss is `OMS-APPLY-0016`.
 impl ProjectDestination {
     /// Whether the destination now has everything up to `target`, which incremental synchronization says it has applied.
-    /// With [`crate::Progress::committed`] of that moment, the checkpoint needs not have reached `target` yet.
+    /// With [`crate::Progress::committed`] of that time, the checkpoint needs not have reached `target` yet.
     ///
     /// # Errors
     /// When the destination cannot be read.
@@ -109,8 +109,8 @@ impl ProjectDestination {
     pub(super) async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
         let component = ComponentId::new(self.project.clone(), ComponentKind::IncrSync);
         match &self.target {
-            Target::Database(sink) => sink.applied(&component).await,
-            Target::Queue(queue) => queue.applied(&component).await,
+            DestinationSink::Database(sink) => sink.applied(&component).await,
+            DestinationSink::Queue(queue) => queue.applied(&component).await,
         }
     }
 
@@ -137,7 +137,7 @@ impl ProjectDestination {
         if !committed.map_or(*at < expected, |committed| !found.covers(committed)) {
             return Ok(None);
         }
-        // The topics' offsets tell whether a queue has lost more than its checkpoint.
+        // The topics' offsets show whether a queue has lost more than its checkpoint.
         if !accepted && !self.is_queue() {
             check_replay(record, at)?;
         }
@@ -207,7 +207,7 @@ impl ProjectDestination {
 
     /// Reads and checks the ends of the project's topics. Those that cannot be seen stay as they were noted.
     pub(super) async fn topic_ends(&self, record: &ProjectRecord) -> Result<Vec<TopicEnd>, Failure> {
-        let Target::Queue(queue) = &self.target else {
+        let DestinationSink::Queue(queue) = &self.target else {
             return Ok(Vec::new());
         };
         let topics = topics_of(record)?;

@@ -6,7 +6,7 @@ use oms_core::{ClaimToken, ComponentId, ComponentKind, Epoch, Failure, SinkOptio
 use oms_meta::{direction_ended, may_have_ended};
 use oms_proto::meta::ProjectRecord;
 
-use super::{ProjectDestination, Target, project_id};
+use super::{DestinationSink, ProjectDestination, project_id};
 
 /// The components of the project that write rows or messages and have been assigned.
 pub(super) fn writers(record: &ProjectRecord) -> Vec<ComponentKind> {
@@ -33,8 +33,8 @@ impl ProjectDestination {
     /// Fences these components for good. Idempotent.
     pub(super) async fn record_end(&self, kinds: &[ComponentKind]) -> Result<(), Failure> {
         let sink = match &self.target {
-            Target::Database(sink) => sink,
-            Target::Queue(queue) => {
+            DestinationSink::Database(sink) => sink,
+            DestinationSink::Queue(queue) => {
                 let topic = TopicPlan {
                     name: queue.end_topic(&self.project),
                     partitions: 1,
@@ -69,8 +69,8 @@ impl ProjectDestination {
         let project = project_id(parent(record).unwrap_or(self.project.as_str()))?;
         let ended = |detail: String| Err(Failure::new(codes::apply::DIRECTION_ENDED, detail));
         let sink = match &self.target {
-            Target::Database(sink) => sink,
-            Target::Queue(queue) => {
+            DestinationSink::Database(sink) => sink,
+            DestinationSink::Queue(queue) => {
                 let topic = queue.end_topic(&project);
                 return match queue.partitions(&topic).await? {
                     Some(_) => ended(format!("the topic `{topic}` records its release")),
@@ -79,7 +79,7 @@ impl ProjectDestination {
             }
         };
         let mut epochs = sink.fence_epochs(&project).await?.unwrap_or_default();
-        // The switchover that has ended the direction goes on until it has ended itself.
+        // The switchover that has ended the direction continues until it has ended itself.
         let counts = |kind: &ComponentKind| !direction_ended(record) || *kind == ComponentKind::Switchover;
         if epochs
             .iter()

@@ -20,14 +20,14 @@ use super::{
 use crate::{Behavior, Context, Metadata, ReportedFact, RunCompletion};
 
 /// Between two checks during a run; longer where a check takes more than this share of the time.
-const INTERVAL: Duration = Duration::from_secs(5);
-const SHARE: u32 = 20;
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_PAUSE_FACTOR: u32 = 20;
 /// Before a loss is checked a second time: the hidden tables may be loading, or a partition's new leader catching up.
-const GRACE: Duration = Duration::from_secs(2);
+const RECHECK_DELAY: Duration = Duration::from_secs(2);
 /// For a call that must not hold up the report of an error, or a release.
-const BRIEF: Duration = Duration::from_secs(5);
+const BRIEF_CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// For the last note of a component that stops.
-const LAST_NOTE: Duration = Duration::from_millis(500);
+const FINAL_NOTE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Keeps a component from writing to a destination that has lost data, or whose direction has ended.
 pub(crate) struct DestinationGuard {
@@ -184,7 +184,7 @@ impl DestinationGuard {
         self.metadata.propose(MetaCommand::ReportComponent(report)).await
     }
 
-    /// Only reads: a claim would create hidden tables in the way of a dump that is being loaded. Tells whether a replay is due.
+    /// Only reads: a claim would create hidden tables in the way of a dump that is being loaded. Returns whether a replay is due.
     async fn check(&self, context: &Context) -> Result<bool, Failure> {
         let (state, destination) = (self.metadata.state()?, &self.destination);
         let record = record_of(&state, context)?;
@@ -217,7 +217,7 @@ impl DestinationGuard {
             Ok(true) | Err(_) => {}
         }
         context.progress.update(|p| p.applied = None);
-        sleep(GRACE).await;
+        sleep(RECHECK_DELAY).await;
         self.check(context).await.map(drop)
     }
 
@@ -261,13 +261,13 @@ impl DestinationGuard {
             }
             // A check that timed out says nothing about the cost of the next.
             sleep(
-                (began.elapsed().min(GRACE) * SHARE)
-                    .max(INTERVAL)
-                    .saturating_sub(GRACE),
+                (began.elapsed().min(RECHECK_DELAY) * CHECK_PAUSE_FACTOR)
+                    .max(CHECK_INTERVAL)
+                    .saturating_sub(RECHECK_DELAY),
             )
             .await;
             before = committed(context);
-            sleep(GRACE).await;
+            sleep(RECHECK_DELAY).await;
         }
     }
 
@@ -292,7 +292,7 @@ impl DestinationGuard {
             }
             ComponentKind::IncrSync | ComponentKind::FullImport => self.destination.record_end(&[kind]).await,
             ComponentKind::SchemaMigration if kinds.is_empty() => {
-                timeout(BRIEF, self.destination.record_end(&[kind]))
+                timeout(BRIEF_CALL_TIMEOUT, self.destination.record_end(&[kind]))
                     .await
                     .unwrap_or_else(|_| Err(restart("no answer")))
             }
@@ -345,7 +345,7 @@ impl GuardedBehavior {
         let Some(now) = committed(context).filter(|now| before.as_ref() != Some(now)) else {
             return Err(failure);
         };
-        let reason = timeout(BRIEF, guard.probe(context, Some(&now))).await;
+        let reason = timeout(BRIEF_CALL_TIMEOUT, guard.probe(context, Some(&now))).await;
         Err(reason.ok().flatten().map_or(failure, restart))
     }
 }
@@ -360,14 +360,17 @@ impl Behavior for GuardedBehavior {
         {
             // This cluster's own end may reach the destination before this node hears of it; the component is stopped then.
             self.guard.metadata.latest().await?;
-            if timeout(LAST_NOTE, context.cancel.cancelled()).await.is_ok() {
+            if timeout(FINAL_NOTE_TIMEOUT, context.cancel.cancelled())
+                .await
+                .is_ok()
+            {
                 return Ok(RunCompletion::Stopped);
             }
         }
-        // The periodic note may be seconds old. The next owner compares with this one, or goes on from it.
+        // The periodic note may be seconds old. The next owner compares with this one, or resumes from it.
         let is_final = |failure: &Failure| !failure.is_transient() && !failure.is_fenced();
         if ended.as_ref().err().is_none_or(is_final) {
-            let _ = timeout(LAST_NOTE, self.guard.note_position(context)).await;
+            let _ = timeout(FINAL_NOTE_TIMEOUT, self.guard.note_position(context)).await;
         }
         ended
     }

@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use oms_core::{Claim, ComponentId, ComponentKind, Failure, Position, Record};
 
-use super::{ProjectDestination, Target};
+use super::{DestinationSink, ProjectDestination};
 
-const LIST: &str = "markers";
-const PAGE: u32 = 1_000;
+const RECORD_LIST: &str = "markers";
+const PAGE_RECORDS: u32 = 1_000;
 
 /// A marker record. It is never changed or removed before the project is released, so that restored metadata still
 /// finds the marker it refers to.
@@ -25,7 +25,7 @@ impl ProjectDestination {
         from: u64,
     ) -> Result<Vec<DestinationMarker>, Failure> {
         let mut markers: Vec<DestinationMarker> = Vec::new();
-        let Target::Database(sink) = &self.target else {
+        let DestinationSink::Database(sink) = &self.target else {
             return Ok(markers);
         };
         let Some(records) = sink.records(&ComponentId::new(self.project.clone(), kind)) else {
@@ -33,7 +33,7 @@ impl ProjectDestination {
         };
         loop {
             let from = markers.last().map_or(from, |last| last.number.saturating_add(1));
-            let page = records.read(LIST, from, PAGE).await?;
+            let page = records.read(RECORD_LIST, from, PAGE_RECORDS).await?;
             markers.extend(page.iter().map(|record| {
                 DestinationMarker {
                     number: record.number,
@@ -42,7 +42,7 @@ impl ProjectDestination {
                         .and_then(|text| Position::decode(text).ok()),
                 }
             }));
-            if page.len() < PAGE as usize {
+            if page.len() < PAGE_RECORDS as usize {
                 return Ok(markers);
             }
         }
@@ -60,7 +60,7 @@ impl ProjectDestination {
         let later = self.markers(kind, now).await?;
         let number = later.last().map_or(now, |last| last.number.saturating_add(1));
         let record = Record {
-            list: LIST.to_owned(),
+            list: RECORD_LIST.to_owned(),
             number,
             content: Bytes::from(imported_at.map(Position::encode).unwrap_or_default()),
         };

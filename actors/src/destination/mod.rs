@@ -20,12 +20,12 @@ pub use pending_ends::PendingEnds;
 /// A project's destination, as any node reads it without a claim.
 pub struct ProjectDestination {
     project: ProjectId,
-    target: Target,
+    target: DestinationSink,
     /// The brokers remove a checkpoint that is not renewed, so a missing one proves no loss.
     forgets_checkpoints: bool,
 }
 
-enum Target {
+enum DestinationSink {
     Database(Arc<dyn Sink>),
     Queue(Arc<dyn MessageSink>),
 }
@@ -40,8 +40,8 @@ impl ProjectDestination {
         Ok(Self {
             project: project_id(record.public.as_ref().map_or("", |p| p.id.as_str()))?,
             target: match spec.publishes() {
-                true => Target::Queue(destination.as_queue()?.sink(&spec)),
-                false => Target::Database(destination.sink()?),
+                true => DestinationSink::Queue(destination.as_queue()?.sink(&spec)),
+                false => DestinationSink::Database(destination.sink()?),
             },
             forgets_checkpoints: destination
                 .as_queue()
@@ -50,7 +50,7 @@ impl ProjectDestination {
     }
 
     fn is_queue(&self) -> bool {
-        matches!(self.target, Target::Queue(_))
+        matches!(self.target, DestinationSink::Queue(_))
     }
 }
 

@@ -12,14 +12,14 @@ use oms_proto::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    ProjectDestination, Target,
+    DestinationSink, ProjectDestination,
     end::{parent, writers},
 };
 use crate::Metadata;
 
 /// Between two attempts, at first and at most: the destination may be gone for good.
 const FIRST_PAUSE: Duration = Duration::from_secs(30);
-const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
+const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 
 /// One task for each ended project whose destination is not known to have its end record. Dropping this stops them.
 #[derive(Default)]
@@ -69,7 +69,7 @@ async fn keep_trying(metadata: Metadata, project: String) {
             );
         }
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        pause = (pause * 2).min(MAX_PAUSE);
     }
 }
 
@@ -82,8 +82,8 @@ async fn attempt(metadata: &Metadata, project: &str) -> Result<(), Failure> {
         ProjectDestination::new(&metadata.data_source(&state, &record.destination_id)?, record)?;
     // Hidden tables that the user has dropped are not created again.
     let has_fence = match &destination.target {
-        Target::Database(sink) => sink.fence_epochs(&destination.project).await?.is_some(),
-        Target::Queue(_) => true,
+        DestinationSink::Database(sink) => sink.fence_epochs(&destination.project).await?.is_some(),
+        DestinationSink::Queue(_) => true,
     };
     if has_fence {
         let mut kinds = writers(record);

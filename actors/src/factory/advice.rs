@@ -1,4 +1,4 @@
-//! Adds to a component's error which of the commands in its advice the project's route does not support.
+//! Annotates a component's error when its advice names a command that the project's route does not support.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_core::Failure;
 use oms_plan::Operation;
 
-use super::Assignment;
+use super::AssignedComponent;
 use crate::{Behavior, Context, RunCompletion};
 
 /// The commands as advice names them.
@@ -16,7 +16,7 @@ const COMMANDS: [(&str, Operation); 3] = [
     ("--skip-transaction", Operation::SkipTransaction),
 ];
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     /// The commands that the project refuses, each with the reason.
     pub(super) fn refused_commands(&self) -> Vec<(&'static str, String)> {
         let refused = |(command, operation)| Some((command, self.obstacle(operation)?));

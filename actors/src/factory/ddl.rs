@@ -15,7 +15,7 @@ use oms_proto::{
 
 use crate::{DdlDecision, DdlReplicationSettings, FollowedSelection, components::NewDatabases};
 
-/// How the DDL of a project is replicated.
+/// Builds a project's DDL replication settings.
 pub(super) fn follow_settings(
     project: &ProjectRecord,
     spec: &ProjectSpec,

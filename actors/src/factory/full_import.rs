@@ -5,9 +5,9 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use oms_apply::{ExistingPolicy, ImportConfig, ImportTuning};
+use oms_apply::{ExistingPolicy, ImportConfig, ImportShardSettings, ImportTuning};
 use oms_connector::SourceOptions;
-use oms_core::{ComponentKind, Epoch, Failure, TableName, TableNameMapping};
+use oms_core::{ClaimToken, ComponentKind, Epoch, Failure, Position, Source, TableName, TableNameMapping};
 use oms_meta::copied_addition;
 use oms_plan::{
     Operation, captured_tables, facts, mappings, options::full, position, steps_include, table_name,
@@ -19,23 +19,27 @@ use oms_proto::{
     v1::StepKind,
 };
 
-use super::Assignment;
+use super::{AssignedComponent, shared_log};
 use crate::{
-    Behavior, FullImport, FullImportSettings, Live,
-    components::{ImportHandover, Recopy, StoppedSync, cascade_scope, edited_objects},
+    Behavior, FullImport, FullImportSettings, LiveOption,
+    components::{
+        ImportHandover, ImportLogSettings, ImportShardService, Recopy, ShardAccess, StoppedSync,
+        cascade_scope, edited_objects,
+    },
     destination::DestinationGuard,
+    shards::ShardService,
 };
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     /// The workers and limits of copies, as the spec has them at any time. While added tables are copied, that is their
     /// sub-project's.
-    pub(super) fn import_tuning(&self) -> Live<ImportTuning> {
+    pub(super) fn import_tuning(&self) -> LiveOption<ImportTuning> {
         let (metadata, id, first) = (
             self.metadata(),
             self.id.project().clone(),
             full::tuning(&self.spec),
         );
-        Live::new(move || {
+        LiveOption::new(move || {
             let state = metadata.state().ok();
             let record = state.as_ref().and_then(|s| s.project(id.as_str()));
             let addition = record.and_then(copied_addition);
@@ -43,6 +47,22 @@ impl Assignment<'_> {
             let spec = sub.or(record).and_then(|r| r.public.as_ref()?.spec.as_ref());
             spec.map_or(first, full::tuning)
         })
+    }
+
+    pub(super) fn is_same_product(&self) -> bool {
+        self.source.capabilities().product == self.destination.capabilities().product
+    }
+
+    /// `None` without capture, or while an older node could take the import over.
+    fn import_log(&self, start: Option<Position>) -> Result<Option<ImportLogSettings>, Failure> {
+        let is_supported = self.factory.metadata.state()?.supports(Feature::TableStates);
+        Ok(start.filter(|_| is_supported).map(|start| ImportLogSettings {
+            metadata: self.metadata(),
+            log_registry: self.factory.log_registry.clone(),
+            log_project: shared_log::read_by(self.project).unwrap_or_else(|| self.id.project().clone()),
+            is_same_product: self.is_same_product(),
+            start,
+        }))
     }
 
     /// `None` unless incremental synchronization may empty and copy the import's tables.
@@ -78,6 +98,65 @@ impl Assignment<'_> {
         }))
     }
 
+    /// Rows are read as of the start of capture, where the source has them: then no change is in both.
+    fn import_position(&self) -> Result<Option<Position>, Failure> {
+        let store = facts(self.project, ComponentKind::Store).unwrap_or_default();
+        position(Some(&store.store_start))
+    }
+
+    fn import_source(&self) -> Result<Arc<dyn Source>, Failure> {
+        self.source.as_source()?.source(SourceOptions {
+            tables: captured_tables(self.project),
+            as_of: self.import_position()?,
+            standby: true,
+            imports: true,
+            lock_tables: full::resolved(&self.spec).lock_keyless_tables,
+            ..self.source_options(&self.id.to_string())
+        })
+    }
+
+    /// The coordinator and a shard are built at different times, and a failover may lie between them.
+    fn import_fingerprint(&self) -> Result<String, Failure> {
+        let servers = [&self.source, &self.destination].map(|side| {
+            let connection = side.record.connection.as_ref();
+            connection.map(|c| (c.host.clone(), c.port, c.standby_host.clone(), c.database.clone()))
+        });
+        let as_of = self.import_position()?.as_ref().map(Position::encode);
+        Ok(format!(
+            "{servers:?} {as_of:?} {:?}",
+            full::config(&self.spec).existing
+        ))
+    }
+
+    /// `None` if the source may choose the snapshot of the copy itself, which other nodes would not share.
+    fn import_shard_access(&self) -> Result<Option<ShardAccess>, Failure> {
+        let fingerprint = self.import_fingerprint()?;
+        let is_shared = self.import_position()?.is_some() || !self.source.capabilities().as_of_reads;
+        Ok(is_shared.then(|| ShardAccess {
+            shards: self.node_shards(),
+            fingerprint,
+        }))
+    }
+
+    pub(super) fn import_shard(&self) -> Result<Arc<dyn ShardService>, Failure> {
+        let (source, left_out) = transformed(self.import_source()?, self.project);
+        let settings = ImportShardSettings {
+            source,
+            sink: self.sink()?,
+            token: ClaimToken {
+                component: self.id.clone(),
+                epoch: Epoch(self.component.epoch),
+            },
+            config: full::config(&self.spec),
+            fingerprint: self.import_fingerprint()?,
+            left_out,
+        };
+        Ok(Arc::new(ImportShardService::new(
+            settings,
+            mappings(self.project),
+        )))
+    }
+
     pub(super) fn full_import(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
         let (project, spec) = (self.project, &self.spec);
         let store = facts(project, ComponentKind::Store).unwrap_or_default();
@@ -91,27 +170,23 @@ impl Assignment<'_> {
             },
             config: ImportConfig {
                 check_empty: !project.existing_rows_accepted,
+                direct_load: full::direct_load(spec),
+                range_copies: self.factory.metadata.state()?.supports(Feature::TableStates),
                 ..full::config(spec)
             },
             tuning: self.import_tuning(),
             log_position: steps_include(project, StepKind::IncrTransfer),
             replay_from: position(Some(&applied))?.or(position(Some(&store.store_start))?),
         };
-        let source = self.source.as_source()?.source(SourceOptions {
-            tables: captured_tables(project),
-            // Rows as of the start of capture, where the source has them: then no change is in both.
-            as_of: position(Some(&store.store_start))?,
-            standby: true,
-            imports: true,
-            lock_tables: full::resolved(spec).lock_keyless_tables,
-            ..self.source_options(&self.id.to_string())
-        })?;
+        let source = self.import_source()?;
         let baseline = self.import_baseline(&source)?;
         let (source, left_out) = transformed(source, project);
         let sink = self.sink()?;
         let import = FullImport::new(source.clone(), sink.clone(), settings)
             .with_baseline(baseline)
+            .with_shards(self.import_shard_access()?)
             .cascading(cascade_scope(spec, &project.selection))
+            .with_change_log(self.import_log(position(Some(&store.store_start))?)?)
             .guarded(guard.clone())
             .handing_over(self.import_handover()?)
             .leaving_out(left_out);

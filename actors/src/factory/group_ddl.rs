@@ -7,13 +7,13 @@ use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, TableName, codes}
 use oms_plan::{all_mappings, spec_of};
 use oms_proto::{meta::ProjectRecord, v1::ProjectState};
 
-use super::Assignment;
+use super::AssignedComponent;
 use crate::{
     Metadata,
     components::{GroupLink, GroupSites, LinkHistory},
 };
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     /// `None` unless the project is a link.
     pub(super) fn group_link(&self) -> Option<Arc<GroupLink>> {
         let project = self.project;

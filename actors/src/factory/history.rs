@@ -7,15 +7,15 @@ use oms_plan::{all_mappings, facts, merged, position, steps_include, table_name}
 use oms_proto::{Feature, meta::ProjectRecord, v1::StepKind};
 
 use super::{
-    Assignment,
+    AssignedComponent,
     incr_sync::{shared_tables, snapshots},
 };
 use crate::{
-    Live,
+    LiveOption,
     components::{BaselineReader, HistorySettings, HistorySource},
 };
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     /// `server` is the source without filters and merged tables.
     pub(super) fn history(&self, server: &Arc<dyn Source>) -> Result<HistorySettings, Failure> {
         let project = self.project;
@@ -78,9 +78,9 @@ impl Assignment<'_> {
         }))
     }
 
-    fn stores_history(&self) -> Live<bool> {
+    fn stores_history(&self) -> LiveOption<bool> {
         let metadata = self.metadata();
-        Live::new(move || {
+        LiveOption::new(move || {
             metadata
                 .state()
                 .is_ok_and(|state| state.supports(Feature::SchemaHistory))

@@ -18,7 +18,7 @@ use oms_proto::{
 };
 use oms_transform::{MergedSource, MergedTables};
 
-use super::{Assignment, ddl, shared_log};
+use super::{AssignedComponent, ddl, shared_log};
 use crate::{
     Behavior, DdlPosition, DdlReplicationSettings, IncrSync, IncrSyncSettings, SafeModeTables, SettleTarget,
     UserInterventions,
@@ -26,7 +26,7 @@ use crate::{
     destination::DestinationGuard,
 };
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     pub(super) fn incr_sync(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
         let (id, project, spec, source) = (self.id.project(), self.project, &self.spec, &self.source);
         let filter = LoopFilter::of(id);
@@ -57,7 +57,7 @@ impl Assignment<'_> {
         let sync = IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
             .guarded(guard)
             .watching(self.new_table_watch()?)
-            .keeping(self.object_keeper())
+            .with_object_keeper(self.object_keeper())
             .keeping_conflicts(project.public.as_ref().is_some_and(|p| !p.group.is_empty()))
             .with_history(history)
             .leaving_out(left_out)
@@ -125,7 +125,7 @@ impl Assignment<'_> {
                 "the Store has not recorded its start position",
             )
         })?;
-        // A queue may have forgotten the checkpoint; then it goes on where the component was known to be last.
+        // A queue may have forgotten the checkpoint; then it resumes where the component was known to be last.
         let forgets = self
             .destination
             .as_queue()
@@ -154,7 +154,7 @@ impl Assignment<'_> {
             caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
             settle: match project.settle {
                 true => Some(SettleTarget {
-                    behind: position(Some(&project.settle_behind))?,
+                    position: position(Some(&project.settle_behind))?,
                     is_log_end: emergency_switchover(project).is_some_and(|s| s.captured.is_some()),
                 }),
                 false => None,

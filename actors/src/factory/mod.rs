@@ -6,6 +6,7 @@ mod full_import;
 mod group_ddl;
 mod history;
 mod incr_sync;
+mod shards;
 mod shared_log;
 mod sink;
 mod store;
@@ -29,7 +30,7 @@ use oms_proto::{
 };
 
 use crate::{
-    Behavior, Live, LogRegistry, Metadata,
+    Behavior, LiveOption, LogRegistry, Metadata, ShardRegistry,
     components::{
         AntiEntropyComponent, MissedTables, ObjectKeeper, Precheck, SchemaMigration, SchemaPhase, Switchover,
         TopicCreation,
@@ -38,11 +39,14 @@ use crate::{
 };
 
 /// Builds the behavior of each component from its project's record.
+#[derive(Clone)]
 pub struct ComponentFactory {
     /// The metadata.
     pub metadata: Metadata,
-    /// Where change logs are found.
+    /// The registry of change logs.
     pub log_registry: Arc<LogRegistry>,
+    /// The registry of shards.
+    pub shards: Arc<ShardRegistry>,
     /// The directory that has a directory for each change log of this node.
     pub logs_dir: PathBuf,
     /// Free bytes that change logs leave to others on their disk.
@@ -50,7 +54,7 @@ pub struct ComponentFactory {
 }
 
 /// A component that is assigned to this node, with all that it is built from.
-struct Assignment<'a> {
+struct AssignedComponent<'a> {
     factory: &'a ComponentFactory,
     id: &'a ComponentId,
     project: &'a ProjectRecord,
@@ -71,10 +75,35 @@ impl ComponentFactory {
         project: &ProjectRecord,
         component: &ComponentRecord,
     ) -> Result<Arc<dyn Behavior>, Failure> {
+        let assignment = self.assignment(id, project, component)?;
+        match id.kind() {
+            ComponentKind::Precheck => Ok(assignment.precheck()),
+            ComponentKind::SchemaMigration => assignment.guarded(|a, _| a.schema_migration()),
+            // It is only removed then. Capture must not depend on the destination.
+            ComponentKind::Store if direction_ended(project) => assignment.guarded(|a, _| a.store()),
+            ComponentKind::Store => assignment.store(),
+            ComponentKind::FullImport => assignment.guarded(|a, guard| a.full_import(guard)),
+            ComponentKind::IncrSync => {
+                assignment.guarded(|a, guard| Ok(a.with_trigger_watch(a.incr_sync(guard)?)))
+            }
+            ComponentKind::FullVerification => assignment.guarded(|a, _| a.verification()),
+            // It checks before each piece of work, since cancelling must not depend on the destination.
+            ComponentKind::Switchover => Ok(Arc::new(Switchover::new(self.metadata.clone()))),
+            // It follows its topology while it runs, and checks every link's destination.
+            ComponentKind::AntiEntropy => Ok(Arc::new(AntiEntropyComponent::new(self.metadata.clone()))),
+        }
+    }
+
+    fn assignment<'a>(
+        &'a self,
+        id: &'a ComponentId,
+        project: &'a ProjectRecord,
+        component: &'a ComponentRecord,
+    ) -> Result<AssignedComponent<'a>, Failure> {
         let state = self.metadata.state()?;
         let mut spec = spec_of(project);
         restrict_to_level(&mut spec, state.feature_level());
-        let assignment = Assignment {
+        Ok(AssignedComponent {
             factory: self,
             id,
             project,
@@ -88,25 +117,11 @@ impl ComponentFactory {
                 .data_source(&state, &project.destination_id)?
                 .for_project(&spec),
             spec,
-        };
-        match id.kind() {
-            ComponentKind::Precheck => Ok(assignment.precheck()),
-            ComponentKind::SchemaMigration => assignment.guarded(|a, _| a.schema_migration()),
-            // It is only removed then. Capture must not depend on the destination.
-            ComponentKind::Store if direction_ended(project) => assignment.guarded(|a, _| a.store()),
-            ComponentKind::Store => assignment.store(),
-            ComponentKind::FullImport => assignment.guarded(|a, guard| a.full_import(guard)),
-            ComponentKind::IncrSync => assignment.guarded(|a, guard| Ok(a.watched(a.incr_sync(guard)?))),
-            ComponentKind::FullVerification => assignment.guarded(|a, _| a.verification()),
-            // It checks before each piece of work, since cancelling must not depend on the destination.
-            ComponentKind::Switchover => Ok(Arc::new(Switchover::new(self.metadata.clone()))),
-            // It follows its topology while it runs, and checks every link's destination.
-            ComponentKind::AntiEntropy => Ok(Arc::new(AntiEntropyComponent::new(self.metadata.clone()))),
-        }
+        })
     }
 }
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     fn guarded(
         self,
         build: impl FnOnce(Self, Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure>,
@@ -138,7 +153,7 @@ impl Assignment<'_> {
 
     /// Whether the project compares all rows after a gap in the log, as it is at any time. `None`: its source cannot show them as
     /// they were.
-    fn reconciles(&self) -> Option<Live<bool>> {
+    fn reconciles(&self) -> Option<LiveOption<bool>> {
         let (metadata, project) = (self.metadata(), self.id.project().to_string());
         let is_wanted = move || {
             let state = metadata.state().ok()?;
@@ -152,10 +167,10 @@ impl Assignment<'_> {
             Some(options.lost_changes() == LostChanges::Reconcile)
         };
         let has_past = self.source.capabilities().as_of_reads;
-        has_past.then(|| Live::new(move || is_wanted() == Some(true)))
+        has_past.then(|| LiveOption::new(move || is_wanted() == Some(true)))
     }
 
-    /// How the project reads its source; `reader` is the name from which its number at the server is derived.
+    /// The options for reading the source; `reader` is the name from which its number at the server is derived.
     fn source_options(&self, reader: &str) -> SourceOptions {
         SourceOptions {
             reader_id: server_id(reader),
@@ -176,7 +191,7 @@ impl Assignment<'_> {
     }
 
     /// The incremental synchronization of a group's link looks after its destination's triggers.
-    fn watched(&self, sync: Arc<dyn Behavior>) -> Arc<dyn Behavior> {
+    fn with_trigger_watch(&self, sync: Arc<dyn Behavior>) -> Arc<dyn Behavior> {
         if self.project.public.as_ref().is_none_or(|p| p.group.is_empty()) {
             return sync;
         }

@@ -8,7 +8,7 @@ use oms_plan::{
 use oms_proto::meta::ProjectRecord;
 use oms_types::ProjectId;
 
-use crate::{Live, LogReaders, Metadata, log_consumer};
+use crate::{LiveOption, LogReaders, Metadata, log_consumer};
 
 /// Whether a project's start lies in the log that it reads with others; `None` while it has no start.
 fn shares(project: &ProjectRecord) -> Option<bool> {
@@ -25,9 +25,9 @@ pub(super) fn read_by(project: &ProjectRecord) -> Option<ProjectId> {
 }
 
 /// As [`shares`], asked when it is wanted.
-pub(super) fn decided(metadata: Metadata, project: &ProjectId) -> Live<Option<bool>> {
+pub(super) fn decided(metadata: Metadata, project: &ProjectId) -> LiveOption<Option<bool>> {
     let project = project.to_string();
-    Live::new(move || shares(metadata.state().ok()?.project(&project)?))
+    LiveOption::new(move || shares(metadata.state().ok()?.project(&project)?))
 }
 
 /// The earliest time from which on a reader of the log wants changes; `None`: none from before it started.
@@ -39,11 +39,11 @@ pub(super) fn earliest(metadata: &Metadata, log: &ProjectId) -> Option<i64> {
     specs.filter_map(start_at_us).min()
 }
 
-/// Who reads the log that a project keeps, and what each needs of it: what follows the changes that it noted as applied, or its
+/// The readers of a project's log, and what each needs of it: what follows the changes that it noted as applied, or its
 /// start. Those with a log of their own are none.
-pub(super) fn readers(metadata: Metadata, log: &ProjectId) -> Live<LogReaders> {
+pub(super) fn readers(metadata: Metadata, log: &ProjectId) -> LiveOption<LogReaders> {
     let (log, last) = (log.clone(), parking_lot::Mutex::new(LogReaders::default()));
-    Live::new(move || {
+    LiveOption::new(move || {
         // A state that cannot be read says nothing: nobody is forgotten for it.
         let Ok(state) = metadata.state() else {
             return last.lock().clone();

@@ -12,10 +12,10 @@ use oms_proto::{
 };
 use oms_publish::TopicSink;
 
-use super::Assignment;
+use super::AssignedComponent;
 use crate::components::copy_component;
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     /// The destination's tables or topics.
     pub(super) fn sink(&self) -> Result<Arc<dyn Sink>, Failure> {
         let spec = &self.spec;
@@ -54,7 +54,7 @@ impl Assignment<'_> {
             self.destination.as_queue()?,
             self.source.as_source()?.message_origin(),
         );
-        // TRUNCATE is announced as replicated DDL is, which takes a lane of its own.
+        // TRUNCATE is announced as replicated DDL is, which takes an apply worker of its own.
         let mut announcing = spec.clone();
         if self.source.capabilities().logs_truncate {
             announcing
@@ -77,7 +77,7 @@ impl Assignment<'_> {
 
 /// The components that may have written to a component's topics before it: it must use the same partitions.
 ///
-/// Those are full import before incremental synchronization, the project before its sub-project, and the sub-project before the
+/// Full import precedes incremental synchronization, the project its sub-project, and the sub-project the
 /// project that takes its tables in. The project claims while it holds for them, when the sub-project still has its notes.
 fn predecessors(id: &ComponentId, project: &ProjectRecord) -> Vec<ComponentId> {
     let public = project.public.as_ref();

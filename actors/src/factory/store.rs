@@ -7,13 +7,13 @@ use oms_core::{ComponentKind, Failure, LoopFilter, LoopPrevention, Position, Pro
 use oms_meta::{direction_ended, emergency_switchover, keeps_slot};
 use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incremental, position};
 
-use super::{Assignment, full_import::sync_epoch, shared_log};
+use super::{AssignedComponent, full_import::sync_epoch, shared_log};
 use crate::{
-    Behavior, Live, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings,
+    Behavior, LiveOption, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings,
     components::{CapturedLog, StoppedSync},
 };
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     pub(super) fn store(&self) -> Result<Arc<dyn Behavior>, Failure> {
         let (id, project, spec) = (self.id.project(), self.project, &self.spec);
         let applied = facts(project, ComponentKind::IncrSync).map(|f| f.applied);
@@ -112,27 +112,27 @@ impl Assignment<'_> {
     }
 }
 
-/// Where a Store on another node would begin.
-fn noted_as_applied(metadata: Metadata, project: &ProjectId) -> Live<Option<Position>> {
+/// The recorded applied position, at which a Store on another node would begin.
+fn noted_as_applied(metadata: Metadata, project: &ProjectId) -> LiveOption<Option<Position>> {
     let project = project.to_string();
-    Live::new(move || {
+    LiveOption::new(move || {
         let state = metadata.state().ok()?;
         Position::decode(&facts(state.project(&project)?, ComponentKind::IncrSync)?.applied).ok()
     })
 }
 
-fn end_of_import(metadata: Metadata, project: &ProjectId) -> Live<Option<Position>> {
+fn end_of_import(metadata: Metadata, project: &ProjectId) -> LiveOption<Option<Position>> {
     let project = project.to_string();
-    Live::new(move || {
+    LiveOption::new(move || {
         let state = metadata.state().ok()?;
         Position::decode(&facts(state.project(&project)?, ComponentKind::FullImport)?.safe_until).ok()
     })
 }
 
 /// Whether a switchover reads the source's log. A state that cannot be read does not say that none does.
-fn switches_over(metadata: Metadata, project: &ProjectId) -> Live<bool> {
+fn switches_over(metadata: Metadata, project: &ProjectId) -> LiveOption<bool> {
     let project = project.to_string();
-    Live::new(move || {
+    LiveOption::new(move || {
         metadata
             .state()
             .map_or(true, |state| state.project(&project).is_some_and(keeps_slot))

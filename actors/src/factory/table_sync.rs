@@ -11,13 +11,13 @@ use oms_plan::{
     transforms,
 };
 
-use super::Assignment;
+use super::AssignedComponent;
 use crate::{
     IncrSyncSettings,
     components::{CopySourceFactory, TableStates, TableSyncSettings, cascade_scope, copy_component},
 };
 
-impl Assignment<'_> {
+impl AssignedComponent<'_> {
     /// `None` if the project cannot copy single tables.
     pub(super) fn table_states(
         &self,
@@ -75,6 +75,7 @@ impl Assignment<'_> {
             },
             merges: spec.merge_tables,
             cascades: cascade_scope(spec, &project.selection),
+            is_same_product: self.is_same_product(),
             always_safe: sync.always_safe.clone(),
             replays_onto_backup: incremental::replays_onto_backup(spec),
             // A sub-project takes no requests, so its tables could not come back.

@@ -1,5 +1,7 @@
 //! Builds a project's verification component.
 
+mod shard;
+
 use std::sync::Arc;
 
 use oms_connector::{DataSource, SchemaCheck, SourceOptions};
@@ -15,17 +17,19 @@ use oms_proto::{
 use oms_publish::{TopicComparer, TopicSink};
 use oms_verify::{RunScope, TableComparer};
 
-use super::Assignment;
+use super::AssignedComponent;
 use crate::{
-    Behavior, FullVerification, FullVerificationSettings, Live,
+    Behavior, FullVerification, FullVerificationSettings, LiveOption,
     components::{
         ContinuousVerification, LateSchemaChanges, ShardColumnWatch, UnsentTables, VerificationFactory,
     },
 };
 
-/// What of a verification stays the same while its component runs.
-struct Sides {
-    table_states: Live<Vec<TableStatus>>,
+/// The inputs of a verification that stay constant while its component runs.
+struct VerificationInputs {
+    /// `None` for a queue, which is not compared by chunks.
+    node_shards: Option<Arc<dyn oms_core::Shards>>,
+    table_states: LiveOption<Vec<TableStatus>>,
     source: DataSource,
     destination: DataSource,
     options: SourceOptions,
@@ -34,8 +38,8 @@ struct Sides {
     topics: Option<Arc<TopicSink>>,
 }
 
-impl Assignment<'_> {
-    pub(super) fn verification(&self) -> Result<Arc<dyn Behavior>, Failure> {
+impl AssignedComponent<'_> {
+    fn verification_sides(&self) -> Result<VerificationInputs, Failure> {
         let switches = self.component.step() == StepKind::TransferAppSwitch;
         let (metadata, id) = (self.metadata(), self.id.project().to_string());
         let first = self
@@ -44,14 +48,15 @@ impl Assignment<'_> {
             .as_ref()
             .map(|p| p.table_states.clone())
             .unwrap_or_default();
-        let table_states = Live::new(move || {
+        let table_states = LiveOption::new(move || {
             let state = metadata.state().ok();
             let project = state
                 .as_ref()
                 .and_then(|state| state.project(&id)?.public.as_ref());
             project.map_or(&first, |project| &project.table_states).clone()
         });
-        let sides = Sides {
+        let sides = VerificationInputs {
+            node_shards: (!self.spec.publishes()).then(|| self.node_shards()),
             table_states,
             source: self.source.clone(),
             destination: self.destination.clone(),
@@ -63,7 +68,12 @@ impl Assignment<'_> {
             switches,
             topics: self.topic_sink()?.map(Arc::new),
         };
-        if switches && verification_order(self.project).is_some() {
+        Ok(sides)
+    }
+
+    pub(super) fn verification(&self) -> Result<Arc<dyn Behavior>, Failure> {
+        let sides = self.verification_sides()?;
+        if sides.switches && verification_order(self.project).is_some() {
             let verification_of: VerificationFactory =
                 Box::new(move |state, project| sides.verification(state, project));
             return Ok(Arc::new(ContinuousVerification {
@@ -77,7 +87,7 @@ impl Assignment<'_> {
     }
 }
 
-impl Sides {
+impl VerificationInputs {
     fn verification(&self, state: &MetaState, project: &ProjectRecord) -> Result<FullVerification, Failure> {
         // What has settled for a switchover applies nothing: nothing is to be waited for.
         let at_rest = self.switches && project.settle;
@@ -86,7 +96,7 @@ impl Sides {
         let has_reverse = project
             .public
             .as_ref()
-            .is_some_and(|p| state.way_back(p).is_some());
+            .is_some_and(|p| state.opposite_project(p).is_some());
         let run = project.verify_run.max(1);
         let of = run.saturating_sub(1);
         let scope = match project.verify_scope() {
@@ -131,7 +141,7 @@ impl Sides {
         let shards = follows.then(|| ShardColumnWatch::new(server.clone(), merged(project)));
         let (source, _) = transformed(server, project);
         let late_changes = match at_rest {
-            true => LateSchemaChanges::of(
+            true => LateSchemaChanges::between(
                 &self.source,
                 &self.destination,
                 SwitchoverScope::of(state, project),
@@ -149,6 +159,7 @@ impl Sides {
         Ok(FullVerification::new(source, sink, settings)
             .comparing_by(comparer)
             .watching(shards)
-            .applying(late_changes))
+            .with_shards(self.shard_access(project))
+            .with_late_changes(late_changes))
     }
 }

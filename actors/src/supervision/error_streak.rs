@@ -86,7 +86,7 @@ impl ErrorStreak {
 
     /// How long errors have lasted, unless the component works again. A single error has not lasted unless it says so: only its
     /// repetition shows that.
-    pub(super) fn trouble(&self, progress: &Progress) -> Option<ErrorStreakSummary> {
+    pub(super) fn summary(&self, progress: &Progress) -> Option<ErrorStreakSummary> {
         let (since, newest, code) = self.lasting.filter(|_| !self.has_recovered(progress))?;
         Some(ErrorStreakSummary {
             lasting: newest.duration_since(since),

@@ -33,9 +33,9 @@ pub enum HostError {
 }
 
 /// Root of the supervisors. One that fails takes its worker with it, and no other.
-struct Root;
+struct RootActor;
 
-impl Actor for Root {
+impl Actor for RootActor {
     type Msg = ();
     type State = ();
     type Arguments = ();
@@ -58,7 +58,7 @@ impl Actor for Root {
     }
 }
 
-struct Entry {
+struct HostedComponent {
     epoch: Epoch,
     flags: Arc<SupervisorFlags>,
     actor: ActorRef<SupervisorMessage>,
@@ -74,13 +74,13 @@ pub struct ComponentHost {
     clock: Arc<dyn Clock>,
     policy: RestartPolicy,
     log_dir: Option<PathBuf>,
-    entries: Mutex<BTreeMap<ComponentId, Entry>>,
+    entries: Mutex<BTreeMap<ComponentId, HostedComponent>>,
 }
 
 impl ComponentHost {
     /// Starts the root actor.
     pub async fn start(clock: Arc<dyn Clock>, policy: RestartPolicy) -> Result<Self, HostError> {
-        let (root, _) = Actor::spawn(None, Root, ())
+        let (root, _) = Actor::spawn(None, RootActor, ())
             .await
             .map_err(|e| HostError::Actor(e.to_string()))?;
         Ok(Self {
@@ -92,7 +92,7 @@ impl ComponentHost {
         })
     }
 
-    /// The same, which keeps the logs of components in this directory.
+    /// Keeps the logs of components in this directory.
     #[must_use]
     pub fn keeping_logs(self, dir: PathBuf) -> Self {
         Self {
@@ -121,7 +121,7 @@ impl ComponentHost {
             Some(entry) if alive(entry) && !entry.flags.ended.load(Ordering::Acquire) => {
                 return Err(HostError::Running(id, entry.epoch));
             }
-            // The log goes on over restarts: what happened before is what users look for.
+            // The log persists across restarts: what happened before is what users look for.
             Some(entry) => entry.context.log.clone(),
             None => Arc::new(self.open_log(&id)),
         };
@@ -147,7 +147,7 @@ impl ComponentHost {
             .map_err(|e| HostError::Actor(e.to_string()))?;
         let old = self.entries.lock().insert(
             id,
-            Entry {
+            HostedComponent {
                 epoch,
                 flags,
                 actor,
@@ -171,7 +171,7 @@ impl ComponentHost {
         }
     }
 
-    /// The same, but a worker that has not ended after `grace` is ended where it stands: its future is
+    /// Stops a component, but a worker that has not ended after `grace` is ended where it stands: its future is
     /// dropped, which closes its connections, and a run that comes later fixes what it left.
     pub async fn stop_within(&self, id: &ComponentId, grace: Duration) -> Result<(), HostError> {
         let actor = self.entries.lock().get(id).map(|e| e.actor.clone());
@@ -261,11 +261,11 @@ impl ComponentHost {
 }
 
 /// Ended only because this node had to stop everything.
-fn halted(entry: &Entry) -> bool {
+fn halted(entry: &HostedComponent) -> bool {
     entry.flags.ended.load(Ordering::Acquire) && entry.flags.silent.load(Ordering::Acquire)
 }
 
-fn alive(entry: &Entry) -> bool {
+fn alive(entry: &HostedComponent) -> bool {
     !matches!(
         entry.actor.get_status(),
         ractor::ActorStatus::Stopping | ractor::ActorStatus::Stopped

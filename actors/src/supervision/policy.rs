@@ -6,7 +6,7 @@ use oms_core::{Backoff, ErrorCode, Failure, codes};
 use tokio::time::Instant;
 
 /// A crashed component never stands still for a second.
-const LONGEST_AFTER_CRASH: Duration = Duration::from_millis(800);
+const MAX_PAUSE_AFTER_CRASH: Duration = Duration::from_millis(800);
 
 /// The back-off and the limits for restarting a component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl RestartCounter {
                     format!("{}; {} times in a row", failure.text(), self.crashes),
                 );
             }
-            policy.backoff.pause(self.crashes - 1).min(LONGEST_AFTER_CRASH)
+            policy.backoff.pause(self.crashes - 1).min(MAX_PAUSE_AFTER_CRASH)
         } else if failure.is_transient() || failure.is_fenced() {
             self.errors = self.errors.saturating_add(1);
             policy.backoff.pause(self.errors - 1)

@@ -20,8 +20,8 @@ use super::{
 };
 use crate::{Behavior, ComponentObservation, Context, RestartPolicy, RunCompletion, RunState};
 
-/// How often the watchdog looks.
-const WATCH_EVERY: Duration = Duration::from_secs(10);
+/// The interval between watchdog checks.
+const WATCHDOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A message to a [`Supervisor`].
 pub(super) enum SupervisorMessage {
@@ -53,8 +53,8 @@ pub(super) struct Supervisor {
     pub(super) flags: Arc<SupervisorFlags>,
 }
 
-/// What the supervisor waits for.
-enum Phase {
+/// The supervisor's state, named after what it waits for.
+enum SupervisorPhase {
     /// The metadata's word that this node is the owner: at first, or after the run that began then was fenced.
     Confirming(Option<(Instant, Failure)>),
     /// The run that began then.
@@ -71,7 +71,7 @@ enum Phase {
 }
 
 pub(super) struct SupervisorState {
-    phase: Phase,
+    phase: SupervisorPhase,
     worker: Option<ActorRef<WorkerTask>>,
     restarts: RestartCounter,
     errors: ErrorStreak,
@@ -79,7 +79,7 @@ pub(super) struct SupervisorState {
     waiting: Vec<RpcReplyPort<()>>,
 }
 
-type Handled = Result<(), ActorProcessingErr>;
+type HandlerResult = Result<(), ActorProcessingErr>;
 
 impl Actor for Supervisor {
     type Msg = SupervisorMessage;
@@ -92,7 +92,7 @@ impl Actor for Supervisor {
         (): (),
     ) -> Result<SupervisorState, ActorProcessingErr> {
         Ok(SupervisorState {
-            phase: Phase::Confirming(None),
+            phase: SupervisorPhase::Confirming(None),
             worker: None,
             restarts: RestartCounter::default(),
             errors: ErrorStreak::new(self.policy.healthy_after),
@@ -101,13 +101,22 @@ impl Actor for Supervisor {
         })
     }
 
-    async fn post_start(&self, myself: ActorRef<SupervisorMessage>, state: &mut SupervisorState) -> Handled {
-        myself.send_after(WATCH_EVERY, || SupervisorMessage::Watch);
-        self.spawn(&myself, state, Phase::Confirming(None), WorkerTask::Confirm)
-            .await
+    async fn post_start(
+        &self,
+        myself: ActorRef<SupervisorMessage>,
+        state: &mut SupervisorState,
+    ) -> HandlerResult {
+        myself.send_after(WATCHDOG_INTERVAL, || SupervisorMessage::Watch);
+        self.spawn(
+            &myself,
+            state,
+            SupervisorPhase::Confirming(None),
+            WorkerTask::Confirm,
+        )
+        .await
     }
 
-    async fn post_stop(&self, _: ActorRef<SupervisorMessage>, _: &mut SupervisorState) -> Handled {
+    async fn post_stop(&self, _: ActorRef<SupervisorMessage>, _: &mut SupervisorState) -> HandlerResult {
         // Its worker is killed with it; this ends the tasks that the run has spawned.
         self.context.cancel.cancel();
         Ok(())
@@ -118,13 +127,13 @@ impl Actor for Supervisor {
         myself: ActorRef<SupervisorMessage>,
         message: SupervisorMessage,
         state: &mut SupervisorState,
-    ) -> Handled {
+    ) -> HandlerResult {
         match (message, &state.phase) {
             (SupervisorMessage::Stop(port), phase) => {
                 self.context.cancel.cancel();
                 match phase {
-                    Phase::Ended(_) => drop(port.send(())),
-                    Phase::BackingOff => {
+                    SupervisorPhase::Ended(_) => drop(port.send(())),
+                    SupervisorPhase::BackingOff => {
                         state.waiting.push(port);
                         self.finish(&myself, state, RunState::Stopped, String::new())
                             .await?;
@@ -138,15 +147,15 @@ impl Actor for Supervisor {
                         .log
                         .warn("did not stop in time; ended where it stood");
                     worker.kill();
-                    state.phase = Phase::Aborting;
+                    state.phase = SupervisorPhase::Aborting;
                 }
             }
             (SupervisorMessage::Observe(port), _) => drop(port.send(self.observe(state))),
-            (SupervisorMessage::Restart, Phase::BackingOff) => self.run(&myself, state).await?,
-            (SupervisorMessage::Restart, _) | (SupervisorMessage::Watch, Phase::Ended(_)) => {}
+            (SupervisorMessage::Restart, SupervisorPhase::BackingOff) => self.run(&myself, state).await?,
+            (SupervisorMessage::Restart, _) | (SupervisorMessage::Watch, SupervisorPhase::Ended(_)) => {}
             (SupervisorMessage::Watch, _) => {
                 self.watch(state);
-                myself.send_after(WATCH_EVERY, || SupervisorMessage::Watch);
+                myself.send_after(WATCHDOG_INTERVAL, || SupervisorMessage::Watch);
             }
         }
         Ok(())
@@ -157,7 +166,7 @@ impl Actor for Supervisor {
         myself: ActorRef<SupervisorMessage>,
         event: SupervisionEvent,
         state: &mut SupervisorState,
-    ) -> Handled {
+    ) -> HandlerResult {
         let ended = match event {
             SupervisionEvent::ActorTerminated(_, last, _) => Ok(last
                 .and_then(|mut last| last.take::<Option<TaskOutcome>>().ok())
@@ -179,9 +188,9 @@ impl Supervisor {
         &self,
         myself: &ActorRef<SupervisorMessage>,
         state: &mut SupervisorState,
-        phase: Phase,
+        phase: SupervisorPhase,
         task: WorkerTask,
-    ) -> Handled {
+    ) -> HandlerResult {
         let (worker, _) =
             Actor::spawn_linked(None, Worker(self.context.clone()), (), myself.get_cell()).await?;
         worker.send_message(task).map_err(|error| error.to_string())?;
@@ -189,7 +198,7 @@ impl Supervisor {
         Ok(())
     }
 
-    async fn run(&self, myself: &ActorRef<SupervisorMessage>, state: &mut SupervisorState) -> Handled {
+    async fn run(&self, myself: &ActorRef<SupervisorMessage>, state: &mut SupervisorState) -> HandlerResult {
         if self.context.cancel.is_cancelled() {
             return self.finish(myself, state, RunState::Stopped, String::new()).await;
         }
@@ -199,7 +208,7 @@ impl Supervisor {
         state.watchdog.check(None);
         state.errors.begin_run(self.context.progress.read().0);
         let task = WorkerTask::Run(self.behavior.clone());
-        self.spawn(myself, state, Phase::Running(Instant::now()), task)
+        self.spawn(myself, state, SupervisorPhase::Running(Instant::now()), task)
             .await
     }
 
@@ -209,26 +218,29 @@ impl Supervisor {
         myself: &ActorRef<SupervisorMessage>,
         state: &mut SupervisorState,
         ended: Result<Option<TaskOutcome>, Failure>,
-    ) -> Handled {
-        let (last, summary) = match (std::mem::replace(&mut state.phase, Phase::BackingOff), ended) {
-            (Phase::Reporting(last) | Phase::Ended(last), _) => {
+    ) -> HandlerResult {
+        let (last, summary) = match (
+            std::mem::replace(&mut state.phase, SupervisorPhase::BackingOff),
+            ended,
+        ) {
+            (SupervisorPhase::Reporting(last) | SupervisorPhase::Ended(last), _) => {
                 self.end(state, last);
                 return Ok(());
             }
-            (Phase::Aborting, _) => {
+            (SupervisorPhase::Aborting, _) => {
                 self.end(state, RunState::Stopped);
                 return Ok(());
             }
             (_, Ok(Some(TaskOutcome::Ran(RunCompletion::Done(summary))))) => (RunState::Completed, summary),
-            (Phase::Confirming(None), Ok(Some(TaskOutcome::Confirmed(true)))) => {
+            (SupervisorPhase::Confirming(None), Ok(Some(TaskOutcome::Confirmed(true)))) => {
                 return self.run(myself, state).await;
             }
-            (Phase::Confirming(Some((began, failure))), Ok(Some(TaskOutcome::Confirmed(true))))
-            | (Phase::Stalled(began, failure), _) => {
+            (SupervisorPhase::Confirming(Some((began, failure))), Ok(Some(TaskOutcome::Confirmed(true))))
+            | (SupervisorPhase::Stalled(began, failure), _) => {
                 return self.restart(myself, state, began, &failure).await;
             }
-            (Phase::Confirming(Some((_, fenced))), _) => (RunState::from(&fenced), String::new()),
-            (Phase::Confirming(None), Ok(Some(TaskOutcome::Confirmed(false)))) => (
+            (SupervisorPhase::Confirming(Some((_, fenced))), _) => (RunState::from(&fenced), String::new()),
+            (SupervisorPhase::Confirming(None), Ok(Some(TaskOutcome::Confirmed(false)))) => (
                 RunState::Failed(
                     codes::apply::FENCED,
                     "assigned elsewhere".to_owned(),
@@ -237,17 +249,17 @@ impl Supervisor {
                 String::new(),
             ),
             // An earlier life of this very owner may have claimed late. Only the metadata knows whether there is a newer one.
-            (Phase::Running(began), Err(failure)) if failure.is_fenced() => {
+            (SupervisorPhase::Running(began), Err(failure)) if failure.is_fenced() => {
                 return self
                     .spawn(
                         myself,
                         state,
-                        Phase::Confirming(Some((began, failure))),
+                        SupervisorPhase::Confirming(Some((began, failure))),
                         WorkerTask::Confirm,
                     )
                     .await;
             }
-            (Phase::Running(began), Err(failure)) => {
+            (SupervisorPhase::Running(began), Err(failure)) => {
                 return self.restart(myself, state, began, &failure).await;
             }
             (_, Err(failure)) => (RunState::from(&failure), String::new()),
@@ -263,7 +275,7 @@ impl Supervisor {
         state: &mut SupervisorState,
         began: Instant,
         failure: &Failure,
-    ) -> Handled {
+    ) -> HandlerResult {
         if self.context.cancel.is_cancelled() {
             return self.finish(myself, state, RunState::Stopped, String::new()).await;
         }
@@ -285,7 +297,7 @@ impl Supervisor {
                 self.context
                     .log
                     .warn(format!("{failure}; trying again in {} ms", pause.as_millis()));
-                state.phase = Phase::BackingOff;
+                state.phase = SupervisorPhase::BackingOff;
                 myself.send_after(pause, || SupervisorMessage::Restart);
                 Ok(())
             }
@@ -299,7 +311,7 @@ impl Supervisor {
         state: &mut SupervisorState,
         last: RunState,
         summary: String,
-    ) -> Handled {
+    ) -> HandlerResult {
         let log = &self.context.log;
         let mut reports = true;
         match &last {
@@ -324,34 +336,34 @@ impl Supervisor {
         self.spawn(
             myself,
             state,
-            Phase::Reporting(last.clone()),
+            SupervisorPhase::Reporting(last.clone()),
             WorkerTask::Report(last, summary),
         )
         .await
     }
 
     fn end(&self, state: &mut SupervisorState, last: RunState) {
-        state.phase = Phase::Ended(last);
+        state.phase = SupervisorPhase::Ended(last);
         self.flags.ended.store(true, Ordering::Release);
         for port in state.waiting.drain(..) {
-            // Who asked may have given up.
+            // The requester may have given up.
             let _ = port.send(());
         }
     }
 
     fn watch(&self, state: &mut SupervisorState) {
-        if let (Phase::Running(began), Some(worker)) = (&state.phase, &state.worker)
+        if let (SupervisorPhase::Running(began), Some(worker)) = (&state.phase, &state.worker)
             && let Some(stalled) = state.watchdog.check(self.context.progress.read().0.work)
         {
             worker.kill();
-            state.phase = Phase::Stalled(*began, stalled);
+            state.phase = SupervisorPhase::Stalled(*began, stalled);
         }
     }
 
     fn observe(&self, state: &SupervisorState) -> ComponentObservation {
         let (mut progress, rows_per_second, bytes_per_second) = self.context.progress.read();
         let (run, trouble) = match &state.phase {
-            Phase::Ended(last) => {
+            SupervisorPhase::Ended(last) => {
                 progress.retrying = None;
                 (last.clone(), None)
             }
@@ -364,7 +376,7 @@ impl Supervisor {
                     .retrying
                     .take()
                     .or_else(|| state.errors.retrying(&progress));
-                (RunState::Running, state.errors.trouble(&progress))
+                (RunState::Running, state.errors.summary(&progress))
             }
         };
         ComponentObservation {

@@ -47,14 +47,14 @@ impl Actor for Worker {
         task: WorkerTask,
         outcome: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
-        *outcome = Some(self.carry_out(task).await?);
+        *outcome = Some(self.execute(task).await?);
         myself.stop(None);
         Ok(())
     }
 }
 
 impl Worker {
-    async fn carry_out(&self, task: WorkerTask) -> Result<TaskOutcome, Failure> {
+    async fn execute(&self, task: WorkerTask) -> Result<TaskOutcome, Failure> {
         let context = &self.0;
         Ok(match task {
             WorkerTask::Run(behavior) => {

@@ -1,5 +1,5 @@
 #![allow(dead_code, unreachable_pub)] // Each test binary uses its part.
-//! Nodes in one process: hosts with shelves that reach each other through a stream that can be cut.
+//! A test bed of nodes in one process, whose change logs are connected by streams that can be cut.
 
 use std::{
     collections::BTreeMap,
@@ -101,7 +101,7 @@ pub fn insert(table: u32, a: i64, b: i64) -> RowChange {
 }
 
 /// The metadata of one project, as far as its Store and incr-sync need it.
-pub struct Meta {
+pub struct FakeMetadata {
     /// The Store's node and epoch; `None`: no node is known.
     pub store: watch::Sender<Option<(u64, u64)>>,
     pub facts: Mutex<Vec<ReportedFact>>,
@@ -114,7 +114,7 @@ pub struct Meta {
     pub broken: AtomicU64,
 }
 
-impl Meta {
+impl FakeMetadata {
     pub fn new() -> Arc<Self> {
         Arc::new(Self {
             store: watch::Sender::new(None),
@@ -143,13 +143,13 @@ impl Meta {
 }
 
 /// Takes reports of one owner; those of a former Store are refused.
-struct Record {
-    meta: Arc<Meta>,
+struct FakeReporter {
+    meta: Arc<FakeMetadata>,
     id: ComponentId,
     epoch: u64,
 }
 
-impl Record {
+impl FakeReporter {
     fn check(&self) -> Result<(), Failure> {
         match *self.meta.store.borrow() {
             Some((_, epoch)) if self.id == id("store") && epoch != self.epoch => {
@@ -161,7 +161,7 @@ impl Record {
 }
 
 #[async_trait]
-impl Reporter for Record {
+impl Reporter for FakeReporter {
     async fn state(&self, state: &RunState, _: &str) -> Result<(), Failure> {
         self.check()?;
         self.meta.states.lock().push((self.id.clone(), state.clone()));
@@ -177,14 +177,14 @@ impl Reporter for Record {
     }
 }
 
-/// What one node sees of the others.
-struct View {
+/// One node's view of the others.
+struct ClusterView {
     me: u64,
-    meta: Arc<Meta>,
+    meta: Arc<FakeMetadata>,
 }
 
 #[async_trait]
-impl OtherNodes for View {
+impl OtherNodes for ClusterView {
     fn store_site(&self, _: &ProjectId) -> StoreSite {
         match *self.meta.store.borrow() {
             None => StoreSite::Nowhere,
@@ -219,7 +219,7 @@ impl OtherNodes for View {
             .ok_or_else(unreachable)?;
         let reader = open_log.open_reader(from).await.map_err(|e| failure(&e))?;
         self.meta.opened.fetch_add(1, Ordering::SeqCst);
-        Ok(Box::new(Wire {
+        Ok(Box::new(BreakableStream {
             meta: self.meta.clone(),
             log_id: open_log.log_id,
             reader,
@@ -232,16 +232,16 @@ fn failure(error: &ChangeLogError) -> Failure {
     Failure::new(error.code(), error.to_string())
 }
 
-/// A remote stream that hands out few records at a time and breaks when it is told to.
-struct Wire {
-    meta: Arc<Meta>,
+/// A remote stream that hands out few records at a time and breaks on demand.
+struct BreakableStream {
+    meta: Arc<FakeMetadata>,
     log_id: LogId,
     reader: Box<dyn LogReader>,
     open_log: oms_actors::OpenLog,
 }
 
 #[async_trait]
-impl LogStream for Wire {
+impl LogStream for BreakableStream {
     fn log_id(&self) -> LogId {
         self.log_id
     }
@@ -257,14 +257,14 @@ impl LogStream for Wire {
     }
 
     fn consumer(&self) -> Arc<dyn LogConsumer> {
-        Arc::new(Consumer(self.open_log.clone()))
+        Arc::new(FakeConsumer(self.open_log.clone()))
     }
 }
 
-struct Consumer(oms_actors::OpenLog);
+struct FakeConsumer(oms_actors::OpenLog);
 
 #[async_trait]
-impl LogConsumer for Consumer {
+impl LogConsumer for FakeConsumer {
     async fn needs_from(&self, seq: LogSeq) -> Result<(), Failure> {
         self.0.needs_from("incr-sync", seq).await
     }
@@ -273,15 +273,15 @@ impl LogConsumer for Consumer {
 /// A node: its components, its registry, its disk.
 pub struct Node {
     pub number: u64,
-    pub meta: Arc<Meta>,
+    pub meta: Arc<FakeMetadata>,
     pub host: ComponentHost,
     pub log_registry: Arc<LogRegistry>,
     pub disk: tempfile::TempDir,
 }
 
 impl Node {
-    pub async fn new(number: u64, meta: &Arc<Meta>) -> Self {
-        let log_registry = Arc::new(LogRegistry::new(Arc::new(View {
+    pub async fn new(number: u64, meta: &Arc<FakeMetadata>) -> Self {
+        let log_registry = Arc::new(LogRegistry::new(Arc::new(ClusterView {
             me: number,
             meta: meta.clone(),
         })));
@@ -302,7 +302,7 @@ impl Node {
     }
 
     async fn run(&self, kind: &str, epoch: u64, behavior: Arc<dyn Behavior>) {
-        let reporter = Arc::new(Record {
+        let reporter = Arc::new(FakeReporter {
             meta: self.meta.clone(),
             id: id(kind),
             epoch,
@@ -345,7 +345,7 @@ impl Node {
             id: id("store"),
             epoch: Epoch(1),
             cancel: Default::default(),
-            reporter: Arc::new(Record {
+            reporter: Arc::new(FakeReporter {
                 meta: self.meta.clone(),
                 id: id("store"),
                 epoch: 1,

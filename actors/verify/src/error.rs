@@ -16,7 +16,7 @@ pub enum VerifyError {
         list: String,
         /// Number in the list.
         number: u64,
-        /// What is wrong.
+        /// The description of the problem.
         detail: String,
     },
     /// The table cannot be compared.
@@ -42,7 +42,7 @@ pub enum VerifyError {
     Shape {
         /// The table that was read.
         table: TableName,
-        /// What is wrong.
+        /// The description of the problem.
         detail: String,
     },
     /// A row could not be built.

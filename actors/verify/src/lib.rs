@@ -5,6 +5,7 @@
 //! by key on both sides until they agree or are proven.
 //!
 //! * [`Verifier`] runs a verification: workers, chunks, re-checks, progress, resumption;
+//! * [`VerifyShard`] compares chunks for a verifier on another node;
 //! * [`VerifyResults`] reads back what was found: keys without row values, in records at the destination that every
 //!   node can read;
 //! * [`Inspector`] reads recorded differences again, with values and correction statements.
@@ -23,6 +24,7 @@ mod progress;
 mod reconciler;
 mod results;
 mod scan;
+mod shards;
 mod sides;
 mod sites;
 #[cfg(feature = "testing")]
@@ -42,6 +44,7 @@ pub use results::{
     TableVerdict, VerifyResults,
 };
 pub use scan::ReadThrottle;
+pub use shards::{PairLoader, ReadFingerprint, VerifyShard, VerifyShardEvent, VerifyShards};
 pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
 pub use sites::{DatabaseSites, LinkCheckpoint, SiteConnection, TableScanner, TopologyTable};
 pub use track::{

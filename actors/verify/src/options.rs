@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How much load a verification puts on both sides.
+/// A preset for the load that a verification puts on both sides.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum VerifyPreset {
@@ -76,7 +76,7 @@ pub struct VerifyOptions {
     pub recheck_rounds: u32,
     /// Time between two rounds.
     pub recheck_pause: Duration,
-    /// Rounds in a row that must prove a difference behind the barrier before it counts.
+    /// Rounds in a row that must prove a difference after the barrier before it counts.
     pub confirmations: u32,
     /// How long a round waits for the barrier before it counts as proving nothing.
     pub barrier_wait: Duration,

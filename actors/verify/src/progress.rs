@@ -30,7 +30,7 @@ pub struct TableProgress {
     pub source: TableName,
     /// The destination table.
     pub destination: TableName,
-    /// Where it is.
+    /// The table's current stage.
     pub stage: TableStage,
     /// Rows compared.
     pub rows: u64,

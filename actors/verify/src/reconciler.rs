@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Bytes of rows that are looked up together, by their mean size.
-const TOGETHER: u64 = 8 << 20;
+const LOOKUP_BYTES: u64 = 8 << 20;
 
 /// A change for the destination, in the columns of the source. It may be given twice.
 #[derive(Clone, Debug)]
@@ -41,17 +41,17 @@ pub struct Reconciler {
     is_ordered: bool,
 }
 
-/// Where a comparison sends what it finds.
+/// The channel to which a comparison sends its findings.
 #[derive(Clone, Copy)]
-enum Output<'o> {
+enum FindingSender<'o> {
     Corrections(&'o mpsc::Sender<RowCorrection>),
     /// With the number of the source's rows so far.
     Keys(&'o mpsc::Sender<Vec<DifferenceKey>>, &'o AtomicU64),
 }
 
-/// How a scan ended.
+/// The outcome of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ended {
+enum ScanOutcome {
     Compared,
     /// A server gives keys in another order than we believed.
     Disordered,
@@ -78,7 +78,7 @@ impl Reconciler {
         }
     }
 
-    /// The same with other settings of how much is read at once.
+    /// Sets the options that limit how much is read at once.
     #[must_use]
     pub fn with_options(mut self, options: VerifyOptions) -> Self {
         self.options = VerifyOptions {
@@ -97,7 +97,7 @@ impl Reconciler {
     pub async fn run(self, changes: mpsc::Sender<RowCorrection>) -> Result<(), Failure> {
         let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
         outcome(
-            self.compare(&mut readers, false, Output::Corrections(&changes))
+            self.compare(&mut readers, false, FindingSender::Corrections(&changes))
                 .await,
         )
     }
@@ -107,7 +107,7 @@ impl Reconciler {
         let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
         let rows = AtomicU64::new(0);
         outcome(
-            self.compare(&mut readers, false, Output::Keys(&keys, &rows))
+            self.compare(&mut readers, false, FindingSender::Keys(&keys, &rows))
                 .await,
         )?;
         Ok(rows.into_inner())
@@ -125,7 +125,7 @@ impl Reconciler {
         let destination = self.sides.open(Side::Destination).await?;
         let mut readers = ReaderPair { source, destination };
         outcome(
-            self.compare(&mut readers, true, Output::Corrections(&changes))
+            self.compare(&mut readers, true, FindingSender::Corrections(&changes))
                 .await,
         )?;
         Ok(readers.source)
@@ -135,7 +135,7 @@ impl Reconciler {
         &self,
         readers: &mut ReaderPair,
         is_in_snapshot: bool,
-        output: Output<'_>,
+        output: FindingSender<'_>,
     ) -> Result<(), VerifyError> {
         let rule = TableRule::new(self.pair.clone(), self.charsets.clone(), true)?;
         let Some(key) = &rule.key else {
@@ -144,7 +144,7 @@ impl Reconciler {
                 detail: "it has no key by which rows could be repaired; copy it again".to_owned(),
             });
         };
-        let table = Table {
+        let table = ReconciledTable {
             rule: &rule,
             options: &self.options,
             pace: ReadThrottle::new(self.options.pacing, Arc::default()),
@@ -154,7 +154,7 @@ impl Reconciler {
             if table
                 .scan(key, ChunkScanMethod::Merge, Side::Source, readers)
                 .await?
-                == Ended::Compared
+                == ScanOutcome::Compared
             {
                 return Ok(());
             }
@@ -165,7 +165,7 @@ impl Reconciler {
             }
         }
         for side in [Side::Source, Side::Destination] {
-            if table.scan(key, ChunkScanMethod::LookUp, side, readers).await? == Ended::Disordered {
+            if table.scan(key, ChunkScanMethod::LookUp, side, readers).await? == ScanOutcome::Disordered {
                 return Err(VerifyError::Internal("looking keys up depends on their order"));
             }
         }
@@ -182,16 +182,16 @@ fn outcome(compared: Result<(), VerifyError>) -> Result<(), Failure> {
 }
 
 /// A table that is compared.
-struct Table<'t> {
+struct ReconciledTable<'t> {
     rule: &'t TableRule,
     options: &'t VerifyOptions,
     pace: ReadThrottle,
-    output: Output<'t>,
+    output: FindingSender<'t>,
 }
 
-impl Table<'_> {
-    async fn give(&self, correction: RowCorrection) -> Result<(), VerifyError> {
-        let Output::Corrections(changes) = self.output else {
+impl ReconciledTable<'_> {
+    async fn send_correction(&self, correction: RowCorrection) -> Result<(), VerifyError> {
+        let FindingSender::Corrections(changes) = self.output else {
             return Err(VerifyError::Internal("a correction where keys are wanted"));
         };
         changes.send(correction).await.map_err(|_| VerifyError::Cancelled)
@@ -204,7 +204,7 @@ impl Table<'_> {
         way: ChunkScanMethod,
         side: Side,
         readers: &mut ReaderPair,
-    ) -> Result<Ended, VerifyError> {
+    ) -> Result<ScanOutcome, VerifyError> {
         let view = key.scan_view(side);
         let mut ends = ChunkEnds::new(view);
         let digesting = ChecksumHeuristic::default();
@@ -228,11 +228,11 @@ impl Table<'_> {
                 },
             };
             let ChunkScanResult::Done(outcome) = scan.run(readers, &chunk, way).await? else {
-                return Ok(Ended::Disordered);
+                return Ok(ScanOutcome::Disordered);
             };
             ends.saw(&chunk.range, outcome.held);
             held += outcome.held;
-            if let Output::Keys(keys, count) = self.output {
+            if let FindingSender::Keys(keys, count) = self.output {
                 if side == Side::Source {
                     count.store(held, Ordering::Relaxed);
                 }
@@ -241,28 +241,28 @@ impl Table<'_> {
                     return Err(VerifyError::Cancelled);
                 }
             } else {
-                for some in outcome.candidates.chunks(self.at_once()) {
-                    self.give_some(key, some, readers).await?;
+                for some in outcome.candidates.chunks(self.lookup_size()) {
+                    self.send_corrections(key, some, readers).await?;
                 }
             }
             number += 1;
             after = through;
             if after.is_none() {
-                return Ok(Ended::Compared);
+                return Ok(ScanOutcome::Compared);
             }
         }
     }
 
-    /// How many rows are looked up together.
-    fn at_once(&self) -> usize {
+    /// The number of rows that are looked up together.
+    fn lookup_size(&self) -> usize {
         let table = &self.rule.pair.source;
         let size = (table.estimated_bytes / table.estimated_rows.max(1)).max(1);
-        let fit = usize::try_from(TOGETHER / size).unwrap_or(usize::MAX);
+        let fit = usize::try_from(LOOKUP_BYTES / size).unwrap_or(usize::MAX);
         fit.clamp(1, self.options.lookup_keys.max(1))
     }
 
     /// Reads rows that differ on both sides and gives what they need.
-    async fn give_some(
+    async fn send_corrections(
         &self,
         key: &KeyRule,
         differing: &[DifferenceKey],
@@ -286,7 +286,10 @@ impl Table<'_> {
         for ((of, source), destination) in differing.iter().zip(source).zip(destination) {
             let of_source = matches!(of, DifferenceKey::Key { side, .. } if *side == Side::Source);
             match (of_source, source, destination) {
-                (true, Some(s), _) => self.give(RowCorrection::Replace(row_of(&s)?.clone())).await?,
+                (true, Some(s), _) => {
+                    self.send_correction(RowCorrection::Replace(row_of(&s)?.clone()))
+                        .await?
+                }
                 (false, source, Some(d)) => {
                     // One that the destination finds under the key of another row is changed with that row.
                     let is_pair = match &source {
@@ -295,7 +298,7 @@ impl Table<'_> {
                     };
                     if !is_pair {
                         let row = self.as_at_source(row_of(&d)?)?;
-                        self.give(RowCorrection::Delete(row)).await?;
+                        self.send_correction(RowCorrection::Delete(row)).await?;
                     }
                 }
                 _ => {}

@@ -1,4 +1,4 @@
-//! What servers digest tells as much as what is read: on all pairs of servers, for all types.
+//! Tests that server-side checksums find the same differences as reading rows, on all pairs of servers and for all types.
 
 #![allow(clippy::print_stdout, reason = "tests")]
 
@@ -12,8 +12,9 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkRange, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch, RowDigest,
-    SnapshotReader, TableName, TablePair, TableRead, TableSchema, Value, testing::MemoryRecords,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyEstimator, KeyOrder, Position,
+    RangeReader, Row, RowBatch, RowDigest, SnapshotReader, TableName, TablePair, TableRead, TableSchema,
+    Value, testing::MemoryRecords,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -39,7 +40,7 @@ fn endpoint(server: &Server) -> Endpoint {
 }
 
 /// Two servers, with or without their digests.
-struct Watched {
+struct WatchedServers {
     source: Endpoint,
     destination: Endpoint,
     digests: bool,
@@ -56,7 +57,7 @@ struct WatchedReader {
 }
 
 #[async_trait]
-impl ReaderFactory for Watched {
+impl ReaderFactory for WatchedServers {
     async fn open(&self, side: Side) -> Result<Box<dyn SnapshotReader>, Failure> {
         let (endpoint, side) = match side {
             Side::Source => (self.source.clone(), connection::Side::Source),
@@ -77,24 +78,6 @@ impl SnapshotReader for WatchedReader {
         self.inner.key_span(table).await
     }
 
-    async fn estimate_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-    ) -> Result<Option<u64>, Failure> {
-        self.inner.estimate_rows(table, range).await
-    }
-
-    async fn key_near(
-        &mut self,
-        table: &TableSchema,
-        after: &Row,
-        before: &Row,
-        guess: &Row,
-    ) -> Result<Option<Row>, Failure> {
-        self.inner.key_near(table, after, before, guess).await
-    }
-
     async fn chunk_end(
         &mut self,
         table: &TableSchema,
@@ -111,39 +94,6 @@ impl SnapshotReader for WatchedReader {
         order: KeyOrder,
     ) -> Result<(), Failure> {
         self.inner.read_chunk(table, range, order).await
-    }
-
-    async fn digest_chunk(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<ChunkDigest>, Failure> {
-        if !self.digests {
-            return Ok(None);
-        }
-        let told = self.inner.digest_chunk(table, range, columns).await?;
-        self.digested.fetch_add(u64::from(told.is_some()), Relaxed);
-        Ok(told)
-    }
-
-    async fn digest_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<Vec<RowDigest>>, Failure> {
-        self.inner.digest_rows(table, range, columns).await
-    }
-
-    async fn digested_key(
-        &mut self,
-        table: &TableSchema,
-        after: Option<&Row>,
-        rows: u64,
-        columns: &[DigestColumn],
-    ) -> Result<Option<(Row, RowDigest)>, Failure> {
-        self.inner.digested_key(table, after, rows, columns).await
     }
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
@@ -172,16 +122,86 @@ impl SnapshotReader for WatchedReader {
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
         self.inner.count(table).await
     }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        Some(self)
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        Some(self)
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        None
+    }
 }
 
-/// What a verification found of each table, and what it took.
-struct Found {
+#[async_trait]
+impl KeyEstimator for WatchedReader {
+    async fn estimate_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+    ) -> Result<Option<u64>, Failure> {
+        self.inner.estimate_rows(table, range).await
+    }
+
+    async fn key_near(
+        &mut self,
+        table: &TableSchema,
+        after: &Row,
+        before: &Row,
+        guess: &Row,
+    ) -> Result<Option<Row>, Failure> {
+        self.inner.key_near(table, after, before, guess).await
+    }
+}
+
+#[async_trait]
+impl ChunkDigester for WatchedReader {
+    async fn digest_chunk(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<ChunkDigest>, Failure> {
+        if !self.digests {
+            return Ok(None);
+        }
+        let chunk_digest = self.inner.digest_chunk(table, range, columns).await?;
+        self.digested
+            .fetch_add(u64::from(chunk_digest.is_some()), Relaxed);
+        Ok(chunk_digest)
+    }
+
+    async fn digest_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<Vec<RowDigest>>, Failure> {
+        self.inner.digest_rows(table, range, columns).await
+    }
+
+    async fn digested_key(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+        columns: &[DigestColumn],
+    ) -> Result<Option<(Row, RowDigest)>, Failure> {
+        self.inner.digested_key(table, after, rows, columns).await
+    }
+}
+
+/// A verification's results by table, and the rows that it read and checksummed.
+struct VerificationOutcome {
     tables: Vec<(TableResult, Vec<Difference>)>,
     read: u64,
     digested: u64,
 }
 
-impl Found {
+impl VerificationOutcome {
     /// The first value of the keys, all differences of a table.
     fn ids(&self, table: usize) -> BTreeSet<i64> {
         let id = |difference: &Difference| match &difference.key {
@@ -229,9 +249,9 @@ async fn verify(
     pairs: &[TablePair],
     digests: bool,
     chunk_rows: u64,
-) -> Found {
+) -> VerificationOutcome {
     let (read, digested) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    let sides = Arc::new(Watched {
+    let sides = Arc::new(WatchedServers {
         source: endpoint(source),
         destination: endpoint(destination),
         digests,
@@ -260,7 +280,7 @@ async fn verify(
         let mut reader = run.differences(&table.source).await.unwrap();
         tables.push((table, reader.take(100_000).await.unwrap()));
     }
-    Found {
+    VerificationOutcome {
         tables,
         read: read.load(Relaxed),
         digested: digested.load(Relaxed),
@@ -332,7 +352,7 @@ const CHANGES: &[&str] = &[
     "word = '0'",
 ];
 
-/// Rows that are equal on both sides, behind those that are not.
+/// Rows that are equal on both sides, after those that are not.
 const EQUAL: usize = 20;
 
 async fn fill(server: &Server, database: &str) {

@@ -1,4 +1,4 @@
-//! All planted differences are found, none is invented.
+//! Tests that verification finds all planted differences, and no others.
 
 use crate::planted;
 #[path = "planted/reconciled.rs"]
@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use rand::Rng as _;
 use tokio_util::sync::CancellationToken;
 
-fn world_of(planted: &[Planted]) -> (MemoryDatabases, Vec<TablePair>) {
+pub(crate) fn world_of(planted: &[PlantedTable]) -> (MemoryDatabases, Vec<TablePair>) {
     let tables = planted
         .iter()
         .map(|p| (p.source.clone(), p.destination.clone()))
@@ -26,10 +26,13 @@ fn world_of(planted: &[Planted]) -> (MemoryDatabases, Vec<TablePair>) {
     )
 }
 
-fn assert_found(planted: &Planted, outcome: &(oms_verify::TableResult, Vec<oms_verify::Difference>)) {
+pub(crate) fn assert_found(
+    planted: &PlantedTable,
+    outcome: &(oms_verify::TableResult, Vec<oms_verify::Difference>),
+) {
     let (result, differences) = outcome;
     assert_eq!(result.error, None, "{:?}", planted.kind);
-    if planted.kind == Kind::Keyless {
+    if planted.kind == TableKind::Keyless {
         // A changed row is one row too many on each side.
         let both = planted.mismatched.len() as u64;
         assert_eq!(result.source_only, planted.source_only.len() as u64 + both);
@@ -65,11 +68,11 @@ proptest! {
     fn planted_differences_are_found_and_no_others(seed in any::<u64>(), rows in 0usize..150, share in 0.0f64..0.4, barrier in any::<bool>()) {
         let mut rng = rng(seed);
         let share = if rng.random_bool(0.2) { 0.0 } else { share };
-        let planted: Vec<Planted> = KINDS.iter().enumerate().map(|(i, k)| plant(*k, i, &mut rng, rows, share)).collect();
+        let planted: Vec<PlantedTable> = KINDS.iter().enumerate().map(|(i, k)| plant(*k, i, &mut rng, rows, share)).collect();
         let (world, pairs) = world_of(&planted);
         world.set_digests(rng.random_bool(0.6));
         let records = MemoryRecords::default();
-        let mut setup = Setup { barrier, ..Setup::new() };
+        let mut setup = RunSetup { barrier, ..RunSetup::new() };
         // Often so few that every chunk is followed by a re-check.
         setup.options.max_candidates = if barrier { 2_000 } else { 300 };
         let (summary, outcome) = runtime().block_on(verify(&records, &world, pairs, &setup));
@@ -87,10 +90,10 @@ proptest! {
     /// Of chunks with many rows only the few are read that differ; their keys are looked for where they may be.
     #[test]
     fn few_differences_of_long_chunks_are_found(seed in any::<u64>(), rows in 500usize..6_000, share in 0.0f64..0.01, chunk in 200u64..1_500) {
-        let planted = plant(Kind::Integer, 0, &mut rng(seed), rows, share);
+        let planted = plant(TableKind::Integer, 0, &mut rng(seed), rows, share);
         let (world, pairs) = world_of(std::slice::from_ref(&planted));
         let records = MemoryRecords::default();
-        let mut setup = Setup::new();
+        let mut setup = RunSetup::new();
         setup.options.chunk_rows = chunk;
         let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &setup));
         assert_found(&planted, &outcome[0]);
@@ -98,7 +101,7 @@ proptest! {
 }
 
 /// Writes that hit only rows where nothing was planted.
-fn writer(planted: &Planted, seed: u64) -> oms_verify::testing::WriteGenerator {
+fn writer(planted: &PlantedTable, seed: u64) -> oms_verify::testing::WriteGenerator {
     let mut rng = rng(seed);
     let (kind, table) = (planted.kind, planted.pair.source.name.clone());
     let mut keys: Vec<i64> = planted.keys.clone();
@@ -130,20 +133,20 @@ proptest! {
     #[test]
     fn writes_in_flight_are_no_differences(seed in any::<u64>(), rows in 60usize..150, share in 0.0f64..0.2, lag in 0u64..25, barrier in any::<bool>()) {
         let mut rng = rng(seed);
-        for kind in [Kind::Integer, Kind::Composite, Kind::FoldedText, Kind::Keyless] {
+        for kind in [TableKind::Integer, TableKind::Composite, TableKind::FoldedText, TableKind::Keyless] {
             let planted = plant(kind, 0, &mut rng, rows, share);
             let (world, pairs) = world_of(std::slice::from_ref(&planted));
             world.write_with(writer(&planted, seed), lag);
             world.set_digests(rng.random_bool(0.6));
             let records = MemoryRecords::default();
-            let mut setup = Setup { barrier, ..Setup::new() };
+            let mut setup = RunSetup { barrier, ..RunSetup::new() };
             setup.options.recheck_rounds = 20;
-            if kind != Kind::Keyless && rng.random_bool(0.5) {
+            if kind != TableKind::Keyless && rng.random_bool(0.5) {
                 setup.options.max_candidates = 5;
             }
             let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &setup));
             let (result, differences) = &outcome[0];
-            if kind == Kind::Keyless {
+            if kind == TableKind::Keyless {
                 let both = planted.mismatched.len() as u64;
                 prop_assert_eq!(result.source_only, planted.source_only.len() as u64 + both);
                 prop_assert_eq!(result.destination_only, planted.destination_only.len() as u64 + both);
@@ -160,11 +163,11 @@ proptest! {
     #[test]
     fn a_run_continues_elsewhere_after_any_number_of_crashes(seed in any::<u64>(), rows in 40usize..150, first in 1u64..200, writes in 2u64..60) {
         let mut rng = rng(seed);
-        let mut planted: Vec<Planted> = KINDS.iter().enumerate().map(|(i, k)| plant(*k, i, &mut rng, rows, 0.1)).collect();
+        let mut planted: Vec<PlantedTable> = KINDS.iter().enumerate().map(|(i, k)| plant(*k, i, &mut rng, rows, 0.1)).collect();
         let (world, mut pairs) = world_of(&planted);
         // All that the owners have in common.
         let records = MemoryRecords::default();
-        let mut setup = Setup { barrier: rng.random_bool(0.5), ..Setup::new() };
+        let mut setup = RunSetup { barrier: rng.random_bool(0.5), ..RunSetup::new() };
         if rng.random_bool(0.5) {
             // A re-check after nearly every chunk; without keys it would be a reason to stop.
             setup.options.max_candidates = 1;
@@ -198,11 +201,11 @@ proptest! {
 
 #[test]
 fn a_run_that_goes_on_elsewhere_repeats_nothing_that_was_finished() {
-    let planted = plant(Kind::Integer, 0, &mut rng(7), 900, 0.02);
+    let planted = plant(TableKind::Integer, 0, &mut rng(7), 900, 0.02);
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
     // What is digested and read as well counts twice.
     world.set_digests(false);
-    let mut setup = Setup::new();
+    let mut setup = RunSetup::new();
     setup.options.workers = 2;
     let whole = MemoryRecords::default();
     let expected = runtime().block_on(verify(&whole, &world, pairs.clone(), &setup));
@@ -242,9 +245,9 @@ fn a_run_that_goes_on_elsewhere_repeats_nothing_that_was_finished() {
 /// As when a node dies: what waited to be noted is lost.
 #[test]
 fn a_run_that_vanishes_loses_nothing() {
-    let planted = plant(Kind::Integer, 0, &mut rng(7), 900, 0.02);
+    let planted = plant(TableKind::Integer, 0, &mut rng(7), 900, 0.02);
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
-    let setup = Setup::new();
+    let setup = RunSetup::new();
     let whole = MemoryRecords::default();
     let expected = runtime().block_on(verify(&whole, &world, pairs.clone(), &setup));
     let mut begun = 0;
@@ -285,14 +288,14 @@ fn a_run_that_vanishes_loses_nothing() {
 
 #[test]
 fn a_complete_run_over_all_rows_replaces_those_before_it() {
-    let planted = plant(Kind::Integer, 0, &mut rng(5), 200, 0.1);
+    let planted = plant(TableKind::Integer, 0, &mut rng(5), 200, 0.1);
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
     let records = MemoryRecords::default();
     let run = |run, scope| {
-        let setup = Setup {
+        let setup = RunSetup {
             run,
             scope,
-            ..Setup::new()
+            ..RunSetup::new()
         };
         runtime().block_on(verify(&records, &world, pairs.clone(), &setup))
     };
@@ -312,15 +315,15 @@ fn a_complete_run_over_all_rows_replaces_those_before_it() {
 #[test]
 fn the_cap_ends_its_table_only() {
     let mut rng = rng(3);
-    let mut bad = plant(Kind::Integer, 0, &mut rng, 400, 0.0);
+    let mut bad = plant(TableKind::Integer, 0, &mut rng, 400, 0.0);
     for n in bad.keys.clone() {
-        bad.destination.put(row(Kind::Integer, n, 5_001, true));
+        bad.destination.put(row(TableKind::Integer, n, 5_001, true));
     }
-    let good = plant(Kind::Composite, 1, &mut rng, 50, 0.0);
-    let keyless = plant(Kind::Keyless, 2, &mut rng, 400, 0.9);
+    let good = plant(TableKind::Composite, 1, &mut rng, 50, 0.0);
+    let keyless = plant(TableKind::Keyless, 2, &mut rng, 400, 0.9);
     let (world, pairs) = world_of(&[bad, good, keyless]);
     let records = MemoryRecords::default();
-    let mut setup = Setup::new();
+    let mut setup = RunSetup::new();
     setup.options.max_differences = 30;
     let (summary, outcome) = runtime().block_on(verify(&records, &world, pairs, &setup));
     for table in [0, 2] {
@@ -340,7 +343,7 @@ fn the_cap_ends_its_table_only() {
 #[test]
 fn an_order_that_is_not_as_declared_is_noticed() {
     // Declared binary, but both servers fold case: `Key` and `kez` come in another order.
-    let mut planted = plant(Kind::FoldedText, 0, &mut rng(11), 200, 0.1);
+    let mut planted = plant(TableKind::FoldedText, 0, &mut rng(11), 200, 0.1);
     let declare = |schema: &oms_core::TableSchema| {
         let mut schema = schema.clone();
         if let oms_core::ColumnType::VarChar { collation, .. } = &mut schema.columns[0].ty {
@@ -352,21 +355,26 @@ fn an_order_that_is_not_as_declared_is_noticed() {
     planted.pair.destination = declare(&planted.pair.destination);
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
     let records = MemoryRecords::default();
-    let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &Setup::new()));
+    let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &RunSetup::new()));
     assert_found(&planted, &outcome[0]);
 }
 
 #[test]
 fn later_runs_look_only_where_they_are_told() {
     let mut rng = rng(5);
-    let planted: Vec<Planted> = [Kind::Integer, Kind::FoldedText, Kind::Keyless, Kind::Composite]
-        .iter()
-        .enumerate()
-        .map(|(i, k)| plant(*k, i, &mut rng, 300, if i == 3 { 0.0 } else { 0.1 }))
-        .collect();
+    let planted: Vec<PlantedTable> = [
+        TableKind::Integer,
+        TableKind::FoldedText,
+        TableKind::Keyless,
+        TableKind::Composite,
+    ]
+    .iter()
+    .enumerate()
+    .map(|(i, k)| plant(*k, i, &mut rng, 300, if i == 3 { 0.0 } else { 0.1 }))
+    .collect();
     let (world, pairs) = world_of(&planted);
     let records = MemoryRecords::default();
-    let (summary, _) = runtime().block_on(verify(&records, &world, pairs.clone(), &Setup::new()));
+    let (summary, _) = runtime().block_on(verify(&records, &world, pairs.clone(), &RunSetup::new()));
     assert!(!summary.consistent);
     // Everything is repaired but what is missing; and a new difference appears elsewhere.
     for p in &planted {
@@ -390,7 +398,7 @@ fn later_runs_look_only_where_they_are_told() {
     let elsewhere = planted[0].keys[0];
     let name = &planted[0].pair.destination.name;
     world.change(Side::Destination, name, |table| {
-        table.put(row(Kind::Integer, elsewhere, -1, true))
+        table.put(row(TableKind::Integer, elsewhere, -1, true))
     });
 
     let before = world.accesses();
@@ -399,10 +407,10 @@ fn later_runs_look_only_where_they_are_told() {
         &records,
         &world,
         pairs.clone(),
-        &Setup {
+        &RunSetup {
             scope,
             run: 2,
-            ..Setup::new()
+            ..RunSetup::new()
         },
     ));
     assert_eq!(summary.tables, 3, "consistent tables are not looked at");
@@ -426,10 +434,10 @@ fn later_runs_look_only_where_they_are_told() {
         &records,
         &world,
         pairs,
-        &Setup {
+        &RunSetup {
             scope,
             run: 3,
-            ..Setup::new()
+            ..RunSetup::new()
         },
     ));
     assert_eq!(summary.tables, 3);
@@ -444,19 +452,19 @@ fn later_runs_look_only_where_they_are_told() {
 #[test]
 fn rows_that_only_the_destination_has_can_be_ignored() {
     let mut rng = rng(9);
-    let planted: Vec<Planted> = KINDS
+    let planted: Vec<PlantedTable> = KINDS
         .iter()
         .enumerate()
         .map(|(i, k)| plant(*k, i, &mut rng, 150, 0.3))
         .collect();
     let (world, pairs) = world_of(&planted);
     let records = MemoryRecords::default();
-    let mut setup = Setup::new();
+    let mut setup = RunSetup::new();
     setup.options.ignore_destination_only = true;
     let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &setup));
     for (planted, (result, _)) in planted.iter().zip(&outcome) {
         assert_eq!(result.destination_only, 0);
-        let keyless = planted.kind == Kind::Keyless;
+        let keyless = planted.kind == TableKind::Keyless;
         let both = planted.mismatched.len() as u64;
         assert_eq!(
             result.source_only,
@@ -468,9 +476,9 @@ fn rows_that_only_the_destination_has_can_be_ignored() {
 
 #[test]
 fn keys_that_differ_in_case_are_one_row() {
-    let mut planted = plant(Kind::FoldedText, 0, &mut rng(1), 30, 0.0);
+    let mut planted = plant(TableKind::FoldedText, 0, &mut rng(1), 30, 0.0);
     let n = planted.keys.iter().copied().find(|n| n % 2 == 0).unwrap();
-    let old = row(Kind::FoldedText, n, 0, true);
+    let old = row(TableKind::FoldedText, n, 0, true);
     assert!(planted.destination.remove(&old));
     let lower = format!("key{n}");
     let values = [oms_core::Value::Text(lower.as_bytes()), old.get(1), old.get(2)];
@@ -479,7 +487,7 @@ fn keys_that_differ_in_case_are_one_row() {
         .put(oms_core::RowBuilder::build(values.into_iter()).unwrap());
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
     let records = MemoryRecords::default();
-    let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &Setup::new()));
+    let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &RunSetup::new()));
     let kinds: Vec<_> = outcome[0].1.iter().map(|d| d.kind).collect();
     assert_eq!(kinds, [DifferenceKind::Mismatched]);
 }
@@ -503,11 +511,11 @@ fn a_table_without_a_meaning_fails_alone_and_cancelling_can_be_continued() {
         &[0],
     );
     let odd = TablePair::by_name(source, destination).unwrap();
-    let planted = plant(Kind::Integer, 1, &mut rng(2), 200, 0.1);
+    let planted = plant(TableKind::Integer, 1, &mut rng(2), 200, 0.1);
     let (world, mut pairs) = world_of(std::slice::from_ref(&planted));
     pairs.insert(0, odd);
     let records = MemoryRecords::default();
-    let setup = Setup::new();
+    let setup = RunSetup::new();
     let cancelled = CancellationToken::new();
     cancelled.cancel();
     let verifier = Verifier::new(verification(&records, &world, pairs.clone(), &setup));
@@ -540,9 +548,9 @@ fn a_table_without_a_meaning_fails_alone_and_cancelling_can_be_continued() {
 /// cannot be now, or the other way round. Each keeps its place and its results.
 #[test]
 fn a_run_goes_on_whichever_of_its_tables_can_be_paired() {
-    let planted = [0, 1, 2].map(|n| plant(Kind::Integer, n, &mut rng(n as u64), 100, 0.1));
+    let planted = [0, 1, 2].map(|n| plant(TableKind::Integer, n, &mut rng(n as u64), 100, 0.1));
     let (world, pairs) = world_of(&planted);
-    let setup = Setup::new();
+    let setup = RunSetup::new();
     let gone = || {
         std::sync::Arc::new(oms_core::Failure::new(
             codes::schema::DEFINITION_DIFFERS,
@@ -601,15 +609,16 @@ fn a_run_goes_on_whichever_of_its_tables_can_be_paired() {
 
 #[test]
 fn differences_are_shown_with_values_and_corrections() {
-    let mut planted = plant(Kind::Latin1Text, 0, &mut rng(4), 20, 0.0);
+    let mut planted = plant(TableKind::Latin1Text, 0, &mut rng(4), 20, 0.0);
     let keys = planted.keys.clone();
-    let set =
-        |table: &mut oms_verify::testing::MemoryTable, n, v, d| table.put(row(Kind::Latin1Text, n, v, d));
+    let set = |table: &mut oms_verify::testing::MemoryTable, n, v, d| {
+        table.put(row(TableKind::Latin1Text, n, v, d))
+    };
     set(&mut planted.source, keys[0], 11, false);
     set(&mut planted.destination, keys[0], 12, true);
     set(&mut planted.source, 9_001, 13, false);
     set(&mut planted.destination, 9_002, 14, true);
-    let mut keyless = plant(Kind::Keyless, 1, &mut rng(4), 20, 0.0);
+    let mut keyless = plant(TableKind::Keyless, 1, &mut rng(4), 20, 0.0);
     for _ in 0..3 {
         set_keyless(&mut keyless.source, 9_003);
         set_keyless(&mut keyless.destination, 9_004);
@@ -617,7 +626,7 @@ fn differences_are_shown_with_values_and_corrections() {
     set_keyless(&mut keyless.destination, 9_003);
     let (world, pairs) = world_of(&[planted, keyless]);
     let records = MemoryRecords::default();
-    let (_, outcome) = runtime().block_on(verify(&records, &world, pairs.clone(), &Setup::new()));
+    let (_, outcome) = runtime().block_on(verify(&records, &world, pairs.clone(), &RunSetup::new()));
     let inspector = oms_verify::Inspector::new(
         std::sync::Arc::new(world.clone()),
         std::sync::Arc::new(Latin1),
@@ -658,14 +667,14 @@ fn differences_are_shown_with_values_and_corrections() {
     );
     // What was repaired meanwhile needs nothing.
     world.change(Side::Destination, &pairs[0].destination.name, |table| {
-        table.put(row(Kind::Latin1Text, 9_001, 13, true));
+        table.put(row(TableKind::Latin1Text, 9_001, 13, true));
     });
     assert_eq!(inspect(0)[0].now, None);
     assert_eq!(inspect(0)[0].correction, None);
 }
 
 fn set_keyless(table: &mut oms_verify::testing::MemoryTable, n: i64) {
-    table.put(row(Kind::Keyless, n, 1, true));
+    table.put(row(TableKind::Keyless, n, 1, true));
 }
 
 /// The power of the test above it: what is in flight looks like a difference to a single look.
@@ -673,11 +682,11 @@ fn set_keyless(table: &mut oms_verify::testing::MemoryTable, n: i64) {
 fn a_single_look_would_take_writes_in_flight_for_differences() {
     let mut invented = 0;
     for seed in 0..10 {
-        let planted = plant(Kind::Integer, 0, &mut rng(seed), 150, 0.0);
+        let planted = plant(TableKind::Integer, 0, &mut rng(seed), 150, 0.0);
         let (world, pairs) = world_of(std::slice::from_ref(&planted));
         world.write_with(writer(&planted, seed), 24);
         let records = MemoryRecords::default();
-        let mut setup = Setup::new();
+        let mut setup = RunSetup::new();
         setup.options.recheck_rounds = 1;
         let (_, outcome) = runtime().block_on(verify(&records, &world, pairs, &setup));
         invented += outcome[0].1.len();
@@ -687,11 +696,11 @@ fn a_single_look_would_take_writes_in_flight_for_differences() {
 
 #[test]
 fn reading_keeps_below_the_rate() {
-    let planted = plant(Kind::Integer, 0, &mut rng(6), 300, 0.0);
+    let planted = plant(TableKind::Integer, 0, &mut rng(6), 300, 0.0);
     let rows = planted.keys.len() as u64;
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
     let records = MemoryRecords::default();
-    let mut setup = Setup::new();
+    let mut setup = RunSetup::new();
     setup.options.pacing.rows_per_second = Some(100);
     runtime().block_on(async {
         let began = tokio::time::Instant::now();
@@ -707,10 +716,10 @@ fn reading_keeps_below_the_rate() {
 
 #[test]
 fn progress_and_results_can_be_read_while_it_runs() {
-    let planted = plant(Kind::Integer, 0, &mut rng(8), 200, 0.1);
+    let planted = plant(TableKind::Integer, 0, &mut rng(8), 200, 0.1);
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
     let records = MemoryRecords::default();
-    let verifier = Verifier::new(verification(&records, &world, pairs, &Setup::new()));
+    let verifier = Verifier::new(verification(&records, &world, pairs, &RunSetup::new()));
     let progress = verifier.progress();
     assert!(progress.tables().is_empty());
     world.fail_after(Some(40));
@@ -736,7 +745,7 @@ fn progress_and_results_can_be_read_while_it_runs() {
 /// Rows that change faster than the destination follows can be neither proven equal nor different.
 #[test]
 fn rows_that_never_rest_are_never_called_proven() {
-    let planted = plant(Kind::Integer, 0, &mut rng(12), 100, 0.0);
+    let planted = plant(TableKind::Integer, 0, &mut rng(12), 100, 0.0);
     let (world, pairs) = world_of(std::slice::from_ref(&planted));
     let (table, hot) = (planted.pair.source.name.clone(), planted.keys[..3].to_vec());
     let mut turn = 0usize;
@@ -744,20 +753,20 @@ fn rows_that_never_rest_are_never_called_proven() {
         move |source: &std::collections::BTreeMap<_, oms_verify::testing::MemoryTable>| {
             turn += 1;
             let n = hot[turn % hot.len()];
-            let key = row(Kind::Integer, n, 0, false);
+            let key = row(TableKind::Integer, n, 0, false);
             let before = source[&table].rows().find(|r| r.get(0) == key.get(0)).cloned();
             Some((
                 table.clone(),
                 before,
-                Some(row(Kind::Integer, n, 10_000 + turn as i64, false)),
+                Some(row(TableKind::Integer, n, 10_000 + turn as i64, false)),
             ))
         },
     );
     world.write_with(writer, 40);
     let records = MemoryRecords::default();
-    let setup = Setup {
+    let setup = RunSetup {
         barrier: true,
-        ..Setup::new()
+        ..RunSetup::new()
     };
     let (_, outcome) = runtime().block_on(verify(&records, &world, pairs.clone(), &setup));
     let (result, differences) = &outcome[0];
@@ -765,11 +774,11 @@ fn rows_that_never_rest_are_never_called_proven() {
     assert_eq!(result.unsettled, result.mismatched);
     // When the rows rest, the recorded keys prove equal.
     world.write_with(Box::new(|_| None), 40);
-    let again = Setup {
+    let again = RunSetup {
         barrier: true,
         scope: RunScope::Differences { of: 1 },
         run: 2,
-        ..Setup::new()
+        ..RunSetup::new()
     };
     let (summary, _) = runtime().block_on(verify(&records, &world, pairs, &again));
     assert!(summary.consistent);

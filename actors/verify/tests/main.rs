@@ -5,4 +5,5 @@ mod digests;
 mod engine;
 mod planted;
 mod servers;
+mod shards;
 mod tracking;

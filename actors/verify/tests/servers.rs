@@ -1,4 +1,4 @@
-//! A hundred planted differences in a hundred thousand and some rows of real servers: found, corrected, gone.
+//! Tests that a hundred differences planted among over 100,000 rows of real servers are found and corrected.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -34,13 +34,13 @@ fn endpoint(server: &Server) -> Endpoint {
     }
 }
 
-struct Servers {
+struct ServerPair {
     source: Endpoint,
     destination: Endpoint,
 }
 
 #[async_trait]
-impl ReaderFactory for Servers {
+impl ReaderFactory for ServerPair {
     async fn open(&self, side: Side) -> Result<Box<dyn SnapshotReader>, Failure> {
         let (endpoint, side) = match side {
             Side::Source => (self.source.clone(), connection::Side::Source),
@@ -88,7 +88,7 @@ fn values(table: &str, n: u32) -> String {
             n / 3,
             n % 3
         ),
-        // A tab sorts before the space that padding stands for, a letter behind it.
+        // A tab sorts before the space that padding stands for, a letter after it.
         "exact" => {
             let (stem, tail) = (
                 ["w", "W", "ß"][(n % 3) as usize],
@@ -139,9 +139,9 @@ async fn definitions(endpoint: &Endpoint, side: connection::Side, database: &str
         .collect()
 }
 
-/// The writer of an owner that dies behind a number of writes, however fast the machine is.
+/// The writer of an owner that dies after a number of writes, however fast the machine is.
 #[derive(Debug)]
-struct Mortal {
+struct DyingWriter {
     writer: Arc<dyn RecordWriter>,
     /// Writes that it still makes.
     left: Mutex<usize>,
@@ -151,7 +151,7 @@ struct Mortal {
 }
 
 #[async_trait]
-impl RecordWriter for Mortal {
+impl RecordWriter for DyingWriter {
     async fn put(&self, records: &[Record]) -> Result<(), Failure> {
         let mut left = self.left.lock().await;
         if *left == 0 {
@@ -178,13 +178,13 @@ impl RecordWriter for Mortal {
     }
 }
 
-struct Bed {
+struct TestBed {
     kind: ServerKind,
-    sides: Arc<Servers>,
+    sides: Arc<ServerPair>,
     pairs: Vec<TablePair>,
 }
 
-impl Bed {
+impl TestBed {
     /// As another node would make it: nothing is kept from one to the next.
     fn sink(&self) -> Arc<dyn Sink> {
         let endpoint = self.sides.destination.clone();
@@ -241,15 +241,15 @@ impl Bed {
         recorded
     }
 
-    /// Breaks the run off as a kill does, again and again, and lets other nodes go on. Gives the number of kills.
+    /// Breaks the run off as a kill does, again and again, and lets other nodes resume. Returns the number of kills.
     ///
-    /// No owner writes often enough to note all chunks of the largest table and its result, so the run ends only if each goes on
-    /// behind the one before.
+    /// No owner writes often enough to note all chunks of the largest table and its result, so the run ends only if each resumes
+    /// after the one before.
     async fn verify_with_kills(&self, run: u32) -> usize {
         let noted = Arc::new(Mutex::new(BTreeMap::new()));
         for kills in 0..40 {
             let dead = CancellationToken::new();
-            let writer = Mortal {
+            let writer = DyingWriter {
                 writer: self.claim().await,
                 left: 5.into(),
                 dead: dead.clone(),
@@ -284,7 +284,7 @@ async fn planted_differences_are_found_and_corrected(kind: ServerKind) {
     fill(&mut source.client().await.unwrap(), "s").await;
     let mut client = destination.client().await.unwrap();
     fill(&mut client, "d").await;
-    let sides = Arc::new(Servers {
+    let sides = Arc::new(ServerPair {
         source: endpoint(&source),
         destination: endpoint(&destination),
     });
@@ -295,7 +295,7 @@ async fn planted_differences_are_found_and_corrected(kind: ServerKind) {
         .zip(to)
         .map(|(s, d)| TablePair::by_name(s, d).unwrap())
         .collect();
-    let bed = Bed { kind, sides, pairs };
+    let bed = TestBed { kind, sides, pairs };
 
     let clean = bed.verify(1, RunScope::All).await;
     assert!(clean.consistent, "{clean:?} {:?}", bed.recorded(1).await);

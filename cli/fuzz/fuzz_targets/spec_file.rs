@@ -1,4 +1,4 @@
-//! Any bytes are a spec or are refused in words; they never panic.
+//! Fuzz target for the spec parser: any input yields a spec or an error message, never a panic.
 #![no_main]
 
 #[path = "../any_spec.rs"]

@@ -1,4 +1,4 @@
-//! `omsnode admin`.
+//! `omsnode admin`: backs up, restores and recovers the cluster's metadata, and issues client credentials.
 
 use std::{
     io::Write as _,

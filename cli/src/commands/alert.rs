@@ -1,4 +1,4 @@
-//! `omsnode alert`.
+//! `omsnode alert`: lists and silences alerts, and manages notification channels.
 
 use std::time::Duration;
 
@@ -85,7 +85,7 @@ pub(crate) enum ChannelCommand {
 }
 
 /// The message, its silence, and why it has not reached a channel.
-fn words(alert: &Alert, now_ms: i64) -> String {
+fn alert_text(alert: &Alert, now_ms: i64) -> String {
     let mut message = alert.message.clone();
     if alert.silenced_until_ms > now_ms {
         message = format!("{message} Silenced until {}.", timestamp(alert.silenced_until_ms));
@@ -124,7 +124,7 @@ pub(crate) async fn run(command: AlertCommand, context: &Context) -> Result<Exit
                     a.event.clone(),
                     a.subject.clone(),
                     human.ago(a.fired_at_ms),
-                    words(a, human.now_ms()),
+                    alert_text(a, human.now_ms()),
                 ]
             });
             context.out.list(

@@ -1,4 +1,4 @@
-//! `omsnode login`, `omsnode logout` and `omsnode api-key`.
+//! `omsnode login`, `omsnode logout` and `omsnode api-key`: manage the saved login and users' API keys.
 
 use std::{path::PathBuf, time::Duration};
 

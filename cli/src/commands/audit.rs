@@ -1,4 +1,4 @@
-//! `omsnode audit`.
+//! `omsnode audit`: lists the entries of the audit log.
 
 use std::time::Duration;
 

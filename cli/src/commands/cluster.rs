@@ -1,4 +1,4 @@
-//! `omsnode cluster`.
+//! `omsnode cluster`: shows the cluster and sets the leader's preferred regions.
 
 use clap::Subcommand;
 use oms_proto::v1::{Cluster, GetClusterRequest, SetPreferredRegionsRequest};
@@ -43,11 +43,11 @@ pub(crate) async fn run(command: ClusterCommand, context: &Context) -> Result<Ex
             let request = SetPreferredRegionsRequest { regions };
             let cluster = client.set_preferred_regions(request).await;
             let cluster = cluster.map_err(context.failed())?.into_inner();
-            let words = match cluster.preferred_regions.as_slice() {
+            let message = match cluster.preferred_regions.as_slice() {
                 [] => "the leader may be in any region".to_owned(),
                 regions => format!("the leader should be in region {}", regions.join(", else ")),
             };
-            context.out.done(&cluster, &words)?;
+            context.out.done(&cluster, &message)?;
         }
     }
     Ok(Exit::Ok)

@@ -1,4 +1,4 @@
-//! `omsnode component`.
+//! `omsnode component`: lists, shows, moves and freezes components, and prints their logs.
 
 use clap::Subcommand;
 use oms_proto::v1::{
@@ -137,8 +137,8 @@ pub(crate) async fn run(command: ComponentCommand, context: &Context) -> Result<
                 .await
                 .map_err(context.failed())?
                 .into_inner();
-            let words = format!("{} goes to node {} under epoch {}", c.id, c.node, c.epoch);
-            out.done(&c, &words)?;
+            let message = format!("{} goes to node {} under epoch {}", c.id, c.node, c.epoch);
+            out.done(&c, &message)?;
         }
         ComponentCommand::Freeze { id, reason } => {
             let request = FreezeComponentRequest { id, reason };
@@ -147,8 +147,8 @@ pub(crate) async fn run(command: ComponentCommand, context: &Context) -> Result<
                 .await
                 .map_err(context.failed())?
                 .into_inner();
-            let words = format!("{} stays on node {} until it is unfrozen", c.id, c.node);
-            out.done(&c, &words)?;
+            let message = format!("{} stays on node {} until it is unfrozen", c.id, c.node);
+            out.done(&c, &message)?;
         }
         ComponentCommand::Unfreeze { id } => {
             let request = UnfreezeComponentRequest { id };
@@ -179,7 +179,7 @@ fn properties(c: &Component) -> Table {
         },
     );
     table.property("Epoch", c.epoch.to_string());
-    table.property("Assigned", human.moment(c.assigned_at_ms));
+    table.property("Assigned", human.timestamp_with_age(c.assigned_at_ms));
     table.property("Because", &c.placed_because);
     table.property("Waiting", &c.waiting);
     table.property("Frozen", &c.frozen_reason);
@@ -195,7 +195,7 @@ fn properties(c: &Component) -> Table {
             other => other,
         },
     );
-    table.property("Updated", human.moment(c.updated_at_ms));
+    table.property("Updated", human.timestamp_with_age(c.updated_at_ms));
     if let Some(progress) = &c.progress {
         table.property("Progress", component_text(c));
         table.property("Position", &progress.position);
@@ -207,7 +207,7 @@ fn properties(c: &Component) -> Table {
     }
     if let Some(error) = &c.error {
         table.property("Error", format!("{} {}", error.code, error.message));
-        table.property("Failed", human.moment(error.failed_at_ms));
+        table.property("Failed", human.timestamp_with_age(error.failed_at_ms));
     }
     table
 }

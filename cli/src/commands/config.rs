@@ -1,4 +1,4 @@
-//! `omsnode config`.
+//! `omsnode config`: checks or prints a node's effective configuration.
 
 use std::path::PathBuf;
 
@@ -15,8 +15,8 @@ pub(crate) enum ConfigCommand {
     Dump(ConfigArgs),
 }
 
-/// Where settings come from. Flags win over the environment (OMSNODE_LISTEN, OMSNODE_TELEMETRY__LOG, …), which
-/// wins over the file. A node needs none of them.
+/// The configuration file, and the flags that override its settings. Flags win over the environment (OMSNODE_LISTEN,
+/// OMSNODE_TELEMETRY__LOG, …), which wins over the file. A node needs none of them.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct ConfigArgs {
     /// Configuration file (TOML)

@@ -1,4 +1,4 @@
-//! `omsnode datasource`.
+//! `omsnode datasource`: creates, tests, lists, updates, copies and deletes data sources.
 
 use clap::Subcommand;
 use oms_proto::{
@@ -133,74 +133,8 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             name,
             connection,
             password,
-        } => {
-            let mut request = TestDataSourceRequest::default();
-            match name {
-                Some(name) if !name.contains("://") => {
-                    if password.is_given() {
-                        let words = "a stored data source is tested with its stored password";
-                        return Err(CliError::Usage(words.to_owned()));
-                    }
-                    request.name = name;
-                }
-                url => {
-                    let mut secrets = connection.secrets(context).await?;
-                    request.tls_key_pem = secrets.remove("tls_key_pem").unwrap_or_default();
-                    request.registry_password = secrets.remove("registry_password").unwrap_or_default();
-                    let (connection, password) = connection
-                        .with_password(url.as_deref(), &password, context)
-                        .await?;
-                    (request.connection, request.password) = (Some(connection), password);
-                }
-            }
-            let mut client = context.data_sources().await?;
-            let tested = client
-                .test_data_source(request)
-                .await
-                .map_err(context.failed())?
-                .into_inner();
-            let facts = facts_text(tested.facts.as_ref());
-            out.done(
-                &tested,
-                &format!(
-                    "the connection works: {facts}, {}",
-                    duration_ms(tested.elapsed_ms)
-                ),
-            )?;
-        }
-        DatasourceCommand::List { name, kind } => {
-            let request = ListDataSourcesRequest {
-                name_contains: name.unwrap_or_default(),
-                kind: kind.unwrap_or_default() as i32,
-            };
-            let mut client = context.data_sources().await?;
-            let list = client
-                .list_data_sources(request)
-                .await
-                .map_err(context.failed())?
-                .into_inner();
-            if out.is_json() {
-                out.json(&list)?;
-            } else if list.data_sources.is_empty() {
-                out.note("there are no data sources; `omsnode datasource create` makes one")?;
-            } else {
-                let mut table =
-                    Table::new(&["NAME", "KIND", "ADDRESS", "USER", "REGION", "SERVER", "REMARKS"]);
-                for d in &list.data_sources {
-                    let c = d.connection.clone().unwrap_or_default();
-                    table.row([
-                        d.name.clone(),
-                        c.kind().name().to_owned(),
-                        format!("{}:{}", c.host, c.port),
-                        c.user.clone(),
-                        d.region.clone(),
-                        d.facts.as_ref().map(|f| f.version.clone()).unwrap_or_default(),
-                        d.remarks.clone(),
-                    ]);
-                }
-                out.table(&table)?;
-            }
-        }
+        } => test(name, connection, password, context).await?,
+        DatasourceCommand::List { name, kind } => list(name, kind, context).await?,
         DatasourceCommand::Show { name } => {
             let mut client = context.data_sources().await?;
             let d = client
@@ -219,47 +153,7 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
             settings,
             password,
             remarks,
-        } => {
-            let mut values = settings.values()?;
-            if let Some(host) = values.get("host").filter(|host| host.contains(':')).cloned() {
-                let request = GetDataSourceRequest { name: name.clone() };
-                let stored = context.data_sources().await?.get_data_source(request).await;
-                let connection = stored.map_err(context.failed())?.into_inner().connection;
-                let kind = connection.unwrap_or_default().kind();
-                let port = values.get("port").and_then(|text| text.parse().ok());
-                let (host, port) = split_host(kind, &host, port).map_err(CliError::Usage)?;
-                values.insert("host", host);
-                values.extend(port.map(|port| ("port", port.to_string())));
-            }
-            let mut request = UpdateDataSourceRequest {
-                name,
-                password: password.explicit(context).await?,
-                remarks,
-                ..Default::default()
-            };
-            values.extend(settings.secrets(context).await?);
-            for setting in CONNECTION_SETTINGS {
-                if let Some(text) = values.get(setting.name) {
-                    setting.set_in_update(&mut request, text);
-                }
-            }
-            let unchanged = UpdateDataSourceRequest {
-                name: request.name.clone(),
-                ..Default::default()
-            };
-            if request == unchanged {
-                return Err(CliError::Usage(
-                    "nothing to change: name at least one option".to_owned(),
-                ));
-            }
-            let mut client = context.data_sources().await?;
-            let updated = client
-                .update_data_source(request)
-                .await
-                .map_err(context.failed())?
-                .into_inner();
-            out.done(&updated, &format!("data source {} is changed", updated.name))?;
-        }
+        } => update(name, settings, password, remarks, context).await?,
         DatasourceCommand::Copy { name, new_name } => {
             let mut client = context.data_sources().await?;
             let request = CopyDataSourceRequest { name, new_name };
@@ -290,6 +184,134 @@ pub(crate) async fn run(command: DatasourceCommand, context: &Context) -> Result
         }
     }
     Ok(Exit::Ok)
+}
+
+async fn test(
+    name: Option<String>,
+    connection: ConnectionArgs,
+    password: PasswordArgs,
+    context: &Context,
+) -> Result<(), CliError> {
+    let out = &context.out;
+    let mut request = TestDataSourceRequest::default();
+    match name {
+        Some(name) if !name.contains("://") => {
+            if password.is_given() {
+                let message = "a stored data source is tested with its stored password";
+                return Err(CliError::Usage(message.to_owned()));
+            }
+            request.name = name;
+        }
+        url => {
+            let mut secrets = connection.secrets(context).await?;
+            request.tls_key_pem = secrets.remove("tls_key_pem").unwrap_or_default();
+            request.registry_password = secrets.remove("registry_password").unwrap_or_default();
+            let (connection, password) = connection
+                .with_password(url.as_deref(), &password, context)
+                .await?;
+            (request.connection, request.password) = (Some(connection), password);
+        }
+    }
+    let mut client = context.data_sources().await?;
+    let tested = client
+        .test_data_source(request)
+        .await
+        .map_err(context.failed())?
+        .into_inner();
+    let facts = facts_text(tested.facts.as_ref());
+    out.done(
+        &tested,
+        &format!(
+            "the connection works: {facts}, {}",
+            duration_ms(tested.elapsed_ms)
+        ),
+    )?;
+    Ok(())
+}
+
+async fn list(name: Option<String>, kind: Option<DataSourceKind>, context: &Context) -> Result<(), CliError> {
+    let out = &context.out;
+    let request = ListDataSourcesRequest {
+        name_contains: name.unwrap_or_default(),
+        kind: kind.unwrap_or_default() as i32,
+    };
+    let mut client = context.data_sources().await?;
+    let list = client
+        .list_data_sources(request)
+        .await
+        .map_err(context.failed())?
+        .into_inner();
+    if out.is_json() {
+        out.json(&list)?;
+    } else if list.data_sources.is_empty() {
+        out.note("there are no data sources; `omsnode datasource create` makes one")?;
+    } else {
+        let mut table = Table::new(&["NAME", "KIND", "ADDRESS", "USER", "REGION", "SERVER", "REMARKS"]);
+        for d in &list.data_sources {
+            let c = d.connection.clone().unwrap_or_default();
+            table.row([
+                d.name.clone(),
+                c.kind().name().to_owned(),
+                format!("{}:{}", c.host, c.port),
+                c.user.clone(),
+                d.region.clone(),
+                d.facts.as_ref().map(|f| f.version.clone()).unwrap_or_default(),
+                d.remarks.clone(),
+            ]);
+        }
+        out.table(&table)?;
+    }
+    Ok(())
+}
+
+async fn update(
+    name: String,
+    settings: ConnectionFlags<true>,
+    password: PasswordArgs,
+    remarks: Option<String>,
+    context: &Context,
+) -> Result<(), CliError> {
+    let out = &context.out;
+    let mut values = settings.values()?;
+    if let Some(host) = values.get("host").filter(|host| host.contains(':')).cloned() {
+        let request = GetDataSourceRequest { name: name.clone() };
+        let stored = context.data_sources().await?.get_data_source(request).await;
+        let connection = stored.map_err(context.failed())?.into_inner().connection;
+        let kind = connection.unwrap_or_default().kind();
+        let port = values.get("port").and_then(|text| text.parse().ok());
+        let (host, port) = split_host(kind, &host, port).map_err(CliError::Usage)?;
+        values.insert("host", host);
+        values.extend(port.map(|port| ("port", port.to_string())));
+    }
+    let mut request = UpdateDataSourceRequest {
+        name,
+        password: password.explicit(context).await?,
+        remarks,
+        ..Default::default()
+    };
+    values.extend(settings.secrets(context).await?);
+    for setting in CONNECTION_SETTINGS {
+        if let Some(text) = values.get(setting.name) {
+            setting.set_in_update(&mut request, text);
+        }
+    }
+    let unchanged = UpdateDataSourceRequest {
+        name: request.name.clone(),
+        ..Default::default()
+    };
+    if request == unchanged {
+        return Err(CliError::Usage(
+            "nothing to change: name at least one option".to_owned(),
+        ));
+    }
+    let mut client = context.data_sources().await?;
+    let updated = client
+        .update_data_source(request)
+        .await
+        .map_err(context.failed())?
+        .into_inner();
+    out.done(&updated, &format!("data source {} is changed", updated.name))?;
+    Ok(())
 }
 
 fn facts_text(facts: Option<&ServerFacts>) -> String {
@@ -325,8 +347,8 @@ fn properties(d: &DataSource) -> Table {
         table.property("Time zone", &f.time_zone);
         table.property("Charset", &f.charset);
     }
-    table.property("Created", human.moment(d.created_at_ms));
-    table.property("Updated", human.moment(d.updated_at_ms));
+    table.property("Created", human.timestamp_with_age(d.created_at_ms));
+    table.property("Updated", human.timestamp_with_age(d.updated_at_ms));
     table.property("Version", d.version.to_string());
     table
 }

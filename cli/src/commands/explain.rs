@@ -1,4 +1,4 @@
-//! `omsnode explain`.
+//! `omsnode explain`: prints the cause of an error code and the action to take.
 
 use clap::Args;
 use oms_proto::nearest;

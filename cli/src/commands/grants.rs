@@ -1,4 +1,4 @@
-//! `omsnode grants`.
+//! `omsnode grants`: prints the GRANT statements that a database account needs.
 
 use clap::{Args, ValueEnum};
 use oms_connector::{AccountRole, GrantRequest};
@@ -18,7 +18,7 @@ enum Role {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Step {
+enum GrantedStep {
     /// Schema migration
     Schema,
     /// Full migration
@@ -57,7 +57,7 @@ pub(crate) struct GrantsArgs {
         value_delimiter = ',',
         default_value = "schema,full,incremental,verification"
     )]
-    steps: Vec<Step>,
+    steps: Vec<GrantedStep>,
 }
 
 pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError> {
@@ -69,13 +69,13 @@ pub(crate) fn run(arguments: GrantsArgs, out: &Output) -> Result<Exit, CliError>
             Role::Site => AccountRole::Site,
         },
         steps: Steps {
-            schema: has(Step::Schema),
-            full: has(Step::Full),
-            incremental: has(Step::Incremental) || has(Step::Ddl),
-            verification: has(Step::Verification),
+            schema: has(GrantedStep::Schema),
+            full: has(GrantedStep::Full),
+            incremental: has(GrantedStep::Incremental) || has(GrantedStep::Ddl),
+            verification: has(GrantedStep::Verification),
         },
-        replicates_ddl: has(Step::Ddl),
-        switches_over: has(Step::Switchover) && !matches!(arguments.role, Role::Site),
+        replicates_ddl: has(GrantedStep::Ddl),
+        switches_over: has(GrantedStep::Switchover) && !matches!(arguments.role, Role::Site),
         account: arguments.user,
         databases: arguments.database,
     };

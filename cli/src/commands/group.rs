@@ -1,4 +1,4 @@
-//! `omsnode group`.
+//! `omsnode group`: creates, changes, shows and deletes replication groups, and waits for them.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// How often `apply` asks for the group's state.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum GroupCommand {
@@ -290,7 +290,7 @@ async fn all_active(context: &Context, name: &str) -> Result<Group, CliError> {
             context.out.note(&summary)?;
             shown = wording;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,4 +1,5 @@
-//! `omsnode project history`, `omsnode node history` and `omsnode project diagnose`.
+//! `omsnode project history`, `omsnode node history` and `omsnode project diagnose`: chart past metrics and report
+//! bottlenecks.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::{
 };
 
 /// Characters of a chart.
-const WIDTH: usize = 30;
+const CHART_WIDTH: usize = 30;
 
 #[derive(Args, Debug)]
 pub(crate) struct SinceArgs {
@@ -25,10 +26,10 @@ pub(crate) struct SinceArgs {
 
 /// The series from zero to its highest value, with a blank where nothing was seen.
 fn chart(series: &Series, (from_ms, to_ms): (i64, i64), highest: f64) -> String {
-    let mut columns = [None::<f64>; WIDTH];
+    let mut columns = [None::<f64>; CHART_WIDTH];
     for point in &series.points {
-        let at = (point.at_ms - from_ms).max(0) as f64 / (to_ms - from_ms).max(1) as f64 * WIDTH as f64;
-        if let Some(column) = columns.get_mut((at as usize).min(WIDTH - 1)) {
+        let at = (point.at_ms - from_ms).max(0) as f64 / (to_ms - from_ms).max(1) as f64 * CHART_WIDTH as f64;
+        if let Some(column) = columns.get_mut((at as usize).min(CHART_WIDTH - 1)) {
             *column = Some(column.unwrap_or_default().max(point.value));
         }
     }

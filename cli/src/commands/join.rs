@@ -1,4 +1,4 @@
-//! `omsnode join`: the daemon in the foreground, as a new node of a cluster.
+//! `omsnode join`: runs the daemon in the foreground, as a new node of an existing cluster.
 
 use std::{io::Read as _, net::IpAddr, path::PathBuf};
 
@@ -29,7 +29,7 @@ pub(crate) struct JoinArgs {
     config: ConfigArgs,
 }
 
-/// Ways to give the token. Without any: OMSNODE_TOKEN.
+/// The options that supply the join token. Without any: OMSNODE_TOKEN.
 #[derive(Args, Debug)]
 #[group(id = "token-options", multiple = false)]
 struct TokenArgs {

@@ -1,4 +1,4 @@
-//! `omsnode node` and `omsnode leave`.
+//! `omsnode node` and `omsnode leave`: list, cordon, drain and remove nodes, and set their quotas.
 
 use std::time::Duration;
 
@@ -18,8 +18,8 @@ use crate::{
     watch::duration,
 };
 
-/// How often a node that is waited for is looked at.
-const LOOK: Duration = Duration::from_millis(500);
+/// The interval between two checks of a node that is waited for.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum NodeCommand {
@@ -83,7 +83,7 @@ pub(crate) enum NodeCommand {
     },
 }
 
-/// Whether and how long to wait.
+/// The options for waiting until a node is drained or removed.
 #[derive(Args, Debug)]
 pub(crate) struct WaitArgs {
     /// Return when the node has no components any more
@@ -122,11 +122,11 @@ pub(crate) async fn run(command: NodeCommand, context: &Context) -> Result<Exit,
                 .await
                 .map_err(context.failed())?
                 .into_inner();
-            let words = format!(
+            let message = format!(
                 "node {id} takes no new components and keeps {}",
                 amount(node.components, "component")
             );
-            context.out.done(&node, &words)?;
+            context.out.done(&node, &message)?;
             Ok(Exit::Ok)
         }
         NodeCommand::Uncordon { id } => {
@@ -145,9 +145,9 @@ pub(crate) async fn run(command: NodeCommand, context: &Context) -> Result<Exit,
         NodeCommand::Drain { id, reason, waiting } => {
             let mut node = drain(context, id, reason).await?;
             if waiting.wait {
-                node = drained(context, id, deadline(waiting.timeout)).await?;
+                node = wait_until_drained(context, id, deadline(waiting.timeout)).await?;
             }
-            context.out.done(&node, &drain_words(&node))?;
+            context.out.done(&node, &drain_message(&node))?;
             Ok(Exit::Ok)
         }
         NodeCommand::Remove { id, force } => {
@@ -178,11 +178,11 @@ pub(crate) async fn run(command: NodeCommand, context: &Context) -> Result<Exit,
                 .await
                 .map_err(context.failed())?
                 .into_inner();
-            let words = match node.quota {
+            let message = match node.quota {
                 0 => format!("node {id} may run any number of components"),
                 quota => format!("node {id} may run {}", amount(u64::from(quota), "component")),
             };
-            context.out.done(&node, &words)?;
+            context.out.done(&node, &message)?;
             Ok(Exit::Ok)
         }
     }
@@ -216,12 +216,12 @@ pub(crate) async fn leave(arguments: LeaveArgs, context: &Context) -> Result<Exi
     confirm(context, &what, &id.to_string()).await?;
     let until = deadline(arguments.timeout);
     drain(context, id, "it leaves the cluster".to_owned()).await?;
-    drained(context, id, until).await?;
+    wait_until_drained(context, id, until).await?;
     remove(context, id, false).await?;
     if arguments.wait {
         // The node that left may answer no more: ask the others.
         let others: Vec<&Node> = nodes.iter().filter(|n| n.id != id).collect();
-        gone(context, &others, id, until).await?;
+        wait_until_removed(context, &others, id, until).await?;
     }
     let done = serde_json::json!({ "left": id });
     context.out.done(
@@ -252,7 +252,7 @@ async fn remove(context: &Context, id: u64, force: bool) -> Result<(), CliError>
     removed.map(|_| ()).map_err(context.failed())
 }
 
-fn drain_words(node: &Node) -> String {
+fn drain_message(node: &Node) -> String {
     if node.components == 0 {
         format!("node {} is drained", node.id)
     } else {
@@ -269,12 +269,12 @@ fn deadline(timeout: Option<Duration>) -> Option<Instant> {
     timeout.and_then(|timeout| Instant::now().checked_add(timeout))
 }
 
-fn over(until: Option<Instant>) -> bool {
+fn is_past(until: Option<Instant>) -> bool {
     until.is_some_and(|until| Instant::now() >= until)
 }
 
 /// Waits until a node has no components. Says how many are left whenever that changes.
-async fn drained(context: &Context, id: u64, until: Option<Instant>) -> Result<Node, CliError> {
+async fn wait_until_drained(context: &Context, id: u64, until: Option<Instant>) -> Result<Node, CliError> {
     let mut client = context.nodes().await?;
     let mut said = None;
     loop {
@@ -289,14 +289,14 @@ async fn drained(context: &Context, id: u64, until: Option<Instant>) -> Result<N
                     return Ok(node);
                 }
                 if node.state() != NodeState::Draining {
-                    let words = format!(
+                    let message = format!(
                         "node {id} is {} now: somebody ended the draining",
                         node.state().name()
                     );
-                    return Err(CliError::TimedOut(words));
+                    return Err(CliError::TimedOut(message));
                 }
                 if said != Some(node.components) {
-                    context.out.note(&drain_words(&node))?;
+                    context.out.note(&drain_message(&node))?;
                     said = Some(node.components);
                 }
             }
@@ -304,19 +304,24 @@ async fn drained(context: &Context, id: u64, until: Option<Instant>) -> Result<N
             Err(error) if error.is_lost() && until.is_some() => {}
             Err(error) => return Err(error),
         }
-        if over(until) {
-            let words = format!(
+        if is_past(until) {
+            let message = format!(
                 "node {id} still has {}; it goes on draining",
                 amount(said.unwrap_or_default(), "component")
             );
-            return Err(CliError::TimedOut(words));
+            return Err(CliError::TimedOut(message));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits until the others no longer count a node as a member.
-async fn gone(context: &Context, others: &[&Node], id: u64, until: Option<Instant>) -> Result<(), CliError> {
+async fn wait_until_removed(
+    context: &Context,
+    others: &[&Node],
+    id: u64,
+    until: Option<Instant>,
+) -> Result<(), CliError> {
     loop {
         let mut last = None;
         for other in others {
@@ -338,14 +343,14 @@ async fn gone(context: &Context, others: &[&Node], id: u64, until: Option<Instan
                 Err(error) => last = Some(error),
             }
         }
-        if over(until) {
-            let words = format!("node {id} is removed, but still counted as a member of the cluster");
-            return Err(last.unwrap_or(CliError::TimedOut(words)));
+        if is_past(until) {
+            let message = format!("node {id} is removed, but still counted as a member of the cluster");
+            return Err(last.unwrap_or(CliError::TimedOut(message)));
         }
         if let (None, Some(error)) = (until, last) {
             return Err(error);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -447,7 +452,7 @@ fn properties(node: &Node) -> Table {
         },
     );
     table.property("Version", &node.version);
-    table.property("Joined", human.moment(node.joined_at_ms));
+    table.property("Joined", human.timestamp_with_age(node.joined_at_ms));
     table.property("Starts", node.generation.to_string());
     table.property("Applied", node.applied_index.to_string());
     if let Some(load) = &node.load {

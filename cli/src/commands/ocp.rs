@@ -1,4 +1,4 @@
-//! `omsnode ocp`.
+//! `omsnode ocp`: associates OceanBase Cloud Platform (OCP) and creates data sources from its tenants.
 
 use std::path::PathBuf;
 

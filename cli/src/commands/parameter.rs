@@ -1,4 +1,4 @@
-//! `omsnode parameter`.
+//! `omsnode parameter`: lists and sets cluster parameters.
 
 use clap::Subcommand;
 use oms_proto::v1::{ListParametersRequest, ParameterValue, SetParametersRequest};

@@ -1,4 +1,4 @@
-//! `omsnode start`: the daemon in the foreground.
+//! `omsnode start`: runs the daemon in the foreground.
 
 use std::path::PathBuf;
 
@@ -66,7 +66,7 @@ pub(super) fn start_logging(config: &NodeConfig, file: Option<PathBuf>) -> Resul
     })
 }
 
-/// Where a browser finds the console: with a certificate under the advertised name, else on this machine.
+/// The console's URL: under the advertised name if it has a certificate, else on this machine.
 fn console_url(config: &NodeConfig, bound: std::net::SocketAddr) -> String {
     let has_certificate = !config.console.certificate.as_os_str().is_empty();
     let scheme = if has_certificate { "https" } else { "http" };
@@ -133,7 +133,7 @@ pub(super) fn message_of(error: &oms_node::DaemonError) -> String {
         .unwrap_or(text)
 }
 
-/// SIGINT and SIGTERM.
+/// Listeners for SIGINT and SIGTERM.
 pub(super) struct ShutdownSignals {
     interrupt: Signal,
     terminate: Signal,

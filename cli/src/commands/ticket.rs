@@ -1,4 +1,4 @@
-//! `omsnode ticket`.
+//! `omsnode ticket`: lists, shows, retries and skips tickets, the records of long-running actions.
 
 use clap::Subcommand;
 use oms_proto::v1::{ListTicketsRequest, Ticket, TicketKind, TicketRequest};

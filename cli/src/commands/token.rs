@@ -1,4 +1,4 @@
-//! `omsnode token`.
+//! `omsnode token`: creates, lists and revokes join tokens.
 
 use std::time::Duration;
 

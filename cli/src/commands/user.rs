@@ -1,4 +1,4 @@
-//! `omsnode user` and `omsnode department`.
+//! `omsnode user` and `omsnode department`: manage users, their roles and their departments.
 
 use std::io::IsTerminal as _;
 
@@ -99,7 +99,7 @@ pub(crate) enum DepartmentCommand {
     },
 }
 
-fn described(user: &User) -> String {
+fn user_text(user: &User) -> String {
     format!(
         "{} is {} in the department {}",
         user.name,
@@ -140,7 +140,7 @@ pub(crate) async fn run(command: UserCommand, context: &Context) -> Result<Exit,
                 &user,
                 &format!(
                     "{}, and logs in with `omsnode login {}`",
-                    described(&user),
+                    user_text(&user),
                     user.name
                 ),
             )?;
@@ -182,7 +182,7 @@ pub(crate) async fn run(command: UserCommand, context: &Context) -> Result<Exit,
                 .await
                 .map_err(context.failed())?
                 .into_inner();
-            out.done(&user, &described(&user))?;
+            out.done(&user, &user_text(&user))?;
         }
         UserCommand::Update {
             name,
@@ -203,7 +203,7 @@ pub(crate) async fn run(command: UserCommand, context: &Context) -> Result<Exit,
                 .await
                 .map_err(context.failed())?
                 .into_inner();
-            out.done(&user, &described(&user))?;
+            out.done(&user, &user_text(&user))?;
         }
         UserCommand::Password {
             name,

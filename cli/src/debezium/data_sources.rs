@@ -1,8 +1,8 @@
-//! Writes the commands that create a project's data sources. They ask for secrets, and hold none.
+//! Writes the commands that create a project's data sources. They prompt for secrets instead of containing them.
 
 use super::{ConnectorKind, ConnectorSettings, messages::producer_setting};
 
-/// A command line. A value that is not known is a word in capitals.
+/// A shell command line under construction. A value that is not known is a word in capitals.
 struct CommandLine(Vec<String>);
 
 impl CommandLine {

@@ -37,7 +37,7 @@ pub(crate) type SourceCatalog = BTreeMap<String, Vec<CatalogEntry>>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct SettingDifference {
     pub(crate) setting: String,
-    /// What consumers would notice.
+    /// The difference that consumers would notice.
     pub(crate) effect: String,
 }
 

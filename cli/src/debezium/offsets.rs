@@ -37,7 +37,7 @@ impl OffsetRecord {
 
 /// The latest offset of the connector with this name and topic prefix.
 pub(super) fn find(bytes: &[u8], name: Option<&str>, prefix: &str) -> Result<StoredOffset, TakeoverError> {
-    let mut records = records(bytes).map_err(|words| TakeoverError(format!("the offsets: {words}")))?;
+    let mut records = records(bytes).map_err(|message| TakeoverError(format!("the offsets: {message}")))?;
     records.retain(|record| {
         record.partition.get("server").and_then(Value::as_str) == Some(prefix)
             && name.zip(record.connector.as_deref()).is_none_or(|(a, b)| a == b)

@@ -1,9 +1,9 @@
-//! Judges the settings that have no counterpart in a spec.
+//! Reports the Debezium settings that have no counterpart in a spec.
 
 use super::{ConnectorKind, ConnectorSettings};
 
 /// Beginnings of the names of settings that change no message: logins, buffers, timeouts, Debezium's own state and snapshots.
-const OPERATIONAL: &[&str] = &[
+const OPERATIONAL_PREFIXES: &[&str] = &[
     "binlog.buffer.size",
     "binlog.net.",
     "config.action.reload",
@@ -73,7 +73,7 @@ const OPERATIONAL: &[&str] = &[
     "xmin.fetch.interval.ms",
 ];
 
-const STOPS: &str = "a change that cannot be sent stops the project instead of being skipped";
+const NO_SKIPPING_REASON: &str = "a change that cannot be sent stops the project instead of being skipped";
 const SIGNALS: &str = "signals are not obeyed; `omsnode project recopy` sends a table again";
 const SOURCE_TYPES: &str =
     "schemas lack the parameters `__debezium.source.column.*`; keys with them move to other partitions";
@@ -94,9 +94,17 @@ const UNSUPPORTED: &[(&str, &str, &str)] = &[
     ("database.initial.statements", "", "the statements are not run"),
     ("database.serverTimezone", "UTC", TIME_ZONE),
     ("datatype.propagate.source.type", "", SOURCE_TYPES),
-    ("errors.tolerance", "none", STOPS),
-    ("event.deserialization.failure.handling.mode", "fail", STOPS),
-    ("event.processing.failure.handling.mode", "fail", STOPS),
+    ("errors.tolerance", "none", NO_SKIPPING_REASON),
+    (
+        "event.deserialization.failure.handling.mode",
+        "fail",
+        NO_SKIPPING_REASON,
+    ),
+    (
+        "event.processing.failure.handling.mode",
+        "fail",
+        NO_SKIPPING_REASON,
+    ),
     ("extended.headers.enabled", "true", "headers are as with `true`"),
     ("gtid.source.excludes", "", ALL_SERVERS),
     ("gtid.source.includes", "", ALL_SERVERS),
@@ -123,7 +131,7 @@ const UNSUPPORTED: &[(&str, &str, &str)] = &[
         "false",
         "columns of types that Debezium does not know are as with `false`",
     ),
-    ("inconsistent.schema.handling.mode", "fail", STOPS),
+    ("inconsistent.schema.handling.mode", "fail", NO_SKIPPING_REASON),
     (
         "message.prefix.exclude.list",
         ".*",
@@ -228,7 +236,7 @@ pub(super) fn report(kind: ConnectorKind, settings: &mut ConnectorSettings) {
     ] {
         settings.discard(prefix);
     }
-    for prefix in OPERATIONAL {
+    for prefix in OPERATIONAL_PREFIXES {
         settings.discard(prefix);
     }
     for name in settings.names("") {

@@ -97,7 +97,7 @@ impl TopicRouting {
         let shown = pattern
             .replace(ANY_DATABASE, "${database}")
             .replace(ANY_TABLE, "${table}");
-        let quoted = |name: &str| format!("`{}`", name.replace('`', "``"));
+        let quoted = oms_sql::quote_identifier;
         for table in tables {
             let topic = match fits(&pattern, table) {
                 true => String::new(),

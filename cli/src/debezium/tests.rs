@@ -1,4 +1,5 @@
-//! Translations of configurations and offsets. The offsets, `offsets.dat` and `REST` are Debezium 3.5's, in Kafka Connect 3.9.
+//! Tests the translation of Debezium configurations and offsets. The offsets, `offsets.dat` and `REST` are Debezium
+//! 3.5's, in Kafka Connect 3.9.
 
 use oms_proto::v1::{
     DecimalHandling, DeleteHandling, MessageCompression, MessageDialect, MessageEncoding, Tombstones,

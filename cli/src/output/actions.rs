@@ -1,4 +1,4 @@
-//! The actions that the server offers for a project.
+//! Formats the actions that the server offers for a project.
 
 use oms_proto::v1::{LocalizedText, ProjectAction};
 

@@ -9,11 +9,11 @@ use super::printable;
 /// The content of one progress bar.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Bar {
-    /// Name in front of the bar.
+    /// Name before the bar.
     pub(crate) name: String,
-    /// How much of it is filled, in thousandths; without it a moving mark shows that work goes on.
+    /// The filled share in thousandths; without it a moving mark shows activity.
     pub(crate) filled: Option<u16>,
-    /// Text behind the bar.
+    /// Text after the bar.
     pub(crate) text: String,
     /// Whether the bar still moves.
     pub(crate) moving: bool,
@@ -27,7 +27,7 @@ pub(crate) struct Bars {
 }
 
 /// How often the moving mark moves.
-const TICK: Duration = Duration::from_millis(120);
+const SPINNER_INTERVAL: Duration = Duration::from_millis(120);
 
 fn style(template: &str) -> ProgressStyle {
     // The templates are constants, and the fallback shows the same texts.
@@ -69,7 +69,7 @@ impl Bars {
             drawn.set_message(printable(&bar.text));
             drawn.set_position(u64::from(bar.filled.unwrap_or_default()));
             if bar.moving && bar.filled.is_none() {
-                drawn.enable_steady_tick(TICK);
+                drawn.enable_steady_tick(SPINNER_INTERVAL);
             } else {
                 drawn.disable_steady_tick();
                 drawn.tick();

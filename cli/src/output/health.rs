@@ -1,4 +1,4 @@
-//! Formats the health that the server has judged.
+//! Formats a project's health as the server reports it.
 
 use oms_proto::v1::{Health, HealthState, LocalizedText, Verdict};
 
@@ -72,7 +72,7 @@ pub(crate) fn describe(health: &Health, human: &TimeFormatter, table: &mut Table
         format!("{}: {}", health.state().name(), english(health.summary.as_ref())),
     );
     if health.since_ms != 0 {
-        table.property("Since", human.moment(health.since_ms));
+        table.property("Since", human.timestamp_with_age(health.since_ms));
     }
     table.property("Lag", lag(health));
     table.property("Progress", completion(health));

@@ -17,7 +17,7 @@ impl TimeFormatter {
     }
 
     /// `2026-01-31T12:00:00Z (5m 12s ago)`; `-` if it has not happened.
-    pub(crate) fn moment(&self, at_ms: i64) -> String {
+    pub(crate) fn timestamp_with_age(&self, at_ms: i64) -> String {
         if at_ms == 0 {
             return "-".to_owned();
         }

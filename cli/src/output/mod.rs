@@ -1,4 +1,5 @@
-//! Everything that is printed. No other module writes to standard output or standard error.
+//! Writes all command output: tables, JSON, notes, warnings and errors. No other module writes to standard output or
+//! standard error.
 //!
 //! Standard output carries data, so that it can be piped; notes, questions and errors go to standard
 //! error. Colour is used on a terminal only. Text that comes from servers is freed of control
@@ -20,7 +21,7 @@ pub(crate) use bars::{Bar, Bars};
 pub(crate) use human::{TimeFormatter, amount, bytes, count, duration_ms, timestamp};
 pub(crate) use table::Table;
 
-/// How data is written.
+/// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     /// For people
@@ -29,7 +30,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Where output goes and how it looks.
+/// The writer for standard output and standard error, with its format and colour settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Output {
     format: Format,
@@ -65,7 +66,7 @@ impl Output {
         self.colour
     }
 
-    /// Writes one line of data. Nothing is buffered behind it.
+    /// Writes one line of data. Nothing stays buffered.
     pub(crate) fn line(&self, text: &str) -> Result<(), CliError> {
         let mut out = io::stdout().lock();
         writeln!(out, "{}", printable(text))
@@ -97,11 +98,11 @@ impl Output {
     }
 
     /// Writes a document for programs or a line for people.
-    pub(crate) fn done<T: Serialize>(&self, value: &T, words: &str) -> Result<(), CliError> {
+    pub(crate) fn done<T: Serialize>(&self, value: &T, message: &str) -> Result<(), CliError> {
         if self.is_json() {
             self.json(value)
         } else {
-            self.line(words)
+            self.line(message)
         }
     }
 
@@ -125,7 +126,7 @@ impl Output {
         self.table(&table)
     }
 
-    /// Tells people something that is no data.
+    /// Prints an informational message that is not part of the command's data.
     pub(crate) fn note(&self, text: &str) -> Result<(), CliError> {
         writeln!(io::stderr(), "{}", printable(text)).map_err(CliError::Output)
     }
@@ -139,7 +140,7 @@ impl Output {
         }
     }
 
-    /// Asks a question; the cursor stays behind it.
+    /// Prints a question and leaves the cursor after it.
     pub(crate) fn prompt(&self, text: &str) -> Result<(), CliError> {
         let mut err = io::stderr().lock();
         write!(err, "{}", printable(text))

@@ -17,7 +17,7 @@ pub(crate) enum CellTint {
 
 impl CellTint {
     /// The tint of a state's, status' or log level's name.
-    pub(crate) fn of(name: &str) -> Option<Self> {
+    pub(crate) fn for_state(name: &str) -> Option<Self> {
         match name.to_ascii_lowercase().as_str() {
             "running" | "monitoring" | "finished" | "completed" | "converted" | "passed" | "healthy" => {
                 Some(Self::Good)
@@ -78,7 +78,7 @@ impl Table {
             if self.right.contains(&i) {
                 cell = cell.set_alignment(CellAlignment::Right);
             }
-            match CellTint::of(&text) {
+            match CellTint::for_state(&text) {
                 Some(CellTint::Good) => cell.fg(Color::Green),
                 Some(CellTint::Warn) => cell.fg(Color::Yellow),
                 Some(CellTint::Bad) => cell.fg(Color::Red),
@@ -96,7 +96,7 @@ impl Table {
         }
     }
 
-    /// The table as text, without a line end behind it.
+    /// The table as text, without a trailing line end.
     pub(crate) fn render(&self, colour: bool) -> String {
         let mut table = self.inner.clone();
         if colour {

@@ -14,7 +14,7 @@ use super::limits;
 
 /// `&name` or `*name`: an anchor or an alias, unless it is part of a string or a comment.
 #[derive(Clone, Copy)]
-struct Candidate<'a> {
+struct AnchorCandidate<'a> {
     offset: usize,
     is_anchor: bool,
     name: &'a str,
@@ -43,7 +43,7 @@ pub(super) fn with_unique_names(text: &str) -> Result<Cow<'_, str>, yaml_serde::
     let mut current = HashMap::new();
     let renamed = replace(
         text,
-        |Candidate {
+        |AnchorCandidate {
              offset,
              is_anchor,
              name,
@@ -84,11 +84,11 @@ fn token_offsets(text: &str) -> Option<HashSet<usize>> {
     tags.iter().map(|tag| tag.parse().ok()).collect()
 }
 
-fn candidates(text: &str) -> impl Iterator<Item = Candidate<'_>> {
+fn candidates(text: &str) -> impl Iterator<Item = AnchorCandidate<'_>> {
     text.match_indices(['&', '*']).filter_map(|(offset, indicator)| {
         let ends_name = |c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-';
         let name = text[offset + 1..].split(ends_name).next()?;
-        (!name.is_empty()).then_some(Candidate {
+        (!name.is_empty()).then_some(AnchorCandidate {
             offset,
             is_anchor: indicator == "&",
             name,
@@ -96,7 +96,7 @@ fn candidates(text: &str) -> impl Iterator<Item = Candidate<'_>> {
     })
 }
 
-fn replace<'a>(text: &'a str, mut replacement: impl FnMut(Candidate<'a>) -> Option<String>) -> String {
+fn replace<'a>(text: &'a str, mut replacement: impl FnMut(AnchorCandidate<'a>) -> Option<String>) -> String {
     let (mut result, mut copied) = (String::with_capacity(text.len()), 0);
     for candidate in candidates(text) {
         if let Some(new) = replacement(candidate) {

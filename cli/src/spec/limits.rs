@@ -8,12 +8,13 @@ use std::{
 use serde::de::{self, DeserializeSeed, Deserializer, VariantAccess, Visitor};
 
 /// Bytes of keys and values once aliases are expanded: twice the largest file.
-const MAX_EXPANDED: usize = 2 * super::MAX_BYTES;
+const MAX_EXPANDED_BYTES: usize = 2 * super::MAX_BYTES;
 
 /// Brackets that may be open at once, those in texts and comments included.
 const MAX_OPEN_BRACKETS: usize = 1_000;
 
-/// Where too many brackets are open. This is looked at before parsing, which takes the square of their number.
+/// Finds the position at which too many brackets are open. This is looked at before parsing, which takes the square of
+/// their number.
 pub(super) fn open_brackets(text: &str) -> Option<((usize, usize), String)> {
     let mut open = 0_usize;
     for (line, content) in text.lines().enumerate() {
@@ -59,8 +60,8 @@ impl<'a> LimitChecker<'a> {
     fn count<E: de::Error>(self, bytes: usize) -> Result<(), E> {
         // An empty value costs memory, too.
         self.expanded.set(self.expanded.get() + bytes.max(8));
-        if self.expanded.get() > MAX_EXPANDED {
-            let limit = MAX_EXPANDED >> 20;
+        if self.expanded.get() > MAX_EXPANDED_BYTES {
+            let limit = MAX_EXPANDED_BYTES >> 20;
             return Err(E::custom(format!(
                 "with its aliases expanded the file is larger than {limit} MiB"
             )));

@@ -28,7 +28,7 @@ pub(crate) use print::{print_spec, with_explicit_selections};
 /// Larger files are no spec files.
 const MAX_BYTES: usize = 16 << 20;
 
-/// What is wrong with a spec file, and where.
+/// An error in a spec file, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpecError {
     /// The file, as the user named it.
@@ -37,9 +37,9 @@ pub struct SpecError {
     pub place: Option<(usize, usize)>,
     /// The field, for example `databases[0].name`; empty: the file as a whole.
     pub field: String,
-    /// What is wrong, with the names or values that are allowed.
+    /// The error message, with the names or values that are allowed.
     pub message: String,
-    /// What was probably meant.
+    /// The likely intended name or value.
     pub hint: Option<String>,
 }
 
@@ -114,7 +114,7 @@ fn parse_message<T: DeserializeOwned>(bytes: &[u8], name: &str, message_name: &s
     }?;
     let fields = selections::with_explicit_index_step(fields);
     serde_path_to_error::deserialize(selections::with_implied_verification(fields))
-        .map_err(|error| mistake(name, None, error.path().to_string(), &error.inner().to_string()))
+        .map_err(|error| spec_error(name, None, error.path().to_string(), &error.inner().to_string()))
 }
 
 fn is_json(text: &str, name: &str) -> bool {
@@ -141,12 +141,12 @@ fn parse_json(text_of_file: &str, name: &str, shape: ExpectedValue) -> Result<Va
             let message = text
                 .strip_suffix(&format!(" at line {line} column {column}"))
                 .unwrap_or(&text);
-            mistake(name, place_in(text_of_file, line, column), field, message)
+            spec_error(name, error_position(text_of_file, line, column), field, message)
         })
 }
 
-/// Where a mistake is. The parser counts the end of a line as column 0 of the next.
-fn place_in(text: &str, line: usize, column: usize) -> Option<(usize, usize)> {
+/// The line and column of a parse error. The parser counts the end of a line as column 0 of the next.
+fn error_position(text: &str, line: usize, column: usize) -> Option<(usize, usize)> {
     match (line, column) {
         (0, _) => None,
         (1, 0) => Some((1, 1)),
@@ -160,7 +160,7 @@ fn place_in(text: &str, line: usize, column: usize) -> Option<(usize, usize)> {
 
 fn parse_yaml(text: &str, name: &str, shape: ExpectedValue) -> Result<Value, SpecError> {
     if let Some((place, message)) = limits::open_brackets(text) {
-        return Err(mistake(name, Some(place), String::new(), &message));
+        return Err(spec_error(name, Some(place), String::new(), &message));
     }
     let renamed = anchors::with_unique_names(text);
     // If that fails, reading the original text usually finds the cause and its position.
@@ -191,14 +191,14 @@ fn yaml_mistake(text: &str, name: &str, field: String, error: &yaml_serde::Error
     }
     // The parser places a missing value at the beginning of its group.
     if message.contains("unit value") || message == shape::EMPTY_LIST {
-        place = only_place(text, field.rsplit('.').next().unwrap_or_default()).or(place);
+        place = empty_key_position(text, field.rsplit('.').next().unwrap_or_default()).or(place);
     }
     let line = place.and_then(|(line, _)| text.lines().nth(line.saturating_sub(1)));
     let has_tab = line.is_some_and(|line| line.trim_start_matches(' ').starts_with('\t'));
     if has_tab && message.starts_with("found ") {
         message = "the line is indented with a tab, which YAML does not allow: indent with spaces";
     }
-    mistake(name, place, field, message)
+    spec_error(name, place, field, message)
 }
 
 /// Reads with the path of the field at which it fails.
@@ -214,8 +214,8 @@ fn read<'de, S: DeserializeSeed<'de>, D: Deserializer<'de>>(
     })
 }
 
-/// Where a key without a value is, if there is only one such line.
-fn only_place(text: &str, key: &str) -> Option<(usize, usize)> {
+/// The position of a key without a value, if there is only one such line.
+fn empty_key_position(text: &str, key: &str) -> Option<(usize, usize)> {
     let mut places = text.lines().enumerate().filter_map(|(i, line)| {
         let at = line.find(key)?;
         let before = line.get(..at)?;
@@ -229,8 +229,8 @@ fn only_place(text: &str, key: &str) -> Option<(usize, usize)> {
     places.next().is_none().then_some(first)
 }
 
-/// Puts a parser's message into our words.
-fn mistake(file: &str, place: Option<(usize, usize)>, field: String, message: &str) -> SpecError {
+/// Rewrites a parser's message as a [`SpecError`].
+fn spec_error(file: &str, place: Option<(usize, usize)>, field: String, message: &str) -> SpecError {
     let (found, wanted) = message.rsplit_once("expected ").unwrap_or((message, ""));
     let mut hint = None;
     if message.starts_with("unknown field") || message.starts_with("unknown value") {

@@ -1,8 +1,8 @@
-//! Writing a spec file.
+//! Serializes a spec as a spec file.
 
 use oms_proto::v1::{DmlSelection, ProjectSpec, Steps};
 
-/// The same spec without groups in which all is false. To the API these mean "all", but in a file `false` means false.
+/// Removes the groups in which all flags are false. To the API these mean "all", but in a file `false` means false.
 pub(crate) fn with_explicit_selections(mut spec: ProjectSpec) -> ProjectSpec {
     spec.steps = spec.steps.filter(|steps| *steps != Steps::default());
     let tables = spec.databases.iter_mut().flat_map(|d| &mut d.tables);

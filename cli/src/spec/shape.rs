@@ -181,7 +181,7 @@ impl<'de> Visitor<'de> for ExpectedValue {
             return Err(A::Error::invalid_type(Unexpected::Map, &self));
         };
         let (mut fields, mut merged) = (Map::new(), Map::new());
-        while let Some(key) = entries.next_key_seed(Key(message, &fields))? {
+        while let Some(key) = entries.next_key_seed(FieldKey(message, &fields))? {
             match key {
                 Some((name, shape)) => {
                     fields.insert(name, entries.next_value_seed(shape)?);
@@ -242,10 +242,11 @@ fn unknown<E: de::Error>(what: &str, text: &str, names: &[String]) -> E {
     E::custom(format!("unknown {what} `{text}`, expected {allowed}"))
 }
 
-/// A key of a group that has these fields so far. Gives the field's name and shape, or nothing for a merge key.
-struct Key<'a>(&'a MessageDescriptor, &'a Map<String, Value>);
+/// Deserializes a mapping key, given the message's descriptor and the fields read so far. Gives the field's name and
+/// shape, or nothing for a merge key.
+struct FieldKey<'a>(&'a MessageDescriptor, &'a Map<String, Value>);
 
-impl<'de> DeserializeSeed<'de> for Key<'_> {
+impl<'de> DeserializeSeed<'de> for FieldKey<'_> {
     type Value = Option<(String, ExpectedValue)>;
 
     fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<Self::Value, D::Error> {
@@ -253,7 +254,7 @@ impl<'de> DeserializeSeed<'de> for Key<'_> {
     }
 }
 
-impl Visitor<'_> for Key<'_> {
+impl Visitor<'_> for FieldKey<'_> {
     type Value = Option<(String, ExpectedValue)>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

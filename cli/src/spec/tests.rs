@@ -1,3 +1,5 @@
+//! Tests parsing spec files, and their error messages.
+
 use proptest::prelude::*;
 
 use super::*;

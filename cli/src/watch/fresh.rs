@@ -7,7 +7,7 @@ use oms_proto::v1::{
 use tokio_stream::StreamExt as _;
 
 use super::{
-    FollowArgs, Until, follow, follow_into, report,
+    FollowArgs, WatchCondition, follow, follow_into, report,
     until::{WatchOutcome, verdict},
     view::WatchView,
 };
@@ -22,9 +22,12 @@ pub(crate) async fn follow_resumed(
     arguments: &FollowArgs,
 ) -> Result<Exit, CliError> {
     let state = |kind: StepKind| resumed.steps.iter().find(|s| s.kind() == kind).map(|s| s.state());
-    let is_stale =
-        arguments.until == Until::Verified && state(StepKind::FullVerifier) == Some(StepState::Finished);
-    if !matches!(arguments.until, Until::Monitoring | Until::Verified) {
+    let is_stale = arguments.until == WatchCondition::Verified
+        && state(StepKind::FullVerifier) == Some(StepState::Finished);
+    if !matches!(
+        arguments.until,
+        WatchCondition::Monitoring | WatchCondition::Verified
+    ) {
         return follow(context, &resumed.id, resumed.version, arguments).await;
     }
     let mut view = WatchView::new(&context.out, arguments.interval);

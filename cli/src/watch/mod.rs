@@ -16,20 +16,20 @@ use crate::{client::Context, error::CliError, exit::Exit};
 
 pub(crate) use fresh::follow_resumed;
 pub(crate) use progress::{component_text, step_name};
-pub(crate) use until::Until;
+pub(crate) use until::WatchCondition;
 
 use until::{WatchOutcome, verdict};
 use view::WatchView;
 
 /// Pause between two attempts to reach the daemon again.
-const PAUSE: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
-/// How to follow.
+/// The options of a watch: its stop condition and time limits.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct FollowArgs {
     /// Where to stop watching. Watching also ends, with exit code 1, when the project fails
     #[arg(long, value_enum, default_value = "finished")]
-    pub(crate) until: Until,
+    pub(crate) until: WatchCondition,
     /// Without a terminal: a line of progress this often
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = duration)]
     pub(crate) interval: Duration,
@@ -41,7 +41,7 @@ pub(crate) struct FollowArgs {
 impl Default for FollowArgs {
     fn default() -> Self {
         Self {
-            until: Until::Finished,
+            until: WatchCondition::Finished,
             interval: Duration::from_secs(5),
             reconnect: Duration::from_secs(60),
         }
@@ -88,9 +88,9 @@ pub(crate) async fn follow(
 fn report(context: &Context, verdict: WatchOutcome, project: &Project) -> Result<Exit, CliError> {
     let shown = project.spec.as_ref().map_or(&project.id, |spec| &spec.name);
     match verdict {
-        WatchOutcome::Reached(words) => {
+        WatchOutcome::Reached(summary) => {
             if !context.out.is_json() {
-                context.out.line(&format!("project {shown}: {words}"))?;
+                context.out.line(&format!("project {shown}: {summary}"))?;
             }
             Ok(Exit::Ok)
         }
@@ -150,7 +150,7 @@ async fn follow_into(
         if let Some(error) = lost {
             view.lost(&error)?;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RECONNECT_DELAY).await;
     }
 }
 
@@ -159,7 +159,7 @@ async fn attempt(
     context: &Context,
     name: &str,
     from_version: u64,
-    until: Until,
+    until: WatchCondition,
     view: &mut WatchView<'_>,
     seen: &mut bool,
     lost_since: &mut Option<Instant>,
@@ -181,7 +181,7 @@ async fn attempt(
         if project.version < from_version {
             continue;
         }
-        if !*seen && until == Until::Verified && until::lacks_verification(project) {
+        if !*seen && until == WatchCondition::Verified && until::lacks_verification(project) {
             context.out.warning(
                 "the project has no step `verification`, so this waits until it ends; `--until monitoring` waits until it has caught up",
             )?;

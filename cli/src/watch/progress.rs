@@ -19,17 +19,18 @@ pub(crate) fn step_name(kind: StepKind) -> &'static str {
     }
 }
 
-/// What is known about a step's progress, in one line. Empty if nothing is.
+/// A step's progress in one line. Empty if it is unknown.
 pub(crate) fn progress_text(p: &StepProgress) -> String {
-    text_of(p, filled(p), p.total_rows.max(p.rows))
+    text_of(p, permille_done(p), p.total_rows.max(p.rows))
 }
 
-/// What is known about a component's progress, in one line. One that has completed has done all there was, whatever had been
-/// estimated.
+/// A component's progress in one line. One that has completed has done all there was, whatever had been estimated.
 pub(crate) fn component_text(c: &Component) -> String {
     match &c.progress {
         None => String::new(),
-        Some(p) if c.state() == ComponentState::Completed => text_of(p, filled(p).map(|_| 1000), p.rows),
+        Some(p) if c.state() == ComponentState::Completed => {
+            text_of(p, permille_done(p).map(|_| 1000), p.rows)
+        }
         Some(p) => progress_text(p),
     }
 }
@@ -76,7 +77,7 @@ fn text_of(p: &StepProgress, filled: Option<u16>, total_rows: u64) -> String {
 }
 
 /// How much is done, in thousandths, where the end is known.
-fn filled(p: &StepProgress) -> Option<u16> {
+fn permille_done(p: &StepProgress) -> Option<u16> {
     let (done, total) = if p.total_rows > 0 {
         (p.rows, p.total_rows)
     } else {
@@ -100,7 +101,7 @@ pub(crate) fn steps(snapshot: &ProjectSnapshot) -> impl Iterator<Item = (&Step, 
 pub(crate) fn bar(step: &Step, progress: Option<&StepProgress>, now_ms: i64) -> Bar {
     let state = step.state();
     let moving = matches!(state, StepState::Running | StepState::Monitoring);
-    let known = progress.and_then(filled);
+    let known = progress.and_then(permille_done);
     let filled = match state {
         StepState::Finished | StepState::Monitoring => Some(1000),
         StepState::Running => known,
@@ -119,10 +120,10 @@ pub(crate) fn bar(step: &Step, progress: Option<&StepProgress>, now_ms: i64) -> 
 pub(crate) fn step_text(step: &Step, progress: Option<&StepProgress>, now_ms: i64) -> String {
     let state = step.state();
     let mut text = state.name().to_owned();
-    let mut add = |words: &str| {
-        if !words.is_empty() {
+    let mut add = |message: &str| {
+        if !message.is_empty() {
             text.push_str("  ");
-            text.push_str(words);
+            text.push_str(message);
         }
     };
     match state {

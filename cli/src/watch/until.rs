@@ -5,9 +5,9 @@ use oms_proto::v1::{
 };
 use oms_types::codes;
 
-/// Where to stop watching.
+/// The condition that ends a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Until {
+pub(crate) enum WatchCondition {
     /// Incremental synchronization has caught up
     Monitoring,
     /// A verification has ended (exit code 3 if both sides differ)
@@ -21,10 +21,10 @@ pub(crate) enum Until {
     Added(u32),
 }
 
-/// How a watch ended.
+/// The outcome of a watch.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum WatchOutcome {
-    /// It got where it should, said in a few words.
+    /// The target state was reached; the text describes it.
     Reached(String),
     /// It got there, and both sides differ.
     Differs,
@@ -39,7 +39,7 @@ pub(crate) fn lacks_verification(project: &Project) -> bool {
 }
 
 /// Whether a watch for `until` is over with the project in this state.
-pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
+pub(crate) fn verdict(until: WatchCondition, project: &Project) -> Option<WatchOutcome> {
     let state = project.state();
     if state == ProjectState::Failed {
         let error = project
@@ -48,14 +48,14 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
             .or_else(|| project.steps.iter().find_map(|s| s.error.clone()));
         return Some(WatchOutcome::Failed(error.unwrap_or_default()));
     }
-    if state == ProjectState::Released && !matches!(until, Until::Added(_)) {
+    if state == ProjectState::Released && !matches!(until, WatchCondition::Added(_)) {
         return Some(ended(until, project));
     }
     // The project's steps do not speak for tables that are being added.
     if let Some(change) = project
         .changes
         .last()
-        .filter(|_| matches!(until, Until::Monitoring | Until::Verified))
+        .filter(|_| matches!(until, WatchCondition::Monitoring | WatchCondition::Verified))
     {
         match change.state() {
             ObjectChangeState::Pending | ObjectChangeState::Running | ObjectChangeState::Integrating => {
@@ -67,9 +67,9 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
     }
     let step = |kind: StepKind| project.steps.iter().find(|s| s.kind() == kind).map(Step::state);
     match until {
-        Until::Released => None,
-        Until::Added(number) => added(project, number),
-        Until::Monitoring
+        WatchCondition::Released => None,
+        WatchCondition::Added(number) => added(project, number),
+        WatchCondition::Monitoring
             if matches!(
                 step(StepKind::IncrTransfer),
                 Some(StepState::Monitoring | StepState::Finished)
@@ -79,7 +79,7 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
                 "incremental synchronization has caught up".to_owned(),
             ))
         }
-        Until::Verified => match step(StepKind::FullVerifier) {
+        WatchCondition::Verified => match step(StepKind::FullVerifier) {
             Some(StepState::Finished) => Some(verified(project)),
             Some(StepState::Skipped) => {
                 Some(WatchOutcome::Reached("the verification was skipped".to_owned()))
@@ -87,8 +87,10 @@ pub(crate) fn verdict(until: Until, project: &Project) -> Option<WatchOutcome> {
             _ if state == ProjectState::Finished => Some(ended(until, project)),
             _ => None,
         },
-        Until::Monitoring | Until::Finished if state == ProjectState::Finished => Some(ended(until, project)),
-        Until::Monitoring | Until::Finished => None,
+        WatchCondition::Monitoring | WatchCondition::Finished if state == ProjectState::Finished => {
+            Some(ended(until, project))
+        }
+        WatchCondition::Monitoring | WatchCondition::Finished => None,
     }
 }
 
@@ -132,9 +134,9 @@ fn added(project: &Project, number: u32) -> Option<WatchOutcome> {
     }))
 }
 
-fn ended(until: Until, project: &Project) -> WatchOutcome {
+fn ended(until: WatchCondition, project: &Project) -> WatchOutcome {
     let differs = project.verification.as_ref().is_some_and(|v| !v.consistent);
-    if differs && matches!(until, Until::Verified | Until::Finished) {
+    if differs && matches!(until, WatchCondition::Verified | WatchCondition::Finished) {
         WatchOutcome::Differs
     } else {
         WatchOutcome::Reached(project.state().name().to_owned())
@@ -236,32 +238,32 @@ mod tests {
             Some(WatchOutcome::Failed(_)) => "failed",
         };
         for (until, p, expected) in [
-            (Until::Added(0), &adding, "goes on"),
-            (Until::Added(0), &not_added, "failed"),
-            (Until::Added(0), &aborted, "failed"),
-            (Until::Added(0), &added, "reached"),
-            (Until::Monitoring, &aborted, "reached"),
-            (Until::Monitoring, &adding, "goes on"),
-            (Until::Verified, &adding, "goes on"),
-            (Until::Monitoring, &not_added, "failed"),
-            (Until::Finished, &not_added, "goes on"),
-            (Until::Verified, &added, "reached"),
-            (Until::Monitoring, &running, "goes on"),
-            (Until::Monitoring, &caught_up, "reached"),
-            (Until::Monitoring, &differs, "reached"),
-            (Until::Monitoring, &finished, "reached"),
-            (Until::Verified, &caught_up, "goes on"),
-            (Until::Verified, &equal, "reached"),
-            (Until::Verified, &differs, "differs"),
-            (Until::Verified, &again, "goes on"),
-            (Until::Verified, &finished, "reached"),
-            (Until::Finished, &equal, "goes on"),
-            (Until::Finished, &finished, "reached"),
-            (Until::Finished, &finished_differs, "differs"),
-            (Until::Finished, &released, "reached"),
-            (Until::Finished, &suspended, "goes on"),
-            (Until::Released, &finished, "goes on"),
-            (Until::Released, &released, "reached"),
+            (WatchCondition::Added(0), &adding, "goes on"),
+            (WatchCondition::Added(0), &not_added, "failed"),
+            (WatchCondition::Added(0), &aborted, "failed"),
+            (WatchCondition::Added(0), &added, "reached"),
+            (WatchCondition::Monitoring, &aborted, "reached"),
+            (WatchCondition::Monitoring, &adding, "goes on"),
+            (WatchCondition::Verified, &adding, "goes on"),
+            (WatchCondition::Monitoring, &not_added, "failed"),
+            (WatchCondition::Finished, &not_added, "goes on"),
+            (WatchCondition::Verified, &added, "reached"),
+            (WatchCondition::Monitoring, &running, "goes on"),
+            (WatchCondition::Monitoring, &caught_up, "reached"),
+            (WatchCondition::Monitoring, &differs, "reached"),
+            (WatchCondition::Monitoring, &finished, "reached"),
+            (WatchCondition::Verified, &caught_up, "goes on"),
+            (WatchCondition::Verified, &equal, "reached"),
+            (WatchCondition::Verified, &differs, "differs"),
+            (WatchCondition::Verified, &again, "goes on"),
+            (WatchCondition::Verified, &finished, "reached"),
+            (WatchCondition::Finished, &equal, "goes on"),
+            (WatchCondition::Finished, &finished, "reached"),
+            (WatchCondition::Finished, &finished_differs, "differs"),
+            (WatchCondition::Finished, &released, "reached"),
+            (WatchCondition::Finished, &suspended, "goes on"),
+            (WatchCondition::Released, &finished, "goes on"),
+            (WatchCondition::Released, &released, "reached"),
         ] {
             assert_eq!(is(until, p), expected, "{until:?} {p:?}");
         }
@@ -280,13 +282,13 @@ mod tests {
         );
         failed.steps[0].error = Some(error.clone());
         assert_eq!(
-            verdict(Until::Released, &failed),
+            verdict(WatchCondition::Released, &failed),
             Some(WatchOutcome::Failed(error.clone()))
         );
         failed.steps[0].error = None;
         failed.error = Some(error.clone());
         assert_eq!(
-            verdict(Until::Monitoring, &failed),
+            verdict(WatchCondition::Monitoring, &failed),
             Some(WatchOutcome::Failed(error))
         );
     }

@@ -134,19 +134,19 @@ impl<'a> WatchView<'a> {
         Ok(())
     }
 
-    /// Says once that the daemon is lost and that the watch goes on trying.
+    /// Reports once that the daemon is unreachable and that the watch is reconnecting.
     pub(crate) fn lost(&mut self, error: &CliError) -> Result<(), CliError> {
         if self.lost {
             return Ok(());
         }
         self.lost = true;
-        let words = format!("the daemon is lost ({error}); trying again");
+        let message = format!("the daemon is lost ({error}); trying again");
         match &mut self.bars {
             Some(bars) => {
-                bars.headline(&words);
+                bars.headline(&message);
                 Ok(())
             }
-            None => self.out.note(&words),
+            None => self.out.note(&message),
         }
     }
 

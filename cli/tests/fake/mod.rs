@@ -1,4 +1,4 @@
-//! A daemon that answers from a script, over a real socket.
+//! A fake daemon that serves scripted responses over a real socket.
 
 use std::{
     collections::VecDeque,
@@ -16,9 +16,9 @@ use tonic::{Request, Response, Status, transport::Server};
 
 type Streaming<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What the fake knows, and what it was asked.
+/// The fake daemon's scripted responses and the calls it has received.
 #[derive(Default)]
-pub(crate) struct Script {
+pub(crate) struct DaemonScript {
     pub(crate) data_sources: Vec<DataSource>,
     pub(crate) projects: Vec<Project>,
     pub(crate) components: Vec<Component>,
@@ -41,17 +41,17 @@ pub(crate) struct Script {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Fake(Arc<Mutex<Script>>);
+pub(crate) struct FakeDaemon(Arc<Mutex<DaemonScript>>);
 
-/// A running fake; it ends when this is dropped.
-pub(crate) struct Running {
+/// A running fake daemon, which stops when dropped.
+pub(crate) struct RunningDaemon {
     pub(crate) address: String,
-    pub(crate) fake: Fake,
+    pub(crate) fake: FakeDaemon,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Drop for Running {
+impl Drop for RunningDaemon {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
@@ -60,9 +60,9 @@ impl Drop for Running {
     }
 }
 
-impl Running {
-    pub(crate) fn start(script: Script) -> Self {
-        let fake = Fake(Arc::new(Mutex::new(script)));
+impl RunningDaemon {
+    pub(crate) fn start(script: DaemonScript) -> Self {
+        let fake = FakeDaemon(Arc::new(Mutex::new(script)));
         let (stop, stopped) = oneshot::channel::<()>();
         let (ready, address) = std::sync::mpsc::channel();
         let served = fake.clone();
@@ -106,11 +106,11 @@ impl Running {
         command
     }
 
-    pub(crate) fn run(&self, arguments: &[&str]) -> Ran {
-        Ran::from(self.command(arguments).output().unwrap())
+    pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
+        CommandOutput::from(self.command(arguments).output().unwrap())
     }
 
-    pub(crate) fn script(&self) -> std::sync::MutexGuard<'_, Script> {
+    pub(crate) fn script(&self) -> std::sync::MutexGuard<'_, DaemonScript> {
         self.fake.script()
     }
 }
@@ -127,15 +127,15 @@ pub(crate) fn omsnode(arguments: &[&str]) -> Command {
     command
 }
 
-/// How a command ended.
+/// The exit code and output of a finished command.
 #[derive(Debug)]
-pub(crate) struct Ran {
+pub(crate) struct CommandOutput {
     pub(crate) code: i32,
     pub(crate) out: String,
     pub(crate) err: String,
 }
 
-impl From<Output> for Ran {
+impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
         Self {
             code: output.status.code().unwrap_or(-1),
@@ -145,12 +145,12 @@ impl From<Output> for Ran {
     }
 }
 
-impl Fake {
-    fn script(&self) -> std::sync::MutexGuard<'_, Script> {
+impl FakeDaemon {
+    fn script(&self) -> std::sync::MutexGuard<'_, DaemonScript> {
         self.0.lock().unwrap()
     }
 
-    fn called(&self, what: impl Into<String>) -> std::sync::MutexGuard<'_, Script> {
+    fn called(&self, what: impl Into<String>) -> std::sync::MutexGuard<'_, DaemonScript> {
         let mut script = self.script();
         script.calls.push(what.into());
         script
@@ -177,7 +177,7 @@ fn stream<T: Send + 'static>(items: Vec<T>) -> Response<Streaming<T>> {
 }
 
 #[tonic::async_trait]
-impl data_source_service_server::DataSourceService for Fake {
+impl data_source_service_server::DataSourceService for FakeDaemon {
     async fn list_catalog(
         &self,
         _: Request<ListCatalogRequest>,
@@ -276,7 +276,7 @@ impl data_source_service_server::DataSourceService for Fake {
 }
 
 #[tonic::async_trait]
-impl project_service_server::ProjectService for Fake {
+impl project_service_server::ProjectService for FakeDaemon {
     async fn validate_project(
         &self,
         _: Request<ValidateProjectRequest>,
@@ -689,7 +689,7 @@ impl project_service_server::ProjectService for Fake {
 }
 
 #[tonic::async_trait]
-impl component_service_server::ComponentService for Fake {
+impl component_service_server::ComponentService for FakeDaemon {
     async fn list_component_tables(
         &self,
         _: Request<GetComponentRequest>,
@@ -743,7 +743,7 @@ impl component_service_server::ComponentService for Fake {
     }
 }
 
-impl Fake {
+impl FakeDaemon {
     fn change_component(
         &self,
         call: String,
@@ -772,7 +772,7 @@ impl Fake {
 }
 
 #[tonic::async_trait]
-impl node_service_server::NodeService for Fake {
+impl node_service_server::NodeService for FakeDaemon {
     async fn list_nodes(&self, r: Request<ListNodesRequest>) -> Result<Response<ListNodesResponse>, Status> {
         let all = r.into_inner().all;
         let mut nodes = self.script().nodes.clone();
@@ -856,7 +856,7 @@ impl node_service_server::NodeService for Fake {
 }
 
 #[tonic::async_trait]
-impl token_service_server::TokenService for Fake {
+impl token_service_server::TokenService for FakeDaemon {
     async fn create_token(
         &self,
         r: Request<CreateTokenRequest>,

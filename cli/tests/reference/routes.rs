@@ -1,4 +1,4 @@
-//! What each route supports, by asking the checks that the API uses.
+//! Generates the table of features per route from the checks that the API uses.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! How fast messages arrive in topics.
+//! Measures the rate at which messages arrive in topics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,15 +8,15 @@ use oms_kafka::{BareKafka, Watermarks};
 use oms_testbed::{OmsNode, ProjectClient};
 
 /// How often brokers and processes are looked at.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long one turn may take.
-const PATIENCE: Duration = Duration::from_secs(280);
+const TIMEOUT: Duration = Duration::from_secs(280);
 
 /// Where topics end.
-pub(crate) struct Watch(Arc<Watermarks>);
+pub(crate) struct TopicEndWatcher(Arc<Watermarks>);
 
-impl Watch {
-    pub(crate) async fn of(kafka: BareKafka, topics: &[String]) -> anyhow::Result<Self> {
+impl TopicEndWatcher {
+    pub(crate) async fn connect(kafka: BareKafka, topics: &[String]) -> anyhow::Result<Self> {
         let topics = topics.to_vec();
         let marks = tokio::task::spawn_blocking(move || {
             let names: Vec<&str> = topics.iter().map(String::as_str).collect();
@@ -33,19 +33,19 @@ impl Watch {
 
 /// Messages a second from those that are seen first to the last before a project has caught up.
 pub(crate) async fn until_caught_up(
-    topics: &Watch,
+    topics: &TopicEndWatcher,
     before: u64,
     project: &ProjectClient,
     node: &OmsNode,
 ) -> anyhow::Result<f64> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let first = loop {
         let now = topics.offsets().await?;
         if now > before {
             break now;
         }
         ensure!(Instant::now() < deadline, "nothing is sent");
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
     let begun = Instant::now();
     // The project says a little later that it has caught up.
@@ -59,7 +59,7 @@ pub(crate) async fn until_caught_up(
                 done?;
                 ended = true;
             }
-            () = tokio::time::sleep(LOOK) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
         let now = topics.offsets().await?;
         if now != sent {
@@ -71,12 +71,12 @@ pub(crate) async fn until_caught_up(
 
 /// Messages a second from those that are seen first to the last of so many, while who sends them is well.
 pub(crate) async fn arriving(
-    topics: &Watch,
+    topics: &TopicEndWatcher,
     before: u64,
     changes: u64,
     mut well: impl FnMut() -> anyhow::Result<()>,
 ) -> anyhow::Result<f64> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut begun = None;
     loop {
         well()?;
@@ -91,7 +91,7 @@ pub(crate) async fn arriving(
             Instant::now() < deadline,
             "this takes too long: ask for fewer rows"
         );
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -101,6 +101,6 @@ fn pace(first: u64, all: u64, time: Duration) -> f64 {
     if all > first {
         (all - first) as f64 / time.as_secs_f64()
     } else {
-        all as f64 / LOOK.as_secs_f64()
+        all as f64 / POLL_INTERVAL.as_secs_f64()
     }
 }

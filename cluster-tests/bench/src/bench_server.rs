@@ -1,4 +1,4 @@
-//! Servers with the settings under which everything is measured.
+//! Starts database servers with the settings that all benchmarks use.
 
 use oms_mysql::connection::{Endpoint, Secret, TlsMode};
 
@@ -18,7 +18,7 @@ impl BenchServer {
         rows <= Self::SMALL
     }
 
-    /// What a MySQL-like server of a bench is set to.
+    /// The settings of a benchmark's MySQL-like server.
     ///
     /// A destination is as durable as servers are set up where data counts: what it commits is on disk (doublewrite is
     /// on by default). A source is not, because making its changes is not measured. Caches hold all data of a bench, and
@@ -38,12 +38,12 @@ impl BenchServer {
             .set("max_allowed_packet", "256M")
     }
 
-    /// The same with the cache that a server has when nobody has set it up, and without a sync at commit, as during many migrations.
+    /// Uses the server's default cache size and no sync at commit, as during many migrations.
     pub fn with_small_cache(options: ServerOptions) -> ServerOptions {
         options.durable(false).set("innodb_buffer_pool_size", "128M")
     }
 
-    /// What a server of any kind is set to: [`BenchServer::options`], or the settings of the testbed for seekdb with
+    /// The settings for a server of any kind: [`BenchServer::options`], or the settings of the testbed for seekdb with
     /// more memory.
     pub fn options_of(kind: ServerKind, role: Role, rows: u64) -> ServerOptions {
         match kind {
@@ -120,7 +120,7 @@ impl BenchServer {
         Ok(replica.query_drop(&change).await?)
     }
 
-    /// The same behind what the source has now.
+    /// Like [`Self::follow_from`], from the source's current position.
     pub async fn follow(replica: &mut Client, source: &Server) -> anyhow::Result<()> {
         let status = source.client().await?.query_strings("SHOW MASTER STATUS").await?;
         let Some([file, offset, ..]) = status.first().map(Vec::as_slice) else {
@@ -132,7 +132,7 @@ impl BenchServer {
     /// Version and settings as the server gives them.
     pub async fn describe(client: &mut Client) -> anyhow::Result<String> {
         let version = client.query_one("SELECT VERSION()").await?.unwrap_or_default();
-        let mut words = vec![version];
+        let mut parts = vec![version];
         let wanted = [
             "innodb_buffer_pool_size",
             "innodb_log_file_size",
@@ -148,9 +148,9 @@ impl BenchServer {
         let list = wanted.map(|name| format!("'{name}'")).join(",");
         let sql = format!("SHOW VARIABLES WHERE Variable_name IN ({list})");
         for row in client.query_strings(&sql).await? {
-            words.push(row.join("="));
+            parts.push(row.join("="));
         }
-        if words.iter().any(|w| w.to_lowercase().contains("oceanbase")) {
+        if parts.iter().any(|w| w.to_lowercase().contains("oceanbase")) {
             let sql = "SHOW PARAMETERS WHERE name IN ('memory_budget','memory_limit','freeze_trigger_percentage','log_disk_size','datafile_size')";
             for row in client.query_rows(sql).await? {
                 // seekdb gives: server type, name, data type, value, …
@@ -158,9 +158,9 @@ impl BenchServer {
                     Some(Some(bytes)) => String::from_utf8_lossy(bytes).into_owned(),
                     _ => String::new(),
                 };
-                words.push(format!("{}={}", text(1), text(3)));
+                parts.push(format!("{}={}", text(1), text(3)));
             }
         }
-        Ok(words.join(" "))
+        Ok(parts.join(" "))
     }
 }

@@ -1,4 +1,4 @@
-//! From the source's log over the network to durable local disk.
+//! Benchmarks log capture, from the source over the network to durable local disk.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,14 +18,14 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::logged_load::{LoggedFile, LoggedLoad};
-use super::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter};
+use super::{BenchOptions, BenchResult, BenchServer, BetterDirection, Measurements, RoundRobin, UsageMeter};
 use oms_testbed::Client;
 use oms_testbed::{Role, Server, ServerKind};
 
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 const NATIVE: &str = "MariaDB's I/O thread";
-const PATIENCE: Duration = Duration::from_secs(300);
-const LOOK: Duration = Duration::from_millis(2);
+const TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A finished binlog is fetched from its start to its end over TCP, and kept on the local disk.
 ///
@@ -51,20 +51,20 @@ pub async fn capture(
         let log = load.write(&source, rows.max(8)).await?;
         let mb = std::fs::metadata(&log.path)?.len() as f64 / 1e6;
         progress(format!("{}: {mb:.0} MB of log", load.case()));
-        let mut figures = Figures::new();
+        let mut figures = Measurements::new();
         let mut used = Vec::new();
-        for turn in Contest::new(&[OURS, NATIVE], options.rounds).turns() {
+        for turn in RoundRobin::new(&[OMSNODE, NATIVE], options.rounds).turns() {
             let source_pid = source.pid().context("the source runs")?;
             let replica_pid = replica.pid().context("the replica runs")?;
             let (meter, seconds) = match turn.name {
-                OURS => {
-                    let own = (OURS, std::process::id());
-                    let meter = Meter::start(&[own, ("source, read by omsnode", source_pid)])?;
+                OMSNODE => {
+                    let own = (OMSNODE, std::process::id());
+                    let meter = UsageMeter::start(&[own, ("source, read by omsnode", source_pid)])?;
                     (meter, ours(&source, &log).await?)
                 }
                 _ => {
                     let own = ("replica with I/O thread only", replica_pid);
-                    let meter = Meter::start(&[own, ("source, read by the replica", source_pid)])?;
+                    let meter = UsageMeter::start(&[own, ("source, read by the replica", source_pid)])?;
                     (meter, native(&source, &replica, &log).await?)
                 }
             };
@@ -73,19 +73,19 @@ pub async fn capture(
             progress(format!("round {}: {} {rate:.1} MB/s", turn.round, turn.name));
             figures.record(turn, rate);
         }
-        let spread = figures.spread(OURS).context("no turn")?;
+        let spread = figures.spread(OMSNODE).context("no turn")?;
         results.push(
             BenchResult::new(
                 "capture",
                 load.case(),
                 "MB/s",
-                Better::Higher,
+                BetterDirection::Higher,
                 spread,
                 options.rounds,
             )
-            .against(&figures, OURS, NATIVE, Some(1.0))
-            .within(&figures, OURS, NATIVE, Some(1.0))
-            .with_processes(used, &[OURS]),
+            .against(&figures, OMSNODE, NATIVE, Some(1.0))
+            .within(&figures, OMSNODE, NATIVE, Some(1.0))
+            .with_processes(used, &[OMSNODE]),
         );
     }
     Ok(results)
@@ -137,7 +137,7 @@ async fn ours(server: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
         id: id.clone(),
         epoch: Epoch(1),
         cancel: CancellationToken::new(),
-        reporter: Arc::new(Nobody),
+        reporter: Arc::new(DiscardedFacts),
         log: Arc::new(ComponentLog::new(id.clone(), clock.clone())),
         progress: Arc::default(),
         clock,
@@ -148,13 +148,13 @@ async fn ours(server: &Server, log: &LoggedFile) -> anyhow::Result<f64> {
     let reached = async {
         let open_log = log_registry.wait_for(id.project()).await;
         while open_log.log.resume_position()? < end {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         anyhow::Ok(begun.elapsed().as_secs_f64())
     };
     let seconds = tokio::select! {
         ended = &mut running => bail!("the Store ended: {:?}", ended?),
-        seconds = timeout(PATIENCE, reached) => seconds.context("the end was not reached")??,
+        seconds = timeout(TIMEOUT, reached) => seconds.context("the end was not reached")??,
     };
     cancel.cancel();
     running.await??;
@@ -174,10 +174,10 @@ async fn native(source: &Server, replica: &Server, log: &LoggedFile) -> anyhow::
             if at_file > log.name || (at_file == log.name && at_offset.parse::<u64>()? >= log.end) {
                 return anyhow::Ok(begun.elapsed().as_secs_f64());
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
-    let seconds = timeout(PATIENCE, reached)
+    let seconds = timeout(TIMEOUT, reached)
         .await
         .context("the end was not reached")??;
     client
@@ -196,10 +196,10 @@ async fn read_place(client: &mut Client) -> anyhow::Result<(String, String, Stri
 }
 
 /// Takes facts that nobody asks for.
-struct Nobody;
+struct DiscardedFacts;
 
 #[async_trait]
-impl Reporter for Nobody {
+impl Reporter for DiscardedFacts {
     async fn state(&self, _: &RunState, _: &str) -> Result<(), Failure> {
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! What a table holds, added up by the server that holds it: for tables of millions of rows.
+//! Server-side checksums of tables with millions of rows, to check a benchmark's result.
 
 use anyhow::{bail, ensure};
 use futures::future::try_join_all;
@@ -76,16 +76,16 @@ async fn content(client: &mut Client, database: &str, table: &str) -> anyhow::Re
     })
 }
 
-/// What some tables of a database held when they were added up.
+/// Row counts and checksums of some tables of a database.
 #[derive(Debug)]
-pub struct Content {
+pub struct DatabaseChecksums {
     database: String,
     tables: Vec<(String, TableContent)>,
 }
 
-impl Content {
-    /// Adds the tables up, side by side.
-    pub async fn of(server: &Server, database: &str, tables: &[&str]) -> anyhow::Result<Self> {
+impl DatabaseChecksums {
+    /// Computes the checksums of the tables concurrently.
+    pub async fn compute(server: &Server, database: &str, tables: &[&str]) -> anyhow::Result<Self> {
         let mut sums = Vec::new();
         for table in tables {
             sums.push(async move {
@@ -109,7 +109,7 @@ impl Content {
     /// Fails unless the server holds the same.
     pub async fn ensure_at(&self, server: &Server) -> anyhow::Result<()> {
         let names: Vec<&str> = self.tables.iter().map(|(name, _)| name.as_str()).collect();
-        let other = Self::of(server, &self.database, &names).await?;
+        let other = Self::compute(server, &self.database, &names).await?;
         for ((name, left), (_, right)) in self.tables.iter().zip(&other.tables) {
             ensure!(
                 left == right,

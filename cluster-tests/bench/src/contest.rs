@@ -1,30 +1,30 @@
-//! Contestants take turns, so that whatever else changes on the machine meets all of them.
+//! Runs the compared tools in rotating order, so that machine noise affects all of them, and summarizes their figures.
 
 /// Rounds in which every contestant has one turn; who begins rotates from round to round.
 #[derive(Debug, Clone, Copy)]
-pub struct Contest<'a> {
+pub struct RoundRobin<'a> {
     names: &'a [&'static str],
     rounds: usize,
 }
 
 /// One turn of one contestant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Turn {
+pub struct BenchTurn {
     /// From 1.
     pub round: usize,
-    /// Whose turn it is.
+    /// The contestant.
     pub name: &'static str,
 }
 
-/// What was measured in the turns.
+/// The figures measured in all turns.
 #[derive(Debug, Clone, Default)]
-pub struct Figures {
-    all: Vec<(Turn, f64)>,
+pub struct Measurements {
+    all: Vec<(BenchTurn, f64)>,
 }
 
 /// Median, least and greatest of some figures.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Spread {
+pub struct SampleSummary {
     /// The middle one, or the mean of the two in the middle.
     pub median: f64,
     /// The least.
@@ -33,14 +33,14 @@ pub struct Spread {
     pub max: f64,
 }
 
-impl<'a> Contest<'a> {
-    /// A contest of these contestants.
+impl<'a> RoundRobin<'a> {
+    /// A rotation of these contestants.
     pub fn new(names: &'a [&'static str], rounds: usize) -> Self {
         Self { names, rounds }
     }
 
     /// All turns in order.
-    pub fn turns(self) -> impl Iterator<Item = Turn> + use<'a> {
+    pub fn turns(self) -> impl Iterator<Item = BenchTurn> + use<'a> {
         let Self { names, rounds } = self;
         (0..rounds).flat_map(move |round| {
             names
@@ -48,7 +48,7 @@ impl<'a> Contest<'a> {
                 .cycle()
                 .skip(round % names.len().max(1))
                 .take(names.len())
-                .map(move |&name| Turn {
+                .map(move |&name| BenchTurn {
                     round: round + 1,
                     name,
                 })
@@ -56,18 +56,18 @@ impl<'a> Contest<'a> {
     }
 }
 
-impl Figures {
+impl Measurements {
     /// Nothing yet.
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Adds the figure of a turn; several figures of one turn are not meant.
-    pub fn record(&mut self, turn: Turn, figure: f64) {
+    pub fn record(&mut self, turn: BenchTurn, figure: f64) {
         self.all.push((turn, figure));
     }
 
-    fn of(&self, name: &str) -> impl Iterator<Item = (usize, f64)> {
+    fn figures_by_round(&self, name: &str) -> impl Iterator<Item = (usize, f64)> {
         self.all
             .iter()
             .filter(move |(turn, _)| turn.name == name)
@@ -75,36 +75,36 @@ impl Figures {
     }
 
     /// How much more a contestant's figures are than those of `floor` in the same round.
-    pub fn above(&self, name: &'static str, floor: &str) -> Vec<(Turn, f64)> {
-        let floor = |round| self.of(floor).find(|(r, _)| *r == round);
-        let above = |(round, figure)| Some((Turn { round, name }, figure - floor(round)?.1));
-        self.of(name).filter_map(above).collect()
+    pub fn above(&self, name: &'static str, floor: &str) -> Vec<(BenchTurn, f64)> {
+        let floor = |round| self.figures_by_round(floor).find(|(r, _)| *r == round);
+        let above = |(round, figure)| Some((BenchTurn { round, name }, figure - floor(round)?.1));
+        self.figures_by_round(name).filter_map(above).collect()
     }
 
     /// The figures of one contestant; none when it had no turn.
-    pub fn spread(&self, name: &str) -> Option<Spread> {
-        Spread::of(self.of(name).map(|(_, figure)| figure).collect())
+    pub fn spread(&self, name: &str) -> Option<SampleSummary> {
+        SampleSummary::from_figures(self.figures_by_round(name).map(|(_, figure)| figure).collect())
     }
 
     /// The median of the ratios of two contestants in the same round: neighbours in time share what the machine did
     /// meanwhile, so this is steadier than the ratio of the medians.
     pub fn ratio(&self, name: &str, other: &str) -> Option<f64> {
-        Spread::of(self.ratios(name, other)).map(|spread| spread.median)
+        SampleSummary::from_figures(self.ratios(name, other)).map(|spread| spread.median)
     }
 
     /// Between what the true median of these ratios lies with 95 % certainty, whatever they are distributed like. `None`: six
-    /// rounds are needed to tell.
+    /// rounds are needed for that.
     pub fn ratio_bounds(&self, name: &str, other: &str) -> Option<(f64, f64)> {
         median_bounds(self.ratios(name, other))
     }
 
     fn ratios(&self, name: &str, other: &str) -> Vec<f64> {
         let within = |(round, figure)| {
-            self.of(other)
+            self.figures_by_round(other)
                 .filter(move |(r, _)| *r == round)
                 .map(move |(_, theirs)| figure / theirs)
         };
-        self.of(name).flat_map(within).collect()
+        self.figures_by_round(name).flat_map(within).collect()
     }
 }
 
@@ -126,9 +126,9 @@ fn median_bounds(mut figures: Vec<f64>) -> Option<(f64, f64)> {
     bounds
 }
 
-impl Spread {
-    /// Of these figures; none of no figures.
-    pub fn of(mut figures: Vec<f64>) -> Option<Self> {
+impl SampleSummary {
+    /// Summarizes the figures; `None` if there are none.
+    pub fn from_figures(mut figures: Vec<f64>) -> Option<Self> {
         figures.sort_by(f64::total_cmp);
         let (min, max) = (*figures.first()?, *figures.last()?);
         let n = figures.len();
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn everybody_has_a_turn_in_each_round_and_the_first_one_rotates() {
-        let turns: Vec<_> = Contest::new(&["a", "b", "c"], 4).turns().collect();
+        let turns: Vec<_> = RoundRobin::new(&["a", "b", "c"], 4).turns().collect();
         let names: Vec<_> = turns.iter().map(|t| t.name).collect();
         assert_eq!(names.join(""), "abcbcacababc");
         assert_eq!(turns[3].round, 2);
@@ -156,8 +156,8 @@ mod tests {
 
     #[test]
     fn ratios_are_taken_within_a_round() {
-        let mut figures = Figures::new();
-        for turn in Contest::new(&["a", "b"], 3).turns() {
+        let mut figures = Measurements::new();
+        for turn in RoundRobin::new(&["a", "b"], 3).turns() {
             // The machine becomes ten times slower from round to round; a stays twice as fast as b.
             let slow = 10f64.powi(turn.round as i32);
             figures.record(turn, if turn.name == "a" { 200.0 } else { 100.0 } / slow);
@@ -172,7 +172,7 @@ mod tests {
         let spread = figures.spread("b").unwrap();
         assert_eq!((spread.median, spread.min, spread.max), (1.0, 0.1, 10.0));
         assert!(figures.spread("c").is_none() && figures.ratio("a", "c").is_none());
-        assert_eq!(Spread::of(vec![4.0, 1.0]).unwrap().median, 2.5);
+        assert_eq!(SampleSummary::from_figures(vec![4.0, 1.0]).unwrap().median, 2.5);
     }
 
     #[test]

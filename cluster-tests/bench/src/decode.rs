@@ -1,4 +1,4 @@
-//! What decoding a binlog costs.
+//! Benchmarks binlog decoding.
 
 use std::{collections::VecDeque, io::BufRead, path::Path, sync::Arc, time::Instant};
 
@@ -15,10 +15,13 @@ use oms_mysql::{
 };
 
 use super::logged_load::{DATABASE, LoggedLoad};
-use super::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter, ProcessUse, Tool};
+use super::{
+    BenchOptions, BenchResult, BenchServer, BetterDirection, ExternalTool, Measurements, ProcessUse,
+    RoundRobin, UsageMeter,
+};
 use oms_testbed::{Role, Server, ServerKind};
 
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 const DRIVER: &str = "mysql_common (the driver)";
 const TOOL: &str = "mysqlbinlog -v";
 const READ: &str = "events read and checked, not decoded";
@@ -53,7 +56,7 @@ pub async fn decode(
         };
         let path = load.write(&server, rows.max(8)).await?.path;
         let tables = tables(&server, load).await?;
-        // It would clear up behind the load meanwhile.
+        // It would clean up after the load meanwhile.
         server.stop().await?;
         results.extend(contest(options, load, &path, &tables, progress).await?);
         server.restart().await?;
@@ -73,18 +76,20 @@ async fn contest(
     let mb = file.len() as f64 / 1e6;
     progress(format!("{}: {rows} rows in {mb:.0} MB of log", load.case()));
     ensure!(rows > 0, "the log holds no rows");
-    let (mut figures, mut times) = (Figures::new(), Figures::new());
+    let (mut figures, mut times) = (Measurements::new(), Measurements::new());
     let mut used = Vec::new();
-    let contestants = [OURS, READ, DRIVER, DRIVER_READ, TOOL];
-    for turn in Contest::new(&contestants, options.rounds).turns() {
+    let contestants = [OMSNODE, READ, DRIVER, DRIVER_READ, TOOL];
+    for turn in RoundRobin::new(&contestants, options.rounds).turns() {
         let (seconds, spent) = match turn.name {
-            OURS => fastest(OURS, || Ok(ours(tables, &file)? == rows))?,
+            OMSNODE => fastest(OMSNODE, || Ok(ours(tables, &file)? == rows))?,
             READ => fastest(READ, || Ok(read(&file)? > 0))?,
             DRIVER => fastest(DRIVER, || Ok(driver(&file, true)? == rows))?,
             DRIVER_READ => fastest(DRIVER_READ, || Ok(driver(&file, false)? > 0))?,
             _ => {
                 // Without a time zone it would look the machine's up for each row.
-                let tool = Tool::new("mariadb-binlog").env("TZ", "UTC").arg("--no-defaults");
+                let tool = ExternalTool::new("mariadb-binlog")
+                    .env("TZ", "UTC")
+                    .arg("--no-defaults");
                 let mut run = tool.arg("-v").arg(path).run().await?;
                 run.used.name = TOOL.to_owned();
                 (run.seconds, vec![run.used])
@@ -101,17 +106,17 @@ async fn contest(
         figures.record(turn, rate);
         times.record(turn, seconds);
     }
-    let mut alone = Figures::new();
-    let decoding = times.above(OURS, READ).into_iter();
+    let mut alone = Measurements::new();
+    let decoding = times.above(OMSNODE, READ).into_iter();
     for (turn, seconds) in decoding.chain(times.above(DRIVER, DRIVER_READ)) {
-        // Where reading took longer than reading and decoding, the machine became faster in between, and the round tells nothing.
+        // Where reading took longer than reading and decoding, the machine became faster in between, and the round is meaningless.
         if seconds > 0.0 {
             alone.record(turn, rows as f64 / seconds / 1e6);
         }
     }
-    let new = |case: String, figures: &Figures| -> anyhow::Result<BenchResult> {
-        let spread = figures.spread(OURS).context("no turn")?;
-        let better = Better::Higher;
+    let new = |case: String, figures: &Measurements| -> anyhow::Result<BenchResult> {
+        let spread = figures.spread(OMSNODE).context("no turn")?;
+        let better = BetterDirection::Higher;
         Ok(BenchResult::new(
             "decode",
             &case,
@@ -123,22 +128,22 @@ async fn contest(
     };
     Ok(vec![
         new(format!("{}, beside the driver", load.case()), &figures)?
-            .against(&figures, OURS, DRIVER, None)
-            .within(&figures, OURS, READ, None)
-            .with_processes(used.clone(), &[OURS]),
-        new(format!("{}, decoding alone", load.case()), &alone)?.against(&alone, OURS, DRIVER, None),
+            .against(&figures, OMSNODE, DRIVER, None)
+            .within(&figures, OMSNODE, READ, None)
+            .with_processes(used.clone(), &[OMSNODE]),
+        new(format!("{}, decoding alone", load.case()), &alone)?.against(&alone, OMSNODE, DRIVER, None),
         new(format!("{}, beside mysqlbinlog", load.case()), &figures)?
-            .against(&figures, OURS, TOOL, None)
-            .with_processes(used, &[OURS]),
+            .against(&figures, OMSNODE, TOOL, None)
+            .with_processes(used, &[OMSNODE]),
     ])
 }
 
-/// Seconds and use of the fastest of some passes, each of which tells whether it counted right. A pass takes less time than a
+/// Seconds and use of the fastest of some passes, each of which returns whether it counted right. A pass takes less time than a
 /// core stays slow after a rest, and whatever disturbs one only makes it longer.
 fn fastest(name: &str, pass: impl Fn() -> anyhow::Result<bool>) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
     let mut best = (f64::INFINITY, Vec::new());
     for _ in 0..PASSES {
-        let meter = Meter::own(name)?;
+        let meter = UsageMeter::own(name)?;
         let begun = Instant::now();
         ensure!(pass()?, "{name}: the count is wrong");
         let this = (begun.elapsed().as_secs_f64(), meter.stop()?);

@@ -1,10 +1,10 @@
-//! How long nothing arrives when the node of a synchronization dies.
+//! Measures the pause in replication when its node dies.
 
 use std::time::Duration;
 
 use anyhow::Context;
 
-use super::{BenchOptions, BenchResult, Better, Spread};
+use super::{BenchOptions, BenchResult, BetterDirection, SampleSummary};
 use oms_testbed::BankOptions;
 use oms_testbed::{Deployment, DeploymentOptions};
 
@@ -59,15 +59,16 @@ pub async fn failover(
     }
     let asked = deployment.cluster.other_than(&[])?;
     deployment.settle_bank(bank, asked).await?;
-    let Some(spread) = Spread::of(all) else {
+    let Some(spread) = SampleSummary::from_figures(all) else {
         return Ok(Vec::new());
     };
     let result = |case: &str, figure: f64, goal: f64| {
-        let ours = Spread {
+        let ours = SampleSummary {
             median: figure,
             ..spread
         };
-        let mut result = BenchResult::new("failover", case, "s", Better::Lower, ours, rounds).bounded(goal);
+        let mut result =
+            BenchResult::new("failover", case, "s", BetterDirection::Lower, ours, rounds).bounded(goal);
         result.rss_mb = Some(peak as f64 / f64::from(1 << 20));
         result
     };

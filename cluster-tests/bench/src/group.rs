@@ -1,11 +1,13 @@
-//! What a replication group costs when its sites write different rows.
+//! Measures the overhead of a replication group whose sites write different rows.
 
 use std::{path::Path, time::Instant};
 
 use anyhow::Context;
 use oms_testbed::{OmsNode, ProjectClient, Role, Server, ServerKind};
 
-use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures};
+use super::{
+    BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, Measurements, RoundRobin,
+};
 
 const GROUP: &str = "group of two sites";
 const ONE_WAY: &str = "one-way project";
@@ -36,8 +38,8 @@ pub async fn group(
     }
     let rows = options.rows.max(1).next_multiple_of(2 * TRANSACTION);
     let file = folder.path().join("spec.yaml");
-    let mut figures = Figures::new();
-    for (number, turn) in Contest::new(&[GROUP, ONE_WAY], options.rounds)
+    let mut figures = Measurements::new();
+    for (number, turn) in RoundRobin::new(&[GROUP, ONE_WAY], options.rounds)
         .turns()
         .enumerate()
     {
@@ -57,7 +59,14 @@ pub async fn group(
         figures.record(turn, rate);
     }
     let ours = figures.spread(GROUP).context("no rounds")?;
-    let result = BenchResult::new("group", case, "changes/s", Better::Higher, ours, options.rounds);
+    let result = BenchResult::new(
+        "group",
+        case,
+        "changes/s",
+        BetterDirection::Higher,
+        ours,
+        options.rounds,
+    );
     Ok(vec![result.against(&figures, GROUP, ONE_WAY, Some(LEAST_RATIO))])
 }
 
@@ -108,7 +117,10 @@ async fn drain(
     node.client(&[noun, "wait", name])?;
     let seconds = begun.elapsed().as_secs_f64();
 
-    Content::of(east, name, &["items"]).await?.ensure_at(west).await?;
+    DatabaseChecksums::compute(east, name, &["items"])
+        .await?
+        .ensure_at(west)
+        .await?;
     if is_group {
         node.client(&["group", "delete", name, "--yes"])?;
     } else {

@@ -1,4 +1,4 @@
-//! From HBase into MariaDB: full import and a backlog, beside a plain scan by HBase's own client.
+//! Benchmarks HBase to MariaDB: full import against a plain scan by HBase's client, and a backlog against the import.
 
 use std::time::Instant;
 
@@ -6,12 +6,14 @@ use anyhow::{Context as _, ensure};
 use oms_proto::v1::{DatabaseSelection, ProjectSpec, ProjectState, StepKind, StepState, Steps};
 use oms_testbed::{HbaseCluster, HbaseRelease, OmsNode, ProjectClient, Role, ServerKind};
 
-use crate::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures};
+use crate::{BenchOptions, BenchResult, BenchServer, BetterDirection, Measurements, RoundRobin};
 
 const NAME: &str = "hbase";
 const IMPORT: &str = "import";
 const BACKLOG: &str = "backlog";
 const PEER: &str = "plain scan";
+/// The share of the import's rate at which a backlog is to drain.
+const BACKLOG_GOAL: f64 = 0.5;
 /// Columns of a row, and bytes of a value.
 const SHAPE: (u64, u64) = (10, 100);
 
@@ -38,11 +40,11 @@ pub async fn hbase(
         .filter(|case| options.wants(case))
         .collect();
     ensure!(!cases.is_empty(), "cases are import and backlog");
-    let mut figures = Figures::new();
-    for (number, turn) in Contest::new(&[&cases[..], &[PEER]].concat(), options.rounds)
-        .turns()
-        .enumerate()
-    {
+    let mut contestants = vec![IMPORT];
+    contestants.extend(options.wants(BACKLOG).then_some(BACKLOG));
+    contestants.extend(options.wants(IMPORT).then_some(PEER));
+    let mut figures = Measurements::new();
+    for (number, turn) in RoundRobin::new(&contestants, options.rounds).turns().enumerate() {
         let project = ProjectClient {
             name: format!("turn{number}"),
         };
@@ -119,10 +121,19 @@ pub async fn hbase(
     }
     let result = |case: &&'static str| -> anyhow::Result<BenchResult> {
         let ours = figures.spread(case).context("no turn")?;
-        Ok(
-            BenchResult::new(NAME, case, "cells/s", Better::Higher, ours, options.rounds)
-                .against(&figures, case, PEER, None),
+        let (peer, goal) = match *case == BACKLOG {
+            true => (IMPORT, Some(BACKLOG_GOAL)),
+            false => (PEER, None),
+        };
+        Ok(BenchResult::new(
+            NAME,
+            case,
+            "cells/s",
+            BetterDirection::Higher,
+            ours,
+            options.rounds,
         )
+        .against(&figures, case, peer, goal))
     };
     cases.iter().map(result).collect()
 }

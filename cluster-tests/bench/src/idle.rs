@@ -1,12 +1,12 @@
-//! What a node costs that has nothing to do, and how long it takes to be there.
+//! Measures a node's start-up time, and its memory and processor use when idle.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
-use super::{BenchOptions, BenchResult, Better, Spread, meter};
+use super::{BenchOptions, BenchResult, BetterDirection, SampleSummary, meter};
 use oms_testbed::OmsNode;
-use oms_testbed::{NodeCluster, Place};
+use oms_testbed::{NodeCluster, NodeLocation};
 
 /// Goals: milliseconds to the first answer, MiB of resident memory, percent of a core.
 const ANSWER_GOAL: f64 = 200.0;
@@ -14,9 +14,9 @@ const MEMORY_GOAL: f64 = 60.0;
 const CORE_GOAL: f64 = 1.0;
 /// How long a node has been up before it counts as idle: elections and joins are over.
 const SETTLING: Duration = Duration::from_secs(5);
-const NEW: &str = "start with an empty directory to the first answer";
-const AGAIN: &str = "start with its directory to the first answer";
-const ALONE: &str = "a node alone";
+const FIRST_START_CASE: &str = "start with an empty directory to the first answer";
+const RESTART_CASE: &str = "start with its directory to the first answer";
+const EMPTY_NODE_CASE: &str = "a node alone";
 const OF_THREE: &str = "the busiest node of three";
 
 /// A node alone is started with a new directory and again with the same one; measured is the time from the start of the
@@ -42,12 +42,12 @@ pub async fn idle(
 
         let folder = tempfile::tempdir()?;
         let mut cluster = NodeCluster::create(folder.path(), false, &[]).await?;
-        let place = Place::new("default", "default");
+        let place = NodeLocation::new("default", "default");
         cluster.grow(&[place, place, place]).await?;
         cluster.settled().await?;
         let nodes: Vec<&OmsNode> = cluster.numbers().into_iter().map(|n| cluster.node(n)).collect();
         of_three.push(idles(&nodes, idling).await?);
-        let told = |used: &[Used]| {
+        let told = |used: &[IdleUsage]| {
             used.last()
                 .map_or(String::new(), |u| format!("{:.0} MiB, {:.2} %", u.mb, u.core))
         };
@@ -60,14 +60,22 @@ pub async fn idle(
         ));
     }
     let result = |case: String, unit: &str, all: Vec<f64>, goal: f64| -> anyhow::Result<BenchResult> {
-        let spread = Spread::of(all).context("no round")?;
-        Ok(BenchResult::new("idle", &case, unit, Better::Lower, spread, options.rounds).bounded(goal))
+        let spread = SampleSummary::from_figures(all).context("no round")?;
+        Ok(BenchResult::new(
+            "idle",
+            &case,
+            unit,
+            BetterDirection::Lower,
+            spread,
+            options.rounds,
+        )
+        .bounded(goal))
     };
     let mut results = vec![
-        result(NEW.to_owned(), "ms", new, ANSWER_GOAL)?,
-        result(AGAIN.to_owned(), "ms", again, ANSWER_GOAL)?,
+        result(FIRST_START_CASE.to_owned(), "ms", new, ANSWER_GOAL)?,
+        result(RESTART_CASE.to_owned(), "ms", again, ANSWER_GOAL)?,
     ];
-    for (case, used) in [(ALONE, alone), (OF_THREE, of_three)] {
+    for (case, used) in [(EMPTY_NODE_CASE, alone), (OF_THREE, of_three)] {
         let memory = used.iter().map(|u| u.mb).collect();
         results.push(result(format!("{case}, memory"), "MiB", memory, MEMORY_GOAL)?);
         let core = used.iter().map(|u| u.core).collect();
@@ -81,13 +89,13 @@ pub async fn idle(
     Ok(results)
 }
 
-struct Used {
+struct IdleUsage {
     mb: f64,
     core: f64,
 }
 
 /// The most that one of the nodes uses.
-async fn idles(nodes: &[&OmsNode], time: Duration) -> anyhow::Result<Used> {
+async fn idles(nodes: &[&OmsNode], time: Duration) -> anyhow::Result<IdleUsage> {
     tokio::time::sleep(SETTLING.min(time)).await;
     let mut before = Vec::new();
     for node in nodes {
@@ -96,7 +104,7 @@ async fn idles(nodes: &[&OmsNode], time: Duration) -> anyhow::Result<Used> {
     }
     let begun = Instant::now();
     tokio::time::sleep(time).await;
-    let mut most = Used { mb: 0.0, core: 0.0 };
+    let mut most = IdleUsage { mb: 0.0, core: 0.0 };
     for (pid, cpu) in before {
         let core = (meter::cpu_seconds(pid)? - cpu) / begun.elapsed().as_secs_f64() * 100.0;
         most.core = most.core.max(core);

@@ -1,4 +1,4 @@
-//! How the time to change rows of a table without a key grows with their number.
+//! Measures how the time to change rows of a table without a key grows with their number.
 
 use std::time::Instant;
 
@@ -6,7 +6,9 @@ use anyhow::Context;
 use oms_proto::v1::{ProjectSpec, Steps};
 use oms_testbed::{OmsNode, ProjectClient, Role, Server, ServerKind};
 
-use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures};
+use super::{
+    BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, Measurements, RoundRobin,
+};
 
 const LARGE: &str = "large";
 const SMALL: &str = "a tenth of the rows";
@@ -30,8 +32,11 @@ pub async fn keyless(
         let node = OmsNode::start(&folder.path().join("node")).await?;
         node.register("src", &source).await?;
         node.register("dst", &destination).await?;
-        let mut figures = Figures::new();
-        for (number, turn) in Contest::new(&[LARGE, SMALL], options.rounds).turns().enumerate() {
+        let mut figures = Measurements::new();
+        for (number, turn) in RoundRobin::new(&[LARGE, SMALL], options.rounds)
+            .turns()
+            .enumerate()
+        {
             let rows = if turn.name == LARGE {
                 options.rows
             } else {
@@ -51,7 +56,7 @@ pub async fn keyless(
             figures.record(turn, seconds);
         }
         let ours = figures.spread(LARGE).context("no rounds")?;
-        let result = BenchResult::new("keyless", name, "s", Better::Lower, ours, options.rounds);
+        let result = BenchResult::new("keyless", name, "s", BetterDirection::Lower, ours, options.rounds);
         results.push(result.against(&figures, LARGE, SMALL, Some(MOST_GROWTH)));
     }
     Ok(results)
@@ -91,7 +96,7 @@ async fn update(
     project.wait_caught_up(node).await?;
     let seconds = begun.elapsed().as_secs_f64();
     client.close().await?;
-    Content::of(source, database, &["visits"])
+    DatabaseChecksums::compute(source, database, &["visits"])
         .await?
         .ensure_at(destination)
         .await?;

@@ -1,4 +1,4 @@
-//! From commit at the source to visible at the destination.
+//! Measures replication latency, from commit at the source to visibility at the destination.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -8,12 +8,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use super::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, Spread};
+use super::{
+    BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, Measurements, RoundRobin,
+    SampleSummary, UsageMeter,
+};
 use oms_testbed::Client;
 use oms_testbed::Scenario;
 use oms_testbed::{Role, Server, ServerKind};
 
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 const SERIAL: &str = "MariaDB replication";
 const PARALLEL: &str = "MariaDB replication, 4 threads";
 const TABLES: [&str; 2] = ["accounts", "marks"];
@@ -21,15 +24,15 @@ const TABLES: [&str; 2] = ["accounts", "marks"];
 const RATE: u64 = 1_000;
 const WRITERS: u64 = 4;
 /// Transactions of a turn that are not counted: connections and caches become warm.
-const WARM: u64 = RATE;
+const WARM_UP_TRANSACTIONS: u64 = RATE;
 const ACCOUNTS: u64 = 10_000;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Between two looks at the destination; bounds how well a time is known.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const GOALS: [(&str, usize, f64); 2] = [("p50", 50, 20.0), ("p99", 99, 150.0)];
 
 /// Four connections commit 1,000 transactions a second to a source, each of an update and an insert. The time of a
-/// transaction runs from the moment in which its COMMIT returned until a look at the destination first shows its row; looks
+/// transaction runs from the return of its COMMIT until a look at the destination first shows its row; looks
 /// are a millisecond apart. The destination commits durably.
 ///
 /// The peer is MariaDB's own replication, with one applier and with four (optimistic); the better one counts. Each has a
@@ -54,23 +57,23 @@ pub async fn latency(
     scenario.launch(scenario.spec(&["ours"])).await?;
     scenario.project.wait_caught_up(&scenario.node).await?;
     let transactions = options.rows.max(1);
-    let mut percentiles: Vec<Figures> = GOALS.iter().map(|_| Figures::new()).collect();
+    let mut percentiles: Vec<Measurements> = GOALS.iter().map(|_| Measurements::new()).collect();
     let mut used = Vec::new();
     let mut next = 0;
-    for turn in Contest::new(&[OURS, SERIAL, PARALLEL], options.rounds).turns() {
+    for turn in RoundRobin::new(&[OMSNODE, SERIAL, PARALLEL], options.rounds).turns() {
         let source_pid = scenario.source.pid().context("the source runs")?;
-        if turn.name != OURS && scenario.node.pid().is_some() {
+        if turn.name != OMSNODE && scenario.node.pid().is_some() {
             scenario.node.stop()?;
         }
-        let (database, at, meter) = if turn.name == OURS {
+        let (database, at, meter) = if turn.name == OMSNODE {
             if scenario.node.pid().is_none() {
                 scenario.node.restart().await?;
             }
             scenario.project.wait_caught_up(&scenario.node).await?;
             let node = scenario.node.pid().context("the node runs")?;
             let pid = scenario.destination.pid().context("the destination runs")?;
-            let meter = Meter::start(&[
-                (OURS, node),
+            let meter = UsageMeter::start(&[
+                (OMSNODE, node),
                 ("destination of omsnode", pid),
                 ("source with omsnode", source_pid),
             ])?;
@@ -79,13 +82,13 @@ pub async fn latency(
             let threads = if turn.name == PARALLEL { 4 } else { 0 };
             start_slave(&native, threads).await?;
             let pid = native.pid().context("the replica runs")?;
-            let meter = Meter::start(&[(turn.name, pid), ("source with replication", source_pid)])?;
+            let meter = UsageMeter::start(&[(turn.name, pid), ("source with replication", source_pid)])?;
             ("native", &native, meter)
         };
         let (times, rate) = measure(&scenario.source, at, database, next, transactions).await?;
         used.extend(meter.stop()?);
         next += transactions;
-        if turn.name != OURS {
+        if turn.name != OMSNODE {
             native.client().await?.query_drop("STOP SLAVE").await?;
         }
         let mut shown = Vec::new();
@@ -104,7 +107,7 @@ pub async fn latency(
     }
     scenario.project.wait_caught_up(&scenario.node).await?;
     for (database, copy) in [("ours", &scenario.destination), ("native", &native)] {
-        let content = Content::of(&scenario.source, database, &TABLES).await?;
+        let content = DatabaseChecksums::compute(&scenario.source, database, &TABLES).await?;
         content.ensure_at(copy).await?;
     }
     results(options, &percentiles, &used)
@@ -112,23 +115,30 @@ pub async fn latency(
 
 fn results(
     options: &BenchOptions,
-    percentiles: &[Figures],
+    percentiles: &[Measurements],
     used: &[super::ProcessUse],
 ) -> anyhow::Result<Vec<BenchResult>> {
     let mut results = Vec::new();
     for ((name, _, goal), figures) in GOALS.iter().zip(percentiles) {
-        let spread = figures.spread(OURS).context("no turn")?;
-        let median = |name: &str| figures.spread(name).map(|s: Spread| s.median);
+        let spread = figures.spread(OMSNODE).context("no turn")?;
+        let median = |name: &str| figures.spread(name).map(|s: SampleSummary| s.median);
         let best = match (median(SERIAL), median(PARALLEL)) {
             (Some(serial), Some(parallel)) if parallel < serial => PARALLEL,
             _ => SERIAL,
         };
         let case = format!("{name} at {RATE} transactions/s");
         results.push(
-            BenchResult::new("latency", &case, "ms", Better::Lower, spread, options.rounds)
-                .against(figures, OURS, best, Some(1.5))
-                .bounded(*goal)
-                .with_processes(used.iter().cloned(), &[OURS]),
+            BenchResult::new(
+                "latency",
+                &case,
+                "ms",
+                BetterDirection::Lower,
+                spread,
+                options.rounds,
+            )
+            .against(figures, OMSNODE, best, Some(1.5))
+            .bounded(*goal)
+            .with_processes(used.iter().cloned(), &[OMSNODE]),
         );
     }
     Ok(results)
@@ -170,7 +180,7 @@ async fn start_slave(replica: &Server, threads: u32) -> anyhow::Result<()> {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    timeout(PATIENCE, waiting)
+    timeout(TIMEOUT, waiting)
         .await
         .context("the replica does not catch up")?
 }
@@ -184,7 +194,7 @@ async fn measure(
     transactions: u64,
 ) -> anyhow::Result<(Vec<f64>, f64)> {
     let numbers = Arc::new(AtomicU64::new(first));
-    let warm = WARM.min(transactions / 3);
+    let warm = WARM_UP_TRANSACTIONS.min(transactions / 3);
     let end = first + transactions;
     let over = Arc::new(AtomicBool::new(false));
     let looking = tokio::spawn(look(
@@ -209,7 +219,7 @@ async fn measure(
         committed.extend(writer.await??);
     }
     let rate = transactions as f64 / begun.elapsed().as_secs_f64();
-    let seen = timeout(PATIENCE, looking).await;
+    let seen = timeout(TIMEOUT, looking).await;
     over.store(true, Ordering::Relaxed);
     let seen = seen.context("not everything arrived")???;
     let times = seen.into_iter().filter(|(id, _)| *id >= first + warm);
@@ -274,7 +284,7 @@ async fn look(
         while above.remove(&low) {
             low += 1;
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(seen)
 }

@@ -1,9 +1,9 @@
-//! What `deploy/bench` measures.
+//! The benchmarks that `deploy/bench` runs.
 //!
 //! A bench is one file with one function of the shape of [`failover`], its `mod` line here and one line in `list.rs`: its
 //! module, what `deploy/servers` has to install for it, the rows and rounds it takes when nothing else is asked for, and
-//! a sentence. It prepares its own servers ([`BenchServer`]), lets contestants take turns ([`Contest`]), reads what
-//! processes used ([`Meter`], [`Tool`]), judges the outcome without the product's code ([`content`]) and gives one
+//! a sentence. It prepares its own servers ([`BenchServer`]), lets contestants take turns ([`RoundRobin`]), reads what
+//! processes used ([`UsageMeter`], [`ExternalTool`]), judges the outcome without the product's code ([`content`]) and gives one
 //! [`BenchResult`] per case.
 
 mod arrival;
@@ -35,13 +35,14 @@ mod latency;
 mod memory;
 mod oceanbase_source;
 mod postgres;
+mod scale_out;
 mod switchover;
 mod verify;
 
 pub use bench_server::BenchServer;
 pub use capture::capture;
-pub use content::Content;
-pub use contest::{Contest, Figures, Spread, Turn};
+pub use content::DatabaseChecksums;
+pub use contest::{BenchTurn, Measurements, RoundRobin, SampleSummary};
 pub use decode::decode;
 pub use failover::failover;
 pub use full_import::full_import;
@@ -55,12 +56,13 @@ pub use latency::latency;
 pub use list::{Bench, BenchFuture, benches};
 pub use machine::Machine;
 pub use memory::memory;
-pub use meter::{Meter, ProcessUse};
+pub use meter::{ProcessUse, UsageMeter};
 pub use oceanbase_source::oceanbase_source;
 pub use options::BenchOptions;
 pub use postgres::postgres;
-pub use report::Report;
-pub use result::{BenchResult, Better};
+pub use report::ResultTable;
+pub use result::{BenchResult, BetterDirection};
+pub use scale_out::scale_out;
 pub use switchover::switchover;
-pub use tool::{Tool, ToolRun};
+pub use tool::{ExternalTool, ToolRun};
 pub use verify::verify;

@@ -1,4 +1,4 @@
-//! Which benches there are.
+//! The registry of benchmarks.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,15 +11,15 @@ pub type BenchFuture<'a> = Pin<Box<dyn Future<Output = anyhow::Result<Vec<BenchR
 /// One bench.
 #[derive(Debug, Clone, Copy)]
 pub struct Bench {
-    /// What people write.
+    /// Its name on the command line.
     pub name: &'static str,
-    /// What `deploy/servers` installs for it.
+    /// The servers that `deploy/servers` installs for it.
     pub needs: &'static str,
     /// How much data it takes when nothing else is asked for.
     pub rows: &'static str,
     /// How many rounds it takes when nothing else is asked for.
     pub rounds: &'static str,
-    /// What it measures.
+    /// A description of the measurement.
     pub about: &'static str,
     run: for<'a> fn(&'a BenchOptions, &'a mut dyn FnMut(String)) -> BenchFuture<'a>,
 }
@@ -52,15 +52,16 @@ const BENCHES: &[Bench] = list! {
     bench group "group", "mariadb", 400000, 5, "Drain a backlog of disjoint writes in a group of two sites, beside a one-way project";
     bench kafka "kafka", "mariadb kafka debezium sysbench", 400000, 5, "Drain a backlog of row changes into Kafka, beside Debezium and beside librdkafka's performance tool";
     bench latency "latency", "mariadb", 10000, 5, "Time from commit at the source to visible at the destination, at 1,000 transactions a second";
-    bench full_import "full-import", "mariadb seekdb mydumper", 5000000, 5, "Move eight tables into an empty server, beside mydumper and dump, and beside ready texts";
+    bench full_import "full-import", "mariadb seekdb seekdb12 mydumper", 5000000, 5, "Move eight tables into an empty server, beside mydumper and dump, and beside ready texts";
     bench verify "verify", "mariadb seekdb percona", 5000000, 5, "Compare all rows of two databases, beside pt-table-checksum and a plain scan of both";
     bench switchover "switchover", "mariadb seekdb", 3000000, 3, "How long writes are stopped, beside a database of a tenth of the size";
     bench keyless "keyless", "mariadb seekdb", 20000, 5, "Apply one UPDATE of all rows of a table without a key, beside a table of a tenth of the size";
     bench oceanbase_source "oceanbase-source", "seekdb seekdb12", 1000000, 5, "Find the changed rows of an OceanBase table in one round, beside reading the table";
     bench postgres "postgres", "mariadb postgres kafka debeziumpg", 2000000, 5, "From PostgreSQL: full import beside COPY into LOAD DATA, a backlog to Kafka beside Debezium, memory of a large transaction";
-    bench hbase "hbase", "mariadb hbase", 500000, 3, "From HBase: full import and a backlog, beside a plain scan by its own client; --rows: cells";
+    bench hbase "hbase", "mariadb hbase", 500000, 3, "From HBase: full import beside a plain scan by its own client, and a backlog beside the import; --rows: cells";
     bench memory "memory", "mariadb", 10000, 5, "Peak memory of a node with values of 64 MB, a transaction of 3 GB, 10,000 tables, 100 projects";
     bench idle "idle", "network", 30, 5, "Time to the first answer, and memory and processor time of nodes that have nothing to do; --rows: seconds of idling";
+    bench scale_out "scale-out", "mariadb network", 120000, 1, "Import and verify one table on three nodes beside one, with each node's bandwidth capped";
     bench failover "failover", "mariadb network", 0, 20, "Kill incr-sync's node and wait for the first row that its new owner applied";
 };
 

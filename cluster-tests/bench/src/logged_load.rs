@@ -8,7 +8,7 @@ use oms_testbed::Client;
 use oms_testbed::Server;
 use oms_testbed::{Sysbench, SysbenchLoad};
 
-/// What the log is made of.
+/// The workload that fills the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LoggedLoad {
     /// sysbench `oltp_write_only`: four changes of narrow rows in each transaction.
@@ -38,7 +38,7 @@ pub(super) struct LoggedFile {
     pub(super) path: PathBuf,
     /// Its name at the server.
     pub(super) name: String,
-    /// Where its last transaction ends; behind that it only names the next file.
+    /// Where its last transaction ends; after that it only names the next file.
     pub(super) end: u64,
 }
 

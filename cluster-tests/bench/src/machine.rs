@@ -1,11 +1,11 @@
-//! What everything was measured on.
+//! Describes the machine on which the benchmarks ran.
 
 use std::fmt;
 use std::fs;
 use std::io::Write;
 use std::time::Instant;
 
-use super::Spread;
+use super::SampleSummary;
 
 /// The machine in short; the page with the results quotes it.
 #[derive(Debug, Clone)]
@@ -15,12 +15,12 @@ pub struct Machine {
     memory_gib: f64,
     kernel: String,
     /// Milliseconds.
-    sync: Spread,
+    sync: SampleSummary,
 }
 
 impl Machine {
-    /// Looks at it: takes well below a second on most disks.
-    pub fn look() -> anyhow::Result<Self> {
+    /// Inspects the machine: takes well below a second on most disks.
+    pub fn inspect() -> anyhow::Result<Self> {
         let value = |file: &str, key: &str| {
             let text = fs::read_to_string(file).unwrap_or_default();
             let line = text.lines().find(|l| l.starts_with(key)).unwrap_or_default();
@@ -44,7 +44,7 @@ impl Machine {
             kernel: fs::read_to_string("/proc/sys/kernel/osrelease")?
                 .trim()
                 .to_owned(),
-            sync: Spread::of(times).unwrap_or(Spread {
+            sync: SampleSummary::from_figures(times).unwrap_or(SampleSummary {
                 median: 0.0,
                 min: 0.0,
                 max: 0.0,

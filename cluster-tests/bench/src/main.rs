@@ -3,7 +3,7 @@
 
 use anyhow::Context;
 use clap::{Arg, ArgAction, Args, Command, FromArgMatches};
-use oms_bench::{BenchOptions, Machine, Report, benches};
+use oms_bench::{BenchOptions, Machine, ResultTable, benches};
 
 /// As the node has it: contestants inside this program shall not lose by their allocator.
 #[global_allocator]
@@ -34,12 +34,12 @@ fn main() -> anyhow::Result<()> {
         .find(|bench| bench.name == name)
         .context("there is no such bench")?;
     let options = BenchOptions::from_arg_matches(matches)?;
-    eprintln!("{}", Machine::look()?);
+    eprintln!("{}", Machine::inspect()?);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let mut progress = |line: String| eprintln!("{line}");
     let results = runtime.block_on(bench.run(&options, &mut progress))?;
     if !matches.get_flag("json") {
-        print!("{}", Report(&results));
+        print!("{}", ResultTable(&results));
         return Ok(());
     }
     for result in results {

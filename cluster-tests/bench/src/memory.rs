@@ -1,4 +1,4 @@
-//! How much memory a node needs for what is large or many.
+//! Measures a node's peak memory under large workloads.
 
 use std::time::{Duration, Instant};
 
@@ -6,11 +6,11 @@ use anyhow::Context;
 use oms_proto::v1::{CreateProjectRequest, StepKind, StepState};
 use tokio::time::sleep;
 
-use super::{BenchOptions, BenchResult, BenchServer, Better, Meter, ProcessUse, Spread};
+use super::{BenchOptions, BenchResult, BenchServer, BetterDirection, ProcessUse, SampleSummary, UsageMeter};
 use oms_testbed::{ProjectClient, Scenario};
 use oms_testbed::{Role, ServerKind, ServerOptions};
 
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 /// Resident memory that must not be exceeded, in MiB.
 const GOAL: f64 = 300.0;
 const BLOBS: &str = "full import of values of 64 MB";
@@ -18,7 +18,7 @@ const TRANSACTION: &str = "a transaction of 3 GB, captured and applied";
 const TABLES: &str = "10,000 tables, all steps";
 const PROJECTS: &str = "100 projects on a node, idle";
 /// Tables of the case of tables when nothing else is asked for; the other cases go with it.
-const WHOLE: f64 = 10_000.0;
+const DEFAULT_TABLES: f64 = 10_000.0;
 
 /// For the large transaction, which takes a slow machine minutes.
 const APPLYING: Duration = Duration::from_secs(1_200);
@@ -30,7 +30,7 @@ pub async fn memory(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
-    let share = options.rows as f64 / WHOLE;
+    let share = options.rows as f64 / DEFAULT_TABLES;
     let of = |whole: f64| ((whole * share).round() as u64).max(1);
     let mut results = Vec::new();
     for case in [BLOBS, TRANSACTION, TABLES, PROJECTS] {
@@ -48,11 +48,18 @@ pub async fn memory(
             peaks.push(run.rss_mb);
             used.push(run);
         }
-        let spread = Spread::of(peaks).context("no round")?;
+        let spread = SampleSummary::from_figures(peaks).context("no round")?;
         results.push(
-            BenchResult::new("memory", case, "MiB", Better::Lower, spread, options.rounds)
-                .bounded(GOAL)
-                .with_processes(used, &[OURS]),
+            BenchResult::new(
+                "memory",
+                case,
+                "MiB",
+                BetterDirection::Lower,
+                spread,
+                options.rounds,
+            )
+            .bounded(GOAL)
+            .with_processes(used, &[OMSNODE]),
         );
     }
     Ok(results)
@@ -73,15 +80,15 @@ async fn start(connections: &str) -> anyhow::Result<Scenario> {
 }
 
 /// Counts the node's processor time from now on; its peak of memory is that of its whole life.
-struct Watch {
-    meter: Meter,
+struct NodeMeter {
+    meter: UsageMeter,
 }
 
-impl Watch {
+impl NodeMeter {
     fn begin(scenario: &Scenario) -> anyhow::Result<Self> {
         let pid = scenario.node.pid().context("the node runs")?;
         Ok(Self {
-            meter: Meter::start(&[(OURS, pid)])?,
+            meter: UsageMeter::start(&[(OMSNODE, pid)])?,
         })
     }
 
@@ -115,7 +122,7 @@ async fn blobs(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<P
         client.query_drop(&insert).await?;
     }
     progress(format!("{count} values of 64 MB"));
-    let watch = Watch::begin(&scenario)?;
+    let watch = NodeMeter::begin(&scenario)?;
     let begun = Instant::now();
     scenario.launch(scenario.spec(&["large"])).await?;
     monitoring(&scenario, &scenario.project).await?;
@@ -155,7 +162,7 @@ async fn transaction(parts: u64, progress: &mut dyn FnMut(String)) -> anyhow::Re
         .query_strings("SHOW STATUS LIKE 'Binlog_bytes_written'")
         .await?;
     let before: f64 = number(&size)?;
-    let watch = Watch::begin(&scenario)?;
+    let watch = NodeMeter::begin(&scenario)?;
     client.query_drop("COMMIT").await?;
     let begun = Instant::now();
     let size = client
@@ -197,7 +204,7 @@ async fn tables(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<
         client.run_all(&statements).await?;
     }
     progress(format!("{count} tables"));
-    let watch = Watch::begin(&scenario)?;
+    let watch = NodeMeter::begin(&scenario)?;
     let begun = Instant::now();
     scenario.launch(scenario.spec(&["many"])).await?;
     let node = &scenario.node;
@@ -240,7 +247,7 @@ async fn tables(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<
 async fn projects(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<ProcessUse> {
     let scenario = start("4000").await?;
     let mut client = scenario.source.client().await?;
-    let watch = Watch::begin(&scenario)?;
+    let watch = NodeMeter::begin(&scenario)?;
     let begun = Instant::now();
     let mut all = Vec::new();
     for n in 1..=count {
@@ -284,7 +291,7 @@ async fn projects(count: u64, progress: &mut dyn FnMut(String)) -> anyhow::Resul
     let used = watch.end()?;
     let pid = scenario.node.pid().context("the node runs")?;
     let threads = std::fs::read_dir(format!("/proc/{pid}/task"))?.count();
-    let idle = Watch::begin(&scenario)?;
+    let idle = NodeMeter::begin(&scenario)?;
     let rest = Duration::from_secs(10);
     sleep(rest).await;
     let resting = idle.end()?;

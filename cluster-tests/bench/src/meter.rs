@@ -1,17 +1,17 @@
-//! What processes use between two points in time.
+//! Measures the processor time and peak memory of processes.
 
 use std::fs;
 
 use anyhow::Context;
 use serde::Serialize;
 
-/// Reads processor time and peak memory of running processes from procfs; begins with [`Meter::start`].
+/// Reads processor time and peak memory of running processes from procfs; begins with [`UsageMeter::start`].
 #[derive(Debug)]
-pub struct Meter {
+pub struct UsageMeter {
     watched: Vec<(String, u32, f64)>,
 }
 
-/// What one process used.
+/// The resource usage of one process.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct ProcessUse {
     /// Which process.
@@ -22,7 +22,7 @@ pub struct ProcessUse {
     pub rss_mb: f64,
 }
 
-impl Meter {
+impl UsageMeter {
     /// Begins to count for these processes, by name and process id. Their peak of memory begins anew.
     pub fn start(processes: &[(&str, u32)]) -> anyhow::Result<Self> {
         let mut watched = Vec::new();
@@ -39,7 +39,7 @@ impl Meter {
         Self::start(&[(name, std::process::id())])
     }
 
-    /// What they used since, in the order of the start. An error when one of them has ended.
+    /// The usage of each process since the start, in the order given there. Fails if one of them has ended.
     pub fn stop(self) -> anyhow::Result<Vec<ProcessUse>> {
         let used = self.watched.into_iter().map(|(name, pid, before)| {
             let cpu_s = cpu_seconds(pid).with_context(|| name.clone())? - before;
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn work_and_memory_are_seen() {
-        let meter = Meter::own("this").unwrap();
+        let meter = UsageMeter::own("this").unwrap();
         let (begun, before) = (std::time::Instant::now(), meter.watched[0].2);
         let mut memory = vec![0u8; 64 << 20];
         let mut sum = 0u64;

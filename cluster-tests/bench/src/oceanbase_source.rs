@@ -1,4 +1,4 @@
-//! What a round costs that brings the changes of an OceanBase table.
+//! Measures the cost of one polling cycle on an OceanBase table.
 
 use std::{
     sync::Arc,
@@ -12,9 +12,9 @@ use oms_core::{CapturedTables, LogEvent, Position, RecordFlags, Source as _, Tab
 use oms_oceanbase::OceanBaseSource;
 use oms_testbed::{Client, Role, Server, ServerKind};
 
-use super::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter};
+use super::{BenchOptions, BenchResult, BenchServer, BetterDirection, Measurements, RoundRobin, UsageMeter};
 
-const OURS: &str = "omsnode, one round";
+const OMSNODE: &str = "omsnode, one round";
 const PLAIN: &str = "SELECT * of the table";
 const TABLE: &str = "bench.items";
 /// Rows of a table that is worth merging: with fewer nothing is measured, and the server's own tables take a minute.
@@ -24,7 +24,7 @@ const MERGED_WITHIN: Duration = Duration::from_secs(1_800);
 /// Rows that one statement writes.
 const AT_ONCE: u64 = 100_000;
 /// A server of each kind, and how changed rows are found there.
-const READINGS: [(ServerKind, &str); 2] = [
+const POLLING_CASES: [(ServerKind, &str); 2] = [
     (ServerKind::SeekDb, "comparison"),
     (ServerKind::SeekDb12, "delta scan"),
 ];
@@ -43,7 +43,7 @@ pub async fn oceanbase_source(
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
     let mut results = Vec::new();
-    for (kind, reading) in READINGS {
+    for (kind, reading) in POLLING_CASES {
         let shares = SHARES.map(|(share, one_of)| (format!("{share}, {reading}"), one_of));
         let wanted: Vec<_> = shares
             .into_iter()
@@ -79,19 +79,19 @@ async fn rounds_of(
     let tables = Arc::new(TableMap::new(loaded.into_iter().map(Arc::new).collect()));
     let mut results = Vec::new();
     for (case, one_of) in shares {
-        let mut figures = Figures::new();
+        let mut figures = Measurements::new();
         let mut used = Vec::new();
-        for turn in Contest::new(&[OURS, PLAIN], options.rounds).turns() {
+        for turn in RoundRobin::new(&[OMSNODE, PLAIN], options.rounds).turns() {
             let from = source.current_position().await?;
             let update = format!("UPDATE {TABLE} SET k = k + 1 WHERE id % {one_of} = 0");
             client.query_drop(&update).await?;
             let changed = client.affected_rows();
-            let meter = Meter::start(&[
+            let meter = UsageMeter::start(&[
                 (turn.name, std::process::id()),
                 ("source", server.pid().context("the source runs")?),
             ])?;
             let seconds = match turn.name {
-                OURS => round(&source, &tables, &from, changed).await?,
+                OMSNODE => round(&source, &tables, &from, changed).await?,
                 _ => plain(&server, rows).await?,
             };
             used.extend(meter.stop()?);
@@ -102,12 +102,12 @@ async fn rounds_of(
             ));
             figures.record(turn, rate);
         }
-        let ours = figures.spread(OURS).context("no turn")?;
+        let ours = figures.spread(OMSNODE).context("no turn")?;
         let (bench, unit) = ("oceanbase-source", "M rows/s");
         results.push(
-            BenchResult::new(bench, &case, unit, Better::Higher, ours, options.rounds)
-                .against(&figures, OURS, PLAIN, None)
-                .with_processes(used, &[OURS]),
+            BenchResult::new(bench, &case, unit, BetterDirection::Higher, ours, options.rounds)
+                .against(&figures, OMSNODE, PLAIN, None)
+                .with_processes(used, &[OMSNODE]),
         );
     }
     Ok(results)

@@ -1,4 +1,6 @@
-//! What one can ask of every bench.
+//! The command-line options of all benchmarks.
+
+use std::path::PathBuf;
 
 use clap::Args;
 
@@ -14,6 +16,9 @@ pub struct BenchOptions {
     /// Only cases whose name contains one of these
     #[arg(long = "case", value_name = "TEXT")]
     pub cases: Vec<String>,
+    /// Another omsnode binary that takes turns, too (incr-sync, sysbench's workloads to MariaDB)
+    #[arg(long, value_name = "FILE")]
+    pub baseline: Option<PathBuf>,
 }
 
 fn rounds(text: &str) -> Result<usize, String> {
@@ -27,7 +32,12 @@ impl BenchOptions {
     /// Options with all cases.
     pub fn new(rows: u64, rounds: usize) -> Self {
         let cases = Vec::new();
-        Self { rows, rounds, cases }
+        Self {
+            rows,
+            rounds,
+            cases,
+            baseline: None,
+        }
     }
 
     /// Whether a case is asked for.

@@ -1,14 +1,14 @@
-//! Results for people.
+//! Formats benchmark results as a table.
 
 use std::fmt;
 
-use super::{BenchResult, Better};
+use super::{BenchResult, BetterDirection};
 
 /// A table of results: medians with least and greatest, ratios with their goals, then what the processes used.
 #[derive(Debug)]
-pub struct Report<'a>(pub &'a [BenchResult]);
+pub struct ResultTable<'a>(pub &'a [BenchResult]);
 
-impl fmt::Display for Report<'_> {
+impl fmt::Display for ResultTable<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for result in self.0 {
             let verdict = match result.meets_goals() {
@@ -33,8 +33,8 @@ impl fmt::Display for Report<'_> {
                 None,
             )?;
             let sign = match result.better {
-                Better::Higher => ">=",
-                Better::Lower => "<=",
+                BetterDirection::Higher => ">=",
+                BetterDirection::Lower => "<=",
             };
             let ratio = |ratio: Option<f64>, goal: Option<f64>| {
                 let goal = goal.map_or(String::new(), |goal| format!(" (goal {sign} {goal})"));

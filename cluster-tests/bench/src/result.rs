@@ -1,16 +1,16 @@
-//! One line of a bench's output.
+//! The record of one benchmark result.
 
 use serde::Serialize;
 
-use super::{Figures, ProcessUse, Spread};
+use super::{Measurements, ProcessUse, SampleSummary};
 
-/// The same fields for every bench; what does not apply is null. The figures are medians over the rounds; a ratio is the
-/// median of the ratios within each round ([`Figures::ratio`]).
+/// One result. All benches have these fields; what does not apply is null. The figures are medians over the rounds; a ratio is the
+/// median of the ratios within each round ([`Measurements::ratio`]).
 #[derive(Debug, Clone, Serialize)]
 pub struct BenchResult {
     /// The bench.
     pub bench: String,
-    /// What was measured.
+    /// The measured case.
     pub case: String,
     /// Of the figures.
     pub unit: String,
@@ -18,9 +18,9 @@ pub struct BenchResult {
     pub ours: f64,
     /// The peer's in the same run.
     pub peer: Option<f64>,
-    /// Who the peer is.
+    /// The name of the compared tool.
     pub peer_name: Option<String>,
-    /// What the machine can do, or what must not be exceeded.
+    /// The machine's capacity, or a bound that must not be exceeded.
     pub limit: Option<f64>,
     /// Ours by the peer's.
     pub ratio_peer: Option<f64>,
@@ -33,7 +33,7 @@ pub struct BenchResult {
     /// How often it was measured.
     pub rounds: usize,
     /// Which figures are the good ones.
-    pub better: Better,
+    pub better: BetterDirection,
     /// Least of ours.
     pub ours_min: Option<f64>,
     /// Greatest of ours.
@@ -46,20 +46,20 @@ pub struct BenchResult {
     pub limit_min: Option<f64>,
     /// Greatest of the limit's.
     pub limit_max: Option<f64>,
-    /// What `limit` is.
+    /// A description of `limit`.
     pub limit_name: Option<String>,
-    /// What `ratio_peer` shall be at least (at most, when lower is better).
+    /// The minimum for `ratio_peer` (the maximum, when lower is better).
     pub goal_peer: Option<f64>,
-    /// What `ratio_limit` shall be at least (at most, when lower is better).
+    /// The minimum for `ratio_limit` (the maximum, when lower is better).
     pub goal_limit: Option<f64>,
-    /// What each process used, the peers' too: the greatest over the rounds.
+    /// The usage of each process, the peers' too: the maximum over the rounds.
     pub processes: Vec<ProcessUse>,
 }
 
 /// Which way is good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Better {
+pub enum BetterDirection {
     /// Rates.
     Higher,
     /// Times and memory.
@@ -68,7 +68,14 @@ pub enum Better {
 
 impl BenchResult {
     /// A result with nothing but our own figures.
-    pub fn new(bench: &str, case: &str, unit: &str, better: Better, ours: Spread, rounds: usize) -> Self {
+    pub fn new(
+        bench: &str,
+        case: &str,
+        unit: &str,
+        better: BetterDirection,
+        ours: SampleSummary,
+        rounds: usize,
+    ) -> Self {
         Self {
             bench: bench.to_owned(),
             case: case.to_owned(),
@@ -97,7 +104,7 @@ impl BenchResult {
     }
 
     /// Adds the contestant `peer` of the same contest in which `ours` took part, and the goal for the ratio.
-    pub fn against(mut self, figures: &Figures, ours: &str, peer: &str, goal: Option<f64>) -> Self {
+    pub fn against(mut self, figures: &Measurements, ours: &str, peer: &str, goal: Option<f64>) -> Self {
         let spread = figures.spread(peer);
         self.peer_name = Some(peer.to_owned());
         self.peer = spread.map(|s| s.median);
@@ -109,7 +116,7 @@ impl BenchResult {
     }
 
     /// Adds the contestant `limit` of the same contest as what is possible, and the goal for the ratio.
-    pub fn within(mut self, figures: &Figures, ours: &str, limit: &str, goal: Option<f64>) -> Self {
+    pub fn within(mut self, figures: &Measurements, ours: &str, limit: &str, goal: Option<f64>) -> Self {
         let spread = figures.spread(limit);
         self.limit_name = Some(limit.to_owned());
         self.limit = spread.map(|s| s.median);
@@ -146,8 +153,8 @@ impl BenchResult {
         let met = |ratio: Option<f64>, goal: Option<f64>| {
             goal.map(|goal| {
                 ratio.is_some_and(|ratio| match self.better {
-                    Better::Higher => ratio >= goal,
-                    Better::Lower => ratio <= goal,
+                    BetterDirection::Higher => ratio >= goal,
+                    BetterDirection::Lower => ratio <= goal,
                 })
             })
         };

@@ -9,11 +9,11 @@ use tokio_util::sync::CancellationToken;
 /// The tables.
 pub(crate) const TABLES: [&str; 5] = ["buyer", "article", "purchase", "line", "audit"];
 /// A purchase has three lines and a row in `audit`.
-const ROWS_PER_PURCHASE: u64 = 5;
-const BUYERS: u64 = 1_000;
-const ARTICLES: u64 = 40;
+pub(crate) const ROWS_PER_PURCHASE: u64 = 5;
+pub(crate) const BUYERS: u64 = 1_000;
+pub(crate) const ARTICLES: u64 = 40;
 /// One in so many transactions deletes a purchase.
-const DELETE_EVERY: u64 = 20;
+pub(crate) const DELETE_EVERY: u64 = 20;
 
 /// Creates the database at MariaDB, with about this many rows.
 pub(crate) async fn prepare(server: &Server, database: &str, rows: u64) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! How long a switchover stops writes.
+//! Measures the write downtime of a switchover.
 
 use std::time::Instant;
 
@@ -12,7 +12,7 @@ use oms_proto::v1::{
 use oms_testbed::{OmsNode, ProjectClient, Role, Server, ServerKind};
 
 use super::{
-    BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures,
+    BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, Measurements, RoundRobin,
     store_load::{self, StoreLoad, TABLES},
 };
 
@@ -25,7 +25,7 @@ const MOST_MS_TO_OCEANBASE: f64 = 2_000.0;
 const MOST_GROWTH: f64 = 1.5;
 
 /// A store's tables are moved from MariaDB, and switched over with reverse replication under its load, which ends when the switchover
-/// asks for it. Measured is the write stop as the switchover tells it, and at OceanBase afterwards one polling cycle by itself. Every turn
+/// asks for it. Measured is the write stop as the switchover reports it, and at OceanBase afterwards one polling cycle by itself. Every turn
 /// ends with a comparison of all rows.
 pub async fn switchover(
     options: &BenchOptions,
@@ -58,15 +58,15 @@ pub async fn switchover(
         let node = OmsNode::start(&folder.path().join("node")).await?;
         node.register("src", &source).await?;
         node.register("dst", &destination).await?;
-        let case = Case {
+        let case = SwitchoverCase {
             node,
             source: &source,
             destination,
             at_rest,
             is_polled: kind == ServerKind::SeekDb,
         };
-        let (mut figures, mut cycles) = (Figures::new(), Figures::new());
-        for turn in Contest::new(&[LARGE, SMALL], options.rounds).turns() {
+        let (mut figures, mut cycles) = (Measurements::new(), Measurements::new());
+        for turn in RoundRobin::new(&[LARGE, SMALL], options.rounds).turns() {
             let (_, database, _) = sizes
                 .iter()
                 .find(|(name, ..)| *name == turn.name)
@@ -87,7 +87,14 @@ pub async fn switchover(
             }
         }
         let ours = figures.spread(LARGE).context("no rounds")?;
-        let result = BenchResult::new("switchover", name, "ms", Better::Lower, ours, options.rounds);
+        let result = BenchResult::new(
+            "switchover",
+            name,
+            "ms",
+            BetterDirection::Lower,
+            ours,
+            options.rounds,
+        );
         results.push(match at_rest {
             true => result.against(&figures, LARGE, SMALL, None),
             false => result
@@ -100,7 +107,14 @@ pub async fn switchover(
         });
         if let Some(cycle) = cycles.spread(LARGE) {
             let name = format!("{name}: one polling cycle");
-            let result = BenchResult::new("switchover", &name, "ms", Better::Lower, cycle, options.rounds);
+            let result = BenchResult::new(
+                "switchover",
+                &name,
+                "ms",
+                BetterDirection::Lower,
+                cycle,
+                options.rounds,
+            );
             results.push(result.against(&cycles, LARGE, SMALL, None));
         }
     }
@@ -119,7 +133,7 @@ async fn allow_all(server: &Server) -> anyhow::Result<()> {
     Ok(client.close().await?)
 }
 
-struct Case<'a> {
+struct SwitchoverCase<'a> {
     node: OmsNode,
     source: &'a Server,
     destination: Server,
@@ -127,7 +141,7 @@ struct Case<'a> {
     is_polled: bool,
 }
 
-impl Case<'_> {
+impl SwitchoverCase<'_> {
     /// The switchover, and the milliseconds of a polling cycle.
     async fn turn(&self, database: &str) -> anyhow::Result<(Switchover, Option<f64>)> {
         let project = ProjectClient {
@@ -173,7 +187,7 @@ impl Case<'_> {
         let whole = done.change_verification.iter().flat_map(|known| &known.untracked);
         let whole: Vec<_> = whole.map(|t| format!("{}: {}", t.table, t.reason)).collect();
         ensure!(self.at_rest || whole.is_empty(), "compared completely: {whole:?}");
-        Content::of(self.source, database, &TABLES)
+        DatabaseChecksums::compute(self.source, database, &TABLES)
             .await?
             .ensure_at(&self.destination)
             .await?;

@@ -1,4 +1,4 @@
-//! Programs that a bench runs to their end.
+//! Runs an external program to completion and measures it.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -16,23 +16,23 @@ use super::meter::{cpu_seconds, peak_mb};
 /// A child program such as a dump tool. It is ended when this process ends by a signal to the group only; a run is meant
 /// to be short.
 #[derive(Debug)]
-pub struct Tool {
+pub struct ExternalTool {
     name: String,
     command: Command,
 }
 
-/// How a [`Tool`] ran.
+/// How a [`ExternalTool`] ran.
 #[derive(Debug, Clone)]
 pub struct ToolRun {
     /// From start to end.
     pub seconds: f64,
     /// Processor time with that of its children, and the peak of its memory.
     pub used: ProcessUse,
-    /// What it wrote to standard output, when that was asked for.
+    /// Its standard output, if that was captured.
     pub output: String,
 }
 
-impl Tool {
+impl ExternalTool {
     /// The program `program`, found by `PATH`.
     pub fn new(program: &str) -> Self {
         let command = Command::new(program);
@@ -70,7 +70,7 @@ impl Tool {
         self
     }
 
-    /// Runs it with its standard output thrown away; an error with the end of its words when it fails.
+    /// Runs it with its standard output thrown away; an error with the end of its error output when it fails.
     pub async fn run(self) -> anyhow::Result<ToolRun> {
         self.finish(None).await
     }
@@ -110,7 +110,7 @@ impl Tool {
         let (seconds, rss_mb) = std::thread::scope(|scope| -> anyhow::Result<_> {
             let sampler = scope.spawn(|| {
                 let mut peak = 0.0f64;
-                // The peak only grows, so what is missed is what came in the last moment.
+                // The peak only grows, so only growth after the last sample is missed.
                 while !ended.load(Ordering::Relaxed) {
                     peak = peak.max(peak_mb(id).unwrap_or_default());
                     std::thread::sleep(Duration::from_millis(5));
@@ -159,18 +159,20 @@ mod tests {
 
     #[tokio::test]
     async fn output_failure_and_use_of_children_are_seen() {
-        let run = Tool::pipeline("words", "echo a; echo b | cat")
+        let run = ExternalTool::pipeline("words", "echo a; echo b | cat")
             .run_for_output()
             .await
             .unwrap();
         assert_eq!(run.output, "a\nb\n");
         let busy = "i=0; while [ $i -lt 60000 ]; do i=$((i+1)); done";
-        let run = Tool::pipeline("busy", &format!("( {busy} ); true"))
+        let run = ExternalTool::pipeline("busy", &format!("( {busy} ); true"))
             .run()
             .await
             .unwrap();
         assert!(run.used.cpu_s > 0.0 && run.seconds > 0.0, "{run:?}");
-        let failed = Tool::pipeline("fails", "echo why >&2; false | cat").run().await;
+        let failed = ExternalTool::pipeline("fails", "echo why >&2; false | cat")
+            .run()
+            .await;
         let error = failed.unwrap_err().to_string();
         assert!(error.contains("why") && error.contains("fails"), "{error}");
     }

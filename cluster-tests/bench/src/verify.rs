@@ -1,4 +1,4 @@
-//! Comparing all rows of two databases.
+//! Benchmarks full verification of two databases.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,21 +10,24 @@ use oms_proto::v1::{DifferenceKind, ProjectSpec, StepKind, StepState, Steps, Ver
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter, Tool};
+use super::{
+    BenchOptions, BenchResult, BenchServer, BetterDirection, ExternalTool, Measurements, RoundRobin,
+    UsageMeter,
+};
 use oms_testbed::Client;
 use oms_testbed::Scenario;
 use oms_testbed::{Role, Server, ServerKind};
 
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 const SCAN: &str = "two-sided scan";
 const CHECKSUM: &str = "pt-table-checksum";
 const LIMIT: &str = "the slower server digesting its rows alone";
 const BOTH: &str = "both servers digesting their rows at once";
 const CHUNKS: &str = "bare digests of chunks";
-/// What must be reached of the limit.
+/// The target ratio to the limit.
 const GOAL: f64 = 0.8;
-const PATIENCE: Duration = Duration::from_secs(300);
-const LOOK: Duration = Duration::from_millis(5);
+const TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const DATABASE: &str = "verified";
 /// Rows are planted with keys between those of the others.
 const STEP: u64 = 2;
@@ -34,7 +37,7 @@ const STEP: u64 = 2;
 /// Beside it: `pt-table-checksum`, for which the destination is made a replica of the source, because it compares nothing
 /// else; and a client that reads both sides in key order and compares rows. The limit is one statement at one server that
 /// reads all rows and makes the SHA-256 of each, the slower side's, with the machine to itself. How long it takes at both servers
-/// at once is measured, too: that is what a machine can do that both share. So are bare digests of chunks, without a goal: they tell how
+/// at once is measured, too: that is what a machine can do that both share. So are bare digests of chunks, without a goal: they show how
 /// much of the rest is the price of knowing where rows differ.
 ///
 /// A hundred differences of all kinds are planted then: all of them must be found, and nothing else. That is done once more
@@ -54,7 +57,7 @@ pub async fn verify(
         if !cases.iter().any(|case| options.wants(case)) {
             continue;
         }
-        let bed = Bed::start(kind, options.rows.max(1_000), progress).await?;
+        let bed = VerifyFixture::start(kind, options.rows.max(1_000), progress).await?;
         let replica = kind == ServerKind::MariaDb && options.wants(equal);
         if replica {
             bed.replicate().await?;
@@ -66,7 +69,7 @@ pub async fn verify(
         .await?;
         if options.wants(equal) {
             let peers: &[&'static str] = if replica { &[CHECKSUM, SCAN] } else { &[SCAN] };
-            let nothing = Planted::default();
+            let nothing = PlantedDifferences::default();
             results.extend(bed.contest(equal, &nothing, peers, options, progress).await?);
         }
         if replica {
@@ -84,26 +87,26 @@ pub async fn verify(
     Ok(results)
 }
 
-struct Bed {
+struct VerifyFixture {
     scenario: Scenario,
     rows: u64,
 }
 
 /// Which rows were planted, by what must be said of them.
 #[derive(Default)]
-struct Planted {
+struct PlantedDifferences {
     source_only: BTreeSet<u64>,
     destination_only: BTreeSet<u64>,
     mismatched: BTreeSet<u64>,
 }
 
-impl Planted {
+impl PlantedDifferences {
     fn len(&self) -> usize {
         self.source_only.len() + self.destination_only.len() + self.mismatched.len()
     }
 }
 
-impl Bed {
+impl VerifyFixture {
     async fn start(kind: ServerKind, rows: u64, progress: &mut dyn FnMut(String)) -> anyhow::Result<Self> {
         let source = BenchServer::options(Role::Source, rows);
         let destination = BenchServer::options_of(kind, Role::Destination, rows);
@@ -153,7 +156,7 @@ impl Bed {
     }
 
     /// One verification; what it found must be what was planted. Seconds.
-    async fn ours(&self, planted: &Planted) -> anyhow::Result<f64> {
+    async fn ours(&self, planted: &PlantedDifferences) -> anyhow::Result<f64> {
         let (project, node) = (&self.scenario.project, &self.scenario.node);
         let begun = Instant::now();
         let result = project.verify(node).await?;
@@ -184,22 +187,22 @@ impl Bed {
     async fn contest(
         &self,
         case: &str,
-        planted: &Planted,
+        planted: &PlantedDifferences,
         peers: &[&'static str],
         options: &BenchOptions,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<[BenchResult; 2]> {
-        let names: Vec<&'static str> = [OURS]
+        let names: Vec<&'static str> = [OMSNODE]
             .iter()
             .chain(peers)
             .chain(&[CHUNKS, BOTH, LIMIT])
             .copied()
             .collect();
-        let (mut figures, mut used) = (Figures::new(), Vec::new());
-        for turn in Contest::new(&names, options.rounds).turns() {
+        let (mut figures, mut used) = (Measurements::new(), Vec::new());
+        for turn in RoundRobin::new(&names, options.rounds).turns() {
             let seconds = match turn.name {
-                OURS => {
-                    let meter = Meter::start(&self.processes()?)?;
+                OMSNODE => {
+                    let meter = UsageMeter::start(&self.processes()?)?;
                     let seconds = self.ours(planted).await?;
                     used.extend(meter.stop()?);
                     seconds
@@ -233,33 +236,43 @@ impl Bed {
             figures.record(turn, rate);
         }
         for peer in peers.iter().chain(&[CHUNKS]) {
-            let (median, ratio) = (figures.spread(peer).map(|s| s.median), figures.ratio(OURS, peer));
+            let (median, ratio) = (
+                figures.spread(peer).map(|s| s.median),
+                figures.ratio(OMSNODE, peer),
+            );
             progress(format!(
                 "{case}: {peer} {:.0} rows/s, ours is {:.2} of it",
                 median.unwrap_or_default(),
                 ratio.unwrap_or_default()
             ));
         }
-        let ours = figures.spread(OURS).context("no turn")?;
+        let ours = figures.spread(OMSNODE).context("no turn")?;
         let goal = case.ends_with("equal").then_some(GOAL);
         let result = |case: &str| {
-            BenchResult::new("verify", case, "rows/s", Better::Higher, ours, options.rounds)
-                .with_processes(used.clone(), &[OURS])
+            BenchResult::new(
+                "verify",
+                case,
+                "rows/s",
+                BetterDirection::Higher,
+                ours,
+                options.rounds,
+            )
+            .with_processes(used.clone(), &[OMSNODE])
         };
         Ok([
             result(case)
-                .against(&figures, OURS, peers.first().copied().unwrap_or(SCAN), None)
-                .within(&figures, OURS, LIMIT, goal),
-            result(&format!("{case}, of what is possible")).within(&figures, OURS, BOTH, goal),
+                .against(&figures, OMSNODE, peers.first().copied().unwrap_or(SCAN), None)
+                .within(&figures, OMSNODE, LIMIT, goal),
+            result(&format!("{case}, of what is possible")).within(&figures, OMSNODE, BOTH, goal),
         ])
     }
 
     /// The source is written to and synchronised while it is compared. The figure holds what the synchronization and
-    /// the writes cost, and the re-checks behind the synchronization.
+    /// the writes cost, and the re-checks that wait for the synchronization.
     async fn under_writes(
         &self,
         case: &str,
-        planted: &Planted,
+        planted: &PlantedDifferences,
         options: &BenchOptions,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<BenchResult> {
@@ -274,9 +287,9 @@ impl Bed {
         let (last, ends) = (self.rows * STEP, stop.clone());
         let protected: BTreeSet<u64> = planted.source_only.union(&planted.mismatched).copied().collect();
         let writer = tokio::spawn(async move { write(&mut client, last, &protected, &ends).await });
-        let (mut figures, mut used) = (Figures::new(), Vec::new());
-        for turn in Contest::new(&[OURS], options.rounds).turns() {
-            let meter = Meter::start(&self.processes()?)?;
+        let (mut figures, mut used) = (Measurements::new(), Vec::new());
+        for turn in RoundRobin::new(&[OMSNODE], options.rounds).turns() {
+            let meter = UsageMeter::start(&self.processes()?)?;
             let seconds = self.ours(planted).await?;
             used.extend(meter.stop()?);
             let rate = self.rows as f64 / seconds;
@@ -287,17 +300,22 @@ impl Bed {
         let statements = writer.await??;
         progress(format!("{statements} statements wrote to the source meanwhile"));
         self.scenario.project.wait_caught_up(&self.scenario.node).await?;
-        let ours = figures.spread(OURS).context("no turn")?;
-        Ok(
-            BenchResult::new("verify", case, "rows/s", Better::Higher, ours, options.rounds)
-                .with_processes(used, &[OURS]),
+        let ours = figures.spread(OMSNODE).context("no turn")?;
+        Ok(BenchResult::new(
+            "verify",
+            case,
+            "rows/s",
+            BetterDirection::Higher,
+            ours,
+            options.rounds,
         )
+        .with_processes(used, &[OMSNODE]))
     }
 
     fn processes(&self) -> anyhow::Result<[(&'static str, u32); 3]> {
         let s = &self.scenario;
         Ok([
-            (OURS, s.node.pid().context("the node runs")?),
+            (OMSNODE, s.node.pid().context("the node runs")?),
             (
                 "source, compared by omsnode",
                 s.source.pid().context("the source runs")?,
@@ -348,14 +366,14 @@ impl Bed {
                 "GRANT ALL PRIVILEGES ON *.* TO checksum@'%'".to_owned(),
             ])
             .await?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let status = client.query_strings("SHOW TABLES FROM percona").await;
             if status.is_ok_and(|tables| !tables.is_empty()) {
                 return Ok(());
             }
             ensure!(Instant::now() < deadline, "the replica does not follow");
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -365,9 +383,9 @@ impl Bed {
         Ok(())
     }
 
-    fn checksum_tool(&self) -> Tool {
+    fn checksum_tool(&self) -> ExternalTool {
         let source = &self.scenario.source;
-        Tool::new(CHECKSUM)
+        ExternalTool::new(CHECKSUM)
             .arg(format!(
                 "h={},P={},u=checksum,p={},D=percona",
                 source.host(),
@@ -423,9 +441,9 @@ impl Bed {
     }
 
     /// Plants a hundred differences at the destination.
-    async fn plant(&self) -> anyhow::Result<Planted> {
+    async fn plant(&self) -> anyhow::Result<PlantedDifferences> {
         let mut client = connect(&self.scenario.destination).await?;
-        let mut planted = Planted::default();
+        let mut planted = PlantedDifferences::default();
         let changes = [
             "k = k + 1",
             "c = CONCAT(LEFT(c, 50), UPPER(SUBSTRING(c, 51)))",
@@ -525,7 +543,7 @@ async fn digest(server: &Server) -> anyhow::Result<f64> {
     Ok(begun.elapsed().as_secs_f64())
 }
 
-/// The least that tells where rows differ: one digest of each 10,000 rows, asked for by two connections. Seconds.
+/// The least work that shows where rows differ: one digest of each 10,000 rows, asked for by two connections. Seconds.
 async fn digest_chunks(server: &Server, rows: u64) -> anyhow::Result<f64> {
     const CHUNK: u64 = 10_000 * STEP;
     let mut clients = [digester(server).await?, digester(server).await?];

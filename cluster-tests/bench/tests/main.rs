@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_bench::{BenchOptions, Report, benches};
+use oms_bench::{BenchOptions, ResultTable, benches};
 
 async fn runs(name: &str, rows: u64) {
     runs_cases(name, rows, &[]).await;
@@ -14,7 +14,7 @@ async fn runs_cases(name: &str, rows: u64, cases: &[&str]) {
     let mut options = BenchOptions::new(rows, 1);
     options.cases = cases.iter().map(|case| (*case).to_owned()).collect();
     let results = bench.run(&options, &mut |line| println!("{line}")).await.unwrap();
-    print!("{}", Report(&results));
+    print!("{}", ResultTable(&results));
     assert!(!results.is_empty());
     for result in &results {
         assert_eq!(result.bench, bench.name);
@@ -33,7 +33,7 @@ macro_rules! smoke {
 
         #[test]
         fn all_are_tried() {
-            let tried = BTreeSet::from([$($name,)* "kafka", "postgres"]);
+            let tried = BTreeSet::from([$($name,)* "incr-sync", "kafka", "postgres"]);
             let all: BTreeSet<_> = benches().iter().map(|bench| bench.name).collect();
             assert_eq!(tried, all);
         }
@@ -46,7 +46,6 @@ smoke! {
     capture "capture" 4_000;
     latency "latency" 1_500;
     full_import "full-import" 8_000;
-    incr_sync "incr-sync" 4_000;
     group "group" 4_000;
     verify "verify" 4_000;
     switchover "switchover" 4_000;
@@ -55,7 +54,20 @@ smoke! {
     memory "memory" 50;
     hbase "hbase" 4_000;
     idle "idle" 6;
+    scale_out "scale-out" 1_000;
     failover "failover" 0;
+}
+
+// Without the distances to OceanBase, each of which restarts the server.
+#[tokio::test(flavor = "multi_thread")]
+async fn incr_sync() {
+    let cases = [
+        "oltp_write_only",
+        "hot rows",
+        "to MariaDB",
+        "application to OceanBase at 0 ms",
+    ];
+    runs_cases("incr-sync", 4_000, &cases).await;
 }
 
 // Without Debezium, which the tests do not install.

@@ -1,12 +1,13 @@
-//! `omsnode-differential`: runs random histories or lives; `deploy/differential` builds and starts it.
+//! `omsnode-differential`: runs random statement histories or project life cycles; `deploy/differential` builds and
+//! starts it.
 #![allow(clippy::print_stdout)]
 
 use std::process::ExitCode;
 
 use clap::Parser;
 use oms_cluster_tests::differential::{
-    self, Outcome, Tally,
-    life::{self, DdlMode, DestinationKind, Operation, Plan, Route, SourceKind},
+    self, HistoryOutcome, OutcomeCounts,
+    life::{self, DdlMode, DestinationKind, LifeCyclePlan, Operation, Route, SourceKind},
 };
 
 /// Runs random schemas, DDL and DML under random session settings, and compares both sides.
@@ -47,14 +48,19 @@ struct Arguments {
     operations: Option<Vec<Operation>>,
 }
 
-async fn run_lives(a: &Arguments, route: Route, seeds: Vec<u64>, tally: &mut Tally) -> anyhow::Result<()> {
+async fn run_lives(
+    a: &Arguments,
+    route: Route,
+    seeds: Vec<u64>,
+    tally: &mut OutcomeCounts,
+) -> anyhow::Result<()> {
     let plans = seeds.into_iter().map(|seed| {
-        let mut plan = Plan::for_route(seed, route, a.no_restores);
+        let mut plan = LifeCyclePlan::for_route(seed, route, a.no_restores);
         plan.ddl = a.ddl.unwrap_or(plan.ddl);
         plan.operations = a.operations.clone().unwrap_or(plan.operations);
         plan
     });
-    let print = |report: life::Report| {
+    let print = |report: life::LifeCycleReport| {
         println!("{report}");
         if a.verbose || report.failure.is_some() || report.is_stopped() {
             println!("deploy/differential --life {route} {}", report.plan);
@@ -77,7 +83,7 @@ async fn main() -> anyhow::Result<ExitCode> {
         .iter()
         .flat_map(|s| a.destination.iter().map(move |d| (*s, *d)));
     let pairs: Vec<(SourceKind, DestinationKind)> = pairs.collect();
-    let mut all = Tally::default();
+    let mut all = OutcomeCounts::default();
     for (number, &(source, destination)) in pairs.iter().enumerate() {
         let seeds: Vec<u64> = (a.from..a.from.saturating_add(a.seeds))
             .skip(number)
@@ -94,15 +100,15 @@ async fn main() -> anyhow::Result<ExitCode> {
         else {
             anyhow::bail!("postgres and kafka need --life");
         };
-        let tell = |seed: u64, outcome: &Outcome| {
+        let tell = |seed: u64, outcome: &HistoryOutcome| {
             let again = format!("--source {source} --destination {destination} --from {seed} --seeds 1");
             match outcome {
-                Outcome::Equal => println!("equal   {again}"),
-                Outcome::Stopped(words) if a.verbose => println!("stopped {again}: {words}\n"),
-                Outcome::Stopped(words) => {
-                    println!("stopped {again}: {}", words.lines().next().unwrap_or_default())
+                HistoryOutcome::Equal => println!("equal   {again}"),
+                HistoryOutcome::Stopped(details) if a.verbose => println!("stopped {again}: {details}\n"),
+                HistoryOutcome::Stopped(details) => {
+                    println!("stopped {again}: {}", details.lines().next().unwrap_or_default())
                 }
-                Outcome::Wrong(words) => println!("WRONG   {again}: {words}\n"),
+                HistoryOutcome::Wrong(details) => println!("WRONG   {again}: {details}\n"),
             }
         };
         let tally = Box::pin(differential::run(

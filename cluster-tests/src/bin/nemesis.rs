@@ -1,4 +1,4 @@
-//! `omsnode-nemesis`: breaks a cluster for as long as it is told to; `deploy/nemesis` builds and starts it.
+//! `omsnode-nemesis`: injects faults into a cluster for a given time; `deploy/nemesis` builds and starts it.
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::time::Duration;

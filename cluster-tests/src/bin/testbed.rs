@@ -1,4 +1,4 @@
-//! `omsnode-testbed`: starts real servers in the foreground and tells where they are.
+//! `omsnode-testbed`: starts real servers in the foreground and prints their addresses.
 
 use std::io::Write;
 
@@ -24,8 +24,8 @@ enum Command {
         #[arg(required = true)]
         servers: Vec<String>,
         /// How to print.
-        #[arg(long, value_enum, default_value_t = Format::Export)]
-        format: Format,
+        #[arg(long, value_enum, default_value_t = OutputFormat::Export)]
+        format: OutputFormat,
         /// Also write what is printed to this file, complete in one step once all servers answer.
         #[arg(long)]
         file: Option<std::path::PathBuf>,
@@ -37,7 +37,7 @@ enum Command {
         until_eof: bool,
     },
     /// Make a database with a column of every type and objects of every shape, and fill it.
-    Fill(Fill),
+    Fill(FillArguments),
     /// Run a Kafka broker that tests share, until Ctrl-C or the end of standard input.
     Kafka {
         /// Gets the broker's port. Tests find this file by TESTBED_KAFKA.
@@ -47,7 +47,7 @@ enum Command {
 }
 
 #[derive(clap::Args)]
-struct Fill {
+struct FillArguments {
     /// Whose dialect: mariadb, mysql57, mysql97 or seekdb.
     #[arg(long)]
     kind: String,
@@ -72,20 +72,20 @@ struct Fill {
 }
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Format {
+enum OutputFormat {
     /// Lines for a shell: export MARIADB_SOURCE_PORT=...
     Export,
     /// One JSON object per line and server.
     Json,
 }
 
-struct Wanted {
+struct RequestedServer {
     label: String,
     kind: ServerKind,
     role: Role,
 }
 
-fn parse(name: &str) -> anyhow::Result<Wanted> {
+fn parse(name: &str) -> anyhow::Result<RequestedServer> {
     let (kind, role) = name.split_once('-').unwrap_or((name, ""));
     let kind = ServerKind::from_name(kind).with_context(|| format!("unknown server {kind:?}: see --help"))?;
     let role = match role {
@@ -99,14 +99,14 @@ fn parse(name: &str) -> anyhow::Result<Wanted> {
         Role::Source => format!("{kind}_SOURCE"),
         Role::Destination => format!("{kind}_DESTINATION"),
     };
-    Ok(Wanted {
+    Ok(RequestedServer {
         label: label.to_uppercase(),
         kind,
         role,
     })
 }
 
-fn describe(wanted: &Wanted, server: &Server, format: Format) -> String {
+fn describe(wanted: &RequestedServer, server: &Server, format: OutputFormat) -> String {
     let (port, password) = (server.port().to_string(), server.password());
     let fields = [
         ("HOST", server.host()),
@@ -117,11 +117,11 @@ fn describe(wanted: &Wanted, server: &Server, format: Format) -> String {
         ("URL", &server.url()),
     ];
     match format {
-        Format::Export => fields
+        OutputFormat::Export => fields
             .iter()
             .map(|(name, value)| format!("export {}_{name}='{value}'\n", wanted.label))
             .collect(),
-        Format::Json => {
+        OutputFormat::Json => {
             let mut object = serde_json::Map::new();
             object.insert("server".into(), wanted.label.clone().into());
             for (name, value) in fields {
@@ -132,7 +132,7 @@ fn describe(wanted: &Wanted, server: &Server, format: Format) -> String {
     }
 }
 
-async fn fill(f: &Fill) -> anyhow::Result<()> {
+async fn fill(f: &FillArguments) -> anyhow::Result<()> {
     let kind = ServerKind::from_name(&f.kind)
         .with_context(|| format!("unknown server {:?}: mariadb, mysql57, mysql97 or seekdb", f.kind))?;
     let password = std::env::var(&f.password_env).unwrap_or_default();
@@ -180,7 +180,7 @@ async fn end_asked(until_eof: bool) -> anyhow::Result<()> {
 
 async fn up(
     names: &[String],
-    format: Format,
+    format: OutputFormat,
     file: Option<std::path::PathBuf>,
     set: &[String],
     until_eof: bool,

@@ -1,4 +1,4 @@
-//! What a history's database holds, as its server tells.
+//! Reads the tables and columns of a random history's database from its server.
 
 use rand::{rngs::StdRng, seq::IndexedRandom};
 

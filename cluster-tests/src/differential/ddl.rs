@@ -1,4 +1,4 @@
-//! Random DDL. What the source refuses of it is no part of the history.
+//! Generates random DDL. Statements that the source refuses are left out of the history.
 
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 

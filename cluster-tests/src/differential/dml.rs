@@ -1,4 +1,4 @@
-//! Random changes of rows, transactions and session settings.
+//! Generates random row changes, transactions and session settings.
 
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 

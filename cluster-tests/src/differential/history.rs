@@ -1,4 +1,4 @@
-//! The statements of one seed, run on the source.
+//! Generates the statement history of one seed and runs it on the source.
 
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
@@ -9,7 +9,7 @@ use super::{
 use oms_testbed::{Client, Result, Server};
 
 /// A database of the source and the session that changes it.
-pub(super) struct History {
+pub(super) struct StatementHistory {
     pub(super) database: String,
     /// Every statement but the DDL that the source refused: a change that fails may leave rows in a table without transactions.
     pub(super) statements: Vec<String>,
@@ -21,7 +21,7 @@ pub(super) struct History {
     names: u32,
 }
 
-impl History {
+impl StatementHistory {
     /// Creates the database with some tables and rows.
     pub(super) async fn begin(source: &Server, seed: u64) -> Result<Self> {
         let mut history = Self {

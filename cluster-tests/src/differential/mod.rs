@@ -1,4 +1,4 @@
-//! Random histories against real servers: `node/docs/design/fuzzing.md`.
+//! The differential test: replicates random statement histories between real servers (`node/docs/design/fuzzing.md`).
 //!
 //! A seed gives a schema, rows, DDL and session settings. Each history must end with both sides equal by the testbed's own
 //! judge, or with a stop that names its cause.
@@ -11,4 +11,4 @@ pub mod life;
 mod run;
 mod types;
 
-pub use run::{Outcome, Tally, run};
+pub use run::{HistoryOutcome, OutcomeCounts, run};

@@ -1,4 +1,4 @@
-//! Running histories through a project each, and judging how they end.
+//! Replicates each random history with its own project, and classifies the outcome.
 
 use std::{collections::BTreeSet, fmt, time::Duration};
 
@@ -9,19 +9,19 @@ use oms_proto::v1::{
     StepState, VerifiedTable, VerifyOptions,
 };
 
-use super::{catalog, history::History};
+use super::{catalog, history::StatementHistory};
 use oms_testbed::{ProjectClient, Scenario, ServerKind};
 
 /// DDL statements of a history.
 const DDL_STATEMENTS: u32 = 8;
-const PATIENCE: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Stops that are right if they name a table: a definition, a value or a key that the destination cannot have.
 const NAMED_STOPS: [&str; 2] = ["OMS-PRECHECK-0001", "OMS-DST-0008"];
 
 /// How a history ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum HistoryOutcome {
     /// Both sides are equal, by the testbed's judge and by the project's verification.
     Equal,
     /// The project stopped and named the statement, or the table whose definition or value it cannot move: its error, and the history.
@@ -32,7 +32,7 @@ pub enum Outcome {
 
 /// Outcomes, counted.
 #[derive(Clone, Debug, Default)]
-pub struct Tally {
+pub struct OutcomeCounts {
     /// Histories that ended equal.
     pub equal: u64,
     /// Histories that ended with a stop that names its cause.
@@ -41,7 +41,7 @@ pub struct Tally {
     pub wrong: Vec<u64>,
 }
 
-impl fmt::Display for Tally {
+impl fmt::Display for OutcomeCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -54,44 +54,44 @@ impl fmt::Display for Tally {
     }
 }
 
-/// Runs the histories of the seeds between two new servers, so many at a time, and tells each outcome.
+/// Runs the histories of the seeds between two new servers, so many at a time, and reports each outcome.
 pub async fn run(
     (source, destination): (ServerKind, ServerKind),
     seeds: impl Iterator<Item = u64>,
     at_once: usize,
-    mut tell: impl FnMut(u64, &Outcome),
-) -> anyhow::Result<Tally> {
+    mut tell: impl FnMut(u64, &HistoryOutcome),
+) -> anyhow::Result<OutcomeCounts> {
     let scenario = Scenario::start(source, destination).await?;
     let scenario = &scenario;
     let mut ends = futures::stream::iter(seeds)
         .map(|seed| async move { (seed, Box::pin(one(scenario, seed)).await) })
         .buffer_unordered(at_once.max(1));
-    let mut tally = Tally::default();
+    let mut tally = OutcomeCounts::default();
     while let Some((seed, outcome)) = ends.next().await {
         let outcome = outcome.with_context(|| format!("seed {seed}"))?;
         tell(seed, &outcome);
         match outcome {
-            Outcome::Equal => tally.equal += 1,
-            Outcome::Stopped(_) => tally.stopped += 1,
-            Outcome::Wrong(_) => tally.wrong.push(seed),
+            HistoryOutcome::Equal => tally.equal += 1,
+            HistoryOutcome::Stopped(_) => tally.stopped += 1,
+            HistoryOutcome::Wrong(_) => tally.wrong.push(seed),
         }
     }
     Ok(tally)
 }
 
-async fn one(scenario: &Scenario, seed: u64) -> anyhow::Result<Outcome> {
-    let mut history = History::begin(&scenario.source, seed).await?;
+async fn one(scenario: &Scenario, seed: u64) -> anyhow::Result<HistoryOutcome> {
+    let mut history = StatementHistory::begin(&scenario.source, seed).await?;
     let project = ProjectClient {
         name: history.database.clone(),
     };
     let node = &scenario.node;
     let outcome = match Box::pin(follow(scenario, &project, &mut history)).await {
-        Ok(None) => Outcome::Equal,
-        Ok(Some(named)) => Outcome::Stopped(format!("{named}\n{}", history.statements.join("\n"))),
+        Ok(None) => HistoryOutcome::Equal,
+        Ok(Some(named)) => HistoryOutcome::Stopped(format!("{named}\n{}", history.statements.join("\n"))),
         Err(error) => match named_stop(scenario, &project).await {
-            Ok(Some(stop)) => Outcome::Stopped(format!("{stop}\n{}", history.statements.join("\n"))),
-            Ok(None) => Outcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
-            Err(error) => Outcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
+            Ok(Some(stop)) => HistoryOutcome::Stopped(format!("{stop}\n{}", history.statements.join("\n"))),
+            Ok(None) => HistoryOutcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
+            Err(error) => HistoryOutcome::Wrong(format!("{error:#}\n{}", history.statements.join("\n"))),
         },
     };
     // Either may be refused: the project has failed, or was never created.
@@ -105,7 +105,7 @@ async fn one(scenario: &Scenario, seed: u64) -> anyhow::Result<Outcome> {
 async fn follow(
     scenario: &Scenario,
     project: &ProjectClient,
-    history: &mut History,
+    history: &mut StatementHistory,
 ) -> anyhow::Result<Option<String>> {
     let node = &scenario.node;
     let database = history.database.clone();
@@ -134,7 +134,7 @@ async fn follow(
         history.change_schema().await?;
         history.change_rows(4).await?;
     }
-    project.wait_caught_up_within(node, PATIENCE).await?;
+    project.wait_caught_up_within(node, TIMEOUT).await?;
 
     let mut there = scenario.destination.client().await?;
     let arrived = catalog::tables(&mut there, &database).await?;
@@ -166,7 +166,7 @@ async fn follow(
 
 /// Whether a TIMESTAMP may have got `ON UPDATE` without a trace in the log. MySQL logs `explicit_defaults_for_timestamp` only with
 /// DDL that names a TIMESTAMP, and OPTIMIZE TABLE is not followed.
-fn hides_timestamps(scenario: &Scenario, history: &History) -> bool {
+fn hides_timestamps(scenario: &Scenario, history: &StatementHistory) -> bool {
     let has = |words: &str| history.statements.iter().any(|s| s.contains(words));
     let is_mysql = scenario.source.kind().dialect() != ServerKind::MariaDb;
     has("explicit_defaults_for_timestamp = OFF") && (is_mysql || has("OPTIMIZE TABLE"))
@@ -187,7 +187,7 @@ async fn named_stop(scenario: &Scenario, project: &ProjectClient) -> anyhow::Res
         return Ok(None);
     };
     let error = now.error.unwrap_or_default();
-    let mut words = format!("{} {}", error.code, error.message);
+    let mut reason = format!("{} {}", error.code, error.message);
     if error.code == "OMS-APPLY-0011" {
         let request = ListDdlRequest {
             project: project.name.clone(),
@@ -196,27 +196,27 @@ async fn named_stop(scenario: &Scenario, project: &ProjectClient) -> anyhow::Res
         let listed = node.projects().await?.list_ddl(request).await?.into_inner();
         ensure!(
             listed.statements.iter().any(|s| s.state() == DdlState::Waiting),
-            "no statement waits: {words}"
+            "no statement waits: {reason}"
         );
-        return Ok(Some(words));
+        return Ok(Some(reason));
     }
     if error.code == "OMS-PRECHECK-0001" {
         let items = project.precheck_items(node).await?;
         let failed = items
             .iter()
             .filter(|i| i.status() == oms_proto::v1::PrecheckStatus::Failed);
-        words.extend(failed.map(|item| format!("; {}", item.message)));
+        reason.extend(failed.map(|item| format!("; {}", item.message)));
     }
     let in_schema = now
         .steps
         .iter()
         .any(|s| s.kind() == StepKind::StructTransfer && s.state() == StepState::Failed);
-    let is_unlogged = words.contains("does not log generated column");
-    let is_named = words.contains(&project.name)
+    let is_unlogged = reason.contains("does not log generated column");
+    let is_named = reason.contains(&project.name)
         && (in_schema || is_unlogged || NAMED_STOPS.contains(&error.code.as_str()));
     ensure!(
         is_named,
-        "the project stopped without naming a statement: {words}"
+        "the project stopped without naming a statement: {reason}"
     );
-    Ok(Some(words))
+    Ok(Some(reason))
 }

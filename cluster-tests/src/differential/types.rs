@@ -1,4 +1,4 @@
-//! Column types and values for them.
+//! Generates random column types and values.
 
 use rand::{Rng, rngs::StdRng, seq::IndexedRandom};
 

@@ -1,4 +1,4 @@
-//! One thing that goes wrong, and how it is put right.
+//! Injects one fault into a cluster, and heals it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,14 +9,14 @@ use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use oms_testbed::{Deployment, End, Links};
+use oms_testbed::{Deployment, LinkEnd, Links};
 
 /// Kinds of faults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultKind {
     /// SIGKILL; peers see closed connections.
     Kill,
-    /// SIGKILL behind cut links: nobody is told.
+    /// SIGKILL after the links are cut, so that no peer sees a connection close.
     Vanish,
     /// SIGSTOP, later SIGCONT.
     Freeze,
@@ -72,19 +72,19 @@ impl FaultKind {
 
 /// How slow a link is.
 #[derive(Debug, Clone)]
-struct Slowness {
-    towards: Vec<End>,
+struct LinkSlowdown {
+    towards: Vec<LinkEnd>,
     delay: Duration,
     bytes_per_second: u64,
     /// Repeats the stalls.
     seed: u64,
 }
 
-impl Slowness {
+impl LinkSlowdown {
     fn new(victim: u8, deployment: &Deployment, rng: &mut StdRng) -> Self {
         let cluster = &deployment.cluster;
         let peers = cluster.numbers().into_iter().filter(|n| *n != victim);
-        let peers: Vec<End> = peers.map(End::Node).collect();
+        let peers: Vec<LinkEnd> = peers.map(LinkEnd::Node).collect();
         let databases = cluster.lan().databases();
         let towards = match rng.random_range(0..3) {
             0 => peers,
@@ -100,7 +100,7 @@ impl Slowness {
     }
 
     /// Stalls one direction after the other until it is dropped.
-    async fn stall(self, victim: End, links: Arc<Links>) {
+    async fn stall(self, victim: LinkEnd, links: Arc<Links>) {
         let mut rng = StdRng::seed_from_u64(self.seed);
         loop {
             sleep(Duration::from_millis(rng.random_range(300..2_000))).await;
@@ -123,7 +123,7 @@ pub struct Fault {
     victim: u8,
     /// Whether a killed node comes back only when the fault ends, or at once.
     stays_away: bool,
-    slowness: Option<Slowness>,
+    slowness: Option<LinkSlowdown>,
     stalls: JoinSet<()>,
 }
 
@@ -150,7 +150,7 @@ impl Fault {
             kind,
             victim,
             stays_away,
-            slowness: slow.then(|| Slowness::new(victim, deployment, rng)),
+            slowness: slow.then(|| LinkSlowdown::new(victim, deployment, rng)),
             stalls: JoinSet::new(),
         }
     }
@@ -177,14 +177,14 @@ impl Fault {
                             FaultKind::Mute => (victim, other),
                             _ => (other, victim),
                         };
-                        cluster.lan().cut(End::Node(from), End::Node(to))?;
+                        cluster.lan().cut(LinkEnd::Node(from), LinkEnd::Node(to))?;
                     }
                 }
                 Ok(())
             }
             FaultKind::SlowLink => {
                 if let Some(slow) = self.slowness.clone() {
-                    let (end, links) = (End::Node(victim), Arc::clone(cluster.lan().links()));
+                    let (end, links) = (LinkEnd::Node(victim), Arc::clone(cluster.lan().links()));
                     links.shape_all(end, &slow.towards, slow.delay, slow.bytes_per_second);
                     self.stalls.spawn(slow.stall(end, links));
                 }
@@ -213,7 +213,7 @@ impl Fault {
                 self.stalls.shutdown().await;
                 let links = cluster.lan().links();
                 if let Some(slow) = &self.slowness {
-                    links.shape_all(End::Node(self.victim), &slow.towards, Duration::ZERO, 0);
+                    links.shape_all(LinkEnd::Node(self.victim), &slow.towards, Duration::ZERO, 0);
                 }
                 links.heal();
                 Ok(())

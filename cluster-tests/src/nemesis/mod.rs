@@ -1,4 +1,4 @@
-//! Faults of every kind, one after the other, at random moments and places, while money moves.
+//! Fault injection: applies random faults to a cluster, one after the other, under the bank workload.
 
 mod fault;
 pub mod phases;
@@ -21,12 +21,12 @@ use oms_testbed::{Deployment, DeploymentOptions};
 /// How long work may stand still after everything was healed.
 const RECOVERY: Duration = Duration::from_secs(60);
 
-/// What a nemesis does.
+/// The options of a fault injection run.
 #[derive(Debug, Clone)]
 pub struct NemesisOptions {
     /// For how long faults come.
     pub duration: Duration,
-    /// The same seed gives the same faults; what they meet is up to the machine.
+    /// Determines the faults; their timing against the workload depends on the machine.
     pub seed: u64,
     /// Which faults.
     pub kinds: Vec<FaultKind>,
@@ -55,7 +55,7 @@ pub fn deployment() -> DeploymentOptions {
 }
 
 /// Starts a deployment, moves a bank, and breaks things until the time is over. Then everything is healed and both
-/// sides are compared. An error if anything was lost, doubled or did not go on; `progress` hears of each fault.
+/// sides are compared. An error if anything was lost, doubled or stalled; `progress` hears of each fault.
 pub async fn run(
     deployment: DeploymentOptions,
     options: &NemesisOptions,
@@ -77,7 +77,7 @@ pub async fn run(
     let end = Instant::now() + options.duration;
     while Instant::now() < end {
         let kind = draw(&mut deck, &kinds, &mut rng);
-        let outcome = strike(&mut deployment, &bank, kind, &mut rng).await;
+        let outcome = inject_fault(&mut deployment, &bank, kind, &mut rng).await;
         let outcome = outcome.with_context(|| {
             let before: Vec<String> = outcomes.iter().map(FaultOutcome::to_string).collect();
             format!(
@@ -131,8 +131,8 @@ fn draw<T: Copy>(deck: &mut Vec<T>, all: &[T], rng: &mut StdRng) -> T {
     deck.swap_remove(rng.random_range(0..deck.len()))
 }
 
-/// One fault: it comes, stays for a while, goes, and the work goes on.
-async fn strike(
+/// Injects one fault, holds it for a while, heals it, and waits for replication to resume.
+async fn inject_fault(
     deployment: &mut Deployment,
     bank: &Bank,
     kind: FaultKind,
@@ -149,7 +149,7 @@ async fn strike(
     let start = Instant::now();
     let begun = fault.begin(deployment).await;
     begun.with_context(|| format!("{fault} begins"))?;
-    // The other nodes are a majority, so the work should go on before the fault ends. Not when a database is gone.
+    // The other nodes are a majority, so the work should resume before the fault ends. Not when a database is gone.
     let hold = Duration::from_millis(rng.random_range(500..9_000));
     let during = match kind.leaves_databases() {
         true => within(deployment, bank, hold).await?,
@@ -206,14 +206,14 @@ async fn within(
 }
 
 #[derive(Debug)]
-struct Placed {
+struct PlacedComponent {
     id: String,
     kind: String,
     number: u8,
     epoch: u64,
 }
 
-async fn components(deployment: &Deployment) -> anyhow::Result<Vec<Placed>> {
+async fn components(deployment: &Deployment) -> anyhow::Result<Vec<PlacedComponent>> {
     let cluster = &deployment.cluster;
     let asked = cluster.other_than(&[])?;
     cluster
@@ -221,7 +221,7 @@ async fn components(deployment: &Deployment) -> anyhow::Result<Vec<Placed>> {
             let mut placed = Vec::new();
             for c in cluster.components(asked).await? {
                 let number = cluster.number_of(c.node, asked).await?;
-                placed.push(Placed {
+                placed.push(PlacedComponent {
                     id: c.id,
                     kind: c.kind,
                     number,
@@ -236,7 +236,7 @@ async fn components(deployment: &Deployment) -> anyhow::Result<Vec<Placed>> {
 /// Mostly a node that does something.
 fn victim(
     deployment: &Deployment,
-    components: &[Placed],
+    components: &[PlacedComponent],
     leader: u8,
     rng: &mut StdRng,
 ) -> anyhow::Result<u8> {

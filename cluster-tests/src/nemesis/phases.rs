@@ -1,4 +1,4 @@
-//! Faults in the middle of a project's first steps: schema migration, full import and full verification.
+//! Injects faults during schema migration, full import and full verification.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use oms_testbed::Client;
 use oms_testbed::{Deployment, DeploymentOptions};
 
 /// How long a step may take to begin, and a project to finish its steps after everything was healed.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// Small tables: schema migration has something to do for a while.
 const SMALL_TABLES: usize = 40;
 /// Rows of the large tables, of which one has no key.
@@ -49,12 +49,12 @@ impl Phase {
     }
 }
 
-/// What [`run`] does.
+/// The options of [`run`].
 #[derive(Debug, Clone)]
 pub struct PhasesOptions {
     /// Another project begins until this time is over.
     pub duration: Duration,
-    /// The same seed gives the same faults; what they meet is up to the machine.
+    /// Determines the faults; their timing against the workload depends on the machine.
     pub seed: u64,
     /// Which faults.
     pub kinds: Vec<FaultKind>,
@@ -63,7 +63,7 @@ pub struct PhasesOptions {
 /// One fault and what came of the project that it met.
 #[derive(Debug, Clone)]
 pub struct PhaseOutcome {
-    /// What was hit.
+    /// The phase in which the fault was injected.
     pub phase: Phase,
     /// Kind and place.
     pub fault: String,
@@ -265,7 +265,7 @@ async fn passes(d: &Deployment, asked: u8) -> anyhow::Result<VerificationResult>
 /// Waits until a phase has done something and has more to do, asking without pause. The node that does it, and whether
 /// it does so still.
 async fn begins(d: &Deployment, asked: u8, database: &str, phase: Phase) -> anyhow::Result<(u8, bool)> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut there = d.destination.client().await?;
     let enough = match phase {
         Phase::SchemaMigration => Some((

@@ -1,4 +1,4 @@
-//! What a nemesis did and what came of it.
+//! The report of a fault injection run: each fault and its outcome.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use oms_types::codes;
 
 use super::fault::FaultKind;
-use oms_testbed::Audit;
+use oms_testbed::AuditReport;
 use oms_testbed::Deployment;
 
 /// One fault and its consequences.
@@ -58,7 +58,7 @@ pub struct NemesisReport {
     /// Transfers, each of which is at the destination once.
     pub transfers: u64,
     /// Consistent reads of the destination meanwhile.
-    pub audit: Audit,
+    pub audit: AuditReport,
     /// How often a former owner was refused, as the nodes' logs have it.
     pub refused: usize,
     /// Faults that were wanted and are not possible here, and why.

@@ -1,4 +1,4 @@
-//! Looks at the destination's bank again and again.
+//! Checks the bank workload's invariants at the destination continuously.
 
 use std::time::Duration;
 
@@ -10,19 +10,19 @@ use crate::bank::Bank;
 use crate::client::Client;
 use crate::server::Server;
 
-/// A judge of the bank at work while everything else goes on. Dropping it ends it.
+/// Checks the bank's invariants in the background. Dropping it stops it.
 #[derive(Debug)]
 pub struct Auditor {
-    work: JoinHandle<Audit>,
+    work: JoinHandle<AuditReport>,
     stop: watch::Sender<bool>,
 }
 
-/// What an [`Auditor`] saw.
+/// The findings of an [`Auditor`].
 #[derive(Debug, Clone, Default)]
-pub struct Audit {
+pub struct AuditReport {
     /// How often it looked.
     pub looks: u64,
-    /// What was wrong, the first ten findings.
+    /// The first ten violations.
     pub findings: Vec<String>,
     /// The longest time between two looks in which nothing new had arrived.
     pub longest_standstill: Duration,
@@ -38,8 +38,8 @@ impl Auditor {
         Ok(Self { work, stop })
     }
 
-    /// What it saw until now.
-    pub async fn stop(mut self) -> anyhow::Result<Audit> {
+    /// Stops it and returns its findings.
+    pub async fn stop(mut self) -> anyhow::Result<AuditReport> {
         // Nobody listens when it ended by a panic, which is reported below.
         let _ = self.stop.send(true);
         Ok((&mut self.work).await?)
@@ -58,8 +58,8 @@ async fn look(
     password: String,
     database: String,
     stop: watch::Receiver<bool>,
-) -> Audit {
-    let mut audit = Audit::default();
+) -> AuditReport {
+    let mut audit = AuditReport::default();
     let (mut known, mut since) = (0, Instant::now());
     while !*stop.borrow() {
         let begin = Instant::now();

@@ -1,5 +1,5 @@
-//! Money that must not appear or vanish: transfers between accounts, and a table without a key that must hold each of
-//! them exactly once.
+//! The bank workload: transfers between accounts that keep the total constant, each recorded exactly once in a table
+//! without a key.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use crate::server::Server;
 const OPENING_BALANCE: i64 = 1_000;
 const TRANSFER_TABLE: &str = "entries";
 
-/// What a bank is.
+/// The options of the bank workload.
 #[derive(Debug, Clone)]
 pub struct BankOptions {
     /// The database of the tables.
@@ -55,12 +55,12 @@ impl Default for BankOptions {
 pub struct Bank {
     writers: JoinSet<Result<()>>,
     stop: watch::Sender<bool>,
-    shared: Arc<Shared>,
+    shared: Arc<TransferCounters>,
     database: String,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct TransferCounters {
     begun: AtomicU64,
     committed: AtomicU64,
 }
@@ -92,12 +92,12 @@ impl Bank {
 
     /// Starts writing.
     pub async fn start(server: &Server, options: &BankOptions) -> Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(TransferCounters::default());
         let (stop, stopped) = watch::channel(false);
         let mut writers = JoinSet::new();
         let connections = options.connections.max(1);
         for number in 0..connections {
-            let teller = Teller {
+            let teller = TransferWriter {
                 port: server.port(),
                 password: server.password().to_owned(),
                 database: options.database.clone(),
@@ -213,16 +213,16 @@ impl Bank {
 }
 
 #[derive(Debug)]
-struct Teller {
+struct TransferWriter {
     port: u16,
     password: String,
     database: String,
     accounts: u32,
     rng: StdRng,
-    shared: Arc<Shared>,
+    shared: Arc<TransferCounters>,
 }
 
-impl Teller {
+impl TransferWriter {
     async fn connect(&self) -> Result<Client> {
         let mut client = Client::connect_to("127.0.0.1", self.port, "root", &self.password).await?;
         client.query_drop(&format!("USE `{}`", self.database)).await?;

@@ -1,4 +1,4 @@
-//! An independent judgement of table contents, for comparing two servers of any kinds.
+//! Table checksums that are independent of the product, for comparing two servers of any kinds.
 //!
 //! Nothing of the product is used here. Every row is read over the binary protocol, each value is brought to a canonical
 //! form by the class of its column, the row is hashed, and the hashes are treated as a multiset: no order by any
@@ -57,7 +57,7 @@ pub struct TableChecksum {
     pub digest: String,
 }
 
-/// What [`compare_tables`] found.
+/// The result of [`compare_tables`].
 #[derive(Debug, Clone)]
 pub struct Comparison {
     /// The left side.
@@ -372,7 +372,7 @@ fn canonical(class: ColumnClass, value: Value) -> std::result::Result<Option<Vec
     Ok(Some(bytes))
 }
 
-/// Drops zeros that carry no value: those of ZEROFILL in front, those of the scale behind. Other text stays as it is.
+/// Drops zeros that carry no value: leading ones of ZEROFILL, trailing ones of the scale. Other text stays as it is.
 fn number(bytes: Vec<u8>) -> Vec<u8> {
     let text = match std::str::from_utf8(&bytes) {
         Ok(text)

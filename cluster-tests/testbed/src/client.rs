@@ -1,4 +1,4 @@
-//! A plain client for tests.
+//! A plain MySQL client for tests.
 
 use mysql_async::prelude::{Query, Queryable, StatementLike};
 use mysql_async::{Conn, Opts, OptsBuilder, Params, Row, Value};

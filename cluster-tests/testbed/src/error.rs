@@ -1,4 +1,4 @@
-//! What can go wrong in the testbed.
+//! Errors of the testbed.
 
 use std::path::PathBuf;
 
@@ -18,7 +18,7 @@ pub enum TestbedError {
     /// A program could not be run, or ended with an error.
     #[error("{what}: {detail}")]
     Program {
-        /// What was being done.
+        /// The operation that failed.
         what: String,
         /// The error, with the end of the program's own output.
         detail: String,
@@ -26,7 +26,7 @@ pub enum TestbedError {
     /// The server did not answer, or did not end, in the time it was given.
     #[error("{what} did not happen within {seconds} s; end of its log:\n{log}")]
     Timeout {
-        /// What was waited for.
+        /// The awaited condition.
         what: String,
         /// The bound.
         seconds: u64,

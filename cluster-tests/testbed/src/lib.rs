@@ -17,7 +17,7 @@ mod port;
 mod server;
 mod sysbench;
 
-pub use auditor::{Audit, Auditor};
+pub use auditor::{AuditReport, Auditor};
 pub use bank::{Bank, BankOptions};
 pub use binlog_rows::{NamedRow, binlog_rows};
 pub use checksum::{
@@ -25,12 +25,13 @@ pub use checksum::{
 };
 pub use client::{Client, RawValue};
 pub use cluster::{
-    Deployment, DeploymentOptions, End, Home, Lan, Links, NodeCluster, Place, SlowLink, SmallDisk, Way,
+    Deployment, DeploymentOptions, Lan, LinkDirection, LinkEnd, Links, NodeAddresses, NodeCluster,
+    NodeLocation, SlowLink, SmallDisk,
 };
 pub use corpus::Corpus;
 pub use error::{Result, TestbedError};
 pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
-pub use node::{Admission, Answer, CorpusRun, OmsNode, ProjectClient, Scenario, data_source_kind};
+pub use node::{CallResult, CorpusRun, JoinArguments, OmsNode, ProjectClient, Scenario, data_source_kind};
 pub use port::PortLease;
 pub use server::{
     Authority, Debezium, HbaseClient, HbaseCluster, HbaseRelease, HttpsServer, KafkaCluster, KafkaRelease,

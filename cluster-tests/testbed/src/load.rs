@@ -23,12 +23,12 @@ const KEYS: u32 = 5_000;
 /// busy machine never catches up with the load. Above so many rows the table has an index, which is not unique.
 const MOST_SCANNED: u32 = 4_000;
 
-/// What a load does.
+/// The options of a write load.
 #[derive(Debug, Clone)]
 pub struct LoadOptions {
     /// The database of the tables.
     pub database: String,
-    /// The same seed gives the same statements per connection; how connections interleave is up to the server.
+    /// Determines the statements of each connection; how connections interleave is up to the server.
     pub seed: u64,
     /// How many write at a time.
     pub connections: u32,
@@ -47,7 +47,7 @@ impl Default for LoadOptions {
     }
 }
 
-/// What a load did. Rows count only when their transaction committed.
+/// The counters of a write load. Rows count only when their transaction committed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LoadCounters {
     /// Committed transactions.
@@ -65,7 +65,7 @@ pub struct LoadCounters {
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct SharedCounters {
     commits: AtomicU64,
     rollbacks: AtomicU64,
     conflicts: AtomicU64,
@@ -79,7 +79,7 @@ struct Shared {
 pub struct Load {
     writers: JoinSet<Result<()>>,
     stop: watch::Sender<bool>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedCounters>,
 }
 
 impl Load {
@@ -124,7 +124,7 @@ impl Load {
 
     /// Starts writing.
     pub async fn start(server: &Server, options: &LoadOptions) -> Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(SharedCounters::default());
         let (stop, stopped) = watch::channel(false);
         let mut writers = JoinSet::new();
         let connections = options.connections.max(1);
@@ -144,7 +144,7 @@ impl Load {
         })
     }
 
-    /// What was done so far.
+    /// The current counters.
     pub fn counters(&self) -> LoadCounters {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         LoadCounters {
@@ -170,7 +170,7 @@ impl Load {
 }
 
 #[derive(Default)]
-struct Done {
+struct TransactionCounts {
     inserts: u64,
     updates: u64,
     deletes: u64,
@@ -181,7 +181,7 @@ async fn write(
     mut rng: StdRng,
     pause: Duration,
     stop: watch::Receiver<bool>,
-    shared: Arc<Shared>,
+    shared: Arc<SharedCounters>,
 ) -> Result<()> {
     let mut next = Instant::now();
     while !*stop.borrow() {
@@ -210,13 +210,13 @@ async fn write(
 }
 
 /// One transaction; `None` when it was rolled back on purpose.
-async fn transaction(client: &mut Client, rng: &mut StdRng) -> Result<Option<Done>> {
+async fn transaction(client: &mut Client, rng: &mut StdRng) -> Result<Option<TransactionCounts>> {
     let statements = if rng.random_bool(0.7) {
         1
     } else {
         rng.random_range(2..=8)
     };
-    let mut done = Done::default();
+    let mut done = TransactionCounts::default();
     client.query_drop("BEGIN").await?;
     for _ in 0..statements {
         let table = LOAD_TABLES[rng.random_range(0..LOAD_TABLES.len())];

@@ -1,4 +1,4 @@
-//! Ports for servers, one owner each.
+//! Leases TCP ports, so that parallel tests never share one.
 
 use std::fs::{File, OpenOptions};
 use std::net::TcpListener;

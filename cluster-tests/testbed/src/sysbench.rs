@@ -137,7 +137,7 @@ impl Sysbench {
         self.process.freeze()
     }
 
-    /// Lets a held load go on.
+    /// Resumes a paused load.
     pub fn resume(&mut self) -> Result<()> {
         self.process.signal(Signal::CONT)
     }

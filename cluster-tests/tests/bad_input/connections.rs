@@ -1,4 +1,4 @@
-//! Connections that cannot be used.
+//! Tests the errors for unusable connection settings.
 
 use oms_proto::error_of;
 use oms_proto::v1::{

@@ -1,4 +1,4 @@
-//! Objects that are not there or cannot move.
+//! Tests the errors for objects that are missing or cannot be migrated.
 
 use oms_proto::v1::{
     CreateProjectRequest, DatabaseSelection, ObjectDecision, PrecheckOptions, PrecheckStatus, ProjectSpec,
@@ -105,7 +105,7 @@ async fn objects_that_cannot_move() {
     let items = project.precheck_items(node).await.unwrap();
     let engine = items.iter().find(|i| i.key == "DB_ENGINE").unwrap();
     assert_eq!(engine.status(), PrecheckStatus::Skipped, "{engine:?}");
-    // Fixed at the source, the same project goes on.
+    // Fixed at the source, the same project continues.
     root.query_drop("ALTER TABLE shop.vectors DROP COLUMN v")
         .await
         .unwrap();

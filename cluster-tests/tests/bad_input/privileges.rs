@@ -1,11 +1,11 @@
-//! Accounts that may not do what they must.
+//! Tests the errors for accounts that lack privileges.
 
 use oms_proto::v1::{StepKind, StepState};
 use oms_testbed::{Scenario, ServerKind};
 
 use crate::bad_input::words::mentions;
 
-/// Each missing privilege is named; granted, the project goes on.
+/// Each missing privilege is named; granted, the project continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_privileges_are_named() {
     let scenario = Scenario::start(ServerKind::Mysql97, ServerKind::Mysql97)

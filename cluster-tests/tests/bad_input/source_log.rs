@@ -1,4 +1,4 @@
-//! A source whose log is not what it must be.
+//! Tests the errors for a source whose log is misconfigured or unusable.
 
 use oms_proto::v1::{IncrementalOptions, PartialRows, ProjectSpec, StepKind, StepState};
 use oms_testbed::{LOAD_TABLES, Load, LoadOptions, OmsNode, Scenario, ServerKind, ServerOptions};
@@ -8,7 +8,7 @@ use crate::{
     wording::{BINLOG_FORMAT_IS, ROW_IMAGE_IS},
 };
 
-/// The source's log is wrong in every way in turn; each is named by variable, and fixed the project goes on.
+/// The source's log is wrong in every way in turn; each is named by variable, and fixed the project continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_does_not_log_as_it_must() {
     let mut scenario = Scenario::start_with(

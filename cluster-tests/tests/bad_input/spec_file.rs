@@ -1,4 +1,4 @@
-//! Spec files that are malformed.
+//! Tests the errors for malformed spec files.
 
 use std::process::Command;
 

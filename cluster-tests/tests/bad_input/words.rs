@@ -1,4 +1,4 @@
-//! What an answer must say.
+//! Assertions on the text of errors and precheck items.
 
 use oms_proto::error_of;
 use oms_proto::v1::{DatabaseSelection, PrecheckItem, PrecheckStatus};

@@ -15,12 +15,12 @@ use serde_json::{Value, json};
 
 use crate::kafka_dialects;
 
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 const POLL: Duration = Duration::from_millis(100);
 
 /// A record of a topic.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Record {
+pub(super) struct TopicRecord {
     pub(super) partition: i32,
     /// Its bytes, which are compared as they are.
     pub(super) key: Option<String>,
@@ -30,7 +30,7 @@ pub(super) struct Record {
 }
 
 /// All committed records of a topic, once it exists and has at least `count`.
-pub(super) fn read(bootstrap: &str, topic: &str, count: usize) -> Vec<Record> {
+pub(super) fn read(bootstrap: &str, topic: &str, count: usize) -> Vec<TopicRecord> {
     let reader: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .set("group.id", "auditor")
@@ -40,11 +40,11 @@ pub(super) fn read(bootstrap: &str, topic: &str, count: usize) -> Vec<Record> {
         .set("fetch.wait.max.ms", "20")
         .create()
         .unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let mut assigned = TopicPartitionList::new();
     while assigned.count() == 0 {
         assert!(Instant::now() < deadline, "{topic} does not exist");
-        let metadata = reader.fetch_metadata(Some(topic), PATIENCE).unwrap();
+        let metadata = reader.fetch_metadata(Some(topic), TIMEOUT).unwrap();
         for partition in metadata.topics().iter().flat_map(|found| found.partitions()) {
             assigned
                 .add_partition_offset(topic, partition.id(), Offset::Beginning)
@@ -72,7 +72,7 @@ pub(super) fn read(bootstrap: &str, topic: &str, count: usize) -> Vec<Record> {
             Some(Ok(message)) => {
                 ended.remove(&message.partition());
                 let headers = message.headers().into_iter().flat_map(|all| all.iter());
-                records.push(Record {
+                records.push(TopicRecord {
                     partition: message.partition(),
                     key: message.key().map(text),
                     value: message
@@ -91,8 +91,8 @@ pub(super) fn read(bootstrap: &str, topic: &str, count: usize) -> Vec<Record> {
 /// Names each place at which the records differ, but for the members of their values at the `ignored` JSON pointers.
 ///
 /// Records of one key are compared in order. Those without a key have no partition or order that Debezium defines.
-pub(super) fn differences(theirs: &[Record], ours: &[Record], ignored: &[&str]) -> Vec<String> {
-    let comparable = |records: &[Record]| {
+pub(super) fn differences(theirs: &[TopicRecord], ours: &[TopicRecord], ignored: &[&str]) -> Vec<String> {
+    let comparable = |records: &[TopicRecord]| {
         let mut all: Vec<_> = records.iter().map(|record| masked(record, ignored)).collect();
         all.sort_by_cached_key(|record| match record["key"].as_str() {
             Some(key) => key.to_owned(),
@@ -114,7 +114,7 @@ pub(super) fn differences(theirs: &[Record], ours: &[Record], ignored: &[&str]) 
     found
 }
 
-fn masked(record: &Record, ignored: &[&str]) -> Value {
+fn masked(record: &TopicRecord, ignored: &[&str]) -> Value {
     let mut value = record.value.clone();
     for pointer in ignored {
         if let Some(member) = value.pointer_mut(pointer) {

@@ -1,4 +1,4 @@
-//! The dialect `debezium_3` beside a running Debezium.
+//! Tests that compare the message dialect `debezium_3` with a running Debezium.
 
 mod compare;
 mod mysql;

@@ -1,4 +1,4 @@
-//! Debezium's MySQL connector and omsnode on one binary log, and Debezium's JDBC sink behind omsnode.
+//! Debezium's MySQL connector and omsnode on one binary log, and Debezium's JDBC sink downstream of omsnode.
 
 use oms_proto::v1::{
     BigintUnsignedHandling, BinaryHandling, Connection, CreateDataSourceRequest, CreateProjectRequest,
@@ -11,7 +11,7 @@ use oms_testbed::{
 };
 use serde_json::Value;
 
-use super::compare::{Record, differences, read};
+use super::compare::{TopicRecord, differences, read};
 use crate::operations::until;
 
 /// The last part of each table's topic, and its number of records in the end. A truncate event counts once.
@@ -248,7 +248,7 @@ async fn start_project(node: &OmsNode, options: DebeziumOptions) -> ProjectClien
 }
 
 /// A table's records without what cannot be equal: when and in which order tables were read, and where a truncate event goes.
-fn comparable(mut records: Vec<Record>) -> Vec<Record> {
+fn comparable(mut records: Vec<TopicRecord>) -> Vec<TopicRecord> {
     let mut truncated = false;
     records.retain_mut(|record| {
         if record.value["payload"]["op"] == "t" {
@@ -268,7 +268,7 @@ fn comparable(mut records: Vec<Record>) -> Vec<Record> {
 }
 
 /// The BEGIN and END records of the transactions that have rows. Our topic of them has one partition.
-fn with_rows(mut records: Vec<Record>) -> Vec<Record> {
+fn with_rows(mut records: Vec<TopicRecord>) -> Vec<TopicRecord> {
     let ends = records
         .iter()
         .filter(|r| r.value["payload"]["event_count"].as_u64().is_some_and(|n| n > 0));
@@ -338,7 +338,7 @@ async fn messages_from_mysql_are_debeziums() {
             .map(|d| format!("transaction{d}")),
     );
     let heartbeat = |topic: &str| {
-        [Record {
+        [TopicRecord {
             partition: 0,
             ..read(&bootstrap, topic, 1).remove(0)
         }]

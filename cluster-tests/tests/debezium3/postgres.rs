@@ -1,10 +1,10 @@
-//! Debezium's PostgreSQL connector and omsnode on one database, and Debezium's JDBC sink behind omsnode.
+//! Debezium's PostgreSQL connector and omsnode on one database, and Debezium's JDBC sink downstream of omsnode.
 
 use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, ProjectSpec, StepKind, StepState};
 use oms_testbed::{Debezium, KafkaCluster, Listener, OmsNode, Postgres, ProjectClient};
 use serde_json::Value;
 
-use super::compare::{Record, differences, read};
+use super::compare::{TopicRecord, differences, read};
 use crate::operations::until;
 
 /// Each table, and its number of records in the end. A truncate event counts once.
@@ -26,14 +26,14 @@ const JSON: &str = "org.apache.kafka.connect.json.JsonConverter";
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 /// A topic prefix, the further keys of our section `kafka`, and Debezium's settings.
-type Mode = (
+type ConnectorMode = (
     &'static str,
     &'static str,
     &'static [(&'static str, &'static str)],
 );
 
 /// The first are the defaults, with the optional messages.
-const MODES: [Mode; 3] = [
+const MODES: [ConnectorMode; 3] = [
     (
         "pg",
         "heartbeat_seconds: 1, debezium: {send_truncates: true, transaction_metadata: true}",
@@ -125,7 +125,7 @@ fn worker(source: &Postgres, bootstrap: &str) -> Debezium {
 
 /// A table's records without what cannot be equal: when and in which order tables were read, where a truncate event goes, and
 /// our own headers.
-fn comparable(mut records: Vec<Record>) -> Vec<Record> {
+fn comparable(mut records: Vec<TopicRecord>) -> Vec<TopicRecord> {
     let mut truncated = false;
     records.retain_mut(|record| {
         record.headers.retain(|(name, _)| !name.starts_with("oms-"));
@@ -146,8 +146,8 @@ fn comparable(mut records: Vec<Record>) -> Vec<Record> {
 }
 
 /// Puts Debezium's placeholder in the place of the unchanged value that was read again. The other row was gone by then.
-fn without_reselected(records: &mut [Record]) {
-    let is_update = |record: &&mut Record| record.value["payload"]["op"] == "u";
+fn without_reselected(records: &mut [TopicRecord]) {
+    let is_update = |record: &&mut TopicRecord| record.value["payload"]["op"] == "u";
     for record in records.iter_mut().filter(is_update) {
         let after = &mut record.value["payload"]["after"];
         if after["id"] == 1 {
@@ -158,12 +158,12 @@ fn without_reselected(records: &mut [Record]) {
 }
 
 /// The BEGIN and END records of the transactions that have rows, but for that of TRUNCATE, whose END has another position.
-fn with_rows(mut records: Vec<Record>) -> Vec<Record> {
-    let number = |record: &Record| {
+fn with_rows(mut records: Vec<TopicRecord>) -> Vec<TopicRecord> {
+    let number = |record: &TopicRecord| {
         let id = record.value["payload"]["id"].as_str().unwrap();
         id.split(':').next().unwrap().to_owned()
     };
-    let has_rows = |record: &&Record| {
+    let has_rows = |record: &&TopicRecord| {
         let table = record.value["payload"]["data_collections"][0]["data_collection"].as_str();
         table.is_some_and(|table| table != "public.emptied")
     };
@@ -270,7 +270,7 @@ async fn messages_from_postgres_are_debeziums() {
             .map(|d| format!("transaction{d}")),
     );
     let heartbeat = |topic: &str| {
-        [Record {
+        [TopicRecord {
             partition: 0,
             ..read(&bootstrap, topic, 1).remove(0)
         }]

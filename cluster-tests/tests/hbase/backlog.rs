@@ -1,9 +1,9 @@
-//! Batches that are large, wait long, come twice and overtake each other.
+//! Tests HBase replication batches that are large, delayed, duplicated or reordered.
 
 use oms_proto::v1::ProjectState;
 use oms_testbed::{HbaseRelease, ServerKind};
 
-use super::{Bed, spec, until};
+use super::{HbaseFixture, spec, until};
 use crate::wording::{BATCH_RECEIVED, all_equal};
 
 const MEMORY: u64 = 300 << 20;
@@ -21,11 +21,12 @@ async fn release_2_sends_a_backlog() {
 }
 
 async fn sends_a_backlog(release: HbaseRelease) {
-    let mut bed = Box::pin(Bed::start(release, 2, ServerKind::MariaDb)).await;
+    let mut bed = Box::pin(HbaseFixture::start(release, 2, ServerKind::MariaDb)).await;
     // The one row of `wide` is larger than a chunk, and than an answer of a scan.
     bed.run(
         "create shop:large - a:REPLICATION_SCOPE=1
          create shop:wide - a:VERSIONS=5:REPLICATION_SCOPE=1
+         create shop:narrow - a:REPLICATION_SCOPE=1
          fill shop:wide a 1 5000 500
          put shop:wide s a q 1 v
          put shop:wide s a q 2 v
@@ -40,15 +41,17 @@ async fn sends_a_backlog(release: HbaseRelease) {
         to.port(),
         bed.folder.path().join("migrate").display()
     );
-    let words: Vec<&str> = command.split(' ').collect();
-    let printed = tokio::task::block_in_place(|| bed.node.client(&words)).unwrap();
+    let argv: Vec<&str> = command.split(' ').collect();
+    let printed = tokio::task::block_in_place(|| bed.node.client(&argv)).unwrap();
     assert!(
-        printed.contains(&all_equal("5,003 rows", "2 tables")),
+        printed.contains(&all_equal("5,003 rows", "3 tables")),
         "{printed}"
     );
     bed.sql.query_drop("DROP DATABASE shop").await.unwrap();
 
-    let options = format!("full: {{chunk_rows: 700}}, hbase: {{max_versions: 2, create_table: '{TABLE}'}}");
+    let options = format!(
+        "full: {{chunk_rows: 700}}, incremental: {{lanes: 4}}, hbase: {{max_versions: 2, create_table: '{TABLE}'}}"
+    );
     bed.node.launch(spec(&options)).await.unwrap();
     bed.wait_verified().await;
     assert_eq!(bed.assert_same(("wide", "a"), 2).await, 5_002);
@@ -77,16 +80,25 @@ async fn sends_a_backlog(release: HbaseRelease) {
     locker.query_drop("UNLOCK TABLES").await.unwrap();
     assert_eq!(bed.assert_same(("wide", "a"), 2).await, 5_002);
 
-    // HBase keeps the edits of a paused project, and then sends 64 MB at a time.
+    // HBase keeps the edits of a paused project, and then sends 64 MB at a time. Rows of `narrow` are edited in several groups of a batch,
+    // so lanes must keep their order; the row of `wide` is read back in several parts.
     bed.project.pause(&bed.node).await.unwrap().unwrap();
     bed.project
         .wait(&bed.node, "the pause", |p| p.state() == ProjectState::Suspend)
         .await
         .unwrap();
-    bed.run("fill shop:large a 2000 10 10000").await;
+    bed.run(
+        "fill shop:large a 2000 10 10000
+         fill shop:narrow a 2000 10 10
+         fill shop:narrow a 2000 3 10
+         fill shop:wide a 1 2500 10",
+    )
+    .await;
     bed.node.reset_peak_memory().unwrap();
     bed.project.resume(&bed.node).await.unwrap().unwrap();
     assert_eq!(bed.assert_same(("large", "a"), 2).await, 20_000);
+    assert_eq!(bed.assert_same(("narrow", "a"), 2).await, 20_000);
+    assert_eq!(bed.assert_same(("wide", "a"), 2).await, 7_502);
     let peak = bed.node.peak_memory().unwrap();
     let log = bed.node.log();
     let sizes = log

@@ -1,9 +1,9 @@
-//! A project from its precheck to its release, with each kind of cell.
+//! Tests a project from HBase, from its precheck to its release, with each kind of cell.
 
 use oms_proto::v1::{PrecheckStatus, StepKind, StepState};
 use oms_testbed::{HbaseRelease, ServerKind};
 
-use super::{Bed, now_ms, spec, until};
+use super::{HbaseFixture, now_ms, spec, until};
 use crate::wording::NO_SWITCHOVER;
 
 const ORDERS: (&str, &str) = ("orders", "a");
@@ -19,7 +19,7 @@ async fn release_2_moves_to_obkv() {
 }
 
 async fn moves(release: HbaseRelease) {
-    let mut bed = Box::pin(Bed::start(release, 1, ServerKind::SeekDb12)).await;
+    let mut bed = Box::pin(HbaseFixture::start(release, 1, ServerKind::SeekDb12)).await;
     bed.run(
         r"create shop:orders m a:VERSIONS=3:REPLICATION_SCOPE=1 brief:TTL=3600
           create other - a:REPLICATION_SCOPE=1
@@ -45,7 +45,7 @@ async fn moves(release: HbaseRelease) {
     assert_eq!(bed.run("peers").await, [""; 0]);
 }
 
-async fn starts_when_families_are_replicated(bed: &mut Bed) {
+async fn starts_when_families_are_replicated(bed: &mut HbaseFixture) {
     bed.node.launch(spec("")).await.unwrap();
     bed.project.wait_failed(&bed.node).await.unwrap();
     let mut items = bed.project.precheck_items(&bed.node).await.unwrap();
@@ -76,7 +76,7 @@ async fn starts_when_families_are_replicated(bed: &mut Bed) {
     }
 }
 
-async fn follows_each_kind_of_cell(bed: &mut Bed) {
+async fn follows_each_kind_of_cell(bed: &mut HbaseFixture) {
     // Each step, and the columns and timestamps that the row has afterwards.
     for (edits, left) in [
         (
@@ -122,7 +122,7 @@ async fn follows_each_kind_of_cell(bed: &mut Bed) {
     assert_eq!(bed.assert_same(ORDERS, 3).await, 906);
 }
 
-async fn expired_cells_are_no_difference(bed: &mut Bed) {
+async fn expired_cells_are_no_difference(bed: &mut HbaseFixture) {
     let (now, expired) = (now_ms(), now_ms() - 7_200_000);
     bed.run(&format!(
         "put shop:orders new brief q {now} v\nput shop:orders old brief q {expired} v"
@@ -145,7 +145,7 @@ async fn expired_cells_are_no_difference(bed: &mut Bed) {
         .unwrap();
 }
 
-async fn finds_what_is_not_logged(bed: &mut Bed) {
+async fn finds_what_is_not_logged(bed: &mut HbaseFixture) {
     bed.run("put shop:orders early a q 5 changed unlogged\nput shop:orders late a q 5 v unlogged")
         .await;
     let result = bed.project.verify(&bed.node).await.unwrap();
@@ -158,7 +158,7 @@ async fn finds_what_is_not_logged(bed: &mut Bed) {
     assert_eq!(bed.assert_same(ORDERS, 3).await, 907);
 }
 
-async fn stops_at_a_cell_with_a_ttl(bed: &mut Bed) {
+async fn stops_at_a_cell_with_a_ttl(bed: &mut HbaseFixture) {
     bed.run(&format!("put shop:orders tagged a q {} v ttl", now_ms()))
         .await;
     assert_eq!(
@@ -170,7 +170,7 @@ async fn stops_at_a_cell_with_a_ttl(bed: &mut Bed) {
     assert_eq!(bed.assert_same(ORDERS, 3).await, 908);
 }
 
-async fn stops_when_the_peer_is_removed(bed: &mut Bed) {
+async fn stops_when_the_peer_is_removed(bed: &mut HbaseFixture) {
     let peer = bed.run("peers").await.remove(0);
     bed.run(&format!("remove-peer {peer}\nput shop:orders missed a q 1 v"))
         .await;

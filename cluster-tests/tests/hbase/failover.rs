@@ -1,9 +1,10 @@
-//! Random edits during the copy, while regions split and move, a region server ends and nodes die.
+//! Tests an HBase copy under random edits, while regions split and move, a region server ends and nodes die.
 
 use anyhow::ensure;
 use oms_proto::v1::{StepKind, StepState};
 use oms_testbed::{
-    HbaseCluster, HbaseRelease, Lan, NodeCluster, Place, ProjectClient, Server, ServerKind, ServerOptions,
+    HbaseCluster, HbaseRelease, Lan, NodeCluster, NodeLocation, ProjectClient, Server, ServerKind,
+    ServerOptions,
 };
 
 use super::{assert_same, spec, until};
@@ -36,7 +37,7 @@ async fn is_copied(release: HbaseRelease) {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = NodeCluster::on(Lan::on_loopback(), folder.path(), &[]);
     cluster
-        .grow(&["a", "b", "c"].map(|zone| Place::new("default", zone)))
+        .grow(&["a", "b", "c"].map(|zone| NodeLocation::new("default", zone)))
         .await
         .unwrap();
     let first = cluster.other_than(&[]).unwrap();

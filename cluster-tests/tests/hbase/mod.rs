@@ -1,4 +1,4 @@
-//! HBase as a source. What the destination should have is what HBase's own client reads.
+//! Tests with HBase as the source, and their fixture. HBase's own client gives the expected rows.
 
 mod backlog;
 mod cells;
@@ -14,7 +14,7 @@ use oms_testbed::{
 use tempfile::TempDir;
 
 /// HBase as `src`, a destination as `dst`, and a node.
-struct Bed {
+struct HbaseFixture {
     source: HbaseCluster,
     destination: Server,
     node: OmsNode,
@@ -72,7 +72,7 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     }
 }
 
-impl Bed {
+impl HbaseFixture {
     async fn start(release: HbaseRelease, region_servers: usize, destination: ServerKind) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("node");

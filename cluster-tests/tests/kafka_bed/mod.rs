@@ -1,4 +1,4 @@
-//! A source, brokers and a node, and what a reader of committed messages finds.
+//! The fixture of the Kafka tests: a source, brokers, a node, and a reader of committed messages.
 #![allow(dead_code, reason = "each test uses its part")]
 
 use std::{
@@ -26,17 +26,17 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{sync::oneshot, task::JoinHandle};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A MariaDB, brokers and a node, with the data sources `src` and `dst`.
-pub(crate) struct Bed {
+pub(crate) struct KafkaFixture {
     pub(crate) source: Server,
     pub(crate) kafka: KafkaCluster,
     pub(crate) node: OmsNode,
     pub(crate) folder: TempDir,
 }
 
-impl Bed {
+impl KafkaFixture {
     /// With brokers of its own. The statements are run at the source.
     pub(crate) async fn start(brokers: usize, statements: &[&str]) -> Self {
         Self::start_release(KafkaRelease::V3_9, brokers, statements).await
@@ -149,7 +149,7 @@ impl Bed {
             .set("bootstrap.servers", self.bootstrap())
             .create()
             .unwrap();
-        let metadata = client.fetch_metadata(Some(topic), PATIENCE).unwrap();
+        let metadata = client.fetch_metadata(Some(topic), TIMEOUT).unwrap();
         let leader = metadata.topics()[0].partitions()[0].leader();
         usize::try_from(leader).unwrap() - 1
     }
@@ -162,14 +162,14 @@ impl Bed {
             .set("isolation.level", "read_uncommitted")
             .create()
             .unwrap();
-        let metadata = client.fetch_metadata(Some(topic), PATIENCE).unwrap();
+        let metadata = client.fetch_metadata(Some(topic), TIMEOUT).unwrap();
         let partitions = metadata.topics()[0].partitions().iter();
-        let end = |id| client.fetch_watermarks(topic, id, PATIENCE).unwrap().1;
+        let end = |id| client.fetch_watermarks(topic, id, TIMEOUT).unwrap().1;
         partitions.map(|p| end(p.id())).sum()
     }
 
     /// Counts up the rows 0 to 4 of these tables of `shop` until it is told to stop.
-    pub(crate) async fn count(&self, tables: &'static [&'static str]) -> Counting {
+    pub(crate) async fn count(&self, tables: &'static [&'static str]) -> CounterLoad {
         let mut client = self.source.client().await.unwrap();
         let (stop, mut stopped) = oneshot::channel::<()>();
         let work = tokio::spawn(async move {
@@ -185,7 +185,7 @@ impl Bed {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });
-        Counting { stop, work }
+        CounterLoad { stop, work }
     }
 
     /// The values of a table's counters, by id.
@@ -205,13 +205,13 @@ impl Bed {
 /// Rows of a table that is counted up.
 pub(crate) const ROWS: u64 = 5;
 
-/// A load that goes on until it is ended.
-pub(crate) struct Counting {
+/// A load that runs until it is stopped.
+pub(crate) struct CounterLoad {
     stop: oneshot::Sender<()>,
     work: JoinHandle<()>,
 }
 
-impl Counting {
+impl CounterLoad {
     pub(crate) async fn end(self) {
         self.stop.send(()).unwrap();
         self.work.await.unwrap();
@@ -234,7 +234,7 @@ pub(crate) fn spec(name: &str, steps: Steps, kafka: KafkaOptions) -> ProjectSpec
     }
 }
 
-/// What a reader of committed messages finds in a topic from its beginning, by partition.
+/// Reads a topic's committed messages from its beginning, by partition.
 pub(crate) fn committed(bootstrap: &str, topic: &str) -> BTreeMap<i32, Vec<Value>> {
     let reader: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
@@ -243,7 +243,7 @@ pub(crate) fn committed(bootstrap: &str, topic: &str) -> BTreeMap<i32, Vec<Value
         .set("enable.partition.eof", "true")
         .create()
         .unwrap();
-    let metadata = reader.fetch_metadata(Some(topic), PATIENCE).unwrap();
+    let metadata = reader.fetch_metadata(Some(topic), TIMEOUT).unwrap();
     let partitions = metadata.topics()[0].partitions().len();
     let mut list = TopicPartitionList::new();
     for partition in 0..i32::try_from(partitions).unwrap() {
@@ -252,7 +252,7 @@ pub(crate) fn committed(bootstrap: &str, topic: &str) -> BTreeMap<i32, Vec<Value
     }
     reader.assign(&list).unwrap();
     let (mut ended, mut found) = (BTreeSet::new(), BTreeMap::<i32, Vec<Value>>::new());
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while ended.len() < partitions {
         assert!(Instant::now() < end, "the end of {topic} is not reached");
         match reader.poll(Duration::from_millis(200)) {
@@ -271,7 +271,7 @@ pub(crate) fn committed(bootstrap: &str, topic: &str) -> BTreeMap<i32, Vec<Value
 }
 
 /// Checks that all messages about a counter are in one partition, and that its updates are there once and in order, without a gap
-/// behind its row; the last value of each counter that was updated.
+/// after its row; the last value of each counter that was updated.
 pub(crate) fn updates(bootstrap: &str, topic: &str) -> BTreeMap<i64, i64> {
     let mut places: BTreeMap<i64, i32> = BTreeMap::new();
     let (mut rows, mut last) = (BTreeMap::<i64, i64>::new(), BTreeMap::<i64, i64>::new());

@@ -1,4 +1,4 @@
-//! Projects that read the Binlog Service.
+//! Tests projects that read OceanBase's Binlog Service.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -8,7 +8,7 @@ use oms_proto::v1::{
     SwitchoverState, TableSelection,
 };
 use oms_testbed::{
-    Client, Deployment, DeploymentOptions, End, OmsNode, ProjectClient, Scenario, Server, ServerKind,
+    Client, Deployment, DeploymentOptions, LinkEnd, OmsNode, ProjectClient, Scenario, Server, ServerKind,
     ServerOptions,
 };
 use tokio::{sync::oneshot, task::JoinHandle};
@@ -18,7 +18,7 @@ use super::{
     profile::{SERVICE_2_BEHIND_ODP_421, SERVICE_4_BEHIND_ODP_431, ServiceProfile},
     project,
     proxy::Proxy,
-    service::Service,
+    service::BinlogServiceStandIn,
     shell, verified,
 };
 use crate::{
@@ -42,7 +42,7 @@ async fn with_service(tenant: &Server) -> (Proxy, Client) {
 }
 
 pub(super) async fn with_release(tenant: &Server, profile: ServiceProfile) -> (Proxy, Client) {
-    let proxy = Proxy::before(tenant, &[], Some(Service::start(profile).await)).await;
+    let proxy = Proxy::before(tenant, &[], Some(BinlogServiceStandIn::start(profile).await)).await;
     let mut application = proxy.client(tenant).await;
     // The stand-in's log has the clock's times, and the SCN is ahead of the clock after a restart.
     until("the clock to reach the SCN", async || {
@@ -64,9 +64,9 @@ pub(super) async fn read_service(node: &OmsNode, name: &str, tenant: &Server, po
 }
 
 /// An application that writes all the time.
-struct Writer(oneshot::Sender<()>, JoinHandle<()>);
+struct BackgroundWriter(oneshot::Sender<()>, JoinHandle<()>);
 
-impl Writer {
+impl BackgroundWriter {
     fn start(mut client: Client, first: u32) -> Self {
         let (stop, mut stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
@@ -138,7 +138,7 @@ async fn rows_and_ddl_arrive(profile: ServiceProfile) {
     } = &scenario;
     let (proxy, mut application) = with_release(source, profile).await;
     read_service(node, "src", source, proxy.port).await;
-    let writer = Writer::start(proxy.client(source).await, 10);
+    let writer = BackgroundWriter::start(proxy.client(source).await, 10);
     let mut spec = scenario.spec(&["shop"]);
     spec.incremental = Some(IncrementalOptions {
         ddl: DdlSynchronization::Follow as i32,
@@ -311,7 +311,7 @@ async fn the_way_to_capture_is_probed_once_and_stays() {
     ));
     assert_eq!(capture("unmarked"), "polling");
 
-    // A project that polls goes on so when a service appears.
+    // A project that polls keeps polling when a service appears.
     let polling = ProjectSpec {
         steps: without_verification(),
         ..scenario.spec(&["shop"])
@@ -423,7 +423,7 @@ async fn the_way_to_capture_is_probed_once_and_stays() {
     .await;
 }
 
-async fn switch_over(project: &ProjectClient, node: &OmsNode, writer: Writer) {
+async fn switch_over(project: &ProjectClient, node: &OmsNode, writer: BackgroundWriter) {
     let command = |words: &[&str]| {
         node.client(&[&["project", "switchover"], words].concat())
             .unwrap()
@@ -472,13 +472,13 @@ async fn a_tenant_switches_over_and_back() {
     switch_over(
         &scenario.project,
         node,
-        Writer::start(proxy.client(source).await, 1_000),
+        BackgroundWriter::start(proxy.client(source).await, 1_000),
     )
     .await;
     let first = scenario.assert_equal("shop", &TABLES).await.unwrap();
 
     // The service's log is now that of a destination, and then that of a reverse project's source.
-    let writer = Writer::start(destination.client().await.unwrap(), 100_000);
+    let writer = BackgroundWriter::start(destination.client().await.unwrap(), 100_000);
     switch_over(&project("test (reverse)"), node, writer).await;
     let second = scenario.assert_equal("shop", &TABLES).await.unwrap();
     let mut application = proxy.client(source).await;
@@ -500,10 +500,10 @@ async fn another_node_goes_on() {
     };
     let mut d = Box::pin(Deployment::start(options)).await.unwrap();
     let (proxy, _) = with_service(&d.source).await;
-    let door = d.cluster.lan().attach(End::Source, proxy.port).await.unwrap();
+    let door = d.cluster.lan().attach(LinkEnd::Source, proxy.port).await.unwrap();
     let first = d.cluster.other_than(&[]).unwrap();
     read_service(d.cluster.node(first), "src", &d.source, door.port()).await;
-    let writer = Writer::start(proxy.client(&d.source).await, 10);
+    let writer = BackgroundWriter::start(proxy.client(&d.source).await, 10);
     let spec = ProjectSpec {
         steps: without_verification(),
         ..d.spec(&["shop"])

@@ -1,4 +1,4 @@
-//! DDL that the Binlog Service leaves out of its log.
+//! Tests DDL that OceanBase's Binlog Service leaves out of its log.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

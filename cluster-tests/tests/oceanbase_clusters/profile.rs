@@ -1,6 +1,6 @@
 //! The releases of the Binlog Service and of ODP that the stand-ins imitate, from their source code.
 
-/// What differs between the releases.
+/// The behaviour that differs between releases.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ServiceProfile {
     /// DDL that cannot be converted is left out and gets no GTID. Otherwise it is logged as it is.

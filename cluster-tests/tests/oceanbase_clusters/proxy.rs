@@ -16,8 +16,8 @@ use tokio::{
 };
 
 use super::{
-    service::{Service, uncomment},
-    wire::{COM_QUERY, COM_STMT_PREPARE, Packet, Wire, contains, error, replace},
+    service::{BinlogServiceStandIn, uncomment},
+    wire::{COM_QUERY, COM_STMT_PREPARE, Packet, PacketStream, contains, error, replace},
 };
 
 const COM_QUIT: u8 = 0x01;
@@ -37,10 +37,10 @@ const ORDERED: [&str; 7] = [
 /// Texts of statements, and what is sent in their place: mostly names that the server does not know either.
 pub(super) type Rewrites = &'static [(&'static str, &'static str)];
 
-struct Shared {
+struct ProxyState {
     tenant: u16,
     rewrites: Rewrites,
-    service: Option<Service>,
+    service: Option<BinlogServiceStandIn>,
     is_service_away: AtomicBool,
     service_left: Notify,
     /// The rewrites that were made.
@@ -52,13 +52,17 @@ struct Shared {
 /// Serves until it is dropped.
 pub(super) struct Proxy {
     pub(super) port: u16,
-    shared: Arc<Shared>,
+    shared: Arc<ProxyState>,
     _tasks: JoinSet<()>,
 }
 
 impl Proxy {
-    pub(super) async fn before(tenant: &Server, rewrites: Rewrites, service: Option<Service>) -> Self {
-        let shared = Arc::new(Shared {
+    pub(super) async fn before(
+        tenant: &Server,
+        rewrites: Rewrites,
+        service: Option<BinlogServiceStandIn>,
+    ) -> Self {
+        let shared = Arc::new(ProxyState {
             tenant: tenant.port(),
             rewrites,
             service,
@@ -95,7 +99,7 @@ impl Proxy {
         client.await.unwrap()
     }
 
-    pub(super) fn service(&self) -> &Service {
+    pub(super) fn service(&self) -> &BinlogServiceStandIn {
         self.shared.service.as_ref().unwrap()
     }
 
@@ -110,11 +114,11 @@ impl Proxy {
     }
 }
 
-impl Shared {
+impl ProxyState {
     async fn serve(self: Arc<Self>, client: TcpStream) -> io::Result<()> {
-        let mut client = Wire::new(client)?;
-        let mut tenant = Wire::new(TcpStream::connect(("127.0.0.1", self.tenant)).await?)?;
-        Wire::relay_login(&mut client, &mut tenant).await?;
+        let mut client = PacketStream::new(client)?;
+        let mut tenant = PacketStream::new(TcpStream::connect(("127.0.0.1", self.tenant)).await?)?;
+        PacketStream::relay_login(&mut client, &mut tenant).await?;
         let mut logged = match &self.service {
             Some(service) => Some((service, service.connect().await?)),
             None => None,
@@ -169,9 +173,9 @@ impl Shared {
     async fn at_both(
         &self,
         mut command: Packet,
-        tenant: &mut Wire,
-        service: &Service,
-        mysql: &mut Wire,
+        tenant: &mut PacketStream,
+        service: &BinlogServiceStandIn,
+        mysql: &mut PacketStream,
     ) -> io::Result<Vec<Packet>> {
         let _turn = match ORDERED.iter().any(|text| contains(&command, text)) {
             true => Some(self.commit_order.lock().await),

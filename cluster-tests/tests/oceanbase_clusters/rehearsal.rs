@@ -1,4 +1,5 @@
-//! The precheck tries at the destination what a project needs, and the project does without what is refused.
+//! Tests that the precheck tries a project's constructs at the destination, and that the project avoids the refused
+//! ones.
 
 use oms_proto::v1::{
     ConstraintMoment, DdlSynchronization, IncrementalOptions, PrecheckStatus, ProjectSpec, SchemaOptions,

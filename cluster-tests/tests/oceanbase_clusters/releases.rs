@@ -1,4 +1,4 @@
-//! What releases of OceanBase lack by their documents, and what an ordinary account may not read.
+//! Tests OceanBase releases that lack features according to their documentation, and accounts with limited read access.
 
 use oms_proto::v1::{PrecheckStatus, ProjectSpec, Side, Steps};
 use oms_testbed::{Scenario, ServerKind, ServerOptions};

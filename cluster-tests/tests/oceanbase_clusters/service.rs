@@ -2,7 +2,7 @@
 //!
 //! Its log is given the differences that the service's source code shows: it appears late, its listed end may be within a
 //! transaction, heartbeats follow all events and name a path, a description keeps its end, and statements have a made-up session.
-//! What a statement has between `/*OB` and `OB*/` is a comment to MySQL, and a part of it at the tenant and in the log.
+//! A statement's text between `/*OB` and `OB*/` is a comment to MySQL, and a part of it at the tenant and in the log.
 //! Such a statement counts as one that cannot be converted.
 
 use std::{
@@ -19,7 +19,7 @@ use tokio::{sync::watch, task::JoinSet};
 
 use super::{
     profile::ServiceProfile,
-    wire::{Packet, Wire, contains, query, replace},
+    wire::{Packet, PacketStream, contains, query, replace},
 };
 
 const LAG: Duration = Duration::from_millis(150);
@@ -32,30 +32,33 @@ const BODY: usize = 1 + 19;
 
 /// How far the log is converted.
 #[derive(Clone, Default)]
-struct Converted {
+struct ConversionProgress {
     file: String,
     end: u32,
     /// The start of the last event.
     listed: u32,
 }
 
-pub(super) struct Service {
+pub(super) struct BinlogServiceStandIn {
     pub(super) server: Server,
     pub(super) profile: ServiceProfile,
-    converted: watch::Receiver<Converted>,
+    converted: watch::Receiver<ConversionProgress>,
     stalled: Arc<AtomicBool>,
     _converter: JoinSet<()>,
 }
 
-impl Service {
+impl BinlogServiceStandIn {
     pub(super) async fn start(profile: ServiceProfile) -> Self {
         let server = Server::start(ServerKind::Mysql57, ServerOptions::source().gtid(true));
         let server = Box::pin(server).await.unwrap();
         let mut client = server.client().await.unwrap();
         let account = ["CREATE USER relay", "GRANT ALL ON *.* TO relay"];
         client.run_all(&account).await.unwrap();
-        let (publish, converted) =
-            watch::channel(end_of_log(&mut client, &Converted::default()).await.unwrap());
+        let (publish, converted) = watch::channel(
+            end_of_log(&mut client, &ConversionProgress::default())
+                .await
+                .unwrap(),
+        );
         let (stalled, mut converter) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
         let is_stalled = stalled.clone();
         converter.spawn(async move {
@@ -82,12 +85,12 @@ impl Service {
         self.stalled.store(stalled, Ordering::SeqCst);
     }
 
-    pub(super) async fn connect(&self) -> io::Result<Wire> {
-        Wire::log_in(self.server.port(), "relay").await
+    pub(super) async fn connect(&self) -> io::Result<PacketStream> {
+        PacketStream::log_in(self.server.port(), "relay").await
     }
 
     /// Repeats a statement of the tenant at MySQL, so that it is logged as this release would log it.
-    pub(super) async fn repeat(&self, mut command: Packet, mysql: &mut Wire) -> io::Result<()> {
+    pub(super) async fn repeat(&self, mut command: Packet, mysql: &mut PacketStream) -> io::Result<()> {
         if self.profile.clamps_unsigned {
             replace(&mut command, &u64::MAX.to_string(), &i64::MAX.to_string());
         }
@@ -99,14 +102,14 @@ impl Service {
         mysql.ask(&command).await.map(drop)
     }
 
-    /// What makes MySQL answer like the service to SHOW MASTER STATUS.
+    /// The query that makes MySQL answer SHOW MASTER STATUS like the service.
     pub(super) fn status(&self) -> Packet {
-        let Converted { file, listed, .. } = &*self.converted.borrow();
+        let ConversionProgress { file, listed, .. } = &*self.converted.borrow();
         query(&format!("SELECT '{file}', {listed}, '', '', ''"))
     }
 
     /// Passes on the events of a dump that was asked for.
-    pub(super) async fn dump(&self, mysql: &mut Wire, client: &mut Wire) -> io::Result<()> {
+    pub(super) async fn dump(&self, mysql: &mut PacketStream, client: &mut PacketStream) -> io::Result<()> {
         let (mut converted, mut file, mut sent) = (self.converted.clone(), String::new(), 0);
         loop {
             let mut event = mysql.read().await?;
@@ -114,7 +117,7 @@ impl Service {
                 return client.write(&[event]).await;
             }
             let end = u32::from_le_bytes(event[14..18].try_into().unwrap());
-            let is_there = |c: &Converted| (&file, end) <= (&c.file, c.end);
+            let is_there = |c: &ConversionProgress| (&file, end) <= (&c.file, c.end);
             while event[5] != HEARTBEAT && !is_there(&converted.borrow_and_update()) {
                 client.write(&[heartbeat(&file, sent)]).await?;
                 let _ = tokio::time::timeout(Duration::from_secs(1), converted.changed()).await;
@@ -138,7 +141,7 @@ impl Service {
 }
 
 /// `None` while the log is being reset.
-async fn end_of_log(client: &mut Client, last: &Converted) -> Option<Converted> {
+async fn end_of_log(client: &mut Client, last: &ConversionProgress) -> Option<ConversionProgress> {
     let status = client.query_strings("SHOW MASTER STATUS").await.ok()?.pop()?;
     let (file, end) = (status[0].clone(), status[1].parse().unwrap());
     let from = if file == last.file && last.end <= end {
@@ -150,7 +153,7 @@ async fn end_of_log(client: &mut Client, last: &Converted) -> Option<Converted> 
     let events = client.query_strings(&events).await.unwrap_or_default();
     let starts = events.iter().map(|event| event[1].parse().unwrap());
     let listed = starts.filter(|start| *start < end).max().unwrap_or(end);
-    Some(Converted { file, end, listed })
+    Some(ConversionProgress { file, end, listed })
 }
 
 pub(super) fn uncomment(statement: &mut Vec<u8>) {

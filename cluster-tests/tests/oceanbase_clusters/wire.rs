@@ -1,4 +1,4 @@
-//! MySQL's protocol, as far as a proxy must know it to tell where an answer ends.
+//! The part of MySQL's wire protocol that the proxy needs to find the end of a response.
 
 use std::io;
 
@@ -18,12 +18,12 @@ const MORE_RESULTS: u8 = 0x08;
 
 pub(super) type Packet = Vec<u8>;
 
-pub(super) struct Wire {
+pub(super) struct PacketStream {
     stream: BufReader<TcpStream>,
     sequence: u8,
 }
 
-impl Wire {
+impl PacketStream {
     pub(super) fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self {

@@ -4,10 +4,10 @@ mod stand_in;
 
 use oms_proto::v1::{DdlSynchronization, IncrementalOptions, StepKind, StepState, SwitchoverState};
 use oms_testbed::{Bank, BankOptions, Scenario, ServerKind, ServerOptions};
-use stand_in::{Release, StandIn};
+use stand_in::{OldRelease, OldServerStandIn};
 
 /// From the release to itself with every step, and back after a switchover.
-async fn is_source_and_destination(release: Release) {
+async fn is_source_and_destination(release: OldRelease) {
     let kind = ServerKind::Mysql57;
     let scenario = Scenario::start_with(kind, release.options(), kind, release.options());
     let scenario = Box::pin(scenario).await.unwrap();
@@ -22,7 +22,7 @@ async fn is_source_and_destination(release: Release) {
     for (name, server) in [("src", source), ("dst", destination)] {
         let all = format!("GRANT ALL ON *.* TO '{}'@'%'", server.oms_user());
         server.client().await.unwrap().query_drop(&all).await.unwrap();
-        let stand_in = StandIn::before(server, release).await;
+        let stand_in = OldServerStandIn::before(server, release).await;
         let port = stand_in.port.to_string();
         node.client(&["datasource", "update", name, "--port", &port])
             .unwrap();
@@ -97,24 +97,24 @@ async fn is_source_and_destination(release: Release) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stand_in_of_55_is_source_and_destination() {
-    Box::pin(is_source_and_destination(Release::Mysql55)).await;
+    Box::pin(is_source_and_destination(OldRelease::Mysql55)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stand_in_of_56_is_source_and_destination() {
-    Box::pin(is_source_and_destination(Release::Mysql56)).await;
+    Box::pin(is_source_and_destination(OldRelease::Mysql56)).await;
 }
 
 /// No session can set `explicit_defaults_for_timestamp` there.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stand_in_of_mariadb_104_gives_no_timestamp_the_clock() {
-    let (kind, release) = (ServerKind::MariaDb, Release::MariaDb104);
+    let (kind, release) = (ServerKind::MariaDb, OldRelease::MariaDb104);
     let scenario = Scenario::start_with(kind, ServerOptions::source(), kind, release.options());
     let scenario = Box::pin(scenario).await.unwrap();
     let (project, node) = (&scenario.project, &scenario.node);
     let mut there = scenario.destination.client().await.unwrap();
     there.query_drop("GRANT ALL ON *.* TO 'oms'@'%'").await.unwrap();
-    let stand_in = StandIn::before(&scenario.destination, release).await;
+    let stand_in = OldServerStandIn::before(&scenario.destination, release).await;
     node.client(&[
         "datasource",
         "update",

@@ -12,7 +12,7 @@ use tokio::{
     task::JoinSet,
 };
 
-/// What came with 5.7, and what it is replaced with.
+/// Features that came with 5.7, and their replacements.
 const SINCE_57: [(&str, &str); 9] = [
     ("generation_expression", "no_such_column"),
     ("super_read_only", "no_such_variable"),
@@ -25,7 +25,7 @@ const SINCE_57: [(&str, &str); 9] = [
     ("json_type(", "no_such_function("),
 ];
 
-/// The same for 5.6.
+/// Features that came with 5.6, and their replacements.
 const SINCE_56: [(&str, &str); 21] = [
     ("datetime_precision", "no_such_column"),
     ("global.binlog_checksum", "global.no_such_variable"),
@@ -62,13 +62,13 @@ const EVENT_TYPES_55: u8 = 27;
 const EVENT_HEADER: usize = 19;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Release {
+pub(super) enum OldRelease {
     Mysql55,
     Mysql56,
     MariaDb104,
 }
 
-impl Release {
+impl OldRelease {
     pub(super) fn version(self) -> &'static str {
         match self {
             Self::Mysql55 => "5.5.62-log",
@@ -111,13 +111,13 @@ impl Release {
 }
 
 /// Forwards until it is dropped.
-pub(super) struct StandIn {
+pub(super) struct OldServerStandIn {
     pub(super) port: u16,
     _tasks: JoinSet<()>,
 }
 
-impl StandIn {
-    pub(super) async fn before(server: &Server, release: Release) -> Self {
+impl OldServerStandIn {
+    pub(super) async fn before(server: &Server, release: OldRelease) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (port, target) = (
             listener.local_addr().unwrap().port(),
@@ -148,7 +148,7 @@ fn packet(sequence: u8, payload: &[u8]) -> Vec<u8> {
     [&head.to_le_bytes(), payload].concat()
 }
 
-async fn forward(mut client: TcpStream, mut server: TcpStream, release: Release) -> io::Result<()> {
+async fn forward(mut client: TcpStream, mut server: TcpStream, release: OldRelease) -> io::Result<()> {
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     let ((from_client, mut to_client), (from_server, mut to_server)) = (client.split(), server.split());
@@ -159,7 +159,7 @@ async fn forward(mut client: TcpStream, mut server: TcpStream, release: Release)
             let (sequence, mut payload) = read(&mut from_client).await?;
             match (sequence, payload.first()) {
                 (0, Some(&COM_QUERY | &COM_STMT_PREPARE)) => payload = release.statement(payload),
-                (0, Some(&COM_BINLOG_DUMP)) if release == Release::Mysql55 => drop(dumps.set(())),
+                (0, Some(&COM_BINLOG_DUMP)) if release == OldRelease::Mysql55 => drop(dumps.set(())),
                 _ => {}
             }
             to_server.write_all(&packet(sequence, &payload)).await?;
@@ -192,7 +192,7 @@ async fn forward(mut client: TcpStream, mut server: TcpStream, release: Release)
 
 /// Another version, fewer event types, and nothing about checksums.
 fn describe_as_55(payload: &mut Vec<u8>) {
-    let (version, name) = (1 + EVENT_HEADER + 2, Release::Mysql55.version());
+    let (version, name) = (1 + EVENT_HEADER + 2, OldRelease::Mysql55.version());
     payload[version..version + 50].fill(0);
     payload[version..version + name.len()].copy_from_slice(name.as_bytes());
     payload.truncate(version + 50 + 4 + 1 + usize::from(EVENT_TYPES_55));

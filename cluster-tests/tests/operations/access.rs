@@ -254,7 +254,7 @@ async fn each_role_sees_and_changes_only_its_own() {
     );
 }
 
-/// What others may read or enter.
+/// The files and directories that other users may read or enter.
 fn open_to_others(path: &Path) -> Vec<PathBuf> {
     let own = fs::metadata(path)
         .is_ok_and(|m| m.permissions().mode() & 0o077 != 0)

@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::{
     get, move_shop,
-    programs::{Program, command},
-    receiver::Receiver,
+    programs::{ExternalServer, command},
+    receiver::WebhookReceiver,
     shell::Shell,
     shop, sql, until,
 };
@@ -16,7 +16,7 @@ use crate::wording::{ALERT_NOT_SENT, OUT_OF_RANGE};
 const DIFFERENCES: &str = "oms_verification_differences";
 
 /// The texts of all mails, decoded by another program.
-fn mails(smtp: &Program) -> String {
+fn mails(smtp: &ExternalServer) -> String {
     let script = "import mailbox\nfor m in mailbox.Maildir('mail'): print(m['To'], m.get_payload(decode=True).decode())";
     let output = command("/usr/bin/python3", &["-c", script])
         .current_dir(smtp.path(""))
@@ -39,12 +39,12 @@ fn signature(timestamp: &str, key: &str) -> String {
 async fn every_channel_hears_of_an_alert_and_of_its_end() {
     let (scenario, alertmanager, smtp) = tokio::join!(
         Box::pin(shop()),
-        Box::pin(Program::alertmanager()),
-        Box::pin(Program::smtp())
+        Box::pin(ExternalServer::alertmanager()),
+        Box::pin(ExternalServer::smtp())
     );
     let (webhook, dingtalk) = (
-        Receiver::start(Ipv4Addr::LOCALHOST).await,
-        Receiver::start(Ipv4Addr::LOCALHOST).await,
+        WebhookReceiver::start(Ipv4Addr::LOCALHOST).await,
+        WebhookReceiver::start(Ipv4Addr::LOCALHOST).await,
     );
     // It takes connections, and never answers.
     let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -140,7 +140,7 @@ async fn every_channel_hears_of_an_alert_and_of_its_end() {
 async fn lag_retries_failures_and_load_raise_alerts_that_resolve() {
     let mut scenario = shop().await;
     let (webhook, shell) = (
-        Receiver::start(Ipv4Addr::LOCALHOST).await,
+        WebhookReceiver::start(Ipv4Addr::LOCALHOST).await,
         Shell::at(&scenario.node),
     );
     shell.ok(&format!(

@@ -1,12 +1,12 @@
-//! What a node remembers of a project, and what it says bounds one.
+//! Tests a project's metric history and logs, and the diagnosis of its bottleneck.
 
 use std::time::Duration;
 
 use oms_proto::v1::{FullOptions, StepKind, StepState};
-use oms_testbed::{Deployment, DeploymentOptions, End, Place};
+use oms_testbed::{Deployment, DeploymentOptions, LinkEnd, NodeLocation};
 use serde_json::{Value, json};
 
-use super::{get, http, move_shop, programs::Program, shell::Shell, shop, sql, until};
+use super::{get, http, move_shop, programs::ExternalServer, shell::Shell, shop, sql, until};
 
 fn points(history: &Value, component: &str, name: &str) -> Vec<f64> {
     let series = history["series"]
@@ -22,7 +22,7 @@ fn points(history: &Value, component: &str, name: &str) -> Vec<f64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn history_and_logs_outlive_a_restart_and_influxdb_has_the_samples() {
-    let (mut scenario, influxdb) = tokio::join!(Box::pin(shop()), Box::pin(Program::influxdb()));
+    let (mut scenario, influxdb) = tokio::join!(Box::pin(shop()), Box::pin(ExternalServer::influxdb()));
     let created = http()
         .post(format!(
             "http://{}/query?q=CREATE+DATABASE+omsnode",
@@ -90,7 +90,7 @@ async fn history_and_logs_outlive_a_restart_and_influxdb_has_the_samples() {
 #[tokio::test(flavor = "multi_thread")]
 async fn diagnose_names_the_bottleneck() {
     let options = DeploymentOptions {
-        places: vec![Place::new("default", "a")],
+        places: vec![NodeLocation::new("default", "a")],
         wan: true,
         ..Default::default()
     };
@@ -132,10 +132,15 @@ async fn diagnose_names_the_bottleneck() {
         names(bottleneck).await;
         client.query_drop("UNLOCK TABLES").await.unwrap();
     }
-    links.shape(End::Node(1), End::Destination, Duration::from_millis(5), 500_000);
+    links.shape(
+        LinkEnd::Node(1),
+        LinkEnd::Destination,
+        Duration::from_millis(5),
+        500_000,
+    );
     shell.ok("project set test full.max_rows_per_second=0");
     names("network").await;
-    links.shape(End::Node(1), End::Destination, Duration::ZERO, 0);
+    links.shape(LinkEnd::Node(1), LinkEnd::Destination, Duration::ZERO, 0);
     d.following().await.unwrap();
     d.project.wait_caught_up(node).await.unwrap();
     names("none").await;

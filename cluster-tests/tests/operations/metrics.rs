@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use super::{
     get, http, move_shop,
-    programs::{Program, command},
+    programs::{ExternalServer, command},
     shop, sql, until,
 };
 
-async fn query(prometheus: &Program, expression: &str) -> Vec<Value> {
+async fn query(prometheus: &ExternalServer, expression: &str) -> Vec<Value> {
     let mut url = reqwest::Url::parse(&format!("http://{}/api/v1/query", prometheus.address)).unwrap();
     url.query_pairs_mut().append_pair("query", expression);
     let answer: Value = http().get(url).send().await.unwrap().json().await.unwrap();
@@ -18,7 +18,7 @@ async fn query(prometheus: &Program, expression: &str) -> Vec<Value> {
     answer["data"]["result"].as_array().unwrap().clone()
 }
 
-async fn answered(prometheus: &Program, expression: &str) {
+async fn answered(prometheus: &ExternalServer, expression: &str) {
     until(expression, async || query(prometheus, expression).await.pop()).await;
 }
 
@@ -34,7 +34,7 @@ async fn prometheus_answers_the_rules_and_the_dashboard() {
          scrape_configs: [{{job_name: omsnode, static_configs: [{{targets: ['{address}']}}]}}]",
         dir.join("rules.yaml")
     );
-    let prometheus = Program::prometheus(&config).await;
+    let prometheus = ExternalServer::prometheus(&config).await;
     for path in ["/livez", "/readyz"] {
         assert_eq!(get(&address, path, None).await, (200, "ok\n".to_owned()));
     }

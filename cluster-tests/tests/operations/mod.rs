@@ -1,4 +1,4 @@
-//! Metrics, history, traces, alerts, users and OMS's HTTP API.
+//! Tests of metrics, history, traces, alerts, users and OMS's HTTP API.
 
 mod access;
 mod alerts;

@@ -1,4 +1,4 @@
-//! A script that was written for OMS moves a database.
+//! Tests a migration by a script that was written for OMS's HTTP API.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use oms_testbed::{OmsNode, Server};
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::wording::DID_YOU_MEAN;
 
-struct Script {
+struct OmsApiClient {
     address: String,
     user: &'static str,
 }
@@ -20,7 +20,7 @@ fn account(name: &str, server: &Server, password: &str) -> Value {
     json!({ "name": name, "type": "MYSQL_PUBLIC", "region": "default", "ip": "127.0.0.1", "port": server.port(), "userName": server.oms_user(), "password": password })
 }
 
-impl Script {
+impl OmsApiClient {
     async fn send(&self, request: reqwest::RequestBuilder) -> (u16, Value) {
         let answer = request
             .basic_auth(self.user, Some(PASSWORD))
@@ -81,7 +81,7 @@ async fn a_script_moves_a_database_under_the_same_roles() {
     Shell::at(&scenario.node)
         .with("OMSNODE_PASSWORD", "another one")
         .ok("login bob");
-    let [ann, viewer, stranger] = ["ann", "viewer", "stranger"].map(|user| Script {
+    let [ann, viewer, stranger] = ["ann", "viewer", "stranger"].map(|user| OmsApiClient {
         address: scenario.node.address(),
         user,
     });
@@ -302,7 +302,7 @@ async fn a_script_moves_a_database_under_the_same_roles() {
     assert_eq!(ann.send(from_page).await.0, 403);
 }
 
-async fn creates_and_deletes_data_sources(script: &Script, server: &Server) {
+async fn creates_and_deletes_data_sources(script: &OmsApiClient, server: &Server) {
     // A plain password that is also the Base64 of "secret".
     let password = "c2VjcmV0";
     sql(

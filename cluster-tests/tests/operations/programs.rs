@@ -1,4 +1,4 @@
-//! Prometheus, Alertmanager, InfluxDB and an SMTP server, on loopback.
+//! Starts Prometheus, Alertmanager, InfluxDB and an SMTP server on loopback.
 
 use std::{
     fs::{self, File},
@@ -12,14 +12,14 @@ use tempfile::TempDir;
 use super::{get, until};
 
 /// A server with a port and a directory. Dropping it kills it.
-pub(crate) struct Program {
+pub(crate) struct ExternalServer {
     pub(crate) address: String,
     child: Child,
     dir: TempDir,
     _port: PortLease,
 }
 
-impl Program {
+impl ExternalServer {
     /// `command` gets the address, and runs in a directory with the file `config`.
     pub(crate) async fn start(config: &str, command: impl FnOnce(&str) -> Command) -> Self {
         let (port, dir) = (PortLease::take().unwrap(), tempfile::tempdir().unwrap());
@@ -57,7 +57,7 @@ impl Program {
         self.dir.path().join(name)
     }
 
-    /// What it has printed.
+    /// Its output so far.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap()
     }
@@ -140,7 +140,7 @@ pub(crate) fn command(program: &str, arguments: &[&str]) -> Command {
     command
 }
 
-impl Drop for Program {
+impl Drop for ExternalServer {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

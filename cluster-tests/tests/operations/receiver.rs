@@ -13,14 +13,14 @@ use tokio::net::TcpListener;
 use super::until;
 
 /// The parameters of a URL, and the body.
-pub(crate) type Post = (BTreeMap<String, String>, Value);
+pub(crate) type WebhookRequest = (BTreeMap<String, String>, Value);
 
-pub(crate) struct Receiver {
+pub(crate) struct WebhookReceiver {
     pub(crate) url: String,
-    posts: Arc<Mutex<Vec<Post>>>,
+    posts: Arc<Mutex<Vec<WebhookRequest>>>,
 }
 
-impl Receiver {
+impl WebhookReceiver {
     pub(crate) async fn start(host: Ipv4Addr) -> Self {
         let listener = TcpListener::bind((host, 0)).await.unwrap();
         let receiver = Self {
@@ -36,7 +36,7 @@ impl Receiver {
         receiver
     }
 
-    pub(crate) fn posts(&self) -> Vec<Post> {
+    pub(crate) fn posts(&self) -> Vec<WebhookRequest> {
         self.posts.lock().unwrap().clone()
     }
 

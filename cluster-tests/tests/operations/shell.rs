@@ -1,4 +1,4 @@
-//! The command line of one person.
+//! Runs the command line as one user, with a private home directory.
 
 use std::process::{Command, Output, Stdio};
 
@@ -81,7 +81,7 @@ impl Shell {
         self.json(line)[field].as_array().cloned().unwrap_or_default()
     }
 
-    /// What a command says that must fail with these words.
+    /// Runs a command that must fail with this text, and returns its output.
     #[track_caller]
     pub(crate) fn refused(&self, line: &str, words: &str) -> String {
         let output = self.run(line);

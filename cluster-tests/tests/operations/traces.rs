@@ -22,7 +22,7 @@ use tonic::{
 
 use super::{
     move_shop,
-    programs::{Program, command},
+    programs::{ExternalServer, command},
     shell::Shell,
     shop, sql, until,
 };
@@ -72,9 +72,9 @@ impl Collector {
 
 /// A certificate for 127.0.0.1 that is its own authority, in `cert.pem`.
 fn identity(dir: &Path) -> Identity {
-    let words = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=collector \
+    let argv = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=collector \
                  -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
-    let made = command("openssl", &words.split_whitespace().collect::<Vec<_>>())
+    let made = command("openssl", &argv.split_whitespace().collect::<Vec<_>>())
         .current_dir(dir)
         .output()
         .unwrap();
@@ -120,8 +120,8 @@ async fn one_trace_crosses_two_nodes() {
 
     let shell = Shell::at(&scenario.node);
     let token = shell.ok("token create");
-    let joined = Program::start("", |address| {
-        let words = [
+    let joined = ExternalServer::start("", |address| {
+        let argv = [
             "join",
             &scenario.node.address(),
             "--token",
@@ -131,7 +131,7 @@ async fn one_trace_crosses_two_nodes() {
             "--listen",
             address,
         ];
-        let mut node = command(OmsNode::binary().unwrap().to_str().unwrap(), &words);
+        let mut node = command(OmsNode::binary().unwrap().to_str().unwrap(), &argv);
         node.env(
             "OMSNODE_TELEMETRY__OTLP_ENDPOINT",
             format!("https://127.0.0.1:{tls_port}"),

@@ -6,7 +6,7 @@ use oms_proto::v1::{
 };
 use oms_testbed::ServerKind;
 
-use super::{Bed, spec};
+use super::{PostgresFixture, spec};
 use crate::assess::expect;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,7 +19,7 @@ async fn values_that_will_not_fit_are_found_in_every_chunk() {
     CREATE UNIQUE INDEX some_names ON names (gone) WHERE hashint4(gone) > 1;
     CREATE FUNCTION one() RETURNS int LANGUAGE sql AS 'SELECT 1';
     CREATE TABLE keyless (day date); INSERT INTO keyless VALUES ('infinity')";
-    let bed = Bed::start(16, ServerKind::MariaDb, statements).await;
+    let bed = PostgresFixture::start(16, ServerKind::MariaDb, statements).await;
     let mut request = AssessProjectRequest {
         spec: Some(spec("")),
         ..Default::default()

@@ -1,4 +1,4 @@
-//! Transfers between accounts, each with an entry in a journal that has no key, while the database moves.
+//! Tests a migration from PostgreSQL under transfers between accounts, each recorded in a journal table without a key.
 
 use std::sync::{
     Arc,
@@ -10,7 +10,7 @@ use oms_testbed::{Client, Postgres, PostgresClient, ServerKind};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio::task::JoinSet;
 
-use super::{Bed, assert_same};
+use super::{PostgresFixture, assert_same};
 
 pub(crate) const TABLES: &str = "
     CREATE TABLE accounts (id int PRIMARY KEY, balance numeric(12, 2) NOT NULL);
@@ -96,7 +96,7 @@ pub(crate) async fn assert_equal(source: &PostgresClient, destination: &mut Clie
 }
 
 async fn moves(release: u32, destination: ServerKind) {
-    let mut bed = Bed::start(release, destination, TABLES).await;
+    let mut bed = PostgresFixture::start(release, destination, TABLES).await;
     let bank = Bank::start(&bed.source).await;
     bed.migrate("").await;
     bed.caught_up().await;

@@ -1,9 +1,9 @@
-//! TOAST, TRUNCATE, large transactions, and tables that change.
+//! Tests replication from PostgreSQL of TOAST values, TRUNCATE, large transactions and altered tables.
 
 use oms_proto::v1::{ObjectName, RemoveObjectsRequest};
 use oms_testbed::{Postgres, ServerKind};
 
-use super::{Bed, reverse::omsnode};
+use super::{PostgresFixture, reverse::omsnode};
 use crate::wording::{
     KEY_CHANGED, PARTITION_ATTACHED, PARTITION_DROPPED, PARTITION_TRUNCATED, RENAMED_TO, TABLE_DROPPED,
     TABLE_REWRITTEN, TYPE_CHANGED, VALUES_NOT_LOGGED,
@@ -14,7 +14,7 @@ const LONG: &str = "(SELECT string_agg(md5(n::text), '') FROM generate_series(1,
 
 #[tokio::test(flavor = "multi_thread")]
 async fn toast_truncate_and_partitions_are_applied() {
-    let bed = Bed::usual(&format!("
+    let bed = PostgresFixture::usual(&format!("
     CREATE TABLE docs (id int PRIMARY KEY, n int, body text); INSERT INTO docs VALUES (1, 0, {LONG}), (2, 0, {LONG});
     CREATE TABLE whole (n int, body text); ALTER TABLE whole REPLICA IDENTITY FULL; INSERT INTO whole VALUES (0, {LONG});
     CREATE TABLE users (id int PRIMARY KEY, email varchar(9) UNIQUE, body text); INSERT INTO users VALUES (1, 'a', {LONG}), (2, 'b', {LONG} || '2');
@@ -71,7 +71,7 @@ async fn toast_truncate_and_partitions_are_applied() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn selection_filters_and_renames_apply() {
-    let bed = Bed::usual("
+    let bed = PostgresFixture::usual("
     CREATE TABLE a (id int PRIMARY KEY, n int, flag boolean, secret numeric); ALTER TABLE a REPLICA IDENTITY FULL;
     INSERT INTO a SELECT n, n, n % 2 = 0, 'NaN' FROM generate_series(1, 10) n;
     CREATE TABLE unselected (n int); INSERT INTO unselected VALUES (1)").await;
@@ -88,7 +88,7 @@ async fn selection_filters_and_renames_apply() {
 /// 400 MiB in one transaction.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_transaction_takes_bounded_memory() {
-    let bed = Bed::usual("CREATE TABLE t (id int PRIMARY KEY, body text)").await;
+    let bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY, body text)").await;
     bed.migrate("").await;
     bed.node.reset_peak_memory().unwrap();
     bed.run("INSERT INTO t SELECT n, repeat(md5(n::text), 2048) FROM generate_series(1, 6400) n")
@@ -104,8 +104,10 @@ async fn a_large_transaction_takes_bounded_memory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_added_column_stops_the_project_until_the_destination_has_it() {
-    let bed =
-        Bed::usual("CREATE TABLE t (id int PRIMARY KEY, old text); INSERT INTO t VALUES (1, 'a')").await;
+    let bed = PostgresFixture::usual(
+        "CREATE TABLE t (id int PRIMARY KEY, old text); INSERT INTO t VALUES (1, 'a')",
+    )
+    .await;
     bed.migrate("").await;
     bed.at_destination("ALTER TABLE shop.t ADD first int").await;
     bed.run("INSERT INTO t VALUES (2, 'b'); ALTER TABLE t ADD first int; INSERT INTO t VALUES (3, 'c', 3)")
@@ -133,7 +135,7 @@ async fn an_added_column_stops_the_project_until_the_destination_has_it() {
 }
 
 /// Waits until a table of the destination has these columns.
-async fn until_columns(bed: &Bed, table: &str, wanted: &str) {
+async fn until_columns(bed: &PostgresFixture, table: &str, wanted: &str) {
     let query = format!(
         "SELECT column_name FROM information_schema.columns WHERE table_schema = 'shop' AND table_name = '{table}' ORDER BY ordinal_position"
     );
@@ -151,7 +153,7 @@ async fn until_columns(bed: &Bed, table: &str, wanted: &str) {
 }
 
 async fn columns_are_followed(destination: ServerKind) {
-    let mut bed = Bed::start(Postgres::USUAL, destination, "
+    let mut bed = PostgresFixture::start(Postgres::USUAL, destination, "
     CREATE TABLE t (id int PRIMARY KEY, kind int, old int, UNIQUE (kind, old), CHECK (old > kind)); ALTER TABLE t REPLICA IDENTITY FULL;
     INSERT INTO t VALUES (1, 0, 1), (2, 0, 2);
     CREATE TABLE keyless (n int, old text); ALTER TABLE keyless REPLICA IDENTITY FULL; INSERT INTO keyless VALUES (1, 'a'), (1, 'b');
@@ -159,7 +161,7 @@ async fn columns_are_followed(destination: ServerKind) {
     INSERT INTO sales VALUES (1)").await;
     bed.migrate("incremental: {ddl: columns}").await;
 
-    // No row changes, so only the catalogue tells.
+    // No row changes, so only the catalogue shows it.
     bed.run("ALTER TABLE sales ADD price numeric(6,2) NOT NULL DEFAULT 1.5")
         .await;
     until_columns(&bed, "sales", "id price").await;
@@ -208,9 +210,9 @@ async fn columns_are_followed_at_oceanbase() {
     Box::pin(columns_are_followed(ServerKind::SeekDb)).await;
 }
 
-/// Each change stops the project with its table, and the others go on when that is taken out.
+/// Each change stops the project with its table, and the others continue when that is taken out.
 async fn stops_at(release: u32, changes: &[(&str, &str)]) {
-    let bed = Bed::start(
+    let bed = PostgresFixture::start(
         release,
         ServerKind::MariaDb,
         "CREATE TABLE stays (id int PRIMARY KEY)",
@@ -272,7 +274,7 @@ async fn other_changes_stop_their_table() {
 async fn a_run_that_begins_after_a_renaming_names_it() {
     for options in ["", "incremental: {ddl: columns}"] {
         let table = "CREATE TABLE t (id int PRIMARY KEY, n int)";
-        let mut bed = Bed::start(Postgres::USUAL, ServerKind::MariaDb, table).await;
+        let mut bed = PostgresFixture::start(Postgres::USUAL, ServerKind::MariaDb, table).await;
         bed.migrate(options).await;
         bed.node.kill().unwrap();
         bed.run("ALTER TABLE t RENAME n TO m").await;
@@ -297,7 +299,7 @@ async fn release_10_stops_at_truncate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_definitions_serve_a_dropped_column_and_a_dead_source() {
     use crate::schema_history::{until_captured, until_found};
-    let mut bed = Bed::usual("CREATE TABLE t (id int PRIMARY KEY, old text, v text)").await;
+    let mut bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY, old text, v text)").await;
     bed.migrate("").await;
     bed.project.pause(&bed.node).await.unwrap().unwrap();
     bed.run("INSERT INTO t VALUES (1, 'written before', 'a')").await;

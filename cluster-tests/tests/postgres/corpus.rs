@@ -1,19 +1,19 @@
-//! Every type through snapshot and log, judged against texts that are written down here.
+//! Tests every PostgreSQL type through snapshot and log, against the expected texts in this file.
 
 use oms_testbed::{Postgres, ServerKind};
 use serde_json::Value;
 
-use super::Bed;
+use super::PostgresFixture;
 
 /// A type; how the destination is asked for a column `v`; and inputs of PostgreSQL with what the destination must then print.
-type Case = (
+type TypeCase = (
     &'static str,
     &'static str,
     &'static [(&'static str, &'static str)],
 );
 
 const PLAIN: &str = "v";
-/// The same, compared as documents.
+/// Like `PLAIN`, but compared as JSON documents.
 const JSON: &str = "(v)";
 /// Compared as numbers.
 const REAL: &str = "v + 0e0";
@@ -22,7 +22,7 @@ const TYPES: &str = "CREATE TYPE mood AS ENUM ('ok', 'OK', 'it''s é'); CREATE T
  CREATE DOMAIN price AS numeric(6, 2) CHECK (VALUE >= 0);";
 
 #[rustfmt::skip]
-const CASES: &[Case] = &[
+const CASES: &[TypeCase] = &[
     ("boolean", PLAIN, &[("true", "1"), ("false", "0")]),
     ("smallint", PLAIN, &[("-32768", "-32768"), ("32767", "32767")]),
     ("integer", PLAIN, &[("-2147483648", "-2147483648"), ("0", "0")]),
@@ -73,7 +73,7 @@ const CASES: &[Case] = &[
 ];
 
 #[rustfmt::skip]
-const POSTGIS: &[Case] = &[
+const POSTGIS: &[TypeCase] = &[
     ("geometry(Polygon, 3857)", "CONCAT(ST_SRID(v), ST_AsText(v))", &[("SRID=3857;POLYGON((0 0,1 0,1 1,0 0))", "3857POLYGON((0 0,1 0,1 1,0 0))")]),
     ("geometry", "ST_AsText(v)", &[("MULTILINESTRING((0 0,1 2))", "MULTILINESTRING((0 0,1 2))"), ("GEOMETRYCOLLECTION(POINT(1 2))", "GEOMETRYCOLLECTION(POINT(1 2))")]),
     ("geography", "CONCAT(ST_SRID(v), ' ', ST_Longitude(v), ' ', ST_Latitude(v))", &[("POINT(120 50)", "4326 120 50")]),
@@ -82,11 +82,11 @@ const POSTGIS: &[Case] = &[
 /// Rows of one set: each column has each of its values, and NULL in the last.
 const ROWS: usize = 4;
 
-fn value(case: &Case, row: usize) -> Option<(&'static str, &'static str)> {
+fn value(case: &TypeCase, row: usize) -> Option<(&'static str, &'static str)> {
     (row + 1 < ROWS).then(|| case.2[row % case.2.len()])
 }
 
-fn values(cases: &[Case], row: usize) -> String {
+fn values(cases: &[TypeCase], row: usize) -> String {
     let literal = |case| {
         value(case, row).map_or("NULL".to_owned(), |(input, _)| {
             format!("'{}'", input.replace('\'', "''"))
@@ -95,7 +95,7 @@ fn values(cases: &[Case], row: usize) -> String {
     cases.iter().map(literal).collect::<Vec<_>>().join(", ")
 }
 
-async fn insert(bed: &Bed, cases: &[Case], first: usize) {
+async fn insert(bed: &PostgresFixture, cases: &[TypeCase], first: usize) {
     for (table, row) in ["keyed", "keyless"]
         .into_iter()
         .flat_map(|table| (0..ROWS).map(move |row| (table, row)))
@@ -109,7 +109,7 @@ async fn insert(bed: &Bed, cases: &[Case], first: usize) {
     }
 }
 
-async fn fill(bed: &Bed, cases: &[Case]) {
+async fn fill(bed: &PostgresFixture, cases: &[TypeCase]) {
     let columns: Vec<String> = cases
         .iter()
         .enumerate()
@@ -123,7 +123,7 @@ async fn fill(bed: &Bed, cases: &[Case]) {
  ALTER DATABASE shop SET extra_float_digits = -3; ALTER DATABASE shop SET IntervalStyle = 'postgres_verbose'; ALTER DATABASE shop SET client_encoding = 'LATIN1'").await;
 }
 
-async fn judge(bed: &Bed, cases: &[Case], sets: usize) {
+async fn judge(bed: &PostgresFixture, cases: &[TypeCase], sets: usize) {
     for (at, case) in cases.iter().enumerate() {
         for table in ["keyed", "keyless"] {
             let rows = bed
@@ -157,7 +157,7 @@ async fn judge(bed: &Bed, cases: &[Case], sets: usize) {
     }
 }
 
-async fn moves(bed: &Bed, cases: &[Case]) {
+async fn moves(bed: &PostgresFixture, cases: &[TypeCase]) {
     fill(bed, cases).await;
     bed.migrate("").await;
     judge(bed, cases, 1).await;
@@ -193,7 +193,7 @@ async fn moves(bed: &Bed, cases: &[Case]) {
 }
 
 async fn every_type(release: u32, destination: ServerKind) {
-    moves(&Bed::start(release, destination, TYPES).await, CASES).await;
+    moves(&PostgresFixture::start(release, destination, TYPES).await, CASES).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -218,7 +218,7 @@ async fn release_10() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_18_with_postgis() {
-    let bed = Bed::start(18, ServerKind::Mysql84, TYPES).await;
+    let bed = PostgresFixture::start(18, ServerKind::Mysql84, TYPES).await;
     bed.run_as_superuser("CREATE EXTENSION postgis").await;
     moves(&bed, &[CASES, POSTGIS].concat()).await;
 }
@@ -226,7 +226,7 @@ async fn release_18_with_postgis() {
 /// The oldest release that can be installed stands in for Greenplum.
 #[tokio::test(flavor = "multi_thread")]
 async fn release_9_is_copied_and_verified() {
-    let bed = Bed::start(9, ServerKind::MariaDb, TYPES).await;
+    let bed = PostgresFixture::start(9, ServerKind::MariaDb, TYPES).await;
     fill(&bed, CASES).await;
     bed.node
         .launch(oms_proto::v1::ProjectSpec {
@@ -249,7 +249,7 @@ async fn release_9_is_copied_and_verified() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_value_that_does_not_fit_stops_with_table_key_and_column() {
-    let mut bed = Bed::usual(
+    let mut bed = PostgresFixture::usual(
         "CREATE TABLE t (id int PRIMARY KEY, n numeric, d date, f float8, at timestamptz, k text UNIQUE); \
  ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t (id, n) VALUES (4711, 'NaN')",
     )

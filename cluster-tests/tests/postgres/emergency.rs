@@ -1,9 +1,9 @@
-//! A cut-over after PostgreSQL has died.
+//! Tests an emergency switchover after PostgreSQL has died.
 
 use oms_proto::v1::ProjectState;
 
 use super::{
-    Bed,
+    PostgresFixture,
     reverse::{component, omsnode},
 };
 
@@ -16,7 +16,7 @@ const SCHEMA: &str = "
 
 #[tokio::test(flavor = "multi_thread")]
 async fn captured_changes_and_constraints_arrive_without_postgres() {
-    let mut bed = Box::pin(Bed::usual(SCHEMA)).await;
+    let mut bed = Box::pin(PostgresFixture::usual(SCHEMA)).await;
     let grant = format!(
         "GRANT ALL PRIVILEGES ON *.* TO '{}'@'%'",
         bed.destination.oms_user()

@@ -1,6 +1,6 @@
 //! Catching up from a slot that was created with a backup; and a pattern for schemas.
 
-use super::{Bed, reverse::omsnode, spec, until};
+use super::{PostgresFixture, reverse::omsnode, spec, until};
 
 const TABLES: &str = "
     CREATE TABLE bag (n int); ALTER TABLE bag REPLICA IDENTITY FULL;
@@ -17,7 +17,7 @@ fn from(position: &str) -> oms_proto::v1::ProjectSpec {
     ))
 }
 
-fn remove(bed: &Bed) {
+fn remove(bed: &PostgresFixture) {
     drop(bed.node.client(&["project", "pause", "test"]));
     omsnode(&bed.node, 0, "project release test --yes --watch");
     omsnode(&bed.node, 0, "project delete test --yes");
@@ -25,7 +25,7 @@ fn remove(bed: &Bed) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_since_the_backup_arrive_once() {
-    let mut bed = Bed::usual(TABLES).await;
+    let mut bed = PostgresFixture::usual(TABLES).await;
     bed.run("SELECT pg_create_logical_replication_slot('backup', 'pgoutput')")
         .await;
     bed.run("INSERT INTO bag VALUES (2)").await;
@@ -104,7 +104,7 @@ async fn changes_since_the_backup_arrive_once() {
     new_schemas_join(&bed).await;
 }
 
-async fn new_schemas_join(bed: &Bed) {
+async fn new_schemas_join(bed: &PostgresFixture) {
     let tenant = |name: &str| {
         format!(
             "CREATE SCHEMA {name}; CREATE TABLE {name}.t (id int PRIMARY KEY); INSERT INTO {name}.t VALUES (1)"

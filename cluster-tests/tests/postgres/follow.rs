@@ -1,8 +1,8 @@
-//! `incremental.ddl: follow`: changed tables are rebuilt, and new ones join.
+//! Tests DDL replication from PostgreSQL: changed tables are rebuilt, and new ones are added.
 
 use oms_proto::v1::{StepKind, StepState, TableState};
 
-use super::{Bed, reverse::omsnode};
+use super::{PostgresFixture, reverse::omsnode};
 use crate::wording::WAITS_FOR_COPY;
 
 const TABLES: &str = "
@@ -23,7 +23,7 @@ const NAMES: &str = "SELECT table_name FROM information_schema.tables WHERE tabl
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deployment_stops_nothing() {
-    let bed = Bed::usual(TABLES).await;
+    let bed = PostgresFixture::usual(TABLES).await;
     bed.migrate("incremental: {ddl: columns}").await;
     bed.run("ALTER TABLE member ALTER name TYPE varchar(50), ALTER name DROP NOT NULL")
         .await;
@@ -110,7 +110,7 @@ async fn a_deployment_stops_nothing() {
         "project set test values.large_objects=public.file.content",
     );
     bed.resume().await;
-    // The copy must begin behind the change that was captured with a number.
+    // The copy must begin after the change that was captured with a number.
     for id in [7, 8] {
         bed.run(&format!("INSERT INTO member (id) VALUES ({id})")).await;
         let arrived = format!("SELECT id FROM shop.member WHERE id = {id}");
@@ -126,7 +126,7 @@ async fn a_deployment_stops_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn routine_ddl_needs_no_rebuild() {
-    let bed = Bed::usual(
+    let bed = PostgresFixture::usual(
         "CREATE TABLE bill (y int, id int, number int, PRIMARY KEY (y, id), UNIQUE (y, number)) PARTITION BY LIST (y);
          CREATE TABLE bill_1 PARTITION OF bill FOR VALUES IN (1);
          CREATE TABLE pair (a int NOT NULL UNIQUE, b int NOT NULL UNIQUE);
@@ -164,7 +164,7 @@ async fn routine_ddl_needs_no_rebuild() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn truncate_does_not_empty_a_new_table_of_an_archive() {
-    let bed = Bed::usual("CREATE TABLE first (id int PRIMARY KEY)").await;
+    let bed = PostgresFixture::usual("CREATE TABLE first (id int PRIMARY KEY)").await;
     let keys = "steps: {schema: true, full: true, incremental: true}, incremental: {ddl: follow, dml: {insert: true, update: true}}";
     bed.node.launch(super::spec(keys)).await.unwrap();
     omsnode(&bed.node, 0, "project watch test --until monitoring --timeout 2m");
@@ -178,7 +178,7 @@ async fn truncate_does_not_empty_a_new_table_of_an_archive() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_that_change_during_the_import_are_rebuilt() {
-    let bed = Bed::usual(
+    let bed = PostgresFixture::usual(
         "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a SELECT generate_series(1, 300);
          CREATE TYPE e AS ENUM ('x'); CREATE TABLE c (id int PRIMARY KEY, v e); INSERT INTO c SELECT generate_series(1, 300), 'x'",
     )

@@ -1,4 +1,4 @@
-//! To Kafka and RocketMQ.
+//! Tests projects from PostgreSQL to Kafka and RocketMQ.
 
 use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, ProjectSpec, StepKind, StepState};
 use oms_rocketmq::{RocketmqSettings, RocketmqSink};

@@ -1,4 +1,4 @@
-//! PostgreSQL as a source.
+//! Tests with PostgreSQL as the source, and their fixture.
 
 mod assess;
 pub(crate) mod bank;
@@ -25,7 +25,7 @@ use oms_testbed::{
 use tempfile::TempDir;
 
 /// PostgreSQL as `src`, a destination as `dst`, and a node.
-struct Bed {
+struct PostgresFixture {
     source: Postgres,
     destination: Server,
     node: OmsNode,
@@ -79,7 +79,7 @@ pub(crate) async fn assert_same(
     assert_eq!(ours.iter().zip(&theirs).find(|(a, b)| a != b), None, "{table}");
 }
 
-impl Bed {
+impl PostgresFixture {
     async fn start(release: u32, destination: ServerKind, statements: &str) -> Self {
         Box::pin(Self::start_with(
             release,

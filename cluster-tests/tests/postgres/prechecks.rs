@@ -1,14 +1,14 @@
-//! What is found before anything is published.
+//! Tests the prechecks of a PostgreSQL source.
 
 use oms_proto::v1::{
     PrecheckStatus, Project, SwitchStepKind, SwitchStepState, SwitchoverState, UpdateDataSourceRequest,
 };
 
-use super::{Bed, reverse::omsnode, spec};
+use super::{PostgresFixture, reverse::omsnode, spec};
 use crate::switchover::present;
 
 /// The advice of the items that failed, by their keys.
-async fn failed(bed: &Bed) -> Vec<(String, String)> {
+async fn failed(bed: &PostgresFixture) -> Vec<(String, String)> {
     bed.assert_stops("OMS-PRECHECK-0001", &[]).await;
     let items = bed.project.precheck_items(&bed.node).await.unwrap().into_iter();
     items
@@ -23,7 +23,7 @@ fn statements(action: &str) -> &str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_printed_statements_are_all_that_is_missing() {
-    let bed = Bed::usual("
+    let bed = PostgresFixture::usual("
     CREATE TABLE keyless (n int); INSERT INTO keyless VALUES (1), (1);
     CREATE TABLE \"no \"\"identity\" (id int PRIMARY KEY); ALTER TABLE \"no \"\"identity\" REPLICA IDENTITY NOTHING;
     CREATE TABLE deferred (id int PRIMARY KEY DEFERRABLE); INSERT INTO deferred VALUES (1), (2);
@@ -122,7 +122,7 @@ async fn the_printed_statements_are_all_that_is_missing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_copies_without_logical_decoding() {
-    let mut bed = Bed::usual("CREATE TABLE t (n int); INSERT INTO t VALUES (1), (1)").await;
+    let mut bed = PostgresFixture::usual("CREATE TABLE t (n int); INSERT INTO t VALUES (1), (1)").await;
     for statement in [
         "ALTER SYSTEM SET wal_level = replica",
         "ALTER ROLE oms NOREPLICATION",
@@ -156,7 +156,7 @@ async fn migrate_copies_without_logical_decoding() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_objects_move_or_are_named() {
-    let bed = Bed::usual("
+    let bed = PostgresFixture::usual("
     CREATE DOMAIN lo AS oid; CREATE TYPE file AS (name text, content lo);
     CREATE TABLE t (id int PRIMARY KEY, plain oid, of_domain lo, in_array lo[], in_row file, unused oid, number oid, omitted oid);
     INSERT INTO t SELECT 1, o, o, ARRAY[o], ROW('a', o)::file, NULL, 7, o FROM lo_from_bytea(0, 'contract') o").await;

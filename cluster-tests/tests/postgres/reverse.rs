@@ -1,4 +1,4 @@
-//! Switching over from PostgreSQL, the changes that come back, and switching back.
+//! Tests switchover from PostgreSQL, reverse replication, and switching back.
 
 use std::{
     process::Command,
@@ -10,7 +10,7 @@ use std::{
 
 use oms_testbed::{OmsNode, Postgres, PostgresClient, ServerKind, ServerOptions};
 
-use super::Bed;
+use super::PostgresFixture;
 use crate::wording::NOT_A_BOOLEAN;
 
 const BACK: &str = "test (reverse)";
@@ -30,16 +30,16 @@ const SCHEMA: &str = "
     INSERT INTO cards (account) VALUES (29), (30);
     INSERT INTO uses VALUES (1, 1), (2, 2);";
 
-/// What a command wrote that ended with this code. `BACK` stands for the reverse project.
-pub(super) fn omsnode(node: &OmsNode, code: i32, words: &str) -> String {
+/// Runs a command that must exit with this code, and returns its output. `BACK` stands for the reverse project.
+pub(super) fn omsnode(node: &OmsNode, code: i32, argv: &str) -> String {
     let mut command = Command::new(OmsNode::binary().unwrap());
     command.args(["--server", node.advertised(), "--yes"]);
     let output = command
-        .args(words.split(' ').map(|word| word.replace("BACK", BACK)))
+        .args(argv.split(' ').map(|word| word.replace("BACK", BACK)))
         .output()
         .unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{words}: {said}");
+    assert_eq!(output.status.code(), Some(code), "{argv}: {said}");
     said
 }
 
@@ -103,8 +103,8 @@ async fn load_postgres(client: PostgresClient) -> u32 {
     done
 }
 
-async fn bed(release: u32, destination: ServerKind) -> Bed {
-    let bed = Box::pin(Bed::start_with(
+async fn bed(release: u32, destination: ServerKind) -> PostgresFixture {
+    let bed = Box::pin(PostgresFixture::start_with(
         release,
         (destination, ServerOptions::source().gtid(true)),
         SCHEMA,
@@ -118,7 +118,7 @@ async fn bed(release: u32, destination: ServerKind) -> Bed {
     bed
 }
 
-async fn assert_same_bank(bed: &Bed) {
+async fn assert_same_bank(bed: &PostgresFixture) {
     for (columns, table) in [
         ("id, balance, touched", "accounts"),
         ("n, note", "transfers"),
@@ -130,7 +130,7 @@ async fn assert_same_bank(bed: &Bed) {
 }
 
 /// PostgreSQL loses a transaction together with its checkpoint, and keeps its connections.
-async fn restore_under_the_reverse_project(bed: &Bed) {
+async fn restore_under_the_reverse_project(bed: &PostgresFixture) {
     let admin = bed.source.superuser().await.unwrap();
     let write = async |n: i32| {
         bed.at_destination(&format!("INSERT INTO shop.transfers VALUES ({n}, 'again')"))
@@ -309,7 +309,7 @@ async fn over_and_back(release: u32, destination: ServerKind) {
 }
 
 fn omsnode_grants() -> String {
-    let words = [
+    let argv = [
         "grants",
         "destination",
         "--kind",
@@ -320,7 +320,7 @@ fn omsnode_grants() -> String {
         "public",
     ];
     let output = Command::new(OmsNode::binary().unwrap())
-        .args(words)
+        .args(argv)
         .output()
         .unwrap();
     String::from_utf8(output.stdout).unwrap()
@@ -488,8 +488,10 @@ async fn rows_go_into_tables_that_exist() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_are_copied_again_after_a_changed_type_and_a_lost_slot() {
-    let mut bed =
-        Bed::usual("CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)").await;
+    let mut bed = PostgresFixture::usual(
+        "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2)",
+    )
+    .await;
     bed.migrate("").await;
     bed.at_destination("DELETE FROM shop.t WHERE id = 1").await;
     bed.run("UPDATE t SET v = v + 1").await;

@@ -1,11 +1,11 @@
-//! A server that is restored with its slot, and one that is promoted.
+//! Tests a PostgreSQL source that is restored with its slot, and one that is promoted.
 
 use oms_proto::v1::PrecheckStatus;
 
-use super::{Bed, until};
+use super::{PostgresFixture, until};
 use crate::source_rewound::{DiskSnapshot, assert_diverged, durability};
 
-async fn start_source(bed: &mut Bed, promotes: bool) {
+async fn start_source(bed: &mut PostgresFixture, promotes: bool) {
     if promotes {
         bed.source.write("data/standby.signal", "").unwrap();
     }
@@ -18,7 +18,7 @@ async fn start_source(bed: &mut Bed, promotes: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_a_server_with_the_captured_history_is_read() {
-    let mut bed = Bed::usual("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0); CREATE SCHEMA other; CREATE TABLE other.noise (n int)").await;
+    let mut bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0); CREATE SCHEMA other; CREATE TABLE other.noise (n int)").await;
     bed.migrate("").await;
     assert_eq!(
         durability(&bed.project, &bed.node).await,
@@ -33,7 +33,7 @@ async fn only_a_server_with_the_captured_history_is_read() {
     ] {
         eprintln!("captures: {captures}, loses the change log: {loses_log}, on another timeline: {promotes}");
         bed.source.stop().await.unwrap();
-        let disk = DiskSnapshot::of(bed.source.data_folder());
+        let disk = DiskSnapshot::take(bed.source.data_folder());
         start_source(&mut bed, false).await;
         bed.run("INSERT INTO other.noise SELECT generate_series(1, 5000)")
             .await;

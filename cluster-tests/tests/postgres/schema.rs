@@ -1,9 +1,9 @@
-//! What definitions become, and that every loss is told.
+//! Tests the conversion of PostgreSQL definitions, and that every loss is reported.
 
 use oms_proto::v1::{ConversionSeverity, ObjectState};
 use oms_testbed::{Postgres, ServerKind};
 
-use super::Bed;
+use super::PostgresFixture;
 use crate::wording::{KEY_TYPE, SEQUENCE_DEFAULT, VALUES_IN_UTC};
 
 const SCHEMA: &str = r#"
@@ -26,6 +26,9 @@ const SCHEMA: &str = r#"
         words tsvector GENERATED ALWAYS AS (to_tsvector('simple', kind)) STORED);
     CREATE TABLE wide (a varchar(9000), b varchar(9000), c varchar(100000), k1 text, k2 bytea, k3 uuid, k4 state, PRIMARY KEY (k1, k2, k3, k4));
     CREATE TABLE folded (k citext PRIMARY KEY);
+    CREATE TABLE visits (n int);
+    ALTER TABLE visits REPLICA IDENTITY FULL;
+    INSERT INTO visits SELECT n / 3 FROM generate_series(1, 3000) n;
     CREATE TABLE logins (
         id int PRIMARY KEY, mail citext UNIQUE, name text, gone date, team int, seat int, place int UNIQUE DEFERRABLE,
         ends timestamptz NOT NULL DEFAULT now() + interval '3 days', net numeric(6, 2), tax numeric(6, 2) GENERATED ALWAYS AS (net * 0.19) STORED);
@@ -51,7 +54,7 @@ const SCHEMA: &str = r#"
     INSERT INTO folded SELECT CASE WHEN n % 2 = 0 THEN upper(md5(n::text)) ELSE md5(n::text) END FROM generate_series(1, 3000) n"#;
 
 async fn translates(release: u32, destination: ServerKind) {
-    let bed = Bed::start(release, destination, "").await;
+    let bed = PostgresFixture::start(release, destination, "").await;
     bed.run_as_superuser("CREATE EXTENSION citext").await;
     bed.run(SCHEMA).await;
     bed.migrate("full: {chunk_rows: 100}").await;
@@ -67,10 +70,16 @@ async fn translates(release: u32, destination: ServerKind) {
         ("*", "spent"),
         ("a, k1, k3, k4", "wide"),
         ("*", "folded"),
+        ("*", "visits"),
         ("*", "mailed"),
     ] {
         bed.assert_same(columns, table).await;
     }
+
+    let ranges =
+        "SELECT COUNT(*) FROM omsnode_meta.receipt_v1 WHERE source_table = 'visits' AND row_total > 0";
+    let mut there = bed.destination.client().await.unwrap();
+    assert!(there.query_count(ranges).await.unwrap() > 3);
 
     let objects = bed.project.objects(&bed.node).await.unwrap();
     let lost = |c: &&oms_proto::v1::Conversion| {

@@ -1,8 +1,8 @@
-//! `incremental.ddl: follow` with one schema for each tenant, merged into one table.
+//! Tests DDL replication from PostgreSQL with one schema for each tenant, merged into one table.
 
 use oms_proto::v1::{Project, TableState};
 
-use super::{Bed, reverse::omsnode};
+use super::{PostgresFixture, reverse::omsnode};
 use crate::{table_states::until, wording::WAITS_FOR_COPY};
 
 /// The schema of a tenant with one row, and these further columns.
@@ -15,7 +15,7 @@ fn tenant(number: u32, columns: &str) -> String {
 }
 
 /// The destination has exactly the rows of these tenants.
-async fn assert_merged(bed: &Bed, columns: &str, tenants: &[u32]) {
+async fn assert_merged(bed: &PostgresFixture, columns: &str, tenants: &[u32]) {
     bed.caught_up().await;
     let select = |number: &u32| format!("SELECT {columns} FROM t{number}.orders");
     let union = tenants.iter().map(select).collect::<Vec<_>>().join(" UNION ALL ");
@@ -29,7 +29,7 @@ async fn assert_merged(bed: &Bed, columns: &str, tenants: &[u32]) {
 }
 
 /// Runs a statement, which has `$` for the schema, for one tenant and then, once the shards are parked, for the others.
-async fn deploy_with_rebuild(bed: &Bed, statement: &str, first: u32, others: &[u32]) {
+async fn deploy_with_rebuild(bed: &PostgresFixture, statement: &str, first: u32, others: &[u32]) {
     let run = async |number: u32| bed.run(&statement.replace('$', &format!("t{number}"))).await;
     let is_parked = |p: &Project| p.table_states.iter().any(|t| t.state() == TableState::Parked);
     run(first).await;
@@ -43,7 +43,7 @@ async fn deploy_with_rebuild(bed: &Bed, statement: &str, first: u32, others: &[u
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tenants_are_altered_one_after_another_and_come_and_go() {
-    let bed = Bed::usual(&(tenant(1, "") + &tenant(2, ""))).await;
+    let bed = PostgresFixture::usual(&(tenant(1, "") + &tenant(2, ""))).await;
     let spec = "{name: test, source: src, destination: dst, merge_tables: true, \
                 rules: {include: ['t?.orders=shop.orders']}, incremental: {ddl: follow}}";
     bed.node

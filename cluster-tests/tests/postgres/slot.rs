@@ -1,13 +1,13 @@
-//! The slot follows the destination, and its loss is told.
+//! Tests that the replication slot advances with the destination, and that its loss stops the project.
 
-use super::{Bed, until};
+use super::{PostgresFixture, until};
 use crate::wording::SLOT_LOST;
 
 const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_advances_while_the_tables_are_idle_and_survives_a_restart() {
-    let mut bed = Bed::usual(TABLE).await;
+    let mut bed = PostgresFixture::usual(TABLE).await;
     bed.migrate("").await;
     bed.run("CREATE SCHEMA other; CREATE TABLE other.noise AS SELECT generate_series(1, 100000)")
         .await;
@@ -41,7 +41,7 @@ async fn it_advances_while_the_tables_are_idle_and_survives_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_slot_or_publication_stops_the_project() {
-    let mut bed = Bed::usual(TABLE).await;
+    let mut bed = PostgresFixture::usual(TABLE).await;
     let invalidate = [
         "ALTER SYSTEM SET max_slot_wal_keep_size = 0",
         "SELECT pg_reload_conf()",

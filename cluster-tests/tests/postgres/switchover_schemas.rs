@@ -2,7 +2,7 @@
 
 use oms_proto::v1::SwitchoverState;
 
-use super::{Bed, reverse::omsnode};
+use super::{PostgresFixture, reverse::omsnode};
 
 const SCHEMA: &str = "
     CREATE TABLE customer (id int PRIMARY KEY, code int, rank int DEFAULT 1 CONSTRAINT ranked CHECK (rank > 0));
@@ -31,7 +31,7 @@ const CHANGES: &str = "
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_constraints_are_applied_and_losses_are_named() {
-    let bed = Box::pin(Bed::usual(SCHEMA)).await;
+    let bed = Box::pin(PostgresFixture::usual(SCHEMA)).await;
     let all = format!(
         "GRANT ALL PRIVILEGES ON *.* TO '{}'@'%'",
         bed.destination.oms_user()

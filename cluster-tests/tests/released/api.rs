@@ -1,4 +1,4 @@
-//! The gRPC API and the error codes.
+//! Checks that the gRPC API and the error codes of each release are still served.
 
 use std::collections::BTreeSet;
 

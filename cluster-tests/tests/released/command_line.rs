@@ -1,4 +1,4 @@
-//! Commands, flags and JSON output.
+//! Checks that the commands, flags and JSON output of each release still work.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -59,7 +59,7 @@ pub(super) fn flags() -> BTreeSet<String> {
     lines
 }
 
-/// What a line of help says in brackets, or as an entry of a list of values.
+/// The properties that a line of help gives in brackets, or as an entry of a list of values.
 fn properties(text: &str) -> impl Iterator<Item = String> {
     let listed = text.strip_prefix("- ").and_then(|rest| rest.split(':').next());
     let notes = text
@@ -122,7 +122,7 @@ pub(super) const COMMANDS: &[&str] = &[
     "token list",
 ];
 
-/// The same for the fixture of [`super::routes`].
+/// The commands for the fixture of [`super::routes`].
 pub(super) const LEVEL_7_COMMANDS: &[&str] = &[
     "grants source --kind postgres --user oms --database shop",
     "datasource list",

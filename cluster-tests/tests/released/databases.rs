@@ -1,4 +1,4 @@
-//! The source and the destination that the fixture's node knows.
+//! Starts the source and the destination that a release's stored data sources point to.
 
 use std::fs::File;
 use std::path::Path;
@@ -20,7 +20,7 @@ pub(super) const PROJECTS: [&str; 9] = [
 pub(super) const TABLES: [&str; 3] = ["items", "keyless", "last"];
 
 /// A source whose identity and log are the same in every run, and an empty destination.
-pub(super) struct Databases {
+pub(super) struct FixtureDatabases {
     pub(super) source: Server,
     pub(super) destination: Server,
     ports: FixedPorts,
@@ -59,7 +59,7 @@ impl FixedPorts {
     }
 }
 
-impl Databases {
+impl FixtureDatabases {
     pub(super) async fn start(release: Release) -> Self {
         let mut ports = FixedPorts::lock(release.first_port);
         // A release that `deploy/servers` pins: the same statements give the same GTIDs and offsets.

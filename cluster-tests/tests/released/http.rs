@@ -1,4 +1,4 @@
-//! HTTP routes, the actions of OMS's API, and metrics.
+//! Checks that the HTTP routes, OMS API actions and metrics of each release are still served.
 
 use std::collections::BTreeSet;
 

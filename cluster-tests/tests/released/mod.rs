@@ -1,4 +1,4 @@
-//! The promises to users of each release: its stored data opens and carries on, and its interfaces are still served.
+//! Compatibility with each release: its stored data opens, its projects continue, and its interfaces are still served.
 //!
 //! `fixtures/COMMIT` holds what that commit's binary wrote and printed; [`record`] made it. It is never changed: a new release gets a
 //! folder of its own.

@@ -17,7 +17,7 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Client, OmsNode, Server};
 
-use super::databases::{ACCOUNT, Databases, PROJECTS, dump};
+use super::databases::{ACCOUNT, FixtureDatabases, PROJECTS, dump};
 use super::stored::{self, WRITTEN, project, run};
 use super::{LEVEL_7, Release, api, command_line, routes};
 
@@ -139,16 +139,16 @@ async fn stop_in_every_step() {
     use StepKind as K;
     use StepState::{Finished, Running};
     let folder = tempfile::tempdir().unwrap();
-    let mut databases = Databases::start(RELEASE).await;
+    let mut databases = FixtureDatabases::start(RELEASE).await;
     let mut node = OmsNode::start(&folder.path().join("node")).await.unwrap();
     for ((name, kind), port) in [("src", "mysql"), ("dst", "mariadb")]
         .into_iter()
         .zip(RELEASE.first_port..)
     {
-        let words = format!(
+        let argv = format!(
             "datasource create {name} --kind {kind} --host 127.0.0.1 --port {port} --user {ACCOUNT} --password {ACCOUNT}"
         );
-        node.client(&words.split(' ').collect::<Vec<_>>()).unwrap();
+        node.client(&argv.split(' ').collect::<Vec<_>>()).unwrap();
     }
     let mut there = databases.destination.client().await.unwrap();
     let _schema = block_creation(&databases.destination, "schema").await;

@@ -11,7 +11,7 @@ use oms_rocketmq::{RocketmqSettings, RocketmqSink};
 use oms_testbed::{OmsNode, Server};
 use serde_json::Value;
 
-use super::servers::Servers;
+use super::servers::FixtureServers;
 use super::stored::{run, unpack};
 use super::{LEVEL_7, Release, command_line, http};
 use crate::kafka_bed::committed;
@@ -73,7 +73,7 @@ async fn rows(server: &Server, table: &str) -> Vec<Vec<String>> {
 }
 
 /// Fills OceanBase and TiDB, whose data is not saved.
-async fn fill_unsaved(servers: &Servers) {
+async fn fill_unsaved(servers: &FixtureServers) {
     create(&servers.oceanbase, "shop", "t").await;
     let printed =
         format!("CREATE TABLE `t` {TABLE} ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin");
@@ -81,12 +81,12 @@ async fn fill_unsaved(servers: &Servers) {
     servers.tidb.commit(&[insert("t")]).await;
 }
 
-async fn change_unsaved(servers: &Servers, round: usize) {
+async fn change_unsaved(servers: &FixtureServers, round: usize) {
     change(&servers.oceanbase, "shop.t", round).await;
     servers.tidb.commit(&changes("t", round)).await;
 }
 
-async fn change_all(servers: &Servers, round: usize) {
+async fn change_all(servers: &FixtureServers, round: usize) {
     for project in FROM_MYSQL {
         change(&servers.source, &format!("{project}.t"), round).await;
     }
@@ -130,7 +130,7 @@ fn wait_caught_up(shell: &Shell) {
 }
 
 /// Brings the projects to their states, and kills the node. `lost_changes` is that option of the project from OceanBase.
-async fn run_until_killed(servers: &Servers, node: &mut OmsNode, lost_changes: &str) {
+async fn run_until_killed(servers: &FixtureServers, node: &mut OmsNode, lost_changes: &str) {
     for database in FROM_MYSQL.into_iter().chain(["switched"]) {
         create(&servers.source, database, "t").await;
     }
@@ -203,7 +203,7 @@ async fn run_until_killed(servers: &Servers, node: &mut OmsNode, lost_changes: &
 }
 
 /// Starts the node after further writes, lets every project catch up, and compares both ends of each.
-async fn carry_on(servers: &Servers, data: &Path, is_same_oceanbase: bool) -> OmsNode {
+async fn carry_on(servers: &FixtureServers, data: &Path, is_same_oceanbase: bool) -> OmsNode {
     let _changefeed = servers.changefeed().await;
     change_all(servers, 2).await;
     let node = OmsNode::start(data).await.unwrap();
@@ -266,7 +266,7 @@ fn assert_each_change_once(messages: impl Iterator<Item = Value>) {
 /// Writes `routes.tar.xz`.
 pub(super) async fn record(release: Release) {
     let folder = tempfile::tempdir().unwrap();
-    let servers = Box::pin(Servers::start(release)).await;
+    let servers = Box::pin(FixtureServers::start(release)).await;
     let mut node = OmsNode::start(&folder.path().join("node")).await.unwrap();
     Box::pin(run_until_killed(&servers, &mut node, "reconcile")).await;
     Box::pin(servers.save(folder.path())).await;
@@ -293,7 +293,7 @@ pub(super) async fn record(release: Release) {
 pub(super) async fn open_folder(release: Release, expected: &BTreeSet<String>) -> BTreeSet<String> {
     let folder = tempfile::tempdir().unwrap();
     unpack(&release.fixture("routes.tar.xz"), folder.path());
-    let mut servers = Box::pin(Servers::start(release)).await;
+    let mut servers = Box::pin(FixtureServers::start(release)).await;
     Box::pin(servers.load(folder.path())).await;
     fill_unsaved(&servers).await;
     change_unsaved(&servers, 1).await;
@@ -317,13 +317,13 @@ async fn every_route_carries_on_and_http_keeps_its_keys() {
     LEVEL_7.assert_kept("routes.txt", &lines);
 }
 
-/// With the release's binary and the same servers, the project from OceanBase goes on at its very SCN.
+/// With the release's binary and the same servers, the project from OceanBase continues at its very SCN.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_version_is_upgraded_on_every_route() {
     let old = std::env::var("OMSNODE_OLD_BIN").expect("deploy/test --long sets OMSNODE_OLD_BIN");
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("node");
-    let servers = Box::pin(Servers::start(LEVEL_7)).await;
+    let servers = Box::pin(FixtureServers::start(LEVEL_7)).await;
     let mut node = OmsNode::start_with(&data, &[("OMSNODE_BIN", &old)])
         .await
         .unwrap();

@@ -19,7 +19,7 @@ use crate::tidb::cluster::{Cluster, ZONE};
 use crate::tidb::encoder::Format;
 
 /// The servers behind the data sources, on the ports of a release.
-pub(super) struct Servers {
+pub(super) struct FixtureServers {
     pub(super) source: Server,
     pub(super) destination: Server,
     pub(super) oceanbase: Server,
@@ -36,7 +36,7 @@ fn script(text: &str, from: &Path, to: &Path) {
     run(Command::new("sh").args(["-ec", text, "sh"]).arg(from).arg(to));
 }
 
-impl Servers {
+impl FixtureServers {
     pub(super) async fn start(release: Release) -> Self {
         let mut ports = FixedPorts::lock(release.first_port + 2);
         let start = |kind, options| Box::pin(async move { Server::start(kind, options).await.unwrap() });
@@ -139,7 +139,7 @@ impl Servers {
         self.ports.release().await;
     }
 
-    /// Loads the output of [`Servers::save`].
+    /// Loads the output of [`FixtureServers::save`].
     pub(super) async fn load(&mut self, folder: &Path) {
         for (server, name) in [(&mut self.source, "src"), (&mut self.destination, "dst")] {
             let saved = folder.join(name);

@@ -8,7 +8,7 @@ use std::process::Command;
 use oms_proto::v1::{ProjectState, StepKind, StepState, SwitchStepKind, SwitchStepState, SwitchoverState};
 use oms_testbed::{OmsNode, ProjectClient, Server, compare_tables};
 
-use super::databases::{Databases, PROJECTS, TABLES};
+use super::databases::{FixtureDatabases, PROJECTS, TABLES};
 use super::{LEVEL_6, LEVEL_7, Release, command_line};
 use crate::operations::shell::Shell;
 
@@ -54,8 +54,8 @@ pub(super) fn client_program(name: &str, server: &Server) -> Command {
 
 /// Both databases as they were, and the node's folder unpacked to `node` in `folder`. With `falsified_log` the source's log has
 /// other values than its tables for the changes that the node had captured and not applied: only its change log has the right ones.
-pub(super) async fn restore(release: Release, folder: &Path, falsified_log: bool) -> Databases {
-    let databases = Databases::start(release).await;
+pub(super) async fn restore(release: Release, folder: &Path, falsified_log: bool) -> FixtureDatabases {
+    let databases = FixtureDatabases::start(release).await;
     databases
         .source
         .client()
@@ -87,7 +87,7 @@ pub(super) async fn restore(release: Release, folder: &Path, falsified_log: bool
 }
 
 /// Lets every project go to its end, with new writes on the way, and compares both sides.
-pub(super) async fn carry_on(databases: &Databases, node: &OmsNode) {
+pub(super) async fn carry_on(databases: &FixtureDatabases, node: &OmsNode) {
     let following: Vec<_> = PROJECTS
         .into_iter()
         .filter(|p| !["switch", "differs"].contains(p))
@@ -206,7 +206,7 @@ async fn open_backup(release: Release) {
 }
 
 /// Gives `incr` the fence that a released version leaves when the project is resumed and verified after the backup, or switched over.
-async fn raise_epochs(databases: &Databases) {
+async fn raise_epochs(databases: &FixtureDatabases) {
     let mut client = databases.destination.client().await.unwrap();
     let imported = "SELECT DISTINCT SUBSTRING_INDEX(CAST(component AS CHAR), '.', 1) FROM omsnode_meta.receipt_v1 WHERE source_database = 'at_incr'";
     let id = client.query_strings(imported).await.unwrap().concat().concat();
@@ -217,7 +217,7 @@ async fn raise_epochs(databases: &Databases) {
 }
 
 /// `incr` writes nothing, also after a plain `resume`, until the user says that it has not ended.
-async fn stops_until_accepted(databases: &Databases, node: &OmsNode) {
+async fn stops_until_accepted(databases: &FixtureDatabases, node: &OmsNode) {
     let mut client = databases.destination.client().await.unwrap();
     for resume in [
         "project resume incr",

@@ -1,4 +1,4 @@
-//! No backup of the metadata makes a project write again that has ended.
+//! Tests that restoring a metadata backup never makes an ended project write again.
 
 use oms_core::Epoch;
 use oms_proto::v1::Project;
@@ -80,7 +80,7 @@ async fn a_recopy_and_a_forced_release_outlast_a_backup() {
     let waited = s.node.client(&["project", "wait", "p", "--timeout", "1s"]);
     assert!(waited.is_err(), "{waited:?}");
     until(&s.destination, "SELECT COUNT(*) < 2000 FROM d.t").await;
-    // The destination knows that the table is being copied, so that goes on.
+    // The destination knows that the table is being copied, so that continues.
     restore(&mut s.node, &backup).await;
     let is_copied = |p: &Project| !p.table_states.is_empty() && p.verification.is_none();
     project().wait(&s.node, "the copy", is_copied).await.unwrap();

@@ -18,11 +18,11 @@ const TABLES: [&str; 5] = [
 ];
 const SLOW: &str = "databases: [d]\nfull: {max_rows_per_second: 40, chunk_rows: 20}";
 
-/// The rows of a server at one moment, as a transaction that brings them back. Connections outlive it, as they do the load of a dump.
-struct Dump(Vec<String>);
+/// The rows of a server at one point in time, as a transaction that brings them back. Connections outlive it, as they do the load of a dump.
+struct LogicalDump(Vec<String>);
 
-impl Dump {
-    async fn of(server: &Server) -> Self {
+impl LogicalDump {
+    async fn take(server: &Server) -> Self {
         let mut client = server.client().await.unwrap();
         client
             .run_all(&["SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", "BEGIN"])
@@ -121,7 +121,7 @@ async fn verified_after(s: &Scenario, run: u32) -> u32 {
 
 async fn is_replayed(destination: ServerKind) {
     let mut s = importing(destination).await;
-    let early = Dump::of(&s.destination).await;
+    let early = LogicalDump::take(&s.destination).await;
     let rows = s
         .destination
         .client()
@@ -141,7 +141,7 @@ async fn is_replayed(destination: ServerKind) {
     let first = verified_after(&s, 0).await;
 
     // With changes to apply.
-    let dump = Dump::of(&s.destination).await;
+    let dump = LogicalDump::take(&s.destination).await;
     write(&s, 3001).await;
     dump.load(&s.destination).await;
     write(&s, 3002).await;
@@ -196,7 +196,7 @@ async fn no_replay_passes_what_the_log_did_not_bring() {
     let recopy = "project recopy p --all --until verified --timeout 2m";
 
     // The source is idle, so the checkpoint stays the same.
-    let before = Dump::of(&s.destination).await;
+    let before = LogicalDump::take(&s.destination).await;
     run(&s.node, "project objects add p --table e.more");
     let joined = |p: &Project| p.changes[0].state() == ObjectChangeState::Succeeded;
     project().wait(&s.node, "the join", joined).await.unwrap();
@@ -207,7 +207,7 @@ async fn no_replay_passes_what_the_log_did_not_bring() {
     assert_stops(&s.node, REWOUND).await;
     run(&s.node, recopy);
 
-    let before = Dump::of(&s.destination).await;
+    let before = LogicalDump::take(&s.destination).await;
     sql(&s.source, &["TRUNCATE d.bag"]).await;
     assert_stops(&s.node, "OMS-APPLY-0003").await;
     sql(&s.destination, &["TRUNCATE d.bag"]).await;

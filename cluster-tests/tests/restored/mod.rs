@@ -1,4 +1,4 @@
-//! Destinations that go back in time, and backups of the metadata that are older than a project's end.
+//! Tests restored destinations, and metadata backups that are older than a project's end.
 
 mod backup;
 mod destination;
@@ -43,7 +43,7 @@ async fn assert_stops(node: &OmsNode, code: &str) {
     assert_eq!(found, code, "{message}\n{}", node.log());
 }
 
-/// The same, also after a plain resumption.
+/// Asserts that the project stops with this code, also after a plain resume.
 async fn assert_stays_stopped(node: &OmsNode, code: &str) {
     assert_stops(node, code).await;
     project().resume(node).await.unwrap().unwrap();

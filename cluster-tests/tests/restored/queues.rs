@@ -1,4 +1,4 @@
-//! Topics that are deleted under a project.
+//! Tests projects whose topics are deleted while they run.
 
 use std::time::{Duration, Instant};
 
@@ -48,7 +48,7 @@ async fn assert_release_outlasts_a_backup(node: &mut OmsNode) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_loses_positions_and_a_topic() {
-    let mut bed = kafka_bed::Bed::start(1, &SCHEMA).await;
+    let mut bed = kafka_bed::KafkaFixture::start(1, &SCHEMA).await;
     let bootstrap = bed.bootstrap();
     let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
         .set("bootstrap.servers", &bootstrap)
@@ -102,7 +102,7 @@ async fn kafka_loses_positions_and_a_topic() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rocketmq_loses_its_journal_and_a_topic() {
     let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
-    let mut bed = rocketmq_sync::Bed::start().await;
+    let mut bed = rocketmq_sync::RocketmqFixture::start().await;
     sql(&bed.source, &SCHEMA).await;
     bed.register("dst", rocketmq_sync::connection(&cluster, ""), "")
         .await

@@ -1,4 +1,4 @@
-//! The source's primary is replaced.
+//! Tests projects whose source primary is replaced by a replica.
 
 use oms_proto::v1::{
     FullOptions, PrecheckStatus, StartSwitchoverRequest, StepKind, StepState, SwitchStepKind, SwitchStepState,
@@ -240,7 +240,7 @@ async fn mysql57_without_gtids_has_no_other_server() {
     assert!(message.contains(NO_GTIDS), "{message}");
 }
 
-/// What a switchover has verified are the rows of the former primary.
+/// A prepared switchover has verified only the rows of the former primary.
 #[tokio::test]
 async fn a_prepared_switchover_compares_all_rows_of_a_promoted_replica() {
     let (kind, logged) = (ServerKind::MariaDb, || ServerOptions::source().gtid(true));

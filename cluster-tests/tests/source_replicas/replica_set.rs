@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 /// An account that is replicated, so that all servers have it.
 const ACCOUNT: &str = "migrator";
 const PASSWORD: &str = "the same everywhere";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) fn address(server: &Server) -> String {
     format!("{}:{}", server.host(), server.port())
@@ -94,7 +94,7 @@ pub(super) async fn more(load: &Load, commits: u64) {
 }
 
 pub(super) async fn until(what: &str, so: impl AsyncFn() -> bool) {
-    let waited = timeout(PATIENCE, async {
+    let waited = timeout(TIMEOUT, async {
         while !so().await {
             sleep(Duration::from_millis(50)).await;
         }

@@ -1,4 +1,4 @@
-//! Transfers between accounts, each with a line in a ledger.
+//! A workload for the TiDB tests: transfers between accounts, each recorded in a ledger.
 
 use std::{
     sync::{

@@ -1,5 +1,5 @@
-//! A stand-in of TiCDC that writes to real brokers, as badly as its documents allow: marks come late and not to every partition at
-//! once, the rows of a transaction are shuffled, and earlier rows and marks come again.
+//! A stand-in for TiCDC that writes to real brokers with the worst behaviour that its documentation allows: late and
+//! uneven watermarks, shuffled rows within a transaction, and repeated rows and watermarks.
 
 use std::{sync::Arc, time::Duration};
 
@@ -159,7 +159,7 @@ impl Changefeed {
         Self::start_as(cluster, topic, (format, TicdcProfile::Documented), start).await
     }
 
-    /// The same, as one release does it.
+    /// Starts a changefeed that imitates one release.
     pub(super) async fn start_as(
         cluster: &Arc<Cluster>,
         topic: &Topic,
@@ -216,7 +216,7 @@ impl Changefeed {
             .unwrap();
     }
 
-    /// Stops, and gives the TSO from which another one would go on.
+    /// Stops, and gives the TSO from which another one would continue.
     pub(crate) async fn stop(mut self) -> u64 {
         self.tasks.shutdown().await;
         *self.checkpoint.borrow()

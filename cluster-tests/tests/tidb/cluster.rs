@@ -9,7 +9,7 @@ use std::{
 use oms_testbed::{Client, RawValue, Server, ServerKind, ServerOptions};
 use tokio::task::JoinSet;
 
-use super::stand_in::{self, State, seconds};
+use super::stand_in::{self, StandInState, seconds};
 
 /// The zone in which changes are printed.
 pub(crate) const ZONE: &str = "+08:00";
@@ -49,7 +49,7 @@ pub(crate) struct Cluster {
     /// The MariaDB behind the stand-in.
     pub(crate) server: Server,
     pub(crate) port: u16,
-    pub(super) state: Arc<State>,
+    pub(super) state: Arc<StandInState>,
     /// In commit order.
     pub(super) events: Mutex<Vec<Event>>,
     client: tokio::sync::Mutex<Client>,
@@ -72,9 +72,9 @@ impl Cluster {
             &format!("SET time_zone = '{ZONE}', sql_mode = '', system_versioning_alter_history = KEEP"),
         ];
         client.run_all(&setup).await.unwrap();
-        let state = Arc::new(State {
+        let state = Arc::new(StandInState {
             release,
-            ..State::default()
+            ..StandInState::default()
         });
         let (port, tasks) = stand_in::listen(host, server.port(), state.clone()).await;
         Arc::new(Self {
@@ -105,7 +105,7 @@ impl Cluster {
         self.define_as(name, (statement, statement), printed).await;
     }
 
-    /// The same, where TiCDC sends another text than MariaDB executes.
+    /// Runs DDL for which TiCDC sends another text than MariaDB executes.
     pub(super) async fn define_as(&self, name: &str, (statement, sent): (&str, &str), printed: &str) {
         let mut oracle = self.state.oracle.lock().await;
         let mut client = self.client.lock().await;

@@ -1,4 +1,4 @@
-//! Messages as TiCDC's documents describe them. It shares no code with the decoders.
+//! Encodes messages as TiCDC's documentation describes them. It shares no code with the decoders.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
@@ -18,7 +18,7 @@ pub(super) type Message = (Vec<u8>, Vec<u8>);
 pub(crate) enum Format {
     /// The open protocol; large rows with `handle-key-only`.
     Open,
-    /// The same without old values, as TiCDC 4.0 has it by default.
+    /// The Open Protocol without old values, the default of TiCDC 4.0.
     OpenWithoutOldValues,
     /// canal-json with the extension and `only-output-updated-columns`; large rows with `claim-check`.
     Canal,

@@ -1,8 +1,10 @@
-//! The topic outlives the nodes that read it.
+//! Tests that a project from TiDB resumes from its topic when nodes die.
 
 use anyhow::ensure;
 use oms_proto::v1::{Connection, CreateDataSourceRequest, DataSourceKind, StepKind, StepState};
-use oms_testbed::{End, KafkaCluster, NodeCluster, Place, ProjectClient, Server, ServerKind, ServerOptions};
+use oms_testbed::{
+    KafkaCluster, LinkEnd, NodeCluster, NodeLocation, ProjectClient, Server, ServerKind, ServerOptions,
+};
 
 use super::{
     assert_equal,
@@ -13,7 +15,7 @@ use super::{
     register, spec,
 };
 
-/// The Store's node freezes and wakes; then the next one is lost with its disk. Transfers go on all the time.
+/// The Store's node freezes and wakes; then the next one is lost with its disk. Transfers continue all the time.
 #[tokio::test(flavor = "multi_thread")]
 async fn another_node_goes_on() {
     let folder = tempfile::tempdir().unwrap();
@@ -28,14 +30,14 @@ async fn another_node_goes_on() {
         Box::pin(Server::start(ServerKind::MariaDb, options)),
     );
     let (kafka, destination) = (kafka.unwrap(), destination.unwrap());
-    let places = ["a", "b", "c"].map(|zone| Place::new("default", zone));
+    let places = ["a", "b", "c"].map(|zone| NodeLocation::new("default", zone));
     cluster.grow(&places).await.unwrap();
     let first = cluster.other_than(&[]).unwrap();
     let topic = Topic::create(&kafka, "changes", 3).await;
     register(cluster.node(first), &kafka, &tidb, host).await;
     let address = cluster
         .lan()
-        .attach(End::Destination, destination.port())
+        .attach(LinkEnd::Destination, destination.port())
         .await
         .unwrap();
     let request = CreateDataSourceRequest {

@@ -1,14 +1,14 @@
-//! `incremental.ddl: follow`, and `start_position`.
+//! Tests DDL replication from TiDB, and projects with a `start_position`.
 
 use oms_testbed::{Listener, ServerKind, ServerOptions};
 
-use super::{Bed, bank::table, encoder::Format, spec, until};
+use super::{TidbFixture, bank::table, encoder::Format, spec, until};
 use crate::kafka_bed::committed;
 
 const ID: &str = "`id` bigint(20) NOT NULL";
 const KEY: &str = "PRIMARY KEY (`id`) /*T![clustered_index] CLUSTERED */";
 
-fn remove(bed: &Bed) {
+fn remove(bed: &TidbFixture) {
     drop(bed.omsnode("project pause test"));
     bed.omsnode("project release test --watch").unwrap();
     bed.omsnode("project delete test").unwrap();
@@ -16,7 +16,7 @@ fn remove(bed: &Bed) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deployment_stops_nothing_and_a_backup_catches_up() {
-    let bed = Box::pin(Bed::start(
+    let bed = Box::pin(TidbFixture::start(
         (8, 5),
         ServerKind::MariaDb,
         ServerOptions::destination(),
@@ -66,7 +66,7 @@ async fn a_deployment_stops_nothing_and_a_backup_catches_up() {
     assert_eq!(sent[3]["postStruct"]["note"], "名");
     bed.omsnode("project pause messages").unwrap();
 
-    // The log does not tell the time that existing rows have got, so the table is rebuilt.
+    // The log does not record the time that existing rows have got, so the table is rebuilt.
     let at = "`at` datetime(6) DEFAULT CURRENT_TIMESTAMP(6)";
     let printed = table("orders", &[&random, at, KEY], "");
     bed.tidb

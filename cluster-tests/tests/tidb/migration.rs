@@ -1,4 +1,4 @@
-//! Every step, a switchover, and the changes that come back.
+//! Tests a whole migration from TiDB, with switchover and reverse replication.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use oms_proto::v1::{ConversionSeverity, StepKind, StepState, SwitchoverState};
 use oms_testbed::{Listener, ProjectClient, ServerKind, ServerOptions};
 
 use super::{
-    Bed, assert_equal,
+    TidbFixture, assert_equal,
     bank::{self, Bank, table},
     changefeed::Changefeed,
     encoder::{Format, LARGE},
@@ -26,7 +26,7 @@ const SEATS: [&str; 5] = [
 /// The least number above the last shard's 30,000.
 const CEILING: u64 = (31 << 58) + 30_001;
 
-async fn create(bed: &Bed) {
+async fn create(bed: &TidbFixture) {
     let orders = [
         "`id` bigint(20) NOT NULL /*T![auto_rand] AUTO_RANDOM(5) */",
         "`at` datetime DEFAULT NULL",
@@ -100,7 +100,7 @@ fn of_all_kinds(id: &str) -> String {
 }
 
 /// Changes of all types, of large rows, and of keys.
-async fn change(bed: &Bed) {
+async fn change(bed: &TidbFixture) {
     let large = format!("UPDATE kinds SET words = REPEAT('é', {LARGE}) WHERE id IN (1, 3)");
     let by_floats = format!("UPDATE measured SET words = REPEAT('é', {LARGE}) WHERE n = 4");
     let transactions: [&[&str]; 9] = [
@@ -139,7 +139,7 @@ async fn change(bed: &Bed) {
     }
 }
 
-async fn switch_over(bed: &Bed, name: &str) -> ProjectClient {
+async fn switch_over(bed: &TidbFixture, name: &str) -> ProjectClient {
     let run = |words: &[&str]| bed.node.client(&[&["--yes", "project"], words].concat()).unwrap();
     run(&["switchover", "start", name, "--watch", "--timeout", "2m"]);
     run(&["switchover", "confirm", name, "writes-stopped"]);
@@ -156,7 +156,7 @@ async fn switch_over(bed: &Bed, name: &str) -> ProjectClient {
 }
 
 /// Switches over, writes at the destination, and finds that at TiDB.
-async fn switch_over_and_write(bed: &Bed) {
+async fn switch_over_and_write(bed: &TidbFixture) {
     let back = switch_over(bed, "test").await;
     let mut there = bed.there().await;
     let statements = [
@@ -207,7 +207,7 @@ async fn ticdc_8_to_oceanbase_and_back() {
 }
 
 async fn to_oceanbase_and_back(profile: TicdcProfile) {
-    let bed = Box::pin(Bed::start(
+    let bed = Box::pin(TidbFixture::start(
         (8, 5),
         ServerKind::SeekDb,
         ServerOptions::destination(),
@@ -274,7 +274,7 @@ async fn to_oceanbase_and_back(profile: TicdcProfile) {
 #[tokio::test(flavor = "multi_thread")]
 async fn canal_json_to_mysql_and_kafka_and_back() {
     let options = ServerOptions::source().gtid(true);
-    let mut bed = Box::pin(Bed::start((5, 4), ServerKind::Mysql84, options)).await;
+    let mut bed = Box::pin(TidbFixture::start((5, 4), ServerKind::Mysql84, options)).await;
     let mut there = bed.there().await;
     there.query_drop("GRANT ALL ON *.* TO oms").await.unwrap();
     create(&bed).await;

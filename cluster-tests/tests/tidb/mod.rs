@@ -1,4 +1,4 @@
-//! TiDB as a source. Kafka and the destinations are real; TiDB and TiCDC are stand-ins.
+//! Tests TiDB as a source. Kafka and the destinations are real; TiDB and TiCDC are stand-ins.
 
 mod bank;
 pub(crate) mod changefeed;
@@ -28,7 +28,7 @@ use oms_testbed::{
 use tempfile::TempDir;
 
 /// TiDB as `src`, the brokers of its changefeed as `brokers`, a destination as `dst`, and a node.
-struct Bed {
+struct TidbFixture {
     tidb: Arc<Cluster>,
     kafka: KafkaCluster,
     topic: Topic,
@@ -70,8 +70,8 @@ async fn register(node: &OmsNode, kafka: &KafkaCluster, tidb: &Cluster, host: Ip
     tidb.run(&format!("CREATE USER mover IDENTIFIED BY '{password}'"))
         .await;
     for side in ["source", "destination"] {
-        let words = format!("grants {side} --kind tidb --user mover --database shop");
-        let grants = node.client(&words.split(' ').collect::<Vec<_>>()).unwrap();
+        let argv = format!("grants {side} --kind tidb --user mover --database shop");
+        let grants = node.client(&argv.split(' ').collect::<Vec<_>>()).unwrap();
         tidb.run(&grants).await;
     }
     let brokers = Connection {
@@ -119,7 +119,7 @@ async fn assert_equal(tidb: &Cluster, destination: &Server, tables: &[&str]) {
     }
 }
 
-impl Bed {
+impl TidbFixture {
     async fn start(release: (u32, u32), destination: ServerKind, options: ServerOptions) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("node");
@@ -151,10 +151,10 @@ impl Bed {
         Changefeed::start(&self.tidb, &self.topic, format, self.tidb.now().await).await
     }
 
-    /// What a command printed.
-    fn omsnode(&self, words: &str) -> Result<String, String> {
-        let words: Vec<&str> = ["--yes"].into_iter().chain(words.split(' ')).collect();
-        self.node.client(&words).map_err(|error| format!("{error:#}"))
+    /// Runs a command and returns its output.
+    fn omsnode(&self, argv: &str) -> Result<String, String> {
+        let argv: Vec<&str> = ["--yes"].into_iter().chain(argv.split(' ')).collect();
+        self.node.client(&argv).map_err(|error| format!("{error:#}"))
     }
 
     async fn there(&self) -> Client {

@@ -18,7 +18,7 @@ const ADDED: [(&str, &str, &[u8]); 7] = [
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TicdcProfile {
-    /// What the documents of all releases allow.
+    /// The behaviour that the documentation of all releases allows.
     Documented,
     /// An old image has the default of an added column as text: v6.1.7, `getDefaultOrZeroValue` in `cdc/entry/mounter.go`, and
     /// `FromSinkColumn` in `cdc/sink/mq/codec/json.go`.

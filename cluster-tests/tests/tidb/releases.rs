@@ -2,7 +2,7 @@
 
 use oms_testbed::{ServerKind, ServerOptions};
 
-use super::{Bed, bank::table, changefeed::Changefeed, encoder::Format, profile::TicdcProfile, spec};
+use super::{TidbFixture, bank::table, changefeed::Changefeed, encoder::Format, profile::TicdcProfile, spec};
 
 const LINES: [&str; 11] = [
     "`id` int(11) NOT NULL",
@@ -20,7 +20,7 @@ const LINES: [&str; 11] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_older_than_their_columns_change_through_ticdc_61_and_8() {
-    let bed = Box::pin(Bed::start(
+    let bed = Box::pin(TidbFixture::start(
         (6, 1),
         ServerKind::MariaDb,
         ServerOptions::destination(),

@@ -23,8 +23,8 @@ use tokio::{
 const COM_QUERY: u8 = 0x03;
 const COM_STMT_PREPARE: u8 = 0x16;
 
-/// What every release shows otherwise than MariaDB. A column with the comment `json` is of that type.
-const REWRITES: [(&str, &str); 6] = [
+/// Texts that every release prints differently from MariaDB. A column with the comment `json` is of that type.
+const REWRITES: [(&str, &str); 7] = [
     ("@@lower_case_table_names", "2"),
     (
         "SHOW GLOBAL VARIABLES WHERE",
@@ -40,6 +40,8 @@ const REWRITES: [(&str, &str); 6] = [
         "data_type AS c",
         "IF(column_comment = 'json', 'json', data_type) AS c",
     ),
+    // Tables without a key have a column `n`, which orders their rows well enough.
+    ("_tidb_rowid", "`n`"),
     ("XA RECOVER", "no such statement"),
 ];
 
@@ -55,9 +57,9 @@ pub(super) fn seconds(tso: u64) -> String {
 
 /// The last TSO. Who holds it is the only one to commit.
 #[derive(Debug, Default)]
-pub(super) struct Oracle(u64);
+pub(super) struct TimestampOracle(u64);
 
-impl Oracle {
+impl TimestampOracle {
     pub(super) fn next(&mut self) -> u64 {
         loop {
             let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros() as u64;
@@ -70,13 +72,13 @@ impl Oracle {
     }
 }
 
-/// What the stand-in knows and has seen.
+/// The state of the TiDB stand-in.
 #[derive(Debug, Default)]
-pub(super) struct State {
+pub(super) struct StandInState {
     /// Major and minor release.
     pub(super) release: (u32, u32),
-    pub(super) oracle: tokio::sync::Mutex<Oracle>,
-    /// What `SHOW CREATE` prints, by the quoted name of a table or view.
+    pub(super) oracle: tokio::sync::Mutex<TimestampOracle>,
+    /// The output of `SHOW CREATE`, by the quoted name of a table or view.
     pub(super) printed: Mutex<BTreeMap<String, String>>,
     /// Snapshots below it are refused.
     pub(super) safe_point: AtomicU64,
@@ -99,7 +101,7 @@ fn show(text: &str) -> String {
     format!("SELECT '', _utf8mb4 X'{hex}'")
 }
 
-impl State {
+impl StandInState {
     /// The statement that MariaDB gets instead; `None`: the same.
     async fn statement(&self, session: &mut Session, text: &str) -> Option<String> {
         if text == "SHOW MASTER STATUS" {
@@ -164,7 +166,7 @@ impl State {
 }
 
 /// Forwards to the port `target` until it is dropped.
-pub(super) async fn listen(host: Ipv4Addr, target: u16, state: Arc<State>) -> (u16, JoinSet<()>) {
+pub(super) async fn listen(host: Ipv4Addr, target: u16, state: Arc<StandInState>) -> (u16, JoinSet<()>) {
     let listener = TcpListener::bind((host, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let mut tasks = JoinSet::new();
@@ -185,7 +187,7 @@ async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<(u8, Vec<u8>)> 
     Ok(((head >> 24) as u8, payload))
 }
 
-async fn forward(mut client: TcpStream, target: u16, state: Arc<State>) -> io::Result<()> {
+async fn forward(mut client: TcpStream, target: u16, state: Arc<StandInState>) -> io::Result<()> {
     let mut server = TcpStream::connect((Ipv4Addr::LOCALHOST, target)).await?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;

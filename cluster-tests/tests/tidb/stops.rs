@@ -1,4 +1,4 @@
-//! What is refused before a project starts, what stops it, and how it goes on.
+//! Tests the prechecks and stops of a project from TiDB, and how it resumes.
 
 use std::sync::atomic::Ordering;
 
@@ -6,7 +6,7 @@ use oms_proto::v1::{PrecheckItem, PrecheckStatus, StepKind, StepState};
 use oms_testbed::{ProjectClient, ServerKind, ServerOptions};
 
 use super::{
-    Bed,
+    TidbFixture,
     bank::table,
     changefeed::{Changefeed, Topic},
     cluster::{Change, Event},
@@ -19,8 +19,8 @@ use crate::wording::{
 };
 
 /// TiDB 4.0, whose changefeeds have no old values by default.
-async fn bed() -> Bed {
-    let bed = Box::pin(Bed::start(
+async fn bed() -> TidbFixture {
+    let bed = Box::pin(TidbFixture::start(
         (4, 0),
         ServerKind::MariaDb,
         ServerOptions::destination(),
@@ -41,7 +41,7 @@ async fn bed() -> Bed {
 }
 
 /// The items of a project whose precheck fails.
-async fn refused(bed: &Bed, name: &str) -> Vec<PrecheckItem> {
+async fn refused(bed: &TidbFixture, name: &str) -> Vec<PrecheckItem> {
     bed.node.launch(spec(&format!("name: {name}"))).await.unwrap();
     let project = ProjectClient {
         name: name.to_owned(),
@@ -101,7 +101,9 @@ async fn settings_and_prechecks_say_what_is_wrong() {
     bed.tidb
         .create(&table("heap", &["`n` int(11) DEFAULT NULL"], ""))
         .await;
-    bed.tidb.commit(&["INSERT INTO heap VALUES (1), (1)"]).await;
+    bed.tidb
+        .commit(&["INSERT INTO heap SELECT seq DIV 3 FROM seq_1_to_300"])
+        .await;
     for partition in 0..2 {
         bed.topic
             .send(partition, &[Format::Open.mark(bed.tidb.now().await)])
@@ -149,7 +151,9 @@ async fn settings_and_prechecks_say_what_is_wrong() {
     // Without a changefeed, all tables are still copied at one TSO; the import stops when that is no longer kept.
     bed.tidb.state.safe_point.store(u64::MAX, Ordering::Relaxed);
     bed.node
-        .launch(spec("steps: {schema: true, full: true, verification: true}"))
+        .launch(spec(
+            "steps: {schema: true, full: true, verification: true}, full: {chunk_rows: 50}",
+        ))
         .await
         .unwrap();
     bed.assert_stops("OMS-TIDB-0005", "GC life time").await;
@@ -160,6 +164,8 @@ async fn settings_and_prechecks_say_what_is_wrong() {
     let scans = bed.tidb.state.scans.lock().unwrap().clone();
     assert_eq!(scans.iter().flatten().count(), 2, "{scans:?}");
     super::assert_equal(&bed.tidb, &bed.destination, &["heap", "notes"]).await;
+    let ranges = "SELECT COUNT(*) FROM omsnode_meta.receipt_v1 WHERE source_table = 'heap' AND row_total > 0";
+    assert!(bed.there().await.query_count(ranges).await.unwrap() > 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -303,7 +309,7 @@ async fn changes_wait_for_a_mark_on_disk_and_silence_is_told() {
     .await;
     assert!(bed.node.log().contains("OMS-TIDB-0004"));
 
-    // One transaction of 200 MiB, without a mark behind it.
+    // One transaction of 200 MiB, without a mark after it.
     bed.node.reset_peak_memory().unwrap();
     let (before, tso) = (bed.node.peak_memory().unwrap(), bed.tidb.now().await);
     // This partition is far ahead of the others, so it is paused in the middle of its rows.

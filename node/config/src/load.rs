@@ -16,7 +16,7 @@ pub enum ConfigError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         source: std::io::Error,
     },
     /// A key or value is wrong; names it and, for a file, the line.
@@ -24,7 +24,7 @@ pub enum ConfigError {
     Invalid {
         /// File, variable or flag.
         origin: String,
-        /// What is wrong.
+        /// A description of the error.
         message: String,
     },
 }

@@ -1,4 +1,4 @@
-//! The settings and their defaults.
+//! The node's settings and their defaults.
 
 use std::path::{Path, PathBuf};
 

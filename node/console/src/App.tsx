@@ -1,3 +1,4 @@
+/** The root component: shows the login form or the application, depending on the session. */
 import { Code, ConnectError } from "@connectrpc/connect";
 import { useQuery } from "@tanstack/react-query";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** The frame of all pages: navigation, routes and the warning about a lost connection. */
 import { Role, type User } from "@api/access_pb";
 import { lazy, Suspense, useEffect, useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";

@@ -1,3 +1,4 @@
+/** The console's entry point: mounts the React application. */
 import { QueryClientProvider } from "@tanstack/react-query";
 import { createRoot } from "react-dom/client";
 import { App } from "./App";

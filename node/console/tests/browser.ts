@@ -1,3 +1,4 @@
+/** The Playwright fixture and helpers shared by the browser tests. */
 import AxeBuilder from "@axe-core/playwright";
 import { test as base, expect, type Locator, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";

@@ -1,3 +1,4 @@
+/** Tests that the console shows a failover and the loss of a node. */
 import { expect } from "@playwright/test";
 import { act, button, env, inspect, logIn, open, row, test } from "./browser";
 

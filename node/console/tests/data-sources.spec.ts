@@ -1,3 +1,4 @@
+/** Tests the data source forms for OCP tenants, TiDB and HBase. */
 import { expect } from "@playwright/test";
 import { act, button, env, fill, inspect, region, row, test } from "./browser";
 

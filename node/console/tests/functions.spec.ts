@@ -1,3 +1,4 @@
+/** Tests table repair, labels, templates, cluster settings, API keys, conflicts and alerts. */
 // Runs after migration.spec.ts, with its users and data sources.
 import { expect, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";

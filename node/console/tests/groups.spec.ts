@@ -1,3 +1,4 @@
+/** Tests creating a replication group and restoring a row that lost a conflict. */
 import { expect } from "@playwright/test";
 import { act, button, fill, inspect, open, row, sql, test } from "./browser";
 

@@ -1,3 +1,4 @@
+/** Tests creating a project that publishes to Kafka. */
 import { expect } from "@playwright/test";
 import { act, button, env, fill, inspect, open, region, row, test } from "./browser";
 

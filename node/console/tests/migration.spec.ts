@@ -1,3 +1,4 @@
+/** Tests a whole migration in the console, beginning with the first user. */
 import { expect, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from "node:fs";

@@ -1,3 +1,4 @@
+/** Tests the project list: filters, batch operations and narrow screens. */
 // The node has the projects tenant-1 to tenant-200, none of them started. Each has the label wave-N, its number modulo 4.
 import { expect, type Page } from "@playwright/test";
 import { act, button, env, fill, inspect, open, region, row, test } from "./browser";

@@ -1,3 +1,4 @@
+/** Tests the actions that the console offers for stopped projects and waiting switchovers. */
 import { expect, type Page } from "@playwright/test";
 import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";

@@ -10,9 +10,9 @@ use super::Principal;
 use crate::metadata::Metadata;
 
 /// How long a call waits for its entry to be stored.
-const STORING: Duration = Duration::from_secs(2);
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Fields whose values are left out. Statements may hold passwords and rows.
-const HIDDEN: [&str; 12] = [
+const REDACTED_FIELDS: [&str; 12] = [
     "password",
     "old_password",
     "secret",
@@ -27,7 +27,7 @@ const HIDDEN: [&str; 12] = [
     "query_log",
 ];
 /// Bytes of a request's description after which no further field is added.
-const ENOUGH: usize = 1_000;
+const MAX_DESCRIPTION_BYTES: usize = 1_000;
 
 /// The audit log entry of one API call.
 pub(crate) struct CallAudit<'m> {
@@ -36,7 +36,7 @@ pub(crate) struct CallAudit<'m> {
 }
 
 impl<'m> CallAudit<'m> {
-    pub(crate) fn of(metadata: &'m Metadata, principal: &Principal, call: &str, request: String) -> Self {
+    pub(crate) fn new(metadata: &'m Metadata, principal: &Principal, call: &str, request: String) -> Self {
         let entry = AuditEntry {
             id: uuid::Uuid::now_v7().simple().to_string(),
             at_ms: metadata.now_ms(),
@@ -86,7 +86,7 @@ impl<'m> CallAudit<'m> {
         let storing = self
             .metadata
             .propose(operation(Change::PutAuditEntry(self.entry.clone())));
-        if !matches!(tokio::time::timeout(STORING, storing).await, Ok(Ok(_))) {
+        if !matches!(tokio::time::timeout(STORE_TIMEOUT, storing).await, Ok(Ok(_))) {
             tracing::warn!(call = self.entry.call, "the audit entry may not be stored");
         }
     }
@@ -128,11 +128,11 @@ fn fields(message: &DynamicMessage, prefix: &str, text: &mut String) {
 }
 
 fn value(field: &FieldDescriptor, found: &Value, path: &str, text: &mut String) {
-    if text.len() > ENOUGH {
+    if text.len() > MAX_DESCRIPTION_BYTES {
         return;
     }
     let shown = match (found, field.kind()) {
-        _ if HIDDEN.contains(&field.name()) => "(hidden)".to_owned(),
+        _ if REDACTED_FIELDS.contains(&field.name()) => "(hidden)".to_owned(),
         (Value::Message(inner), _) => return fields(inner, &format!("{path}."), text),
         (Value::List(items), _) => return items.iter().for_each(|item| value(field, item, path, text)),
         (Value::EnumNumber(number), Kind::Enum(names)) => {
@@ -214,7 +214,7 @@ mod tests {
                     .iter()
                     .any(|word| field.name().contains(word));
                 assert!(
-                    !is_secret || HIDDEN.contains(&field.name()),
+                    !is_secret || REDACTED_FIELDS.contains(&field.name()),
                     "{}",
                     field.full_name()
                 );

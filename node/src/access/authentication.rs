@@ -25,9 +25,9 @@ use super::{CallAudit, Principal, digest, passwords, tokens};
 use crate::{metadata::Metadata, trust::ConnectionOrigin};
 
 /// How long the latest users and keys are waited for, before this node's copy counts.
-const BARRIER: Duration = Duration::from_secs(2);
+const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Passwords that may wait to be checked.
-const WAITING: usize = 64;
+const MAX_QUEUED_PASSWORD_CHECKS: usize = 64;
 
 /// Identifies the callers of the public API and checks passwords.
 pub(crate) struct Authenticator {
@@ -53,7 +53,7 @@ impl Authenticator {
             local_token: tokens::local_digest(data_dir)?,
             is_required,
             has_caught_up: AtomicBool::new(false),
-            queue: Semaphore::new(WAITING),
+            queue: Semaphore::new(MAX_QUEUED_PASSWORD_CHECKS),
             turn: Mutex::new(()),
         })
     }
@@ -67,7 +67,7 @@ impl Authenticator {
     pub(crate) async fn warn_if_open(self: Arc<Self>, cancel: CancellationToken) {
         let catching_up = async {
             while self.state(true).await.is_err() {
-                tokio::time::sleep(BARRIER).await;
+                tokio::time::sleep(READ_BARRIER_TIMEOUT).await;
             }
         };
         if cancel.run_until_cancelled(catching_up).await.is_some()
@@ -90,14 +90,14 @@ impl Authenticator {
         if !self.is_on(&state) || self.metadata.leader().is_none() {
             return Ok(state);
         }
-        Ok(tokio::time::timeout(BARRIER, self.metadata.latest())
+        Ok(tokio::time::timeout(READ_BARRIER_TIMEOUT, self.metadata.latest())
             .await
             .ok()
             .and_then(Result::ok)
             .unwrap_or(state))
     }
 
-    /// Who makes a call with these headers on this connection.
+    /// Identifies the caller from the request's headers and connection.
     ///
     /// # Errors
     /// `OMS-API-0012` where an identity is needed and none is proven.
@@ -131,9 +131,10 @@ impl Authenticator {
             return Ok(Principal::named(Principal::ANONYMOUS, Role::Root, address));
         }
         let user = match (shown, opened.and_then(|opened| opened.certificate)) {
-            (Some(("bearer", token)), _) => self
-                .holder(&state, &digest(token.as_bytes()), false)
-                .ok_or_else(|| refused("the token is unknown, revoked or expired"))?,
+            (Some(("bearer", token)), _) => {
+                self.credential_owner(&state, &digest(token.as_bytes()), false)
+                    .ok_or_else(|| refused("the token is unknown, revoked or expired"))?
+            }
             (Some(("basic", login)), _) => {
                 let login = STANDARD
                     .decode(login)
@@ -147,14 +148,14 @@ impl Authenticator {
             }
             (Some(_), _) => return Err(refused("`authorization` is neither `Bearer` nor `Basic`")),
             (None, Some(certificate)) => self
-                .holder(&state, &certificate, true)
+                .credential_owner(&state, &certificate, true)
                 .ok_or_else(|| refused("the client certificate is no user's, or was revoked"))?,
             (None, None) => return Err(refused("this cluster needs a login")),
         };
         Ok(Principal { user, address })
     }
 
-    fn holder(&self, state: &MetaState, digest: &[u8], is_certificate: bool) -> Option<User> {
+    fn credential_owner(&self, state: &MetaState, digest: &[u8], is_certificate: bool) -> Option<User> {
         let key = state
             .api_keys()
             .find(|record| record.digest == digest)?
@@ -207,7 +208,7 @@ impl Authenticator {
                 .map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))??;
         }
         if !succeeded {
-            CallAudit::of(
+            CallAudit::new(
                 &self.metadata,
                 &Principal { user, address },
                 "Login",

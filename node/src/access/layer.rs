@@ -119,7 +119,7 @@ async fn admit(
         CallEffect::Reads | CallEffect::ReadsLocally => None,
     };
     let body = Body::from(bytes);
-    let entry = described.map(|request| CallAudit::of(&backend.metadata, &principal, method, request));
+    let entry = described.map(|request| CallAudit::new(&backend.metadata, &principal, method, request));
     let role = principal.user.role();
     let response = if who.roles().contains(&role) {
         if let Some(entry) = &entry {
@@ -128,13 +128,13 @@ async fn admit(
         principal.calls(next.run(Request::from_parts(head, body))).await
     } else {
         let roles: Vec<&str> = who.roles().iter().map(|role| role.name()).collect();
-        let words = format!(
+        let message = format!(
             "{method} is for {}; {:?} is {}",
             roles.join(", "),
             principal.user.name,
             role.name()
         );
-        status(Failure::new(codes::api::PERMISSION_DENIED, words)).into_http()
+        status(Failure::new(codes::api::PERMISSION_DENIED, message)).into_http()
     };
     if let Some(entry) = entry {
         let result = result(&response).to_owned();

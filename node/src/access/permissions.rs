@@ -32,7 +32,7 @@ impl AllowedRoles {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallEffect {
     Reads,
-    /// The same, and it is answered while there is no leader.
+    /// Reads only, and is answered even while there is no leader.
     ReadsLocally,
     /// It changes something, or gives secrets away: it is audited.
     Changes,

@@ -20,10 +20,10 @@ pub(crate) struct Principal {
 impl Principal {
     /// Anybody, where no identity is needed.
     pub(crate) const ANONYMOUS: &str = "(anonymous)";
-    /// Who can read the node's data directory.
+    /// The principal of a caller that can read the node's data directory.
     pub(crate) const LOCAL: &str = "(local)";
 
-    /// Somebody without a user's record.
+    /// A principal that has no user record.
     pub(crate) fn named(name: &str, role: Role, address: Option<SocketAddr>) -> Self {
         let user = User {
             name: name.to_owned(),
@@ -39,14 +39,14 @@ impl Principal {
         CURRENT.scope(self, handler).await
     }
 
-    /// Whose call is being handled. Tasks that a handler spawns, and its streams, have none.
+    /// The caller of the request that is being handled. Tasks that a handler spawns, and its streams, have none.
     pub(crate) fn current() -> Result<Self, Failure> {
         CURRENT
             .try_with(Self::clone)
             .map_err(|_| Failure::new(codes::api::INTERNAL, "the caller is not known"))
     }
 
-    /// The same by name; empty where the cluster acts by itself.
+    /// The current caller's name; empty if the cluster acts by itself.
     pub(crate) fn current_name() -> String {
         CURRENT
             .try_with(|principal| principal.user.name.clone())

@@ -27,7 +27,7 @@ pub(crate) fn new_token(id: &str) -> Result<String, Failure> {
     ))
 }
 
-/// What is stored of a token or a certificate. Comparing these in variable time tells nothing about a secret.
+/// The stored hash of a token or a certificate. Comparing these in variable time reveals nothing about a secret.
 pub(crate) fn digest(secret: &[u8]) -> Vec<u8> {
     ring::digest::digest(&ring::digest::SHA256, secret)
         .as_ref()

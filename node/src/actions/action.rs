@@ -7,11 +7,11 @@ use oms_proto::v1::{
 };
 
 use super::{
-    call::{Call, Resumption, argument},
+    call::{Call, ResumeChoice, argument},
     streams::StreamOption,
 };
 
-/// Something that a user can do to a project. Tables have their names at the source.
+/// An action that a user can take on a project. Tables have their names at the source.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Action {
     Start,
@@ -134,7 +134,7 @@ impl Action {
         }
     }
 
-    /// Whether it deletes or overwrites rows, or leaves changes out for good.
+    /// Whether it deletes or overwrites rows, or leaves changes out permanently.
     pub(super) fn destroys_data(&self) -> bool {
         match self {
             Self::SafeMode
@@ -182,7 +182,7 @@ impl Action {
     /// The calls that take it, in order.
     pub(super) fn calls(&self) -> Vec<Call> {
         use SwitchoverDecision as D;
-        let and_resume = |call: Call| vec![call, Call::Resume(Resumption::Plain)];
+        let and_resume = |call: Call| vec![call, Call::Resume(ResumeChoice::Plain)];
         let decide = |decision: D, step: SwitchStepKind, item: &str, reason: String| {
             vec![Call::DecideSwitchover(DecideSwitchoverRequest {
                 project: String::new(),
@@ -196,17 +196,17 @@ impl Action {
             |decision: D, item: &str| decide(decision, SwitchStepKind::Unspecified, item, String::new());
         match self {
             Self::Start => vec![Call::Start],
-            Self::Continue | Self::Resume | Self::KeepRows => vec![Call::Resume(Resumption::Plain)],
-            Self::SafeMode => vec![Call::Resume(Resumption::SafeMode)],
-            Self::SkipTransaction(number) => vec![Call::Resume(Resumption::SkipTransaction(*number))],
-            Self::DdlApplied(_) => vec![Call::Resume(Resumption::DdlApplied)],
+            Self::Continue | Self::Resume | Self::KeepRows => vec![Call::Resume(ResumeChoice::Plain)],
+            Self::SafeMode => vec![Call::Resume(ResumeChoice::SafeMode)],
+            Self::SkipTransaction(number) => vec![Call::Resume(ResumeChoice::SkipTransaction(*number))],
+            Self::DdlApplied(_) => vec![Call::Resume(ResumeChoice::DdlApplied)],
             Self::FollowDdl => and_resume(Call::FollowDdl),
             Self::SetOption { setting, resumes, .. } => {
                 let call = Call::Set(setting.0.clone(), setting.1.clone());
                 if *resumes { and_resume(call) } else { vec![call] }
             }
             Self::SkipDdl(number) | Self::SkipLocalDdl(number) => and_resume(Call::SkipDdl(*number)),
-            Self::AcceptDestination => vec![Call::Resume(Resumption::AcceptDestination)],
+            Self::AcceptDestination => vec![Call::Resume(ResumeChoice::AcceptDestination)],
             Self::Cancel => vec![Call::Release { force: false }],
             Self::ForceRelease => vec![Call::Release { force: true }],
             Self::Repair(tables) => vec![Call::Recopy(RecopyMode::Repair, tables.clone())],

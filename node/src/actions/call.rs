@@ -5,9 +5,9 @@ use oms_proto::v1::{
     DecideSwitchoverRequest, ObjectChangeDecision, ObjectDecision, RecopyMode, SwitchoverDecision,
 };
 
-/// The decision that comes with a resumption.
+/// The user's decision that accompanies a resume call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resumption {
+pub(crate) enum ResumeChoice {
     Plain,
     SafeMode,
     SkipTransaction(u64),
@@ -19,7 +19,7 @@ pub(crate) enum Resumption {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Call {
     Start,
-    Resume(Resumption),
+    Resume(ResumeChoice),
     Release {
         force: bool,
     },
@@ -51,13 +51,13 @@ impl Call {
             Self::Start => ("start".into(), Vec::new()),
             Self::Resume(resumption) => {
                 let options = match resumption {
-                    Resumption::Plain => Vec::new(),
-                    Resumption::SafeMode => word("--safe-mode"),
-                    Resumption::SkipTransaction(number) => {
+                    ResumeChoice::Plain => Vec::new(),
+                    ResumeChoice::SafeMode => word("--safe-mode"),
+                    ResumeChoice::SkipTransaction(number) => {
                         vec!["--skip-transaction".to_owned(), number.to_string()]
                     }
-                    Resumption::DdlApplied => word("--ddl-applied"),
-                    Resumption::AcceptDestination => word("--accept-destination"),
+                    ResumeChoice::DdlApplied => word("--ddl-applied"),
+                    ResumeChoice::AcceptDestination => word("--accept-destination"),
                 };
                 ("resume".into(), options)
             }

@@ -18,11 +18,11 @@ use oms_proto::{
 };
 
 use self::action::Action;
-pub(crate) use self::call::{Call, Resumption};
+pub(crate) use self::call::{Call, ResumeChoice};
 use crate::api::admits;
 
-/// An action as clients see it, with the calls that take it.
-pub(crate) struct Offer {
+/// An offered action, with the API calls that carry it out.
+pub(crate) struct OfferedAction {
     pub(crate) action: ProjectAction,
     pub(crate) calls: Vec<Call>,
 }
@@ -33,8 +33,9 @@ pub(crate) fn offered(state: &MetaState, project: &Project) -> Vec<ProjectAction
     offers.into_iter().map(|offer| offer.action).collect()
 }
 
-/// The same with their calls, for a project's name or id. A sub-project has those of its project, which decides about it.
-pub(crate) fn offers(state: &MetaState, name: &str) -> Vec<Offer> {
+/// The offered actions with their calls, for a project's name or id. A sub-project has those of its project, which
+/// decides about it.
+pub(crate) fn offers(state: &MetaState, name: &str) -> Vec<OfferedAction> {
     let owner = state
         .project(name)
         .and_then(|record| match record.public.as_ref()?.parent.as_str() {
@@ -75,14 +76,15 @@ fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Action> {
     actions
 }
 
-fn offer(action: &Action, project: &Project) -> Offer {
+fn offer(action: &Action, project: &Project) -> OfferedAction {
     let spec = project.spec.as_ref();
     // The command line would take such a name for an option, or a terminal would not show it.
     let is_usable = |name: &&str| !name.starts_with('-') && !name.contains(char::is_control);
     let name = spec.map(|spec| spec.name.as_str()).filter(is_usable);
-    let (label, consequence) = texts::of(action, spec.is_some_and(|spec| spec.publishes()));
+    let (label, consequence) =
+        texts::label_and_consequence(action, spec.is_some_and(|spec| spec.publishes()));
     let calls = action.calls();
-    Offer {
+    OfferedAction {
         action: ProjectAction {
             id: action.id(),
             label: Some(label),

@@ -10,7 +10,7 @@ use oms_proto::{
 };
 
 /// Tables of one action. The others are offered after it.
-pub(super) const MOST_TABLES: usize = 500;
+pub(super) const MAX_TABLES: usize = 500;
 
 /// The selected tables that have these names at the source. An empty table name stands for a whole database.
 pub(super) fn selected(record: &ProjectRecord, names: &[QualifiedName]) -> Vec<TableName> {
@@ -28,7 +28,7 @@ pub(super) fn selected(record: &ProjectRecord, names: &[QualifiedName]) -> Vec<T
         .filter_map(|object| object.source.as_ref());
     sources
         .filter(is_wanted)
-        .take(MOST_TABLES)
+        .take(MAX_TABLES)
         .map(table_name)
         .collect()
 }
@@ -52,7 +52,7 @@ pub(super) fn of_error(record: &ProjectRecord, error: &ErrorInfo) -> Vec<TableNa
                     .is_some_and(|name| names.contains(name))
         });
         let sources = written.filter_map(|object| object.source.as_ref());
-        let found: Vec<TableName> = sources.take(MOST_TABLES).map(table_name).collect();
+        let found: Vec<TableName> = sources.take(MAX_TABLES).map(table_name).collect();
         if found.is_empty() {
             selected(record, &names)
         } else {
@@ -76,7 +76,7 @@ pub(super) fn differing(record: &ProjectRecord) -> Vec<TableName> {
             || t.error.as_ref().is_some_and(|e| e.code == incomplete.as_str())
     });
     differing
-        .take(MOST_TABLES)
+        .take(MAX_TABLES)
         .map(|t| TableName::new(&t.database, &t.table))
         .collect()
 }

@@ -1,4 +1,4 @@
-//! The actions for a project that has not failed, but leaves tables out or has differences.
+//! Selects the actions for a project that has not failed, but leaves tables out or has differences.
 
 use oms_core::{ErrorCode, TableName, codes};
 use oms_proto::{
@@ -8,7 +8,7 @@ use oms_proto::{
 
 use super::{
     action::Action,
-    named_tables::{MOST_TABLES, differing},
+    named_tables::{MAX_TABLES, differing},
     stops::for_tables,
 };
 
@@ -96,7 +96,7 @@ fn remove(tables: Vec<TableName>) -> Action {
 
 fn names<'n>(tables: impl Iterator<Item = &'n ObjectName>) -> Vec<TableName> {
     tables
-        .take(MOST_TABLES)
+        .take(MAX_TABLES)
         .map(|name| TableName::new(&name.database, &name.table))
         .collect()
 }

@@ -1,4 +1,4 @@
-//! The actions that get a failed project past its error.
+//! Selects the actions that resolve a failed project's error.
 
 use std::collections::BTreeSet;
 
@@ -136,7 +136,7 @@ fn or_all(actions: Vec<Action>) -> Vec<Action> {
 }
 
 fn unreplicated_ddl(record: &ProjectRecord, statement: &Blocker) -> Vec<Action> {
-    // Going on after the statement would stop at the missing table.
+    // Continuing after the statement would stop at the missing table.
     let dropped = selected(record, &statement.dropped);
     if !dropped.is_empty() {
         return vec![remove(dropped), Action::FollowDdl];

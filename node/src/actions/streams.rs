@@ -1,4 +1,4 @@
-//! The actions for the stops that only projects to a queue have, and the options that they set.
+//! Selects the actions that resolve errors specific to Kafka and RocketMQ projects, and the options that they set.
 
 use oms_core::{ErrorCode, TableName, codes};
 use oms_meta::takes_table_requests;
@@ -16,7 +16,7 @@ use super::{
     texts::Template,
 };
 
-/// A change of the spec that gets a stream past a stop.
+/// A spec change that resolves an error of a Kafka or RocketMQ project.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum StreamOption {
     SplitMessages,

@@ -1,4 +1,4 @@
-//! The actions for a switchover that waits for the user.
+//! Selects the actions for a switchover that waits for the user.
 
 use oms_core::codes;
 use oms_proto::v1::{
@@ -9,7 +9,7 @@ use oms_proto::v1::{
 use super::action::Action;
 
 /// Open items that get actions at a time.
-const ITEMS: usize = 3;
+const MAX_OFFERED_ITEMS: usize = 3;
 
 pub(super) fn candidates(project: &Project) -> Vec<Action> {
     use SwitchStepState as S;
@@ -54,7 +54,7 @@ fn waiting(switchover: &Switchover, step: &SwitchStep) -> Vec<Action> {
         false => item.completed_at_ms == 0,
     };
     let mut actions = Vec::new();
-    for item in switchover.items.iter().filter(is_open).take(ITEMS) {
+    for item in switchover.items.iter().filter(is_open).take(MAX_OFFERED_ITEMS) {
         let (name, what) = (item.name.clone(), item.what.clone());
         actions.push(match item.schema_difference {
             true => Action::AcceptItem { name, what },

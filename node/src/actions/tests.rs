@@ -1,4 +1,4 @@
-//! The actions of states that the server tests do not provoke.
+//! Tests the actions offered in states that the server tests do not reach.
 
 use oms_core::TableName;
 use oms_proto::{

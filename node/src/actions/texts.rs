@@ -6,15 +6,15 @@ use oms_proto::v1::LocalizedText;
 use super::{action::Action, call::argument, streams::StreamOption};
 
 /// Names in a sentence.
-const NAMED: usize = 10;
+const MAX_NAMES: usize = 10;
 /// Characters of an item's description in a sentence.
-const DESCRIBED: usize = 300;
+const MAX_DESCRIPTION_CHARACTERS: usize = 300;
 
 /// English and Chinese, with `{0}` for the action's subject.
 pub(super) type Template = (&'static str, &'static str);
 
 /// The label and the consequence. `to_queue`: the project's destination is a message queue.
-pub(super) fn of(action: &Action, to_queue: bool) -> (LocalizedText, LocalizedText) {
+pub(super) fn label_and_consequence(action: &Action, to_queue: bool) -> (LocalizedText, LocalizedText) {
     let (label, consequence) = templates(action, to_queue);
     let subject = subject(action);
     let fill = |(en, zh): Template, with: &LocalizedText| LocalizedText {
@@ -23,24 +23,24 @@ pub(super) fn of(action: &Action, to_queue: bool) -> (LocalizedText, LocalizedTe
     };
     let label = match action {
         Action::CompleteItem { name, .. } | Action::AcceptItem { name, .. } => {
-            fill(label, &same(name.clone()))
+            fill(label, &untranslated(name.clone()))
         }
         _ => fill(label, &subject),
     };
     (label, fill(consequence, &subject))
 }
 
-fn same(text: String) -> LocalizedText {
+fn untranslated(text: String) -> LocalizedText {
     LocalizedText {
         en: text.clone(),
         zh: text,
     }
 }
 
-fn listed(names: &[String]) -> LocalizedText {
-    let first: Vec<&str> = names.iter().take(NAMED).map(String::as_str).collect();
+fn name_list(names: &[String]) -> LocalizedText {
+    let first: Vec<&str> = names.iter().take(MAX_NAMES).map(String::as_str).collect();
     let (en, zh) = (first.join(", "), first.join("、"));
-    match names.len().saturating_sub(NAMED) {
+    match names.len().saturating_sub(MAX_NAMES) {
         0 => LocalizedText { en, zh },
         more => LocalizedText {
             en: format!("{en} and {more} more"),
@@ -51,7 +51,7 @@ fn listed(names: &[String]) -> LocalizedText {
 
 fn subject(action: &Action) -> LocalizedText {
     use Action as A;
-    let of_tables = |tables: &[TableName]| listed(&tables.iter().map(argument).collect::<Vec<_>>());
+    let of_tables = |tables: &[TableName]| name_list(&tables.iter().map(argument).collect::<Vec<_>>());
     match action {
         A::Repair(tables)
         | A::Recopy(tables)
@@ -61,17 +61,19 @@ fn subject(action: &Action) -> LocalizedText {
         A::SkipPrechecks { failed: names, .. }
         | A::RetryObjects(names)
         | A::SkipObjects(names)
-        | A::RemoveObjects(names) => listed(names),
-        A::SkipTransaction(number) | A::SkipDdl(number) | A::SkipLocalDdl(number) => same(number.to_string()),
+        | A::RemoveObjects(names) => name_list(names),
+        A::SkipTransaction(number) | A::SkipDdl(number) | A::SkipLocalDdl(number) => {
+            untranslated(number.to_string())
+        }
         A::CompleteItem { what, .. } | A::AcceptItem { what, .. } => {
-            same(what.chars().take(DESCRIBED).collect())
+            untranslated(what.chars().take(MAX_DESCRIPTION_CHARACTERS).collect())
         }
         A::SetOption {
             option: StreamOption::OwnTopic(table),
             ..
-        } => same(argument(table)),
-        A::DeferItem(name) => same(name.clone()),
-        A::SkipStep(step, _) => same(step.name().replace('_', "-")),
+        } => untranslated(argument(table)),
+        A::DeferItem(name) => untranslated(name.clone()),
+        A::SkipStep(step, _) => untranslated(step.name().replace('_', "-")),
         _ => LocalizedText::default(),
     }
 }

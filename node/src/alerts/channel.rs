@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use crate::{http::post, secrets::Vault};
 
 /// How long a mail may take.
-const MAILING: Duration = Duration::from_secs(20);
+const MAIL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// An alert channel with its secrets. Errors never show the secrets, nor the URL beyond its port.
 pub(crate) struct NotificationChannel {
@@ -50,7 +50,7 @@ impl NotificationChannel {
     /// # Errors
     /// `OMS-API-0001` for what this kind cannot be sent with.
     pub(crate) fn new(mut public: AlertChannel, url: &str, secret: &str) -> Result<Self, Failure> {
-        let invalid = |words: String| Failure::new(codes::api::INVALID_ARGUMENT, words);
+        let invalid = |message: String| Failure::new(codes::api::INVALID_ARGUMENT, message);
         let schemes = match public.kind() {
             Kind::Unspecified => return Err(invalid(format!("name a kind: {}", Kind::NAMES.join(", ")))),
             Kind::Mail => ["smtp", "smtps"],
@@ -240,8 +240,8 @@ impl NotificationChannel {
             self.transport()?,
             self.mail(&subject.replace(char::is_control, " "), text)?,
         );
-        let sent = tokio::time::timeout(MAILING, transport.send(mail)).await;
-        sent.map_err(|_| format!("no answer within {} s", MAILING.as_secs()))?
+        let sent = tokio::time::timeout(MAIL_TIMEOUT, transport.send(mail)).await;
+        sent.map_err(|_| format!("no answer within {} s", MAIL_TIMEOUT.as_secs()))?
             .map(drop)
             .map_err(|e| e.to_string())
     }

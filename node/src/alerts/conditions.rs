@@ -11,7 +11,7 @@ use oms_proto::{
     },
 };
 
-use crate::health::{self, Cause, Finding, ProgressByComponent};
+use crate::health::{self, Finding, FindingCause, ProgressByComponent};
 
 /// Log that a source may keep for a paused project without an alert.
 const PAUSED_LOG_BYTES: u64 = 1 << 30;
@@ -35,15 +35,15 @@ pub(super) struct AlertConditions {
     pub(super) unseen: BTreeSet<String>,
 }
 
-/// What an alert is about.
-struct Subject<'a> {
+/// The node, project or component that an alert is about.
+struct AlertSubject<'a> {
     id: String,
     name: String,
     project: &'a str,
     level: AlertLevel,
 }
 
-impl Subject<'_> {
+impl AlertSubject<'_> {
     /// A component of this project.
     fn component(&self, kind: &str) -> Self {
         Self {
@@ -54,7 +54,7 @@ impl Subject<'_> {
         }
     }
 
-    /// The same at the level high, for what harms the application whatever the project's level.
+    /// This subject at the level high, for problems that harm the application whatever the project's level.
     fn urgent(&self) -> Self {
         Self {
             id: self.id.clone(),
@@ -66,7 +66,7 @@ impl Subject<'_> {
 }
 
 impl AlertConditions {
-    pub(super) fn of(
+    pub(super) fn evaluate(
         state: &MetaState,
         view: &ClusterView,
         progress: &ProgressByComponent,
@@ -91,7 +91,7 @@ impl AlertConditions {
             let Some(thresholds) = state.alert_thresholds(level) else {
                 continue;
             };
-            let subject = Subject {
+            let subject = AlertSubject {
                 id: project.id.clone(),
                 name: spec.name.clone(),
                 project: &project.id,
@@ -125,7 +125,7 @@ impl AlertConditions {
     fn add(
         &mut self,
         event: &str,
-        subject: &Subject<'_>,
+        subject: &AlertSubject<'_>,
         (after_ms, since_ms): (u64, Option<i64>),
         message: String,
     ) {
@@ -147,7 +147,7 @@ impl AlertConditions {
 
     fn of_nodes(&mut self, state: &MetaState, view: &ClusterView, now_ms: i64) {
         let ms = |seconds: Parameter| state.parameter(seconds) * 1_000;
-        let node = |id: u64| Subject {
+        let node = |id: u64| AlertSubject {
             id: format!("node {id}"),
             name: format!("node {id}"),
             project: "",
@@ -201,7 +201,7 @@ impl AlertConditions {
             else {
                 continue;
             };
-            let subject = Subject {
+            let subject = AlertSubject {
                 id: format!("failover of {}", last.component),
                 name: ticket.subject.clone(),
                 project: &ticket.project,
@@ -219,7 +219,7 @@ impl AlertConditions {
     /// The alert of a finding of the project's health. No message has an error's text, which may hold a row's key.
     fn of_finding(
         &mut self,
-        subject: &Subject<'_>,
+        subject: &AlertSubject<'_>,
         finding: &Finding,
         publishes: bool,
         thresholds: AlertThresholds,
@@ -237,21 +237,21 @@ impl AlertConditions {
             ("oms_migration_failed", "oms_migration_delay")
         };
         match &finding.cause {
-            Cause::Failed => {
+            FindingCause::Failed => {
                 let message = format!("The project has failed with {}. {DETAILS}", finding.titled_code());
                 self.add(failed, subject, lasting, message);
             }
-            Cause::SwitchoverWaits => {
+            FindingCause::SwitchoverWaits => {
                 let message = format!("{summary} `omsnode project switchover show` has the details.");
                 self.add("oms_switchover_waiting", subject, lasting, message);
             }
-            Cause::OldDatabaseWritten => {
+            FindingCause::OldDatabaseWritten => {
                 let message =
                     format!("{summary} Stop the writer, and run `omsnode project switchover clear`.");
                 self.add("oms_old_database_written", &subject.urgent(), AT_ONCE, message);
             }
-            Cause::OldDatabaseGap | Cause::OldDatabaseUnwatched => {
-                let timing = if finding.cause == Cause::OldDatabaseGap {
+            FindingCause::OldDatabaseGap | FindingCause::OldDatabaseUnwatched => {
+                let timing = if finding.cause == FindingCause::OldDatabaseGap {
                     AT_ONCE
                 } else {
                     lasting
@@ -259,34 +259,34 @@ impl AlertConditions {
                 let message = format!("{summary} The cause is {}. {DETAILS}", finding.titled_code());
                 self.add("oms_old_database_unwatched", subject, timing, message);
             }
-            Cause::TablesParked => {
+            FindingCause::TablesParked => {
                 let message = format!("{summary} `omsnode project show` has the causes.");
                 self.add("oms_table_parked", subject, AT_ONCE, message);
             }
-            Cause::TablesIncomplete => {
+            FindingCause::TablesIncomplete => {
                 let message = format!("{summary} `omsnode project skipped-changes` has their keys.");
                 self.add("oms_table_incomplete", subject, AT_ONCE, message);
             }
-            Cause::TriggersUnguarded => {
+            FindingCause::TriggersUnguarded => {
                 let message = format!("{summary} Check the rows that they write.");
                 self.add("oms_trigger_unguarded", subject, AT_ONCE, message);
             }
-            Cause::ProgramsDiffer => {
+            FindingCause::ProgramsDiffer => {
                 let message = format!("{summary} `omsnode project logs` has the reasons.");
                 self.add("oms_programs_differ", subject, lasting, message);
             }
-            Cause::TablesNotReplicated => {
+            FindingCause::TablesNotReplicated => {
                 let message = format!("{summary} `omsnode project objects add` adds them.");
                 self.add("oms_table_not_replicated", subject, AT_ONCE, message);
             }
-            Cause::TopicsStale => self.add("oms_topic_stale", subject, AT_ONCE, summary.to_owned()),
-            Cause::Differences => self.add(
+            FindingCause::TopicsStale => self.add("oms_topic_stale", subject, AT_ONCE, summary.to_owned()),
+            FindingCause::Differences => self.add(
                 "oms_verification_differences",
                 subject,
                 AT_ONCE,
                 summary.to_owned(),
             ),
-            Cause::Retrying(kind) => {
+            FindingCause::Retrying(kind) => {
                 let message = format!("It keeps retrying after {}.", finding.titled_code());
                 self.add(
                     "oms_component_retrying",
@@ -295,51 +295,54 @@ impl AlertConditions {
                     message,
                 );
             }
-            Cause::Behind { lag_ms, caught_up } if *caught_up && *lag_ms > thresholds.delay_ms => {
+            FindingCause::Behind { lag_ms, caught_up } if *caught_up && *lag_ms > thresholds.delay_ms => {
                 let message = format!("{summary} `omsnode project diagnose` says why.");
                 self.add(delay, &subject.component("incr-sync"), AT_ONCE, message);
             }
-            Cause::LagUnknown => {
+            FindingCause::LagUnknown => {
                 self.unseen.insert(format!("{delay}/{}.incr-sync", subject.id));
             }
-            Cause::AdditionFailed => {
+            FindingCause::AdditionFailed => {
                 let message = format!("{summary} The cause is {}. {DETAILS}", finding.titled_code());
                 self.add("oms_addition_failed", subject, lasting, message);
             }
-            Cause::AntiEntropyFailed => {
+            FindingCause::AntiEntropyFailed => {
                 let message = format!("{summary} The cause is {}. {DETAILS}", finding.titled_code());
                 self.add("oms_anti_entropy_failed", subject, AT_ONCE, message);
             }
-            Cause::SitesDiffer => {
+            FindingCause::SitesDiffer => {
                 let message = format!("{summary} `omsnode project verify` finds the rows.");
                 self.add("oms_sites_differ", subject, AT_ONCE, message);
             }
-            Cause::DivergenceRepaired => {
+            FindingCause::DivergenceRepaired => {
                 let message =
                     format!("{summary} `omsnode project conflicts` has the rows that were replaced.");
                 self.add("oms_sites_diverged", subject, AT_ONCE, message);
             }
             // What a restart has lost alerts when it is found.
-            Cause::SiteRestarted => {}
+            FindingCause::SiteRestarted => {}
             // A release has its ticket, and a node its own alert.
-            Cause::ReleaseRetries | Cause::Unobserved | Cause::Behind { .. } => {}
+            FindingCause::ReleaseRetries | FindingCause::Unobserved | FindingCause::Behind { .. } => {}
         }
     }
 
-    /// Applications are down, so this fires at the level high, and at once if the switchover cannot go on by itself.
+    /// Applications are down, so this fires at the level high, and at once if the switchover cannot continue by itself.
     fn of_stopped_writes(
         &mut self,
         state: &MetaState,
-        subject: &Subject<'_>,
+        subject: &AlertSubject<'_>,
         project: &Project,
         findings: &[Finding],
     ) {
         let Some(since_ms) = health::writes_stopped_at_ms(project) else {
             return;
         };
-        let obstacle = findings
-            .iter()
-            .find(|finding| matches!(finding.cause, Cause::Failed | Cause::SwitchoverWaits));
+        let obstacle = findings.iter().find(|finding| {
+            matches!(
+                finding.cause,
+                FindingCause::Failed | FindingCause::SwitchoverWaits
+            )
+        });
         let (after_ms, why) = match obstacle {
             Some(finding) => (0, finding.summary.en.as_str()),
             None => (
@@ -361,7 +364,7 @@ impl AlertConditions {
     fn of_component(
         &mut self,
         state: &MetaState,
-        (subject, thresholds): (&Subject<'_>, AlertThresholds),
+        (subject, thresholds): (&AlertSubject<'_>, AlertThresholds),
         (project, component): (&Project, &ComponentRecord),
         p: &StepProgress,
     ) {
@@ -414,7 +417,7 @@ impl AlertConditions {
                 continue;
             };
             // A full disk stops the application, whatever the project's level.
-            let subject = Subject {
+            let subject = AlertSubject {
                 id: project.id.clone(),
                 name: spec.name.clone(),
                 project: &project.id,
@@ -429,7 +432,7 @@ impl AlertConditions {
         }
     }
 
-    /// Whether it cannot be told if the condition of this key holds.
+    /// Whether the condition of this key could not be observed.
     pub(super) fn is_unseen(&self, key: &str) -> bool {
         self.unseen.contains(key)
             || key
@@ -438,7 +441,7 @@ impl AlertConditions {
     }
 }
 
-/// The resources of which it uses more than the parameters allow, in words.
+/// Lists the resources whose usage exceeds the cluster parameters.
 fn over_limits(state: &MetaState, load: NodeLoad) -> String {
     let disk = load
         .disk_total_bytes
@@ -521,11 +524,11 @@ mod tests {
         .unwrap();
         assert!(
             level == AlertLevel::Ignore
-                || AlertConditions::of(&state, &ClusterView::default(), &ProgressByComponent::new(), 0)
+                || AlertConditions::evaluate(&state, &ClusterView::default(), &ProgressByComponent::new(), 0)
                     .is_unseen("oms_migration_delay/p_1.incr-sync")
         );
         let shown = ProgressByComponent::from([("p_1.incr-sync".to_owned(), progress)]);
-        AlertConditions::of(&state, &ClusterView::default(), &shown, 0)
+        AlertConditions::evaluate(&state, &ClusterView::default(), &shown, 0)
             .found
             .into_iter()
             .map(|c| c.alert.event)
@@ -656,7 +659,7 @@ mod tests {
             (3, seen(Liveness::Lost { for_ms: 1 }, 99)),
         ]
         .into();
-        let all = AlertConditions::of(
+        let all = AlertConditions::evaluate(
             &state,
             &ClusterView { me: 1, nodes },
             &ProgressByComponent::new(),

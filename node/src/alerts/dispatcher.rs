@@ -13,26 +13,26 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use super::NotificationChannel;
 use crate::api::Backend;
 
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Between two messages to one channel: DingTalk blocks a robot that sends more than 20 a minute.
-const PACE: Duration = Duration::from_secs(4);
-/// The same after one that did not arrive.
-const RETRY: Duration = Duration::from_secs(20);
+const MIN_SEND_INTERVAL: Duration = Duration::from_secs(4);
+/// The pause after a message that was not delivered.
+const RETRY_DELAY: Duration = Duration::from_secs(20);
 /// Alerts of one message.
-const MOST: usize = 20;
+const MAX_ALERTS_PER_MESSAGE: usize = 20;
 /// An alert that resolved so long ago is no longer sent.
 const STALE_MS: i64 = 86_400_000;
 
 /// Runs until cancelled. Each channel has at most one message under way, in a task of its own, so a dead one holds up nothing else.
 pub(crate) async fn dispatch(backend: Backend, cancel: CancellationToken) {
     let mut sending: BTreeMap<String, AbortOnDropHandle<()>> = BTreeMap::new();
-    while cancel.run_until_cancelled(sleep(LOOK)).await.is_some() {
+    while cancel.run_until_cancelled(sleep(POLL_INTERVAL)).await.is_some() {
         sending.retain(|_, task| !task.is_finished());
         let Some(state) = backend
             .metadata
             .state()
             .ok()
-            .filter(|_| backend.liveness.led(Instant::now()).is_some())
+            .filter(|_| backend.liveness.time_as_leader(Instant::now()).is_some())
         else {
             continue;
         };
@@ -40,7 +40,7 @@ pub(crate) async fn dispatch(backend: Backend, cancel: CancellationToken) {
             .alert_channels()
             .filter_map(|record| Some((record, record.public.as_ref()?)))
         {
-            let alerts = due(&state, channel, backend.metadata.now_ms());
+            let alerts = due_alerts(&state, channel, backend.metadata.now_ms());
             if !alerts.is_empty() && !sending.contains_key(&channel.name) {
                 sending.insert(
                     channel.name.clone(),
@@ -51,8 +51,9 @@ pub(crate) async fn dispatch(backend: Backend, cancel: CancellationToken) {
     }
 }
 
-/// What a channel is to be told, the longest waiting first; each with the time after which it is stale if it is not sent again.
-fn due(state: &MetaState, channel: &AlertChannel, now_ms: i64) -> Vec<(Alert, i64)> {
+/// The alerts due for a channel, the longest waiting first; each with the time after which it is stale unless it is
+/// sent again.
+fn due_alerts(state: &MetaState, channel: &AlertChannel, now_ms: i64) -> Vec<(Alert, i64)> {
     let mut due = Vec::new();
     for alert in state.alerts() {
         let repeat_ms = state
@@ -84,7 +85,7 @@ fn due(state: &MetaState, channel: &AlertChannel, now_ms: i64) -> Vec<(Alert, i6
     }
     due.sort_by_key(|(told_ms, ..)| *told_ms);
     due.into_iter()
-        .take(MOST)
+        .take(MAX_ALERTS_PER_MESSAGE)
         .map(|(_, alert, stale_ms)| (alert.clone(), stale_ms))
         .collect()
 }
@@ -102,7 +103,11 @@ async fn send(backend: Backend, record: AlertChannelRecord, alerts: Vec<(Alert, 
     }
     .await;
     let error = sent.err().map(|failure| failure.text()).unwrap_or_default();
-    let pause = if error.is_empty() { PACE } else { RETRY };
+    let pause = if error.is_empty() {
+        MIN_SEND_INTERVAL
+    } else {
+        RETRY_DELAY
+    };
     if !error.is_empty() {
         tracing::warn!(channel, "alerts were not delivered: {error}");
     }
@@ -147,7 +152,7 @@ mod tests {
             change
                 .into_iter()
                 .for_each(|change| drop(state.apply_bytes(&command(now_ms, operation(change)))));
-            due(&state, &channel, now_ms)
+            due_alerts(&state, &channel, now_ms)
                 .iter()
                 .map(|(alert, _)| alert.state().name())
                 .collect::<String>()

@@ -13,24 +13,25 @@ use tokio_util::sync::CancellationToken;
 use super::{conditions::AlertConditions, retained_logs::RetainedLogs};
 use crate::{api::Backend, health};
 
-const EVERY: Duration = Duration::from_secs(2);
+const EVALUATION_INTERVAL: Duration = Duration::from_secs(2);
 /// Between two updates of the messages of firing alerts: each is a write to the metadata.
-const UPDATE_EVERY: Duration = Duration::from_secs(10);
+const MESSAGE_UPDATE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Runs until cancelled. A new leader keeps the alerts that fire, and times the other conditions anew.
+/// Runs until cancelled. A new leader keeps the alerts that fire, and restarts the timers of the other conditions.
 pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
     let mut since: BTreeMap<String, i64> = BTreeMap::new();
     let mut retained_logs = RetainedLogs::default();
     let mut updated = Instant::now();
     let evaluating = async {
         loop {
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(EVALUATION_INTERVAL).await;
             let state = backend
                 .metadata
                 .state()
                 .ok()
                 .filter(|state| state.supports(Feature::Operations));
-            let Some(state) = state.filter(|_| backend.liveness.led(Instant::now()).is_some()) else {
+            let Some(state) = state.filter(|_| backend.liveness.time_as_leader(Instant::now()).is_some())
+            else {
                 since.clear();
                 continue;
             };
@@ -38,7 +39,7 @@ pub(crate) async fn evaluate(backend: Backend, cancel: CancellationToken) {
             let mut conditions = conditions(&backend, &state).await;
             conditions.of_retained_logs(&state, &retained);
             let mut update = None;
-            if updated.elapsed() >= UPDATE_EVERY {
+            if updated.elapsed() >= MESSAGE_UPDATE_INTERVAL {
                 updated = Instant::now();
                 update = message_update(&state, &conditions);
             }
@@ -64,7 +65,7 @@ async fn conditions(backend: &Backend, state: &MetaState) -> AlertConditions {
     if let Some(own) = view.nodes.get_mut(&view.me) {
         own.load = Some(backend.monitor.load());
     }
-    AlertConditions::of(state, &view, &progress, backend.metadata.now_ms())
+    AlertConditions::evaluate(state, &view, &progress, backend.metadata.now_ms())
 }
 
 /// Brings the messages of firing alerts up to date, if any differs.

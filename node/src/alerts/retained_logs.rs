@@ -1,4 +1,5 @@
-//! Asks sources how much log they keep for failed and paused projects. A failed project may have no Store that could tell.
+//! Measures how much log the sources retain for failed and paused projects. A failed project may have no Store that
+//! could report it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -12,8 +13,8 @@ use tokio::time::{Instant, timeout};
 use crate::api::Backend;
 
 /// Between two questions to a source, and how long each may take.
-const ASK: Duration = Duration::from_secs(30);
-const ANSWER: Duration = Duration::from_secs(3);
+const QUERY_INTERVAL: Duration = Duration::from_secs(30);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The last answers of the sources, by project id.
 #[derive(Default)]
@@ -37,7 +38,7 @@ impl RetainedLogs {
             }
         }
         self.answers
-            .retain(|id, (at, _)| stopped.contains_key(id.as_str()) && at.elapsed() < ASK);
+            .retain(|id, (at, _)| stopped.contains_key(id.as_str()) && at.elapsed() < QUERY_INTERVAL);
         let mut questions = Vec::new();
         for (id, record) in stopped {
             if !self.answers.contains_key(id) {
@@ -60,7 +61,7 @@ async fn answer(
     id: &str,
     record: &ProjectRecord,
 ) -> (String, Option<u64>) {
-    let answer = timeout(ANSWER, retained_bytes(backend, state, id, record)).await;
+    let answer = timeout(QUERY_TIMEOUT, retained_bytes(backend, state, id, record)).await;
     (id.to_owned(), answer.ok().and_then(Result::ok))
 }
 

@@ -126,7 +126,7 @@ impl AccessApi {
         let issued = self
             .issue(&user.name, ApiKeyKind::Login, seconds, String::new())
             .await?;
-        CallAudit::of(
+        CallAudit::new(
             &self.0.metadata,
             &Principal { user, address },
             "Login",
@@ -216,7 +216,7 @@ impl AccessApi {
     }
 
     async fn create_key(&self, r: CreateApiKeyRequest) -> Result<CreateApiKeyResponse, Failure> {
-        let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         let kind = match r.kind() {
             ApiKeyKind::Login => return invalid("a key of the kind login comes from a login"),
             ApiKeyKind::Unspecified => ApiKeyKind::Token,

@@ -10,7 +10,7 @@ use super::{Backend, status};
 use crate::backup;
 
 /// Bytes of one piece of a file.
-const PIECE: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// The administration service.
 pub(crate) struct AdminApi(pub(crate) Backend);
@@ -24,7 +24,7 @@ impl AdminService for AdminApi {
         let (state, index) = metadata.latest_at().await.map_err(status)?;
         let file = backup::encode(&state, &self.0.cluster_id, index, metadata.now_ms());
         let pieces: Vec<_> = file
-            .chunks(PIECE)
+            .chunks(CHUNK_BYTES)
             .map(|piece| Ok(BackupChunk { data: piece.to_vec() }))
             .collect();
         Ok(Response::new(Box::pin(tokio_stream::iter(pieces))))

@@ -26,8 +26,8 @@ pub(super) async fn list(
     let objects = catalog.objects(&[database.to_owned()]).await?.remove(database);
     let Some(objects) = objects else {
         let hint = suggest_databases(source, &[database.to_owned()]).await;
-        let words = format!("database {database:?} does not exist, or the account does not see it{hint}");
-        return Err(Failure::new(codes::api::NOT_FOUND, words));
+        let message = format!("database {database:?} does not exist, or the account does not see it{hint}");
+        return Err(Failure::new(codes::api::NOT_FOUND, message));
     };
     listed
         .objects

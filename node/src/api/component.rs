@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use super::{Backend, node, status};
 
-type Lines = Pin<Box<dyn Stream<Item = Result<LogLine, Status>> + Send>>;
+type LogLineStream = Pin<Box<dyn Stream<Item = Result<LogLine, Status>> + Send>>;
 
 /// The component service.
 #[derive(Clone)]
@@ -58,11 +58,11 @@ impl ComponentApi {
     }
 
     /// Gives a component to another node under a new epoch.
-    async fn give(&self, r: &MoveComponentRequest) -> Result<(), Failure> {
+    async fn reassign(&self, r: &MoveComponentRequest) -> Result<(), Failure> {
         let state = self.0.visible().await?;
         let (key, _, component) = find(&state, &r.id)?;
         let target = node::find(&state, r.node)?;
-        let refuse = |words: String| Err(Failure::new(codes::api::WRONG_STATE, words));
+        let refuse = |message: String| Err(Failure::new(codes::api::WRONG_STATE, message));
         let live = matches!(
             component.state(),
             ComponentState::Assigned | ComponentState::Running
@@ -129,10 +129,10 @@ impl ComponentApi {
         self.get(id).await
     }
 
-    fn local_log(&self, key: &ComponentId, r: &ReadComponentLogRequest) -> Result<Lines, Failure> {
+    fn local_log(&self, key: &ComponentId, r: &ReadComponentLogRequest) -> Result<LogLineStream, Failure> {
         let log = self.0.host.log(key).ok_or_else(|| {
-            let words = format!("{} has not run on node {} yet", r.id, self.0.metadata.node_id());
-            Failure::new(codes::api::NOT_FOUND, words)
+            let message = format!("{} has not run on node {} yet", r.id, self.0.metadata.node_id());
+            Failure::new(codes::api::NOT_FOUND, message)
         })?;
         let count = if r.lines == 0 { 100 } else { r.lines as usize };
         let (lines, following) = log.tail(count);
@@ -184,7 +184,7 @@ impl ComponentService for ComponentApi {
         self.get(&id).await.map(Response::new).map_err(status)
     }
 
-    type ReadComponentLogStream = Lines;
+    type ReadComponentLogStream = LogLineStream;
 
     async fn read_component_log(
         &self,
@@ -239,7 +239,7 @@ impl ComponentService for ComponentApi {
                 .map_err(|e| peer.failed(&e));
         }
         let r = request.into_inner();
-        self.give(&r).await.map_err(status)?;
+        self.reassign(&r).await.map_err(status)?;
         self.get(&r.id).await.map(Response::new).map_err(status)
     }
 
@@ -250,8 +250,8 @@ impl ComponentService for ComponentApi {
         let r = request.into_inner();
         let reason = r.reason.trim();
         if reason.is_empty() {
-            let words = "a freeze needs a reason";
-            return Err(status(Failure::new(codes::api::INVALID_ARGUMENT, words)));
+            let message = "a freeze needs a reason";
+            return Err(status(Failure::new(codes::api::INVALID_ARGUMENT, message)));
         }
         self.freeze(&r.id, reason.to_owned())
             .await

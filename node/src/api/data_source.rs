@@ -36,7 +36,7 @@ impl DataSourceApi {
         find(&state, name)
     }
 
-    /// What is stored of a data source.
+    /// Builds the stored record of a data source.
     fn record(
         &self,
         state: &MetaState,
@@ -63,7 +63,7 @@ impl DataSourceApi {
     ) -> Result<ServerFacts, Failure> {
         connection
             .check_settings()
-            .map_err(|words| Failure::new(codes::api::INVALID_ARGUMENT, words))?;
+            .map_err(|message| Failure::new(codes::api::INVALID_ARGUMENT, message))?;
         if !connection.changefeed_kafka.is_empty() {
             // Only one that the caller sees: its login is used on the caller's behalf.
             credentials.changefeed = changefeed_login(&*self.0.visible().await?, &self.0.vault, connection)?;

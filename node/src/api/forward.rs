@@ -28,7 +28,7 @@ use crate::{
 /// Metadata key that says which node passed a call on.
 const KEY: &str = "omsnode-forwarded";
 /// How long another node may take for the first part of its answer.
-const ANSWER: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Whether another node passed this call on.
 pub(crate) fn is_forwarded<T>(request: &Request<T>) -> bool {
@@ -45,7 +45,7 @@ pub(crate) struct ForwardTarget {
 }
 
 impl ForwardTarget {
-    /// The node after an id. Nothing is sent: whether it answers, the call tells.
+    /// Looks up a node by id. Nothing is sent, so the node may be unreachable.
     ///
     /// # Errors
     /// `OMS-API-0009` when the state does not know the node, or no address that could be used.
@@ -76,10 +76,10 @@ impl ForwardTarget {
 
     /// The request that the peer gets: marked, and given up when nobody answers.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
-        self.within(ANSWER, message)
+        self.within(RESPONSE_TIMEOUT, message)
     }
 
-    /// The same, given up earlier or later.
+    /// Builds a forwarded request with its own deadline.
     pub(crate) fn within<T>(&self, deadline: Duration, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.metadata_mut().insert(KEY, MetadataValue::from(self.me));
@@ -129,7 +129,7 @@ impl ForwardTarget {
                         "node {} ({}) does not answer: {}",
                         self.id,
                         self.address,
-                        innermost(status)
+                        root_cause(status)
                     ),
                 )
             }
@@ -142,8 +142,8 @@ impl ForwardTarget {
     }
 }
 
-/// What the operating system or the protocol said.
-fn innermost(status: &Status) -> String {
+/// The message of the innermost cause, from the operating system or the protocol.
+fn root_cause(status: &Status) -> String {
     let mut error: &dyn std::error::Error = status;
     while let Some(cause) = error.source() {
         error = cause;

@@ -7,7 +7,7 @@ use oms_proto::v1::{GetGrantsRequest, GetGrantsResponse, Side, Steps};
 use crate::CONNECTORS;
 
 pub(super) fn statements(r: GetGrantsRequest) -> Result<GetGrantsResponse, Failure> {
-    let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+    let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
     let role = match r.side() {
         Side::Source => AccountRole::Source,
         Side::Destination => AccountRole::Destination,

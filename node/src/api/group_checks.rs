@@ -1,4 +1,4 @@
-//! The prechecks of a replication group.
+//! Runs the prechecks of a replication group.
 
 use oms_actors::{CheckedSite, group_prechecks};
 use oms_proto::v1::{GroupSpec, PrecheckItem, SiteState};

@@ -63,7 +63,7 @@ use crate::{
 /// Largest message of the public API: spec files and statements of many objects.
 pub(crate) const MAX_MESSAGE: usize = 64 << 20;
 /// How long a change that only the leader can carry out waits for one.
-const ELECTION: Duration = Duration::from_secs(5);
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state that all services share. Cheap to clone.
 #[derive(Clone)]
@@ -74,12 +74,15 @@ pub(crate) struct Backend {
     pub(crate) host: Arc<ComponentHost>,
     pub(crate) observer: Arc<ComponentObserver>,
     pub(crate) cluster_id: String,
-    /// What the leader heard from the nodes; empty elsewhere.
+    /// The heartbeats that the leader has received; empty on other nodes.
     pub(crate) liveness: Arc<LivenessTable>,
     /// Connections for the calls of nodes among themselves.
     pub(crate) peers: Arc<PeerChannels>,
     /// The change logs of Stores that run here.
     pub(crate) log_registry: Arc<LogRegistry>,
+    /// The shards that run here, and their supervisors.
+    pub(crate) shards: Arc<oms_actors::ShardRegistry>,
+    pub(crate) shard_host: Arc<ComponentHost>,
     pub(crate) authentication: Arc<Authenticator>,
     pub(crate) monitor: Arc<NodeMonitor>,
 }
@@ -87,7 +90,7 @@ pub(crate) struct Backend {
 impl Backend {
     /// The latest state, with the projects and data sources that the caller sees. Handlers look these up nowhere else.
     async fn visible(&self) -> Result<Arc<MetaState>, Failure> {
-        Ok(seen_by(&Principal::current()?, self.metadata.latest().await?))
+        Ok(visible_to(&Principal::current()?, self.metadata.latest().await?))
     }
 
     /// The stored data source of this name or id.
@@ -116,12 +119,12 @@ impl Backend {
         }
     }
 
-    /// The same for what nobody but the leader can do.
+    /// The forwarding target for a call that only the leader can carry out.
     ///
     /// # Errors
     /// `OMS-CLUSTER-0001` when there is no leader, or when the call was passed on to a node that is none.
     async fn leader_needed<T>(&self, request: &Request<T>) -> Result<Option<ForwardTarget>, Failure> {
-        if let Some(peer) = self.leader(request, ELECTION).await? {
+        if let Some(peer) = self.leader(request, LEADER_WAIT_TIMEOUT).await? {
             return Ok(Some(peer));
         }
         if self.metadata.leader() == Some(self.metadata.node_id()) {
@@ -152,14 +155,14 @@ impl Backend {
 }
 
 /// The state without what is outside a caller's scope.
-pub(crate) fn seen_by(principal: &Principal, state: Arc<MetaState>) -> Arc<MetaState> {
+pub(crate) fn visible_to(principal: &Principal, state: Arc<MetaState>) -> Arc<MetaState> {
     match principal.scope() {
         VisibilityScope::All => state,
         scope => Arc::new(state.within(&scope)),
     }
 }
 
-/// The public services, behind the checks of identity and role.
+/// The public services, wrapped in authentication and authorization.
 pub(crate) fn services(backend: &Backend) -> axum::Router {
     Routes::new(DataSourceServiceServer::new(DataSourceApi(backend.clone())))
         .add_service(
@@ -180,7 +183,7 @@ pub(crate) fn services(backend: &Backend) -> axum::Router {
         .route_layer(axum::middleware::from_fn_with_state(backend.clone(), guard))
 }
 
-/// What a handler answers with the outcome of its work.
+/// Converts a handler's result into a gRPC response.
 fn answer<T>(outcome: Result<T, Failure>) -> Result<tonic::Response<T>, Status> {
     outcome.map(tonic::Response::new).map_err(status)
 }

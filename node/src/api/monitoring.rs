@@ -16,7 +16,7 @@ use oms_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Backend, answer, forward::is_forwarded, operations::sees, project};
+use super::{Backend, answer, forward::is_forwarded, operations::can_see, project};
 use crate::{access::Principal, alerts::NotificationChannel};
 
 /// The monitoring service.
@@ -37,7 +37,7 @@ impl MonitoringApi {
             .alerts()
             .rev()
             .filter(wanted)
-            .filter(|alert| sees(&caller, &state, &alert.project));
+            .filter(|alert| can_see(&caller, &state, &alert.project));
         Ok(ListAlertsResponse {
             alerts: alerts.cloned().collect(),
         })
@@ -48,7 +48,7 @@ impl MonitoringApi {
         let (caller, state) = (Principal::current()?, self.0.visible().await?);
         let found = state
             .alerts()
-            .find(|alert| alert.id == id && sees(&caller, &state, &alert.project));
+            .find(|alert| alert.id == id && can_see(&caller, &state, &alert.project));
         found.cloned().ok_or_else(|| {
             Failure::new(
                 codes::api::NOT_FOUND,

@@ -23,14 +23,14 @@ use tonic::{Request, Response, Status};
 use super::{Backend, forward::ForwardTarget, status};
 
 /// How long reads may wait for the leader, before they show what this node knows.
-const READ: Duration = Duration::from_secs(3);
+const READ_BARRIER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The node service.
 #[derive(Clone)]
 pub(crate) struct NodeApi(pub(crate) Backend);
 
-/// Everything that nodes are shown from, at one moment.
-struct Scene {
+/// A snapshot of the metadata, Raft metrics and node loads, from which node responses are built.
+struct ClusterSnapshot {
     state: Arc<MetaState>,
     metrics: RaftMetrics,
     loads: BTreeMap<u64, u64>,
@@ -55,7 +55,7 @@ pub(super) fn find(state: &MetaState, id: u64) -> Result<&NodeRecord, Failure> {
     Ok(found)
 }
 
-/// What others decided about a node; records from before there were states are active.
+/// A node's administrative state; records older than node states count as active.
 pub(super) fn state_of(record: &NodeRecord) -> NodeState {
     match record.state() {
         NodeState::Unspecified => NodeState::Active,
@@ -82,24 +82,24 @@ pub(super) fn components(state: &MetaState) -> BTreeMap<u64, u64> {
 }
 
 impl NodeApi {
-    /// What is known here: with everything that is committed, unless no majority can be asked.
-    async fn scene(&self) -> Result<Scene, Failure> {
+    /// Takes a snapshot that includes all committed changes, unless no majority is reachable.
+    async fn cluster_snapshot(&self) -> Result<ClusterSnapshot, Failure> {
         // What this node holds may be late, but a cluster in trouble must show its nodes.
         let state = match self.0.metadata.leader() {
-            Some(_) => match tokio::time::timeout(READ, self.0.metadata.latest()).await {
+            Some(_) => match tokio::time::timeout(READ_BARRIER_TIMEOUT, self.0.metadata.latest()).await {
                 Ok(Ok(state)) => state,
                 Ok(Err(_)) | Err(_) => self.0.metadata.state()?,
             },
             None => self.0.metadata.state()?,
         };
-        Ok(Scene {
+        Ok(ClusterSnapshot {
             loads: components(&state),
             metrics: self.0.metadata.metrics(),
             state,
         })
     }
 
-    fn show(&self, scene: &Scene, record: &NodeRecord) -> Node {
+    fn show(&self, scene: &ClusterSnapshot, record: &NodeRecord) -> Node {
         let id = record.id;
         let members = &scene.metrics;
         let leader = members.status.leader == Some(id);
@@ -147,7 +147,7 @@ impl NodeApi {
             Liveness::Unknown => NodeHealth::Unknown,
         };
         node.health = health as i32;
-        if let Some(heard) = table.heard(node.id) {
+        if let Some(heard) = table.last_heartbeat(node.id) {
             let silent = now.saturating_duration_since(heard.at).as_millis();
             node.silent_ms = Some(u64::try_from(silent).unwrap_or(u64::MAX));
             node.applied_index = heard.applied_index;
@@ -160,7 +160,7 @@ impl NodeApi {
     }
 
     async fn node(&self, id: u64) -> Result<Node, Failure> {
-        let scene = self.scene().await?;
+        let scene = self.cluster_snapshot().await?;
         let record = scene.state.node(id).ok_or_else(|| unknown(id))?;
         Ok(self.show(&scene, record))
     }
@@ -173,7 +173,7 @@ impl NodeApi {
     }
 
     async fn list(&self, all: bool) -> Result<ListNodesResponse, Failure> {
-        let scene = self.scene().await?;
+        let scene = self.cluster_snapshot().await?;
         let nodes = scene
             .state
             .nodes()
@@ -186,7 +186,7 @@ impl NodeApi {
     async fn remove(&self, r: RemoveNodeRequest) -> Result<(), Failure> {
         let state = self.0.metadata.latest().await?;
         let record = find(&state, r.id)?;
-        let refuse = |words: String| Err(Failure::new(codes::api::WRONG_STATE, words));
+        let refuse = |message: String| Err(Failure::new(codes::api::WRONG_STATE, message));
         if !r.force {
             let shown = self.node(r.id).await?;
             if shown.health() != NodeHealth::Down {
@@ -213,16 +213,16 @@ impl NodeApi {
     }
 
     async fn cluster(&self) -> Result<Cluster, Failure> {
-        let scene = self.scene().await?;
+        let scene = self.cluster_snapshot().await?;
         let m = &scene.metrics;
         let here = |n: &&NodeRecord| n.state() != NodeState::Removed;
-        // A node that was removed may still be counted for a moment; its vote will not come.
+        // A node that was removed may still be counted briefly; its vote will not come.
         let gone = |id: &u64| match scene.state.node(*id).filter(here) {
             Some(record) => self.show(&scene, record).health() == NodeHealth::Down,
             None => true,
         };
         let down = m.voters.iter().copied().filter(gone).count();
-        // Without a leader too many are lost already, or nobody can tell yet.
+        // Without a leader too many are lost already, or it is not known yet.
         let spare = m
             .status
             .leader
@@ -268,8 +268,8 @@ impl NodeApi {
             .collect();
         if let Some(unknown) = regions.iter().find(|r| !known.contains(r.as_str())) {
             let known = known.into_iter().collect::<Vec<_>>().join(", ");
-            let words = format!("no node is in region {unknown:?}; there are {known}");
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+            let message = format!("no node is in region {unknown:?}; there are {known}");
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         }
         let command = SetPreferredRegions { regions };
         self.0
@@ -283,12 +283,12 @@ impl NodeApi {
 /// Lets the leader answer a read. `None`: this node has to.
 macro_rules! ask_leader {
     ($self:ident, $request:ident, $method:ident) => {
-        match $self.0.leader(&$request, READ).await {
+        match $self.0.leader(&$request, READ_BARRIER_TIMEOUT).await {
             Ok(None) | Err(_) => None,
             Ok(Some(peer)) => {
                 let asked = peer
                     .nodes()
-                    .$method(peer.within(READ, $request.get_ref().clone()))
+                    .$method(peer.within(READ_BARRIER_TIMEOUT, $request.get_ref().clone()))
                     .await;
                 match asked.map_err(|e| peer.failed(&e)) {
                     Err(e) if ForwardTarget::is_silent(&e) => None,

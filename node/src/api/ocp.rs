@@ -23,7 +23,7 @@ use crate::{
 /// The OCP service.
 pub(crate) struct OcpApi(pub(crate) Backend);
 
-/// What a sealed password is bound to.
+/// The id to which an encrypted password is bound.
 fn seal_id(name: &str) -> String {
     format!("ocp/{name}")
 }
@@ -35,8 +35,8 @@ impl OcpApi {
             let names = state
                 .ocps()
                 .filter_map(|r| Some(r.public.as_ref()?.name.as_str()));
-            let words = format!("OCP {name:?} is not associated{}", did_you_mean(name, names));
-            Failure::new(codes::api::NOT_FOUND, words)
+            let message = format!("OCP {name:?} is not associated{}", did_you_mean(name, names));
+            Failure::new(codes::api::NOT_FOUND, message)
         })
     }
 
@@ -57,7 +57,7 @@ impl OcpApi {
         let password = Secret::new(r.password);
         let client = OcpClient::new(ocp.clone(), password.clone())?;
         ocp.version = client.version().await?.chars().take(100).collect();
-        // The version may be told to anybody.
+        // OCP may report its version without authentication.
         client.clusters().await?;
         let record = OcpRecord {
             public: Some(ocp),
@@ -82,7 +82,7 @@ impl OcpApi {
     async fn completed(&self, r: CreateOcpDataSourceRequest) -> Result<CreateDataSourceRequest, Failure> {
         let mut request = r.data_source.unwrap_or_default();
         let connection = request.connection.get_or_insert_default();
-        let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         if connection.kind != 0 || !connection.host.is_empty() || connection.port != 0 {
             return invalid("OCP tells kind, host and port; leave them out");
         }

@@ -20,7 +20,7 @@ use crate::access::Principal;
 pub(crate) struct OperationsApi(pub(crate) Backend);
 
 /// Whether a caller who sees `state` sees an alert or a ticket about this project; without one it is about a node.
-pub(super) fn sees(caller: &Principal, state: &MetaState, project: &str) -> bool {
+pub(super) fn can_see(caller: &Principal, state: &MetaState, project: &str) -> bool {
     match caller.scope() {
         VisibilityScope::All => true,
         VisibilityScope::Department(_) if project.is_empty() => true,
@@ -34,7 +34,7 @@ impl OperationsApi {
         Ok(state
             .tickets()
             .rev()
-            .filter(|ticket| wanted(ticket) && sees(&caller, &state, &ticket.project))
+            .filter(|ticket| wanted(ticket) && can_see(&caller, &state, &ticket.project))
             .cloned()
             .collect())
     }
@@ -52,7 +52,7 @@ impl OperationsApi {
     /// Retries or skips the failed steps of a ticket.
     async fn decide(&self, id: u64, skip: bool) -> Result<Ticket, Failure> {
         let ticket = self.ticket(id).await?;
-        let wrong = |words: String| Failure::new(codes::api::WRONG_STATE, words);
+        let wrong = |message: String| Failure::new(codes::api::WRONG_STATE, message);
         let failed = ticket
             .steps
             .iter()

@@ -106,8 +106,9 @@ fn refuse_unsupported(
     record: &ProjectRecord,
     operation: Operation,
 ) -> Result<(), Failure> {
-    obstacle(state, record, operation)
-        .map_or(Ok(()), |words| Err(Failure::new(codes::api::WRONG_STATE, words)))
+    obstacle(state, record, operation).map_or(Ok(()), |message| {
+        Err(Failure::new(codes::api::WRONG_STATE, message))
+    })
 }
 
 impl ProjectApi {
@@ -148,7 +149,11 @@ impl ProjectApi {
         Ok(source.current_position().await?.encode())
     }
 
-    async fn simple(&self, name: &str, change: ProjectChange) -> Result<Response<Project>, Status> {
+    async fn change_without_options(
+        &self,
+        name: &str,
+        change: ProjectChange,
+    ) -> Result<Response<Project>, Status> {
         self.change(
             name,
             ChangeProject {
@@ -226,12 +231,12 @@ impl ProjectService for ProjectApi {
     }
 
     async fn start_project(&self, request: Request<ProjectRequest>) -> Result<Response<Project>, Status> {
-        self.simple(&request.into_inner().project, ProjectChange::Start)
+        self.change_without_options(&request.into_inner().project, ProjectChange::Start)
             .await
     }
 
     async fn pause_project(&self, request: Request<ProjectRequest>) -> Result<Response<Project>, Status> {
-        self.simple(&request.into_inner().project, ProjectChange::Pause)
+        self.change_without_options(&request.into_inner().project, ProjectChange::Pause)
             .await
     }
 
@@ -587,7 +592,7 @@ impl ProjectService for ProjectApi {
     }
 
     async fn skip_verification(&self, request: Request<ProjectRequest>) -> Result<Response<Project>, Status> {
-        self.simple(&request.into_inner().project, ProjectChange::SkipVerification)
+        self.change_without_options(&request.into_inner().project, ProjectChange::SkipVerification)
             .await
     }
 

@@ -17,26 +17,26 @@ use tonic::{Request, Response, Status};
 use super::{Backend, status};
 use crate::access::random;
 
-/// What every token begins with, so that it is recognised where it should not be.
+/// The prefix of every token, so that a leaked one is recognised.
 const PREFIX: &str = "omsnode-join";
 /// Random bytes of an id and of a secret.
 const ID_BYTES: usize = 6;
 const SECRET_BYTES: usize = 32;
-/// How long a token is valid, in seconds: unless said, and at most.
-const USUAL_SECONDS: u64 = 3600;
-const MOST_SECONDS: u64 = 30 * 24 * 3600;
+/// The default and the maximum validity of a token, in seconds.
+const DEFAULT_VALID_SECONDS: u64 = 3600;
+const MAX_VALID_SECONDS: u64 = 30 * 24 * 3600;
 
 /// The token service.
 pub(crate) struct TokenApi(pub(crate) Backend);
 
 impl TokenApi {
     async fn create(&self, r: CreateTokenRequest) -> Result<CreateTokenResponse, Failure> {
-        if r.valid_seconds > MOST_SECONDS {
-            let words = format!(
-                "valid_seconds is {}; a token is valid for at most {MOST_SECONDS} s (30 days)",
+        if r.valid_seconds > MAX_VALID_SECONDS {
+            let message = format!(
+                "valid_seconds is {}; a token is valid for at most {MAX_VALID_SECONDS} s (30 days)",
                 r.valid_seconds
             );
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         }
         let state = self.0.metadata.latest().await?;
         let nowhere = |address: &str| {
@@ -48,14 +48,14 @@ impl TokenApi {
             .nodes()
             .find(|n| n.state() != NodeState::Removed && nowhere(&n.address))
         {
-            let words = format!(
+            let message = format!(
                 "no other node can reach node {} at {}; start it again with `--advertise HOST:PORT` first",
                 node.id, node.address
             );
-            return Err(Failure::new(codes::api::WRONG_STATE, words));
+            return Err(Failure::new(codes::api::WRONG_STATE, message));
         }
         let seconds = if r.valid_seconds == 0 {
-            USUAL_SECONDS
+            DEFAULT_VALID_SECONDS
         } else {
             r.valid_seconds
         };

@@ -31,10 +31,10 @@ use crate::{
 
 /// Directory of the metadata in the data directory.
 const METADATA: &str = "meta";
-/// How long components may take to stop, and to have that written down.
+/// How long components may take to stop and to have that recorded.
 const STOP_GRACE: Duration = Duration::from_secs(30);
-/// The same when nothing can be written down any more: only what they hold open is waited for.
-const LAME_GRACE: Duration = Duration::from_secs(5);
+/// The grace period when nothing can be recorded any more: components only close what they hold open.
+const DEGRADED_STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// An error that prevents a node from starting.
 #[derive(Debug, Error)]
@@ -64,16 +64,16 @@ impl From<Failure> for DaemonError {
     }
 }
 
-/// Why a node ended.
+/// The reason why a node stopped.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StopReason {
     /// It was asked to.
     Asked,
-    /// It cannot go on.
+    /// A fatal error occurred.
     Failed {
         /// The public code.
         code: ErrorCode,
-        /// What happened.
+        /// The error message.
         message: String,
     },
 }
@@ -88,20 +88,20 @@ pub struct Daemon {
     tasks: TaskSupervisor,
     lease: Arc<Lease>,
     ending: FatalErrorSignal,
-    leave: ShutdownNotifier,
-    deed: LeadershipTransfer,
+    shutdown_notifier: ShutdownNotifier,
+    leadership_transfer: LeadershipTransfer,
     // Held as long as the node lives: one process per data directory.
     _lock: std::fs::File,
 }
 
-/// A data directory that is ours, and the address that is.
-struct Place {
+/// The locked data directory and the bound listener of a starting node.
+struct NodeResources {
     lock: std::fs::File,
     listener: TcpListener,
     address: SocketAddr,
 }
 
-impl Place {
+impl NodeResources {
     async fn take(config: &NodeConfig) -> Result<Self, DaemonError> {
         let dir = &config.data_dir;
         let io = |e: std::io::Error| io_error(dir, &e);
@@ -109,8 +109,8 @@ impl Place {
         check_room(dir)?;
         let lock = std::fs::File::create(dir.join("lock")).map_err(io)?;
         lock.try_lock().map_err(|_| {
-            let words = format!("{} is used by another omsnode process", dir.display());
-            DaemonError::new(codes::cluster::DATA_DIR_IN_USE, words)
+            let message = format!("{} is used by another omsnode process", dir.display());
+            DaemonError::new(codes::cluster::DATA_DIR_IN_USE, message)
         })?;
         if let Err(error) = data_dir::make_private(dir) {
             tracing::warn!("other accounts may be able to read {}: {error}", dir.display());
@@ -129,7 +129,7 @@ impl Place {
         })
     }
 
-    /// Where others reach this node.
+    /// The address at which other nodes reach this one.
     fn advertised(&self, config: &NodeConfig) -> String {
         match config.advertise.is_empty() {
             true => self.address.to_string(),
@@ -142,26 +142,26 @@ impl Daemon {
     /// Starts a node on its data directory; a new directory becomes a cluster of one.
     ///
     /// Returns when the API answers. A node that has a majority by itself leads by then, and the components
-    /// that were running when it stopped are started again a moment later. Any other node does so when it
+    /// that were running when it stopped are started again shortly afterwards. Any other node does so when it
     /// finds a leader; until then its API answers with `OMS-API-0009`.
     ///
     /// # Errors
     /// Among others `OMS-CLUSTER-0017` for a node that was removed.
     pub async fn start(config: &NodeConfig) -> Result<Self, DaemonError> {
-        let place = Place::take(config).await?;
+        let place = NodeResources::take(config).await?;
         let dir = &config.data_dir;
         let identity = match Identity::read(dir)? {
             Some(identity) if identity.is_member() => identity,
             Some(_) => {
-                let words = format!(
+                let message = format!(
                     "a join was begun with {} and not finished; repeat `omsnode join`",
                     dir.display()
                 );
-                return Err(DaemonError::new(codes::cluster::WRONG_NODE, words));
+                return Err(DaemonError::new(codes::cluster::WRONG_NODE, message));
             }
             None if dir.join(METADATA).exists() => {
-                let words = format!("{} holds metadata, but does not say of which node", dir.display());
-                return Err(DaemonError::new(codes::cluster::METADATA_CORRUPT, words));
+                let message = format!("{} holds metadata, but does not say of which node", dir.display());
+                return Err(DaemonError::new(codes::cluster::METADATA_CORRUPT, message));
             }
             None => Identity::founder(),
         };
@@ -170,17 +170,17 @@ impl Daemon {
     }
 
     /// Starts a node as part of an existing cluster. With an empty data directory it asks the seeds to be let
-    /// in first; repeating a join that was interrupted goes on with it. A directory that belongs to the cluster
+    /// in first; repeating a join that was interrupted resumes it. A directory that belongs to the cluster
     /// already is just started, and needs neither a token nor a seed that answers.
     ///
     /// Returns when the API answers; the leader takes the node in within a second of that.
     ///
     /// # Errors
-    /// What the cluster refuses with: `OMS-CLUSTER-0013` to `-0017` and `-0030`; `OMS-CLUSTER-0004` when the
+    /// The cluster's refusal: `OMS-CLUSTER-0013` to `-0017` and `-0030`; `OMS-CLUSTER-0004` when the
     /// directory belongs to another cluster than the seeds, `-0031` when something else lies in it, `-0032` when
     /// no seed answers.
     pub async fn join(config: &NodeConfig, options: JoinOptions) -> Result<Self, DaemonError> {
-        let place = Place::take(config).await?;
+        let place = NodeResources::take(config).await?;
         let dir = &config.data_dir;
         let identity = match Identity::read(dir)? {
             Some(identity) if identity.is_member() => {
@@ -193,7 +193,7 @@ impl Daemon {
                 // What was said last counts, also when the join was begun otherwise.
                 let mut identity = begun.unwrap_or_else(|| Identity::newcomer(options.witness));
                 identity.witness = options.witness;
-                // What a newcomer says and hears proves and seals itself.
+                // The join handshake authenticates and encrypts its own messages.
                 let peers = PeerChannels::new(Arc::new(TcpConnect));
                 Box::pin(admit(config, &options, &place, identity, &peers)).await?
             }
@@ -212,8 +212,8 @@ impl Daemon {
     }
 
     /// Waits until the node ends by itself, which is an error: its server or a critical task failed, its metadata cannot be
-    /// written any more, or it is no part of its cluster any more. A node without metadata must not go on,
-    /// because nobody could tell what it does.
+    /// written any more, or it is no part of its cluster any more. A node without metadata must not keep running,
+    /// because its actions could not be recorded.
     /// Cancel safe.
     pub async fn ended(&mut self) -> StopReason {
         let failed = |code, message| StopReason::Failed { code, message };
@@ -238,14 +238,18 @@ impl Daemon {
     /// Stops the node. A leader hands over first. Components stop where they are and continue elsewhere, or here
     /// at the next start, under a new epoch.
     pub async fn stop(self) {
-        self.deed.resign().await;
-        self.leave.say().await;
+        self.leadership_transfer.resign().await;
+        self.shutdown_notifier.notify().await;
         // The loops end first, so that stopping components is not taken for something to fix.
         self.cancel.cancel();
         // What a component reports last may have nowhere to go. It is as safe as a crash to leave then.
         let writable = self.raft.watch().borrow().role != RaftRole::Stopped;
-        let lame = !(writable && self.lease.held(tokio::time::Instant::now()));
-        let grace = if lame { LAME_GRACE } else { STOP_GRACE };
+        let is_degraded = !(writable && self.lease.held(tokio::time::Instant::now()));
+        let grace = if is_degraded {
+            DEGRADED_STOP_GRACE
+        } else {
+            STOP_GRACE
+        };
         let components = async {
             self.tasks.join().await;
             self.host.shutdown().await;
@@ -265,18 +269,18 @@ impl Daemon {
 async fn admit(
     config: &NodeConfig,
     options: &JoinOptions,
-    place: &Place,
+    place: &NodeResources,
     identity: Identity,
     peers: &PeerChannels,
 ) -> Result<Identity, DaemonError> {
     let dir = &config.data_dir;
     identity::check_empty(dir)?;
     if config.advertise.is_empty() && place.address.ip().is_unspecified() {
-        let words = format!(
+        let message = format!(
             "nobody can reach this node at {}; set `advertise` to its address",
             place.address
         );
-        return Err(DaemonError::new(codes::config::INVALID, words));
+        return Err(DaemonError::new(codes::config::INVALID, message));
     }
     // The directory's own id is durable before anybody hears it: a repeated join is the same node.
     identity.write(dir)?;
@@ -295,23 +299,23 @@ async fn admit(
     Ok(identity)
 }
 
-/// How this node serves, and how it reaches others.
+/// This node's TLS server and client configurations.
 fn own_tls(identity: &Identity, vault: &Vault) -> Result<NodeTls, Failure> {
     ClusterAuthority::new(&identity.cluster, vault.expose())?.node()
 }
 
 /// Refuses a full disk. The metadata may have room left in its own files, and would end the node some writes later.
 fn check_room(dir: &Path) -> Result<(), DaemonError> {
-    const LEAST_BYTES: u64 = 1 << 20;
-    // File systems without a size tell 0 for all numbers.
+    const MIN_FREE_BYTES: u64 = 1 << 20;
+    // File systems without a size report 0 for all numbers.
     let disk = rustix::fs::statvfs(dir).ok().filter(|disk| disk.f_blocks > 0);
     match disk.map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)) {
-        Some(free) if free < LEAST_BYTES => {
-            let words = format!(
+        Some(free) if free < MIN_FREE_BYTES => {
+            let message = format!(
                 "{}: {free} bytes are free; a node needs 1 MiB to start",
                 dir.display()
             );
-            Err(DaemonError::new(codes::cluster::DISK_FULL, words))
+            Err(DaemonError::new(codes::cluster::DISK_FULL, message))
         }
         _ => Ok(()),
     }

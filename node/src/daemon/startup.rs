@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use oms_actors::{ComponentFactory, ComponentHost, LogRegistry, RestartPolicy, SystemClock};
+use oms_actors::{ComponentFactory, ComponentHost, LogRegistry, RestartPolicy, ShardRegistry, SystemClock};
 use oms_config::NodeConfig;
 use oms_core::codes;
 use oms_kv::{KvEngine, SledEngine};
@@ -14,7 +14,7 @@ use oms_proto::{meta::NodeRecord, v1::NodeState};
 use oms_raft::{NodeInfo, RaftConfig, RaftError, RaftHandle, RaftTimings};
 use tokio_util::sync::CancellationToken;
 
-use super::{Daemon, DaemonError, METADATA, Place, io_error, own_tls, tasks::TaskSupervisor};
+use super::{Daemon, DaemonError, METADATA, NodeResources, io_error, own_tls, tasks::TaskSupervisor};
 use crate::{
     access::Authenticator,
     agent::Agent,
@@ -34,23 +34,24 @@ use crate::{
     metadata::{MetaStateMachine, Metadata},
     monitoring::{HISTORY_DIR, InfluxDb, MetricsSampler, NodeMonitor},
     observer::ComponentObserver,
-    peer::{PeerChannels, RemoteComponents},
+    peer::{PeerChannels, PeerShardTransport, RemoteComponents},
     primaries,
     removal::RemovalRunner,
     secrets::Vault,
     server,
-    trust::{AccessGate, ConnectionAcceptor, NodeConnect, all_can, console_tls},
+    shard_agent::ShardAgent,
+    trust::{AccessGate, ConnectionAcceptor, NodeConnect, all_support_tls, console_tls},
     wiring::NodeMetadataStore,
 };
 
 /// Starts the node of a data directory that has its identity.
 pub(super) async fn run(
     config: &NodeConfig,
-    place: Place,
+    place: NodeResources,
     identity: Identity,
 ) -> Result<Daemon, DaemonError> {
     let dir = &config.data_dir;
-    let influxdb = InfluxDb::of(&config.telemetry)?;
+    let influxdb = InfluxDb::from_config(&config.telemetry)?;
     for below in [LOGS_DIR, HISTORY_DIR] {
         data_dir::create_private(&dir.join(below)).map_err(|e| io_error(dir, &e))?;
     }
@@ -63,7 +64,7 @@ pub(super) async fn run(
     let metadata = Metadata::new(raft.clone());
     refuse_removed(&metadata)?;
     let registered = register_if_sole_voter(&raft, &metadata, &identity, &record).await?;
-    if all_can(&*metadata.state()?) {
+    if all_support_tls(&*metadata.state()?) {
         connect.secure();
     }
 
@@ -74,7 +75,8 @@ pub(super) async fn run(
         console_tls: console_tls(&config.console)?,
         nodes: connect.clone(),
     };
-    let gate = AccessGate::new(config.clients == "known").opening_metrics(config.metrics_clients == "anyone");
+    let gate =
+        AccessGate::new(config.clients == "known").with_open_metrics(config.metrics_clients == "anyone");
     let connections = incoming.accept(place.listener);
     let server = server::serve(connections, gate, backend.clone(), &raft, cancel.clone());
 
@@ -94,11 +96,11 @@ pub(super) async fn run(
         generation: Arc::default(),
         granted: AtomicU64::default(),
     };
-    let leave = heart.leave();
+    let shutdown_notifier = heart.shutdown_notifier();
     let mut tasks = TaskSupervisor::new(cancel.clone(), ending.clone());
     tasks.critical("heartbeat", |cancel| heart.run(registered, cancel));
     spawn_agent(&mut tasks, config, &backend, lease.clone());
-    let deed = spawn_leader_tasks(&mut tasks, &backend, lease.clone());
+    let leadership_transfer = spawn_leader_tasks(&mut tasks, &backend, lease.clone());
     spawn_housekeeping(&mut tasks, &backend, dir, influxdb);
     tracing::info!(address = %place.address, node = identity.node, data_dir = %dir.display(), "node is ready");
     tasks.once("peer TLS", |cancel| {
@@ -113,14 +115,14 @@ pub(super) async fn run(
         tasks,
         lease,
         ending,
-        leave,
-        deed,
+        shutdown_notifier,
+        leadership_transfer,
         _lock: place.lock,
     })
 }
 
 /// This node for consensus and for the metadata.
-fn describe(config: &NodeConfig, place: &Place, identity: &Identity) -> (NodeInfo, NodeRecord) {
+fn describe(config: &NodeConfig, place: &NodeResources, identity: &Identity) -> (NodeInfo, NodeRecord) {
     let node = NodeInfo {
         address: place.advertised(config),
         region: config.region.clone(),
@@ -140,8 +142,8 @@ fn describe(config: &NodeConfig, place: &Place, identity: &Identity) -> (NodeInf
     (node, record)
 }
 
-/// Returns the generation of a sole voter, which leads in a moment. Any other node may have to wait for a majority, so its
-/// heartbeat registers it, and until then it serves what it can.
+/// Registers a sole voter, which is about to lead, and returns its generation. Any other node may have to wait for a
+/// majority, so its heartbeat registers it, and until then it serves what it can.
 async fn register_if_sole_voter(
     raft: &RaftHandle<MetaStateMachine>,
     metadata: &Metadata,
@@ -170,6 +172,9 @@ async fn backend(
         .await
         .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?;
     let host = Arc::new(host.keeping_logs(dir.join(LOGS_DIR)));
+    let shard_host = ComponentHost::start(Arc::new(SystemClock), RestartPolicy::default())
+        .await
+        .map_err(|e| DaemonError::new(codes::api::INTERNAL, e.to_string()))?;
     let peers = Arc::new(PeerChannels::new(Arc::new(connect)));
     let elsewhere = Arc::new(RemoteComponents::new(
         metadata.clone(),
@@ -191,6 +196,12 @@ async fn backend(
             Duration::from_millis(config.lease_ms),
         )),
         log_registry: Arc::new(LogRegistry::new(elsewhere)),
+        shards: Arc::new(ShardRegistry::new(Arc::new(PeerShardTransport {
+            metadata: metadata.clone(),
+            peers: peers.clone(),
+            cluster_id: identity.cluster.clone(),
+        }))),
+        shard_host: Arc::new(shard_host),
         authentication: Arc::new(Authenticator::new(metadata.clone(), dir, config.require_login)?),
         monitor: Arc::new(NodeMonitor::new(dir)?),
         metadata,
@@ -209,12 +220,20 @@ fn spawn_agent(tasks: &mut TaskSupervisor, config: &NodeConfig, backend: &Backen
         factory: ComponentFactory {
             metadata: backend.wiring.clone(),
             log_registry: backend.log_registry.clone(),
+            shards: backend.shards.clone(),
             logs_dir: logs_dir(&config.data_dir),
             reserve_bytes: config.disk_reserve_mb << 20,
         },
         removals: RemovalRunner::new(backend.metadata.clone()),
         permission,
     };
+    let shard_agent = ShardAgent {
+        metadata: backend.metadata.clone(),
+        host: backend.shard_host.clone(),
+        factory: agent.factory.clone(),
+        permission: agent.permission.clone(),
+    };
+    tasks.critical("shard agent", |cancel| shard_agent.run(cancel));
     tasks.critical("lease guard", |cancel| guard.run(cancel));
     tasks.critical("agent", |cancel| agent.run(cancel));
 }
@@ -228,14 +247,14 @@ fn spawn_leader_tasks(
     let Backend {
         metadata, liveness, ..
     } = backend;
-    let deed = LeadershipTransfer {
+    let leadership_transfer = LeadershipTransfer {
         metadata: metadata.clone(),
         liveness: liveness.clone(),
         lease,
         peers: backend.peers.clone(),
         cluster_id: backend.cluster_id.clone(),
     };
-    let leadership = LeadershipBalancer::new(deed.clone());
+    let leadership = LeadershipBalancer::new(leadership_transfer.clone());
     tasks.critical("controller", |cancel| {
         controller::run(metadata.clone(), liveness.clone(), cancel)
     });
@@ -246,7 +265,7 @@ fn spawn_leader_tasks(
     tasks.restarting("primary watch", backend.wiring.clone(), primaries::follow);
     tasks.restarting("alert evaluator", backend.clone(), alerts::evaluate);
     tasks.restarting("alert dispatcher", backend.clone(), alerts::dispatch);
-    deed
+    leadership_transfer
 }
 
 fn spawn_housekeeping(tasks: &mut TaskSupervisor, backend: &Backend, dir: &Path, influxdb: Option<InfluxDb>) {

@@ -86,7 +86,7 @@ impl TaskSupervisor {
         let ending = self.ending.clone();
         self.tracker.spawn(async move {
             if let Err(failure) = task.await {
-                ending.ask(&failure);
+                ending.raise(&failure);
             }
         });
     }

@@ -1,4 +1,4 @@
-//! The part of a project's health that comes from the anti-entropy of its topology.
+//! Derives health findings from the anti-entropy of a project's topology.
 
 use oms_actors::DIVERGENCE_ALERT_MS;
 use oms_core::{ComponentKind, listed};
@@ -8,7 +8,7 @@ use oms_proto::{
     v1::{ComponentState, LocalizedText},
 };
 
-use super::finding::{Cause, Finding, is_running, listed_zh};
+use super::finding::{Finding, FindingCause, is_running, listed_zh};
 
 /// The findings of the anti-entropy that this project hosts.
 pub(super) fn findings(state: &MetaState, record: &ProjectRecord, now_ms: i64) -> Vec<Finding> {
@@ -26,7 +26,7 @@ pub(super) fn findings(state: &MetaState, record: &ProjectRecord, now_ms: i64) -
     };
     if component.state() == ComponentState::Failed && component.desired() == Desired::Run {
         let finding = Finding::new(
-            Cause::AntiEntropyFailed,
+            FindingCause::AntiEntropyFailed,
             component.updated_at_ms,
             "Anti-entropy has failed, so the sites may differ. It is tried again every minute.",
             "反熵修复失败，各站点可能不一致。每分钟重试一次。",
@@ -39,7 +39,7 @@ pub(super) fn findings(state: &MetaState, record: &ProjectRecord, now_ms: i64) -
     if !reported.differing_tables.is_empty() {
         let tables = &reported.differing_tables;
         found.push(Finding::new(
-            Cause::SitesDiffer,
+            FindingCause::SitesDiffer,
             reported.differing_since_ms,
             format!("The sites differ, and no rule decides: {}.", listed(tables)),
             format!("各站点数据不一致，且没有可用的冲突规则：{}。", listed_zh(tables)),
@@ -55,7 +55,7 @@ pub(super) fn findings(state: &MetaState, record: &ProjectRecord, now_ms: i64) -
             .and_then(|d| d.public.as_ref());
         let name = data_source.map_or("", |data_source| data_source.name.as_str());
         found.push(Finding::new(
-            Cause::SiteRestarted,
+            FindingCause::SiteRestarted,
             site.started_at.saturating_mul(1_000),
             format!(
                 "The server of {name} has restarted; all rows are compared to find commits that it lost."
@@ -66,7 +66,7 @@ pub(super) fn findings(state: &MetaState, record: &ProjectRecord, now_ms: i64) -
     let tables = &reported.repaired_tables;
     if !tables.is_empty() && now_ms.saturating_sub(reported.repaired_at_ms) <= DIVERGENCE_ALERT_MS {
         found.push(Finding::new(
-            Cause::DivergenceRepaired,
+            FindingCause::DivergenceRepaired,
             reported.repaired_at_ms,
             format!(
                 "The sites had diverged, and rows were repaired: {}.",

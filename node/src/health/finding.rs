@@ -1,4 +1,4 @@
-//! Finds what is wrong with one project.
+//! Collects the health findings of one project: failures, stopped tables, differences and lag.
 
 use oms_actors::BEHIND_MS;
 use oms_core::{ComponentKind, ErrorCode, listed};
@@ -18,11 +18,11 @@ use super::{
 };
 
 /// For how long after its assignment a component may have no progress to show.
-const START_MS: i64 = 5_000;
+const STARTUP_GRACE_MS: i64 = 5_000;
 
 /// The kind of a finding. A text is the kind of a component.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub(crate) enum FindingCause {
     Failed,
     /// A switchover waits for a person, or one of its sub-steps has failed.
     SwitchoverWaits,
@@ -58,10 +58,10 @@ pub(crate) enum Cause {
     LagUnknown,
 }
 
-/// One thing that is wrong with a project.
+/// One problem of a project.
 #[derive(Clone, Debug)]
 pub(crate) struct Finding {
-    pub(crate) cause: Cause,
+    pub(crate) cause: FindingCause,
     /// 0: not known.
     pub(crate) since_ms: i64,
     /// Never holds an error's text, which may have a row's key: alerts carry it outside.
@@ -70,7 +70,12 @@ pub(crate) struct Finding {
 }
 
 impl Finding {
-    pub(super) fn new(cause: Cause, since_ms: i64, en: impl Into<String>, zh: impl Into<String>) -> Self {
+    pub(super) fn new(
+        cause: FindingCause,
+        since_ms: i64,
+        en: impl Into<String>,
+        zh: impl Into<String>,
+    ) -> Self {
         Self {
             cause,
             since_ms,
@@ -87,25 +92,26 @@ impl Finding {
     /// The state that it puts the project in.
     pub(crate) fn state(&self) -> HealthState {
         match self.cause {
-            Cause::Failed => HealthState::Failed,
-            Cause::SwitchoverWaits
-            | Cause::OldDatabaseWritten
-            | Cause::OldDatabaseGap
-            | Cause::TablesParked
-            | Cause::TablesIncomplete
-            | Cause::TablesNotReplicated
-            | Cause::TopicsStale
-            | Cause::TriggersUnguarded
-            | Cause::ProgramsDiffer
-            | Cause::Differences
-            | Cause::AntiEntropyFailed
-            | Cause::SitesDiffer
-            | Cause::AdditionFailed => HealthState::NeedsYou,
-            Cause::SiteRestarted | Cause::DivergenceRepaired => HealthState::Healthy,
-            Cause::OldDatabaseUnwatched | Cause::ReleaseRetries | Cause::Retrying(_) | Cause::Unobserved => {
-                HealthState::Retrying
-            }
-            Cause::Behind { .. } | Cause::LagUnknown => HealthState::Behind,
+            FindingCause::Failed => HealthState::Failed,
+            FindingCause::SwitchoverWaits
+            | FindingCause::OldDatabaseWritten
+            | FindingCause::OldDatabaseGap
+            | FindingCause::TablesParked
+            | FindingCause::TablesIncomplete
+            | FindingCause::TablesNotReplicated
+            | FindingCause::TopicsStale
+            | FindingCause::TriggersUnguarded
+            | FindingCause::ProgramsDiffer
+            | FindingCause::Differences
+            | FindingCause::AntiEntropyFailed
+            | FindingCause::SitesDiffer
+            | FindingCause::AdditionFailed => HealthState::NeedsYou,
+            FindingCause::SiteRestarted | FindingCause::DivergenceRepaired => HealthState::Healthy,
+            FindingCause::OldDatabaseUnwatched
+            | FindingCause::ReleaseRetries
+            | FindingCause::Retrying(_)
+            | FindingCause::Unobserved => HealthState::Retrying,
+            FindingCause::Behind { .. } | FindingCause::LagUnknown => HealthState::Behind,
         }
     }
 
@@ -156,7 +162,7 @@ pub(crate) fn findings(
     if project.state() == ProjectState::Releasing {
         if let Some(error) = &project.error {
             let (en, zh) = ("The release is retrying after an error.", "释放出错，正在重试。");
-            found.push(Finding::new(Cause::ReleaseRetries, 0, en, zh).with_error(Some(error)));
+            found.push(Finding::new(FindingCause::ReleaseRetries, 0, en, zh).with_error(Some(error)));
         }
     } else {
         found.extend(failure(project));
@@ -188,7 +194,7 @@ fn failure(project: &Project) -> Option<Finding> {
         at_ms => at_ms,
     };
     let finding = Finding::new(
-        Cause::Failed,
+        FindingCause::Failed,
         since_ms,
         format!("{en} has failed."),
         format!("{zh}失败。"),
@@ -202,10 +208,10 @@ fn qualified(name: &ObjectName) -> String {
 
 /// The first names of a list, in Chinese.
 pub(super) fn listed_zh(names: &[String]) -> String {
-    const LISTED: usize = 10;
-    let first: Vec<&str> = names.iter().take(LISTED).map(String::as_str).collect();
+    const MAX_NAMES: usize = 10;
+    let first: Vec<&str> = names.iter().take(MAX_NAMES).map(String::as_str).collect();
     match names.len() {
-        count if count > LISTED => format!("{} 等 {count} 张表", first.join("、")),
+        count if count > MAX_NAMES => format!("{} 等 {count} 张表", first.join("、")),
         _ => first.join("、"),
     }
 }
@@ -227,12 +233,12 @@ fn stopped_tables(project: &Project, state: TableState) -> Option<Finding> {
     }
     let (cause, en, zh) = match state {
         TableState::Parked => (
-            Cause::TablesParked,
+            FindingCause::TablesParked,
             "Tables are parked and not replicated",
             "以下表已搁置，不再同步",
         ),
         _ => (
-            Cause::TablesIncomplete,
+            FindingCause::TablesIncomplete,
             "Changes of these tables were skipped",
             "以下表有变更被跳过",
         ),
@@ -255,7 +261,7 @@ fn new_tables(state: &MetaState, project: &Project) -> Option<Finding> {
     let names: Vec<String> = project.new_tables.iter().map(qualified).collect();
     (!names.is_empty()).then(|| {
         Finding::new(
-            Cause::TablesNotReplicated,
+            FindingCause::TablesNotReplicated,
             fired_at_ms(state, "oms_table_not_replicated", project),
             format!("New tables are not replicated: {}.", listed(&names)),
             format!("以下新表未被同步：{}。", listed_zh(&names)),
@@ -271,7 +277,7 @@ fn differences(state: &MetaState, project: &Project) -> Option<Finding> {
         at_ms => at_ms,
     };
     Some(Finding::new(
-        Cause::Differences,
+        FindingCause::Differences,
         since_ms,
         format!(
             "Verification {} found differences: rows only at the source {}, only at the destination {}, different {}; tables that failed {}.",
@@ -294,7 +300,7 @@ fn failed_addition(project: &Project) -> Option<Finding> {
         .map_or(0, |error| error.failed_at_ms)
         .max(change.requested_at_ms);
     let finding = Finding::new(
-        Cause::AdditionFailed,
+        FindingCause::AdditionFailed,
         since_ms,
         "Adding objects has failed.",
         "添加对象失败。",
@@ -319,7 +325,7 @@ fn components(
         match progress_of(progress, project, component).filter(|_| is_live(component)) {
             Some(p) if p.retrying.is_some() => retrying.push(
                 Finding::new(
-                    Cause::Retrying(component.kind.clone()),
+                    FindingCause::Retrying(component.kind.clone()),
                     p.retried_at_ms,
                     format!("{en} is retrying after an error."),
                     format!("{zh}出错，正在重试。"),
@@ -327,17 +333,17 @@ fn components(
                 .with_error(p.retrying.as_ref()),
             ),
             None if is_wanted && !component.waiting.is_empty() => unobserved.push(Finding::new(
-                Cause::Unobserved,
+                FindingCause::Unobserved,
                 0,
                 format!("{en} waits for a node: {}.", component.waiting),
                 format!("{zh}正在等待可用节点。"),
             )),
             None if is_wanted
                 && is_live(component)
-                && now_ms.saturating_sub(component.assigned_at_ms) > START_MS =>
+                && now_ms.saturating_sub(component.assigned_at_ms) > STARTUP_GRACE_MS =>
             {
                 unobserved.push(Finding::new(
-                    Cause::Unobserved,
+                    FindingCause::Unobserved,
                     0,
                     format!("{en} reports no progress from node {node}."),
                     format!("无法从节点 {node} 获取{zh}的进度。"),
@@ -375,7 +381,7 @@ fn delay(
         let has_ended = project.switchovers.iter().any(|s| s.forward_stopped);
         let (en, zh) = ("The lag is not known yet.", "延迟尚未测得。");
         return (caught_up && !has_ended)
-            .then(|| Finding::new(Cause::LagUnknown, component.assigned_at_ms, en, zh));
+            .then(|| Finding::new(FindingCause::LagUnknown, component.assigned_at_ms, en, zh));
     };
     let level = project
         .spec
@@ -389,7 +395,7 @@ fn delay(
         let crossed = progress_of(progress, project, component).filter(|p| p.lag_ms > Some(BEHIND_MS));
         let seconds = lag_ms / 1_000;
         Finding::new(
-            Cause::Behind { lag_ms, caught_up },
+            FindingCause::Behind { lag_ms, caught_up },
             crossed.map_or(0, |p| p.lag_crossed_at_ms),
             format!("The destination is {seconds} s behind the source."),
             format!("目标端落后源端 {seconds} 秒。"),

@@ -1,4 +1,4 @@
-//! Judges a group's health from that of its links.
+//! Derives a replication group's health from that of its links (the projects between its sites).
 
 use oms_core::{Disposition, ErrorCode};
 use oms_meta::{MetaState, sites_in};

@@ -1,4 +1,4 @@
-//! Judges a project's health from the metadata and its components' progress, without I/O or clock.
+//! Computes a project's health from the metadata and its components' progress, without I/O or clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +10,17 @@ use oms_proto::{
 
 use super::{
     anti_entropy,
-    finding::{Cause, Finding, findings, is_running, step_name, text},
+    finding::{Finding, FindingCause, findings, is_running, step_name, text},
     progress::{ProgressByComponent, completion, is_incr_sync, is_live, lag_ms, progress_of, step_state},
     switchover::{under_way, writes_stopped_at_ms},
 };
 use crate::{actions, failure_report};
 
 /// The reverse projects and sub-projects of each project, by its id.
-pub(super) struct Dependents<'s>(BTreeMap<&'s str, Vec<&'s ProjectRecord>>);
+pub(super) struct DependentProjects<'s>(BTreeMap<&'s str, Vec<&'s ProjectRecord>>);
 
-impl<'s> Dependents<'s> {
-    pub(super) fn of(state: &'s MetaState) -> Self {
+impl<'s> DependentProjects<'s> {
+    pub(super) fn from_state(state: &'s MetaState) -> Self {
         let mut all: BTreeMap<&'s str, Vec<&'s ProjectRecord>> = BTreeMap::new();
         for record in state.projects() {
             let Some(project) = &record.public else { continue };
@@ -57,7 +57,7 @@ fn id_of(record: &ProjectRecord) -> &str {
 /// The health of a project: its own, or that of a reverse project or sub-project in worse trouble. `None` for an empty record.
 pub(super) fn judge<'s>(
     state: &MetaState,
-    dependents: &Dependents<'s>,
+    dependents: &DependentProjects<'s>,
     record: &'s ProjectRecord,
     progress: &ProgressByComponent,
     now_ms: i64,
@@ -185,15 +185,18 @@ fn verdict(record: &ProjectRecord, project: &Project, found: &[Finding]) -> Verd
     let has_diverged = found.iter().any(|finding| {
         matches!(
             finding.cause,
-            Cause::TablesParked
-                | Cause::TablesIncomplete
-                | Cause::TablesNotReplicated
-                | Cause::TopicsStale
-                | Cause::OldDatabaseWritten
-                | Cause::SiteRestarted
+            FindingCause::TablesParked
+                | FindingCause::TablesIncomplete
+                | FindingCause::TablesNotReplicated
+                | FindingCause::TopicsStale
+                | FindingCause::OldDatabaseWritten
+                | FindingCause::SiteRestarted
         )
     });
-    if found.iter().any(|finding| finding.cause == Cause::SitesDiffer) {
+    if found
+        .iter()
+        .any(|finding| finding.cause == FindingCause::SitesDiffer)
+    {
         return Verdict::Different;
     }
     match project.verification {
@@ -220,7 +223,7 @@ fn healthy_since_ms(record: &ProjectRecord, project: &Project, progress: &Progre
     since_ms
 }
 
-/// What a healthy project is doing.
+/// Describes the current activity of a healthy project.
 fn activity(project: &Project) -> LocalizedText {
     let mut steps = project.steps.iter().rev();
     // Capture runs beside the steps that follow it.

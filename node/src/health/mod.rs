@@ -1,4 +1,5 @@
-//! The health of projects. The API, metrics and alerts take it from here, and derive nothing themselves.
+//! Computes the health of projects and groups, and attaches it to API responses. The API, metrics and alerts take it
+//! from here, and derive nothing themselves.
 
 mod anti_entropy;
 mod finding;
@@ -15,7 +16,7 @@ use oms_meta::MetaState;
 use oms_proto::{meta::ProjectRecord, v1::Project};
 
 pub(crate) use self::{
-    finding::{Cause, Finding, findings},
+    finding::{Finding, FindingCause, findings},
     group::group_health,
     progress::{ProgressByComponent, observe, retention_used_percent},
     switchover::writes_stopped_at_ms,
@@ -24,7 +25,7 @@ use crate::api::Backend;
 
 /// Sets `health` in copies of projects of `state`. Asks each other node at most once.
 pub(crate) async fn attach(backend: &Backend, state: &MetaState, projects: &mut [Project]) {
-    let dependents = judge::Dependents::of(state);
+    let dependents = judge::DependentProjects::from_state(state);
     let mut records: Vec<&ProjectRecord> = Vec::new();
     for project in projects.iter() {
         records.extend(state.project(&project.id));

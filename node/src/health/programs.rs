@@ -1,9 +1,9 @@
-//! Finds what is wrong with the triggers and routines at a link's destination.
+//! Derives health findings about the triggers and routines at a link's destination.
 
 use oms_core::listed;
 use oms_proto::meta::ProjectRecord;
 
-use super::finding::{Cause, Finding};
+use super::finding::{Finding, FindingCause};
 
 /// For how long a trigger that was found without its guard is a finding.
 const UNGUARDED_MS: i64 = 3_600_000;
@@ -16,7 +16,7 @@ pub(super) fn findings(record: &ProjectRecord, now_ms: i64) -> Vec<Finding> {
     if !programs.unguarded.is_empty() && now_ms.saturating_sub(programs.unguarded_at_ms) < UNGUARDED_MS {
         let names = listed(&programs.unguarded);
         found.push(Finding::new(
-            Cause::TriggersUnguarded,
+            FindingCause::TriggersUnguarded,
             programs.unguarded_at_ms,
             format!(
                 "Triggers at the destination had no guard, and may have fired for replicated rows: {names}."
@@ -27,7 +27,7 @@ pub(super) fn findings(record: &ProjectRecord, now_ms: i64) -> Vec<Finding> {
     if !programs.differing.is_empty() {
         let names = listed(&programs.differing);
         found.push(Finding::new(
-            Cause::ProgramsDiffer,
+            FindingCause::ProgramsDiffer,
             0,
             format!("Programs at the destination are missing or differ from the source's: {names}."),
             format!("目标端的以下程序缺失或与源端不同：{names}。"),

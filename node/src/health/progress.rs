@@ -55,7 +55,7 @@ pub(super) fn step_state(project: &Project, kind: StepKind) -> StepState {
     step.map_or(StepState::Unspecified, |step| step.state())
 }
 
-/// Whether incremental synchronization has begun, and has not ended for good.
+/// Whether incremental synchronization has begun, and has not ended permanently.
 fn follows_source(project: &Project) -> bool {
     let has_ended = matches!(
         project.state(),
@@ -68,7 +68,7 @@ fn follows_source(project: &Project) -> bool {
         )
 }
 
-/// How far the destination is behind. It goes on growing while nothing is applied.
+/// The destination's replication lag. It keeps growing while nothing is applied.
 pub(super) fn lag_ms(record: &ProjectRecord, all: &ProgressByComponent, now_ms: i64) -> Option<u64> {
     let project = record.public.as_ref().filter(|project| follows_source(project))?;
     let component = record.components.iter().find(|c| is_incr_sync(c))?;

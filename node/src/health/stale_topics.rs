@@ -1,13 +1,13 @@
-//! Finds the tables whose topics may hold other rows than the source.
+//! Derives a health finding for tables whose message topics may be out of sync with the source.
 
 use oms_core::listed;
 use oms_meta::stale_topic_command;
 use oms_proto::v1::Project;
 
-use super::finding::{Cause, Finding, listed_zh};
+use super::finding::{Finding, FindingCause, listed_zh};
 
 /// Tables that the command in a summary names.
-const NAMED: usize = 10;
+const MAX_NAMED_TABLES: usize = 10;
 
 pub(super) fn finding(project: &Project) -> Option<Finding> {
     let since_ms = project.stale_topics.iter().map(|stale| stale.since_ms).min()?;
@@ -18,9 +18,12 @@ pub(super) fn finding(project: &Project) -> Option<Finding> {
     let names: Vec<String> = tables
         .map(|name| format!("{}.{}", name.database, name.table))
         .collect();
-    let command = stale_topic_command(project.spec.as_ref()?, names.get(..NAMED).unwrap_or(&names));
+    let command = stale_topic_command(
+        project.spec.as_ref()?,
+        names.get(..MAX_NAMED_TABLES).unwrap_or(&names),
+    );
     Some(Finding::new(
-        Cause::TopicsStale,
+        FindingCause::TopicsStale,
         since_ms,
         format!(
             "The topics of these tables are stale: {}. Run `{command}`.",

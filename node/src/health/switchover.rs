@@ -1,11 +1,11 @@
-//! The part of a project's health that comes from its switchover.
+//! Derives health findings from a project's switchover.
 
 use oms_core::listed;
 use oms_proto::v1::{
     Project, ProjectState, SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverState,
 };
 
-use super::finding::{Cause, Finding, listed_zh};
+use super::finding::{Finding, FindingCause, listed_zh};
 
 /// The switchover that has begun and not ended.
 pub(super) fn under_way(project: &Project) -> Option<&Switchover> {
@@ -16,7 +16,7 @@ pub(super) fn under_way(project: &Project) -> Option<&Switchover> {
     last.filter(|s| matches!(s.state(), SwitchoverState::Running | SwitchoverState::Cancelling))
 }
 
-fn present_step(switchover: &Switchover) -> Option<&SwitchStep> {
+fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
     let mut steps = switchover.steps.iter();
     steps.find(|s| !matches!(s.state(), SwitchStepState::Done | SwitchStepState::Skipped))
 }
@@ -39,7 +39,7 @@ pub(crate) fn writes_stopped_at_ms(project: &Project) -> Option<i64> {
         return Some(switchover.confirmed_at_ms);
     }
     // Before the stop position is read, the source is read-only already, or the user has confirmed the stop.
-    let step = present_step(switchover).filter(|s| s.kind() == SwitchStepKind::WritesStopped);
+    let step = current_step(switchover).filter(|s| s.kind() == SwitchStepKind::WritesStopped);
     let is_confirmed = !switchover.set_read_only
         && step.is_some_and(|s| matches!(s.state(), SwitchStepState::Running | SwitchStepState::Failed));
     if switchover.source_writes.is_none() && !is_confirmed {
@@ -57,11 +57,11 @@ pub(crate) fn writes_stopped_at_ms(project: &Project) -> Option<i64> {
 pub(super) fn waiting(project: &Project) -> Option<Finding> {
     let switchover = under_way(project)?;
     let finding =
-        |since_ms: i64, en: String, zh: String| Finding::new(Cause::SwitchoverWaits, since_ms, en, zh);
+        |since_ms: i64, en: String, zh: String| Finding::new(FindingCause::SwitchoverWaits, since_ms, en, zh);
     if switchover.state() == SwitchoverState::Cancelling {
         return None;
     }
-    let step = present_step(switchover)?;
+    let step = current_step(switchover)?;
     let name = step.kind().name().replace('_', "-");
     let open = switchover.items.iter().filter(|item| item.needs_user());
     let items = open
@@ -113,7 +113,7 @@ pub(super) fn waiting(project: &Project) -> Option<Finding> {
     }
 }
 
-/// What the watch of the old database has found.
+/// The findings of the watch for writes at the old database.
 pub(super) fn old_database(project: &Project) -> Vec<Finding> {
     let mut found = Vec::new();
     let Some(watch) = project.switchovers.last().and_then(|s| s.source_watch.as_ref()) else {
@@ -126,7 +126,7 @@ pub(super) fn old_database(project: &Project) -> Vec<Finding> {
             .map(|written| written.table.clone())
             .collect();
         found.push(Finding::new(
-            Cause::OldDatabaseWritten,
+            FindingCause::OldDatabaseWritten,
             since_ms,
             format!(
                 "Others have written the old database after the switchover, and that is not replicated: {}.",
@@ -136,8 +136,8 @@ pub(super) fn old_database(project: &Project) -> Vec<Finding> {
         ));
     }
     let (cause, error) = match (&watch.gap, &watch.failure) {
-        (Some(gap), _) => (Cause::OldDatabaseGap, gap),
-        (None, Some(failure)) => (Cause::OldDatabaseUnwatched, failure),
+        (Some(gap), _) => (FindingCause::OldDatabaseGap, gap),
+        (None, Some(failure)) => (FindingCause::OldDatabaseUnwatched, failure),
         (None, None) => return found,
     };
     let (en, zh) = (

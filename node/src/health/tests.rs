@@ -1,4 +1,4 @@
-//! The health of a project in each of its situations.
+//! Tests the health reported for each project state.
 
 use oms_meta::MetaState;
 use oms_proto::{
@@ -14,7 +14,7 @@ use prost::Message as _;
 
 use super::{
     ProgressByComponent,
-    judge::{Dependents, judge},
+    judge::{DependentProjects, judge},
 };
 
 const NOW_MS: i64 = 1_000_000;
@@ -133,7 +133,16 @@ fn judged(cases: Vec<Case>) -> Health {
     }
     let state = MetaState::restore(&stored.encode_to_vec()).unwrap();
     let record = state.project("p_1").unwrap();
-    let at = |now_ms| judge(&state, &Dependents::of(&state), record, &progress, now_ms).unwrap();
+    let at = |now_ms| {
+        judge(
+            &state,
+            &DependentProjects::from_state(&state),
+            record,
+            &progress,
+            now_ms,
+        )
+        .unwrap()
+    };
     let health = at(NOW_MS);
     assert_eq!(health.since_ms, at(NOW_MS + 7_000).since_ms);
     let summary = health.summary.as_ref().unwrap();

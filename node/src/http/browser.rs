@@ -53,8 +53,8 @@ fn present_cookie(head: &mut Parts, cookie: LoginCookie) {
     head.extensions.insert(cookie);
 }
 
-fn denied(words: &str) -> Failure {
-    Failure::new(codes::api::PERMISSION_DENIED, words)
+fn denied(message: &str) -> Failure {
+    Failure::new(codes::api::PERMISSION_DENIED, message)
 }
 
 /// Whether a page of the node's own origin calls under TLS.

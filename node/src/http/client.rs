@@ -4,12 +4,12 @@ use std::{error::Error, time::Duration};
 
 use reqwest::{Client, RequestBuilder, Url, redirect::Policy};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One POST that `complete` gives its body; the first part of the answer's body if its status is one of success.
 ///
 /// # Errors
-/// Why not, in words without the URL, which may be a secret.
+/// A message without the URL, which may be a secret.
 pub(crate) async fn post(
     url: Url,
     complete: impl FnOnce(RequestBuilder) -> RequestBuilder,
@@ -23,7 +23,9 @@ pub(crate) async fn post(
             .map(ToString::to_string)
             .unwrap_or_default()
     };
-    let mut client = Client::builder().timeout(PATIENCE).redirect(Policy::none());
+    let mut client = Client::builder()
+        .timeout(REQUEST_TIMEOUT)
+        .redirect(Policy::none());
     if url.scheme() == "http" {
         // A machine without authorities can send these all the same, and none are read.
         client = client.tls_certs_only([]);

@@ -37,8 +37,8 @@ pub(super) fn serve(head: &Parts) -> Option<Response> {
         return Some(refusal(&failure));
     }
     if !has_console() {
-        let words = "This omsnode was built without the web console. Build it where Node.js 20.19 or newer and npm are installed.\n";
-        return Some((StatusCode::NOT_FOUND, words).into_response());
+        let message = "This omsnode was built without the web console. Build it where Node.js 20.19 or newer and npm are installed.\n";
+        return Some((StatusCode::NOT_FOUND, message).into_response());
     }
     // The names of assets have their checksum.
     let (path, caching) = match is_asset {

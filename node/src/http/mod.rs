@@ -37,8 +37,8 @@ pub(crate) async fn unknown(request: Request) -> Response {
     if is_grpc(&head.headers) {
         return Status::unimplemented("").into_http();
     }
-    let words = "omsnode serves gRPC, its web console, /metrics, /livez, /readyz and /api/v2\n";
-    console::serve(&head).unwrap_or_else(|| (StatusCode::NOT_FOUND, words).into_response())
+    let message = "omsnode serves gRPC, its web console, /metrics, /livez, /readyz and /api/v2\n";
+    console::serve(&head).unwrap_or_else(|| (StatusCode::NOT_FOUND, message).into_response())
 }
 
 /// A failure as text, with the status that says most about it.
@@ -53,11 +53,11 @@ pub(crate) fn refusal(failure: &Failure) -> Response {
     } else {
         StatusCode::FORBIDDEN
     };
-    challenging((status, format!("{failure}\n{}\n", code.action())).into_response())
+    with_auth_challenge((status, format!("{failure}\n{}\n", code.action())).into_response())
 }
 
 /// Some clients send a password only when a 401 asks for it.
-fn challenging(mut response: Response) -> Response {
+fn with_auth_challenge(mut response: Response) -> Response {
     if response.status() == StatusCode::UNAUTHORIZED {
         response.headers_mut().insert(
             header::WWW_AUTHENTICATE,

@@ -1,4 +1,4 @@
-//! `/metrics`, `/livez` and `/readyz`.
+//! Serves the HTTP probes `/metrics`, `/livez` and `/readyz`.
 
 use axum::{
     Router,
@@ -11,7 +11,7 @@ use oms_core::{Failure, codes};
 
 use super::refusal;
 use crate::{
-    api::{Backend, seen_by},
+    api::{Backend, visible_to},
     monitoring, readiness,
     trust::ConnectionOrigin,
 };
@@ -31,7 +31,7 @@ async fn metrics(State(backend): State<Backend>, request: Request) -> Response {
             .authentication
             .identify(&head.headers, head.extensions.get::<ConnectionOrigin>(), false)
             .await?;
-        let state = seen_by(&caller, backend.metadata.state()?);
+        let state = visible_to(&caller, backend.metadata.state()?);
         monitoring::metrics(&backend, &state)
             .await
             .map_err(|e| Failure::new(codes::api::INTERNAL, e.to_string()))

@@ -8,9 +8,9 @@ use oms_proto::{
 };
 
 /// Incremental synchronization with less lag keeps up. An idle source's heartbeats alone make some seconds.
-const KEEPS_UP_MS: u64 = 5_000;
+const MAX_HEALTHY_LAG_MS: u64 = 5_000;
 /// A link that carries this share of what it was measured to carry is full.
-const FULL: f64 = 0.6;
+const SATURATED_SHARE: f64 = 0.6;
 /// Round trips of a chunk or a batch, at least.
 const ROUND_TRIPS: f64 = 2.0;
 
@@ -22,7 +22,7 @@ pub(crate) struct ProgressInterval {
 }
 
 impl ProgressInterval {
-    fn rise(&self, of: fn(&StepProgress) -> u64) -> f64 {
+    fn counter_increase(&self, of: fn(&StepProgress) -> u64) -> f64 {
         of(&self.after).saturating_sub(of(&self.before)) as f64
     }
 }
@@ -42,38 +42,38 @@ pub(crate) struct DiagnosisInput {
     pub(crate) destination: Option<Link>,
 }
 
-type Verdict = (Bottleneck, &'static str);
+type BottleneckVerdict = (Bottleneck, &'static str);
 
-const SOURCE: Verdict = (
+const SOURCE: BottleneckVerdict = (
     Bottleneck::Source,
     "Look at the source's load, locks and disk. More workers help while it has room.",
 );
-const DESTINATION: Verdict = (
+const DESTINATION: BottleneckVerdict = (
     Bottleneck::Destination,
     "Look at the destination's load, locks, indexes and disk. More workers or lanes help while it has room.",
 );
-const FAR_SOURCE: Verdict = (
+const FAR_SOURCE: BottleneckVerdict = (
     Bottleneck::Network,
     "The link to the source is the bound. Run a node near it, and give the data source that region.",
 );
-const FAR_DESTINATION: Verdict = (
+const FAR_DESTINATION: BottleneckVerdict = (
     Bottleneck::Network,
     "The link to the destination is the bound. Run a node near it, and give the data source that region.",
 );
-const BUSY: Verdict = (
+const BUSY: BottleneckVerdict = (
     Bottleneck::Omsnode,
     "It waits for neither database. Look at the node's processors with `omsnode node history`.",
 );
 
 pub(crate) fn diagnose(r: &DiagnosisInput) -> Diagnosis {
     let (worker, seconds) = (&r.worker, r.length.as_secs_f64());
-    let connections = |of: fn(&StepProgress) -> u64| worker.rise(of) / 1e3 / seconds;
+    let connections = |of: fn(&StepProgress) -> u64| worker.counter_increase(of) / 1e3 / seconds;
     let (reading, writing) = (connections(|p| p.reading_ms), connections(|p| p.writing_ms));
     let is_import = worker.after.kind() == StepKind::FullTransfer;
     let mut findings = vec![format!(
         "{:.0} rows/s and {:.2} MB/s, over {seconds:.0} s",
-        worker.rise(|p| p.rows) / seconds,
-        worker.rise(|p| p.bytes) / seconds / 1e6
+        worker.counter_increase(|p| p.rows) / seconds,
+        worker.counter_increase(|p| p.bytes) / seconds / 1e6
     )];
     findings
         .extend(is_import.then(|| format!("connections that wait for the source: {reading:.1} on average")));
@@ -124,13 +124,14 @@ pub(crate) fn diagnose(r: &DiagnosisInput) -> Diagnosis {
 fn is_far(r: &DiagnosisInput, link: Option<Link>, traffic: &ProgressInterval, connections: f64) -> bool {
     let seconds = r.length.as_secs_f64();
     link.is_some_and(|link| {
-        let in_round_trips = traffic.rise(|p| p.commits) * ROUND_TRIPS * link.round_trip_us as f64 / 1e6;
-        traffic.rise(|p| p.bytes) / seconds >= FULL * link.bytes_per_second as f64
+        let in_round_trips =
+            traffic.counter_increase(|p| p.commits) * ROUND_TRIPS * link.round_trip_us as f64 / 1e6;
+        traffic.counter_increase(|p| p.bytes) / seconds >= SATURATED_SHARE * link.bytes_per_second as f64
             || in_round_trips > connections * seconds / 2.0
     })
 }
 
-fn import(r: &DiagnosisInput, reading: f64, writing: f64) -> Verdict {
+fn import(r: &DiagnosisInput, reading: f64, writing: f64) -> BottleneckVerdict {
     if r.worker.after.detail.starts_with("held back") {
         (
             Bottleneck::Destination,
@@ -156,13 +157,13 @@ fn import(r: &DiagnosisInput, reading: f64, writing: f64) -> Verdict {
     }
 }
 
-fn incremental(r: &DiagnosisInput, writing: f64) -> Verdict {
+fn incremental(r: &DiagnosisInput, writing: f64) -> BottleneckVerdict {
     let lag_ms = r.worker.after.lag_ms.unwrap_or(u64::MAX);
     let capture = r
         .store
         .as_ref()
         .filter(|store| store.after.lag_ms.is_some_and(|ms| ms >= lag_ms / 2));
-    if lag_ms < KEEPS_UP_MS {
+    if lag_ms < MAX_HEALTHY_LAG_MS {
         (Bottleneck::None, "Nothing: it keeps up with the source.")
     } else if let Some(store) = capture {
         if is_far(r, r.source, store, 1.0) {

@@ -20,7 +20,7 @@ use super::{
 
 pub(crate) const HISTORY_DIR: &str = "history";
 /// The series of a component's file and of a node's, in their stored order.
-pub(super) const OF_COMPONENT: [&str; SERIES] = [
+pub(super) const COMPONENT_SERIES: [&str; SERIES] = [
     "rows_per_second",
     "bytes_per_second",
     "lag_seconds",
@@ -28,7 +28,7 @@ pub(super) const OF_COMPONENT: [&str; SERIES] = [
     "write_ms_per_row",
     "change_log_bytes",
 ];
-pub(super) const OF_NODE: [&str; SERIES] = [
+pub(super) const NODE_SERIES: [&str; SERIES] = [
     "cpu_percent",
     "memory_percent",
     "resident_bytes",
@@ -65,7 +65,7 @@ impl HistoryFiles {
         fs::rename(new, self.0.join(format!("{project}.tables")))
     }
 
-    /// A file that a crash has damaged begins anew.
+    /// Reads a project's table history; a file damaged by a crash counts as empty.
     fn tables(&self, project: &str) -> io::Result<TableHistory> {
         match fs::read(self.0.join(format!("{project}.tables"))) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(TableHistory::default()),
@@ -73,7 +73,7 @@ impl HistoryFiles {
         }
     }
 
-    /// What this node has of a request with both times, and with a project's id or a node.
+    /// Reads this node's history for a request that has both times, and a project id or a node.
     pub(crate) fn read(&self, r: &GetHistoryRequest, now_ms: i64) -> Result<History, Failure> {
         let failed =
             |e: io::Error| Failure::new(codes::cluster::METADATA_IO, format!("{}: {e}", self.0.display()));
@@ -83,9 +83,9 @@ impl HistoryFiles {
         };
         let files = match r.node {
             0 => KINDS
-                .map(|kind| (format!("{}.{kind}", r.project), kind.as_str(), OF_COMPONENT))
+                .map(|kind| (format!("{}.{kind}", r.project), kind.as_str(), COMPONENT_SERIES))
                 .to_vec(),
-            node => vec![(format!("node-{node}"), "", OF_NODE)],
+            node => vec![(format!("node-{node}"), "", NODE_SERIES)],
         };
         for (of, component, names) in files {
             let all = ring::read(&self.0.join(format!("{of}.series")), (r.from_ms, r.to_ms), now_ms)

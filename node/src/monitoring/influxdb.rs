@@ -22,7 +22,7 @@ pub(crate) struct InfluxDb {
 
 impl InfluxDb {
     /// Connects to nothing.
-    pub(crate) fn of(config: &TelemetryConfig) -> Result<Option<Self>, Failure> {
+    pub(crate) fn from_config(config: &TelemetryConfig) -> Result<Option<Self>, Failure> {
         if config.influxdb_url.is_empty() {
             return Ok(None);
         }

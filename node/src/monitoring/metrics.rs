@@ -1,4 +1,4 @@
-//! `/metrics`, in Prometheus's text format.
+//! Collects the node's metrics and renders them in Prometheus's text format for `/metrics`.
 
 use std::collections::BTreeMap;
 
@@ -179,9 +179,9 @@ const COMPONENT: &[&str] = &["project", "component"];
 
 /// Values by metric and labels.
 #[derive(Default)]
-struct Values(BTreeMap<&'static str, Vec<(Vec<String>, f64)>>);
+struct MetricValues(BTreeMap<&'static str, Vec<(Vec<String>, f64)>>);
 
-impl Values {
+impl MetricValues {
     fn put(&mut self, name: &'static str, labels: &[&str], value: f64) {
         self.0
             .entry(name)
@@ -192,7 +192,7 @@ impl Values {
 
 /// The metrics of this node, and of the projects in `state`.
 pub(crate) async fn metrics(backend: &Backend, state: &MetaState) -> Result<String, prometheus::Error> {
-    let mut values = Values::default();
+    let mut values = MetricValues::default();
     of_node(backend, state, &mut values);
     of_projects(state, &mut values);
     of_health(backend, state, &mut values).await;
@@ -224,7 +224,7 @@ pub(crate) async fn metrics(backend: &Backend, state: &MetaState) -> Result<Stri
     TextEncoder::new().encode_to_string(&registry.gather())
 }
 
-fn of_node(backend: &Backend, state: &MetaState, values: &mut Values) {
+fn of_node(backend: &Backend, state: &MetaState, values: &mut MetricValues) {
     let (raft, load) = (backend.metadata.metrics(), backend.monitor.load());
     values.put(
         "build_info",
@@ -265,7 +265,7 @@ fn of_node(backend: &Backend, state: &MetaState, values: &mut Values) {
     }
 }
 
-fn of_projects(state: &MetaState, values: &mut Values) {
+fn of_projects(state: &MetaState, values: &mut MetricValues) {
     for (record, project) in state
         .projects()
         .filter_map(|record| Some((record, record.public.as_ref()?)))
@@ -307,7 +307,7 @@ fn of_projects(state: &MetaState, values: &mut Values) {
     }
 }
 
-async fn of_health(backend: &Backend, state: &MetaState, values: &mut Values) {
+async fn of_health(backend: &Backend, state: &MetaState, values: &mut MetricValues) {
     let mut projects: Vec<Project> = state
         .projects()
         .filter_map(|record| record.public.clone())
@@ -337,7 +337,7 @@ async fn of_health(backend: &Backend, state: &MetaState, values: &mut Values) {
     }
 }
 
-async fn of_components(backend: &Backend, state: &MetaState, values: &mut Values) {
+async fn of_components(backend: &Backend, state: &MetaState, values: &mut MetricValues) {
     for (id, epoch) in backend.host.list() {
         let project = id.project().as_str();
         // A former owner would count beside the present one.

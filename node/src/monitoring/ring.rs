@@ -10,7 +10,7 @@ use oms_proto::v1::Point;
 
 /// Series of a file.
 pub(super) const SERIES: usize = 6;
-const SLOT: usize = 8 + SERIES * 8;
+const SLOT_BYTES: usize = 8 + SERIES * 8;
 /// Step in milliseconds, and slots: a little more than an hour, a day and seven days.
 const RINGS: [(i64, i64); 3] = [(10_000, 372), (60_000, 1_450), (600_000, 1_010)];
 
@@ -39,13 +39,13 @@ fn rings() -> [Ring; 3] {
 
 impl Ring {
     fn offset(self, step: i64) -> u64 {
-        (self.first + step.rem_euclid(self.slots)).unsigned_abs() * SLOT as u64
+        (self.first + step.rem_euclid(self.slots)).unsigned_abs() * SLOT_BYTES as u64
     }
 
     /// Mean and count of each series.
     fn read(self, file: &File, step: i64) -> io::Result<[(f32, u32); SERIES]> {
         // What lies beyond the end of the file stays zero.
-        let mut bytes = [0; SLOT];
+        let mut bytes = [0; SLOT_BYTES];
         file.read_at(&mut bytes, self.offset(step))?;
         let mut means = [(0.0, 0); SERIES];
         if let Some((number, rest)) = bytes.split_first_chunk::<8>()

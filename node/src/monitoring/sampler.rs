@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     InfluxDb,
-    history::{KINDS, OF_COMPONENT, OF_NODE},
+    history::{COMPONENT_SERIES, KINDS, NODE_SERIES},
     influxdb::line,
     ring::Sample,
 };
@@ -24,9 +24,9 @@ use crate::{
     peer::observe,
 };
 
-const EVERY_MS: i64 = 10_000;
+const SAMPLE_INTERVAL_MS: i64 = 10_000;
 /// How long another node may take to show its components.
-const ANSWER: Duration = Duration::from_secs(3);
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Periodically samples nodes and components, and writes the samples to the history files and to InfluxDB.
 pub(crate) struct MetricsSampler {
@@ -41,9 +41,9 @@ pub(crate) struct MetricsSampler {
     has_failed: bool,
 }
 
-/// What one round has to write.
+/// The samples of one sampling cycle, ready to be written.
 #[derive(Default)]
-struct Round {
+struct SampleBatch {
     samples: Vec<(String, Sample)>,
     tables: Vec<ComponentTables>,
     lines: String,
@@ -66,7 +66,9 @@ impl MetricsSampler {
         let sampling = async {
             loop {
                 // In the middle of a step, so that each has one sample.
-                let wait_ms = EVERY_MS - (self.backend.metadata.now_ms() + EVERY_MS / 2).rem_euclid(EVERY_MS);
+                let wait_ms = SAMPLE_INTERVAL_MS
+                    - (self.backend.metadata.now_ms() + SAMPLE_INTERVAL_MS / 2)
+                        .rem_euclid(SAMPLE_INTERVAL_MS);
                 tokio::time::sleep(Duration::from_millis(wait_ms.unsigned_abs() + 1)).await;
                 self.backend.monitor.measure(&self.data_dir);
                 if let Ok(state) = self.backend.metadata.state() {
@@ -77,7 +79,7 @@ impl MetricsSampler {
         cancel.run_until_cancelled(Box::pin(sampling)).await;
     }
 
-    async fn ask(&self, node: &NodeRecord) -> Option<(u64, ObserveResponse)> {
+    async fn observe_node(&self, node: &NodeRecord) -> Option<(u64, ObserveResponse)> {
         let request = ObserveRequest {
             components: Vec::new(),
             with_tables: true,
@@ -93,7 +95,7 @@ impl MetricsSampler {
             .max_decoding_message_size(MAX_MESSAGE);
         Some((
             node.id,
-            tokio::time::timeout(ANSWER, client.observe(request))
+            tokio::time::timeout(PEER_TIMEOUT, client.observe(request))
                 .await
                 .ok()?
                 .ok()?
@@ -107,10 +109,10 @@ impl MetricsSampler {
             state
                 .nodes()
                 .filter(|node| node.state() != NodeState::Removed)
-                .map(|node| self.ask(node)),
+                .map(|node| self.observe_node(node)),
         )
         .await;
-        let (mut round, last) = (Round::default(), std::mem::take(&mut self.last));
+        let (mut round, last) = (SampleBatch::default(), std::mem::take(&mut self.last));
         for (node, answer) in answers.into_iter().flatten() {
             // Each node exports its own.
             let exports = self.influxdb.is_some() && node == self.backend.metadata.node_id();
@@ -119,7 +121,7 @@ impl MetricsSampler {
                     line(
                         "omsnode_node",
                         &[("node", &node.to_string())],
-                        (OF_NODE, &sample),
+                        (NODE_SERIES, &sample),
                         at_ms,
                     )
                 }));
@@ -154,7 +156,7 @@ impl MetricsSampler {
                     line(
                         "omsnode_component",
                         &[("component", &kind), ("project", name)],
-                        (OF_COMPONENT, &sample),
+                        (COMPONENT_SERIES, &sample),
                         at_ms,
                     )
                 }));
@@ -173,8 +175,8 @@ impl MetricsSampler {
         self.write(round, at_ms).await;
     }
 
-    async fn write(&mut self, round: Round, at_ms: i64) {
-        let Round {
+    async fn write(&mut self, round: SampleBatch, at_ms: i64) {
+        let SampleBatch {
             samples,
             tables,
             lines,

@@ -10,7 +10,7 @@ use oms_proto::{
 
 const DAY_MS: i64 = 86_400_000;
 /// Today, and the seven days before.
-const DAYS: i64 = 8;
+const KEPT_DAYS: i64 = 8;
 
 /// Imported rows, inserts, updates and deletes, by database and table.
 pub(super) type CountsByTable = BTreeMap<(String, String), [u64; 4]>;
@@ -60,7 +60,7 @@ pub(super) fn add(history: &mut TableHistory, reading: ComponentTables, now_ms: 
         .last()
         .unwrap_or_default();
     let mut known = counts(last.tables);
-    // Changes are counted anew under each epoch; imported rows include those of earlier ones.
+    // Changes are counted from zero under each epoch; imported rows include those of earlier ones.
     if last.epoch != reading.epoch {
         known
             .values_mut()
@@ -87,7 +87,7 @@ pub(super) fn add(history: &mut TableHistory, reading: ComponentTables, now_ms: 
         .last()
         .unwrap_or_default();
     combine(&mut added, counts(today.tables), u64::saturating_add);
-    history.days.retain(|known| known.day > day - DAYS);
+    history.days.retain(|known| known.day > day - KEPT_DAYS);
     history.days.push(TableDay {
         day,
         tables: tables(added),

@@ -6,13 +6,13 @@ use serde::Deserialize;
 /// The response to OCP's `info` request.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Info {
+pub(super) struct InfoResponse {
     pub(super) build_version: String,
 }
 
 /// The response to a list request.
 #[derive(Deserialize)]
-pub(super) struct Listing<T> {
+pub(super) struct ListResponse<T> {
     pub(super) data: Page<T>,
 }
 
@@ -33,14 +33,14 @@ pub(super) struct Paging {
 /// The success flag and the error of any response.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Outcome {
+pub(super) struct ResponseStatus {
     pub(super) successful: Option<bool>,
-    pub(super) error: Option<Problem>,
+    pub(super) error: Option<ResponseError>,
     pub(super) trace_id: Option<String>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Problem {
+pub(super) struct ResponseError {
     pub(super) message: Option<String>,
 }
 
@@ -73,13 +73,13 @@ pub(super) struct ProxyCluster {
     pub(super) name: String,
     pub(super) address: Option<String>,
     pub(super) port: Option<u16>,
-    pub(super) ob_links: Option<Vec<Link>>,
+    pub(super) ob_links: Option<Vec<ClusterReference>>,
 }
 
 /// A proxy cluster's reference to an OceanBase cluster.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Link {
+pub(super) struct ClusterReference {
     pub(super) cluster_id: Option<u64>,
 }
 

@@ -8,14 +8,14 @@ use reqwest::{Certificate, Client, StatusCode, Url, header::ACCEPT_LANGUAGE, red
 use serde::de::DeserializeOwned;
 
 use super::{
-    answers::{Cluster, Info, Listing, Outcome, ProxyCluster, Tenant},
+    answers::{Cluster, InfoResponse, ListResponse, ProxyCluster, ResponseStatus, Tenant},
     directory,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const PAGE_SIZE: u32 = 200;
-const MOST_PAGES: u32 = 50;
-const MOST_BYTES: usize = 16 << 20;
+const MAX_PAGES: u32 = 50;
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
 /// The address of an OCP as it is stored: scheme, host, port and path, without a slash at the end.
 ///
@@ -33,9 +33,9 @@ pub(crate) fn base_url(text: &str) -> Result<String, Failure> {
             && url.query().is_none()
             && url.fragment().is_none()
     };
-    let words = "the address of OCP is HOST:PORT, http://HOST:PORT or https://HOST:PORT, without user, password or query";
+    let message = "the address of OCP is HOST:PORT, http://HOST:PORT or https://HOST:PORT, without user, password or query";
     let url = url.ok().filter(is_plain);
-    let url = url.ok_or_else(|| Failure::new(codes::api::INVALID_ARGUMENT, words))?;
+    let url = url.ok_or_else(|| Failure::new(codes::api::INVALID_ARGUMENT, message))?;
     Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
@@ -49,13 +49,15 @@ pub(crate) struct OcpClient {
 impl OcpClient {
     /// Connects to nothing yet.
     pub(crate) fn new(ocp: Ocp, password: Secret) -> Result<Self, Failure> {
-        let invalid = |words: String| Failure::new(codes::api::INVALID_ARGUMENT, words);
+        let invalid = |message: String| Failure::new(codes::api::INVALID_ARGUMENT, message);
         if ocp.user.is_empty() || ocp.user.contains(':') {
             return Err(invalid("the user of OCP is missing, or has a colon".to_owned()));
         }
         // An error means that a provider is installed already.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut http = Client::builder().timeout(PATIENCE).redirect(Policy::none());
+        let mut http = Client::builder()
+            .timeout(REQUEST_TIMEOUT)
+            .redirect(Policy::none());
         let roots = Certificate::from_pem_bundle(ocp.tls_ca_pem.as_bytes()).unwrap_or_default();
         let is_plain = ocp.url.starts_with("http:");
         if !ocp.tls_ca_pem.is_empty() && (is_plain || roots.is_empty()) {
@@ -69,13 +71,13 @@ impl OcpClient {
         }
         let http = http
             .build()
-            .map_err(|e| invalid(format!("TLS: {}", innermost(e))))?;
+            .map_err(|e| invalid(format!("TLS: {}", root_cause(e))))?;
         Ok(Self { http, ocp, password })
     }
 
     /// Its release.
     pub(crate) async fn version(&self) -> Result<String, Failure> {
-        Ok(self.get::<Info>("info").await?.build_version)
+        Ok(self.get::<InfoResponse>("info").await?.build_version)
     }
 
     /// The clusters that the account may view, standby clusters included.
@@ -93,8 +95,8 @@ impl OcpClient {
 
     async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, Failure> {
         let mut all = Vec::new();
-        for number in 1..=MOST_PAGES {
-            let listing: Listing<T> = self
+        for number in 1..=MAX_PAGES {
+            let listing: ListResponse<T> = self
                 .get(&format!("{path}?page={number}&size={PAGE_SIZE}"))
                 .await?;
             all.extend(listing.data.contents);
@@ -102,21 +104,21 @@ impl OcpClient {
                 return Ok(all);
             }
         }
-        let words = format!("{}: {path} has more than {MOST_PAGES} pages", self.ocp.url);
-        Err(Failure::new(codes::ocp::BAD_ANSWER, words))
+        let message = format!("{}: {path} has more than {MAX_PAGES} pages", self.ocp.url);
+        Err(Failure::new(codes::ocp::BAD_ANSWER, message))
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
         let url = format!("{}/api/v2/{path}", self.ocp.url);
         let failed = |code, why: String| Failure::new(code, format!("{url}: {why}"));
-        let unreachable = |e| failed(codes::ocp::UNREACHABLE, innermost(e));
+        let unreachable = |e| failed(codes::ocp::UNREACHABLE, root_cause(e));
         let request = self.http.get(&url).header(ACCEPT_LANGUAGE, "en-US");
         let request = request.basic_auth(&self.ocp.user, Some(self.password.expose()));
         let mut response = request.send().await.map_err(unreachable)?;
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(unreachable)? {
             body.extend_from_slice(&chunk);
-            if body.len() > MOST_BYTES {
+            if body.len() > MAX_RESPONSE_BYTES {
                 return Err(failed(
                     codes::ocp::BAD_ANSWER,
                     "the answer is too long".to_owned(),
@@ -125,7 +127,7 @@ impl OcpClient {
         }
         let (status, outcome) = (
             response.status(),
-            serde_json::from_slice::<Outcome>(&body).unwrap_or_default(),
+            serde_json::from_slice::<ResponseStatus>(&body).unwrap_or_default(),
         );
         if status.is_success() && outcome.successful != Some(false) {
             // The parser's own words would quote what some other server has answered.
@@ -150,7 +152,7 @@ impl OcpClient {
     }
 }
 
-fn innermost(error: reqwest::Error) -> String {
+fn root_cause(error: reqwest::Error) -> String {
     let error = error.without_url();
     let causes = std::iter::successors(Some(&error as &dyn Error), |error| (*error).source());
     causes.last().map(ToString::to_string).unwrap_or_default()

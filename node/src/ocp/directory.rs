@@ -71,14 +71,14 @@ pub(crate) fn find_cluster<'c>(all: &'c [OcpCluster], wanted: &str) -> Result<&'
         [cluster] => Ok(cluster),
         [] => {
             let hint = did_you_mean(wanted, all.iter().map(|c| c.name.as_str()));
-            let words = format!("OCP shows its account no cluster {wanted:?}{hint}");
-            Err(Failure::new(codes::api::NOT_FOUND, words))
+            let message = format!("OCP shows its account no cluster {wanted:?}{hint}");
+            Err(Failure::new(codes::api::NOT_FOUND, message))
         }
         _ => {
-            let words = format!(
+            let message = format!(
                 "several clusters are named {wanted:?}; give the id that `omsnode ocp clusters` shows"
             );
-            Err(Failure::new(codes::api::INVALID_ARGUMENT, words))
+            Err(Failure::new(codes::api::INVALID_ARGUMENT, message))
         }
     }
 }
@@ -96,10 +96,10 @@ pub(crate) fn account(
     let name = &cluster.name;
     let Some(found) = tenants.iter().find(|t| t.name == tenant) else {
         let hint = did_you_mean(tenant, tenants.iter().map(|t| t.name.as_str()));
-        let words = format!("OCP shows its account no tenant {tenant:?} of cluster {name:?}{hint}");
-        return Err(Failure::new(codes::api::NOT_FOUND, words));
+        let message = format!("OCP shows its account no tenant {tenant:?} of cluster {name:?}{hint}");
+        return Err(Failure::new(codes::api::NOT_FOUND, message));
     };
-    let unusable = |words: String| Err(Failure::new(codes::ocp::UNUSABLE_TENANT, words));
+    let unusable = |message: String| Err(Failure::new(codes::ocp::UNUSABLE_TENANT, message));
     if found.mode != "MYSQL" {
         return unusable(format!("tenant {tenant:?} is in mode {:?}", found.mode));
     }

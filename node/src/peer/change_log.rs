@@ -30,18 +30,18 @@ use super::{PeerApi, PeerService};
 use crate::api::{Backend, status};
 
 /// Payload bytes of one message.
-const MESSAGE: usize = 256 << 10;
+const MESSAGE_BYTES: usize = 256 << 10;
 /// Messages that wait for the connection.
-const QUEUED: usize = 2;
-/// How often a reader hears from us at least.
-const ALIVE: Duration = Duration::from_secs(1);
-/// How long a reader may take to say what it wants, and the Store to put its log up.
-const OPENING: Duration = Duration::from_secs(3);
-/// How often it is looked whether the log has come to the reader's position.
-const COMING: Duration = Duration::from_millis(100);
+const QUEUE_CAPACITY: usize = 2;
+/// The longest interval between two messages to a reader.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a reader may take to send its request, and the Store to open its log.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The interval between two checks whether the log has reached the reader's position.
+const POSITION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The most credit that is kept: more is not needed and could only come from a broken reader.
-const MOST_CREDIT: i64 = 1 << 40;
-/// What a record costs besides its payload and position.
+const MAX_CREDIT: i64 = 1 << 40;
+/// A record's overhead beyond its payload and position.
 pub(super) const RECORD_COST: usize = 40;
 
 pub(crate) async fn read(
@@ -71,8 +71,8 @@ pub(super) async fn serve<S>(
 where
     S: Stream<Item = Result<ReadChangeLogRequest, Status>> + Unpin + Send + 'static,
 {
-    let invalid = |words: String| status(Failure::new(codes::api::INVALID_ARGUMENT, words));
-    let first = timeout(OPENING, requests.next()).await;
+    let invalid = |message: String| status(Failure::new(codes::api::INVALID_ARGUMENT, message));
+    let first = timeout(OPEN_TIMEOUT, requests.next()).await;
     let Ok(Some(Ok(ReadChangeLogRequest {
         body: Some(Body::Open(open)),
     }))) = first
@@ -93,10 +93,10 @@ where
         .parse()
         .map_err(|e| invalid(format!("{:?} is not a project: {e}", open.project)))?;
     let from = start(&open).map_err(invalid)?;
-    let (out, stream) = mpsc::channel(QUEUED);
-    let mut alive = interval(ALIVE);
+    let (out, stream) = mpsc::channel(QUEUE_CAPACITY);
+    let mut alive = interval(KEEPALIVE_INTERVAL);
     alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let sending = Sending {
+    let sending = LogSender {
         requests,
         out: out.clone(),
         credit: credit(open.credit_bytes),
@@ -105,7 +105,7 @@ where
         consumer: from.consumer.clone(),
     };
     tokio::spawn(async move {
-        if let Err(Ended::Refused(status)) = sending.run(&log_registry, &project, &from).await {
+        if let Err(StreamEnd::Refused(status)) = sending.run(&log_registry, &project, &from).await {
             // Nobody may be listening any more.
             let _ = out.send(Err(status)).await;
         }
@@ -134,23 +134,23 @@ fn start(open: &OpenChangeLog) -> Result<LogStart, String> {
 }
 
 fn credit(bytes: u64) -> i64 {
-    i64::try_from(bytes).unwrap_or(MOST_CREDIT).min(MOST_CREDIT)
+    i64::try_from(bytes).unwrap_or(MAX_CREDIT).min(MAX_CREDIT)
 }
 
-/// Why a stream ends before its log does.
-enum Ended {
+/// The reason why a stream ends before its log does.
+enum StreamEnd {
     /// The reader went away.
     Gone,
     Refused(Status),
 }
 
-impl From<ChangeLogError> for Ended {
+impl From<ChangeLogError> for StreamEnd {
     fn from(error: ChangeLogError) -> Self {
         Self::Refused(status_of(error.code(), error.to_string()))
     }
 }
 
-struct Sending<S> {
+struct LogSender<S> {
     requests: S,
     out: mpsc::Sender<Result<ReadChangeLogResponse, Status>>,
     credit: i64,
@@ -159,7 +159,7 @@ struct Sending<S> {
     consumer: String,
 }
 
-impl<S> Sending<S>
+impl<S> LogSender<S>
 where
     S: Stream<Item = Result<ReadChangeLogRequest, Status>> + Unpin + Send,
 {
@@ -168,12 +168,12 @@ where
         log_registry: &LogRegistry,
         project: &ProjectId,
         from: &LogStart,
-    ) -> Result<(), Ended> {
-        let open_log = timeout(OPENING, log_registry.wait_for(project))
+    ) -> Result<(), StreamEnd> {
+        let open_log = timeout(OPEN_TIMEOUT, log_registry.wait_for(project))
             .await
             .map_err(|_| {
-                let words = format!("no Store of project {project} is up on this node");
-                Ended::Refused(status(Failure::new(codes::api::UNAVAILABLE, words)))
+                let message = format!("no Store of project {project} is up on this node");
+                StreamEnd::Refused(status(Failure::new(codes::api::UNAVAILABLE, message)))
             })?;
         let mut reader = self.open(&open_log, from).await?;
         self.open_log = Some(open_log.clone());
@@ -183,10 +183,10 @@ where
         })
         .await?;
         loop {
-            let room = usize::try_from(self.credit).unwrap_or(0).min(MESSAGE);
+            let room = usize::try_from(self.credit).unwrap_or(0).min(MESSAGE_BYTES);
             tokio::select! {
                 biased;
-                () = self.out.closed() => return Err(Ended::Gone),
+                () = self.out.closed() => return Err(StreamEnd::Gone),
                 request = self.requests.next() => self.take(request).await?,
                 batch = reader.next_batch(room), if room > 0 => match batch {
                     Ok(records) => self.records(records).await?,
@@ -199,34 +199,34 @@ where
     }
 
     /// Opens the log, waiting until capture has come to the position.
-    async fn open(&mut self, open_log: &OpenLog, from: &LogStart) -> Result<Box<dyn LogReader>, Ended> {
+    async fn open(&mut self, open_log: &OpenLog, from: &LogStart) -> Result<Box<dyn LogReader>, StreamEnd> {
         loop {
             match open_log.open_reader(from).await {
                 Ok(reader) => return Ok(reader),
                 Err(ChangeLogError::Closed) => {
-                    let words = "the Store is being stopped";
-                    return Err(Ended::Refused(status(Failure::new(
+                    let message = "the Store is being stopped";
+                    return Err(StreamEnd::Refused(status(Failure::new(
                         codes::api::UNAVAILABLE,
-                        words,
+                        message,
                     ))));
                 }
                 Err(ChangeLogError::PositionAhead { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
             tokio::select! {
-                () = self.out.closed() => return Err(Ended::Gone),
+                () = self.out.closed() => return Err(StreamEnd::Gone),
                 request = self.requests.next() => self.take(request).await?,
                 _ = self.alive.tick() => self.send(ReadChangeLogResponse::default()).await?,
-                () = sleep(COMING) => {}
+                () = sleep(POSITION_POLL_INTERVAL) => {}
             }
         }
     }
 
-    async fn take(&mut self, request: Option<Result<ReadChangeLogRequest, Status>>) -> Result<(), Ended> {
+    async fn take(&mut self, request: Option<Result<ReadChangeLogRequest, Status>>) -> Result<(), StreamEnd> {
         match request {
             Some(Ok(ReadChangeLogRequest { body: Some(body) })) => match body {
                 Body::Credit(more) => {
-                    self.credit = self.credit.saturating_add(credit(more.bytes)).min(MOST_CREDIT);
+                    self.credit = self.credit.saturating_add(credit(more.bytes)).min(MAX_CREDIT);
                 }
                 Body::Applied(applied) => {
                     if let Some(open_log) = &self.open_log
@@ -239,48 +239,52 @@ where
                     }
                 }
                 Body::Open(_) => {
-                    let words = "the stream is open already";
-                    return Err(Ended::Refused(status(Failure::new(
+                    let message = "the stream is open already";
+                    return Err(StreamEnd::Refused(status(Failure::new(
                         codes::api::INVALID_ARGUMENT,
-                        words,
+                        message,
                     ))));
                 }
             },
             Some(Ok(ReadChangeLogRequest { body: None })) => {
-                let words = "a message of an unknown kind";
-                return Err(Ended::Refused(status(Failure::new(
+                let message = "a message of an unknown kind";
+                return Err(StreamEnd::Refused(status(Failure::new(
                     codes::api::INVALID_ARGUMENT,
-                    words,
+                    message,
                 ))));
             }
-            Some(Err(_)) | None => return Err(Ended::Gone),
+            Some(Err(_)) | None => return Err(StreamEnd::Gone),
         }
         Ok(())
     }
 
     /// Sends records in messages of bounded size.
-    async fn records(&mut self, records: Vec<LogRecord>) -> Result<(), Ended> {
+    async fn records(&mut self, records: Vec<LogRecord>) -> Result<(), StreamEnd> {
         let mut message = Vec::new();
         let mut size = 0;
         for record in records {
             for part in parts(record) {
                 let cost = cost(&part);
-                if size > 0 && size + cost > MESSAGE + RECORD_COST {
-                    self.send_paid(std::mem::take(&mut message), size).await?;
+                if size > 0 && size + cost > MESSAGE_BYTES + RECORD_COST {
+                    self.send_with_credit(std::mem::take(&mut message), size).await?;
                     size = 0;
                 }
                 size += cost;
                 message.push(part);
             }
         }
-        self.send_paid(message, size).await
+        self.send_with_credit(message, size).await
     }
 
     /// Sends a message when there is credit left; it may be overdrawn by one message.
-    async fn send_paid(&mut self, records: Vec<ChangeLogRecord>, cost: usize) -> Result<(), Ended> {
+    async fn send_with_credit(
+        &mut self,
+        records: Vec<ChangeLogRecord>,
+        cost: usize,
+    ) -> Result<(), StreamEnd> {
         while self.credit <= 0 {
             tokio::select! {
-                () = self.out.closed() => return Err(Ended::Gone),
+                () = self.out.closed() => return Err(StreamEnd::Gone),
                 request = self.requests.next() => self.take(request).await?,
                 _ = self.alive.tick() => self.send(ReadChangeLogResponse::default()).await?,
             }
@@ -293,14 +297,14 @@ where
         .await
     }
 
-    async fn send(&mut self, response: ReadChangeLogResponse) -> Result<(), Ended> {
-        self.out.send(Ok(response)).await.map_err(|_| Ended::Gone)?;
+    async fn send(&mut self, response: ReadChangeLogResponse) -> Result<(), StreamEnd> {
+        self.out.send(Ok(response)).await.map_err(|_| StreamEnd::Gone)?;
         self.alive.reset();
         Ok(())
     }
 }
 
-/// What a record takes of the reader's credit.
+/// The share of the reader's credit that a record uses.
 pub(super) fn cost(record: &ChangeLogRecord) -> usize {
     record.payload.len() + record.position.len() + RECORD_COST
 }
@@ -314,17 +318,21 @@ fn parts(record: LogRecord) -> impl Iterator<Item = ChangeLogRecord> {
         position,
         payload,
     } = record;
-    let count = payload.len().div_ceil(MESSAGE).max(1);
+    let count = payload.len().div_ceil(MESSAGE_BYTES).max(1);
     (0..count).map(move |n| {
         let last = n + 1 == count;
-        let end = if last { payload.len() } else { (n + 1) * MESSAGE };
+        let end = if last {
+            payload.len()
+        } else {
+            (n + 1) * MESSAGE_BYTES
+        };
         let position = position.as_ref().filter(|_| last);
         ChangeLogRecord {
             seq: seq.0,
             flags: u32::from(flags.bits()),
             source_time_us,
             position: position.map(|p| p.as_bytes().clone()).unwrap_or_default(),
-            payload: payload.slice(n * MESSAGE..end),
+            payload: payload.slice(n * MESSAGE_BYTES..end),
             continues: !last,
         }
     })

@@ -8,8 +8,8 @@ use oms_raft::{NodeInfo, PeerConnector};
 use parking_lot::Mutex;
 use tonic::transport::Channel;
 
-/// Connections kept, at most; more are made anew each time.
-const MOST: usize = 256;
+/// The most cached connections; further ones are opened for each use.
+const MAX_CHANNELS: usize = 256;
 
 /// Channels to other nodes by address. They connect when first used and again after a loss.
 pub(crate) struct PeerChannels {
@@ -50,7 +50,7 @@ impl PeerChannels {
             .connect
             .channel(&node)
             .map_err(|why| Failure::new(codes::api::INVALID_ARGUMENT, why))?;
-        if channels.len() >= MOST {
+        if channels.len() >= MAX_CHANNELS {
             channels.clear();
         }
         channels.insert(address.to_owned(), channel.clone());
@@ -77,8 +77,8 @@ impl PeerChannels {
         self.channels.lock().clear();
     }
 
-    /// Forgets the connection to an address: the next client connects anew. For one that got no answer,
-    /// since packets into a cut network can hold up a connection long after the cut has healed.
+    /// Drops the connection to an address, so that the next client reconnects. For one that got no answer, since
+    /// packets into a cut network can hold up a connection long after the cut has healed.
     pub(crate) fn forget(&self, address: &str) {
         self.channels.lock().remove(address);
     }

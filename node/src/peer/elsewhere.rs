@@ -19,11 +19,11 @@ use super::{PeerChannels, remote_log::RemoteStream};
 use crate::metadata::Metadata;
 
 /// How long another node may take to show its components.
-const DEADLINE: Duration = Duration::from_secs(1);
-/// How long an answer, or that there was none, is good for.
-const FRESH: Duration = Duration::from_millis(250);
-/// The same for a node that did not answer: asking costs the deadline.
-const SILENT: Duration = Duration::from_secs(2);
+const OBSERVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a response is cached.
+const RESPONSE_TTL: Duration = Duration::from_millis(250);
+/// How long a missing response is cached: each new attempt costs the timeout.
+const NO_RESPONSE_TTL: Duration = Duration::from_secs(2);
 
 /// Locates components on other nodes using this node's copy of the metadata.
 pub(crate) struct RemoteComponents {
@@ -31,11 +31,11 @@ pub(crate) struct RemoteComponents {
     peers: Arc<PeerChannels>,
     cluster_id: String,
     /// The last answer of each node; nodes are few.
-    seen: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<Seen>>>>,
+    seen: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<CachedObservation>>>>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct CachedObservation {
     until: Option<Instant>,
     answer: Option<Arc<ObserveResponse>>,
 }
@@ -55,25 +55,29 @@ impl RemoteComponents {
         component.node != 0 && component.node != self.metadata.node_id()
     }
 
-    /// The components of another node as it showed them a moment ago; `None` when it does not answer in
-    /// time. Many callers cost one question.
+    /// The recently reported components of another node; `None` if it does not answer in time. Many callers cost one
+    /// question.
     async fn observe(&self, node: u64) -> Option<Arc<ObserveResponse>> {
         let seen = self.seen.lock().entry(node).or_default().clone();
         let mut seen = seen.lock().await;
         if seen.until.is_none_or(|until| Instant::now() >= until) {
-            seen.answer = self.ask(node).await.map(Arc::new);
-            let good_for = if seen.answer.is_some() { FRESH } else { SILENT };
+            seen.answer = self.fetch_observation(node).await.map(Arc::new);
+            let good_for = if seen.answer.is_some() {
+                RESPONSE_TTL
+            } else {
+                NO_RESPONSE_TTL
+            };
             seen.until = Some(Instant::now() + good_for);
         }
         seen.answer.clone()
     }
 
-    async fn ask(&self, node: u64) -> Option<ObserveResponse> {
+    async fn fetch_observation(&self, node: u64) -> Option<ObserveResponse> {
         let address = self.address(node).ok()?;
         let mut client = self.peers.client(&address).ok()?;
         let mut request = Request::new(ObserveRequest::default());
-        request.set_timeout(DEADLINE);
-        match timeout(DEADLINE, client.observe(request)).await {
+        request.set_timeout(OBSERVE_TIMEOUT);
+        match timeout(OBSERVE_TIMEOUT, client.observe(request)).await {
             Ok(Ok(response)) => Some(response.into_inner()),
             Ok(Err(_)) | Err(_) => {
                 self.peers.forget(&address);
@@ -90,7 +94,7 @@ impl RemoteComponents {
         shown.find(|c| c.id == id && c.epoch == record.epoch).cloned()
     }
 
-    /// What incremental synchronization has applied, as its node says, and its lag in milliseconds.
+    /// The position that incremental synchronization has applied, as its node reports it, and its lag in milliseconds.
     pub(crate) async fn applied(
         &self,
         id: &ComponentId,
@@ -170,8 +174,8 @@ impl OtherNodes for RemoteComponents {
         from: &LogStart,
     ) -> Result<Box<dyn LogStream>, Failure> {
         let StoreSite::On { node, .. } = site else {
-            let words = format!("the Store of {project} is on no other node");
-            return Err(Failure::new(codes::store::IO, words));
+            let message = format!("the Store of {project} is on no other node");
+            return Err(Failure::new(codes::store::IO, message));
         };
         let address = self.address(node)?;
         let unusable = |f: Failure| Failure::new(codes::api::UNAVAILABLE, f.detail().to_owned());

@@ -18,12 +18,12 @@ use crate::{
 };
 
 /// Deadline of correcting a member's address.
-const CORRECTION: Duration = Duration::from_secs(5);
+const ADDRESS_UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Notes that a node is alive and gives it its lease.
 ///
-/// A removed node is told so by every member, because it may not find the leader any more. As long as consensus counts
-/// its vote it is not: it gets no lease, but its vote may be needed to end its voting.
+/// Every member notifies a removed node of its removal, because it may not find the leader any more. As long as consensus counts
+/// its vote it is not notified: it gets no lease, but its vote may be needed to end its voting.
 ///
 /// # Errors
 /// `OMS-CLUSTER-0004` for another cluster's node, `-0017` for a removed one, `-0033` for one that another
@@ -33,11 +33,11 @@ pub(crate) async fn heartbeat(
     request: HeartbeatRequest,
 ) -> Result<HeartbeatResponse, Status> {
     if request.cluster_id != backend.cluster_id {
-        let words = format!(
+        let message = format!(
             "this node belongs to cluster {}, the heartbeat came from {}",
             backend.cluster_id, request.cluster_id
         );
-        return Err(status(Failure::new(codes::cluster::WRONG_CLUSTER, words)));
+        return Err(status(Failure::new(codes::cluster::WRONG_CLUSTER, message)));
     }
     let state = backend.metadata.state().map_err(status)?;
     let votes = backend.metadata.metrics().may_vote(request.node);
@@ -61,7 +61,7 @@ pub(crate) async fn heartbeat(
     };
     let registered = request.generation != 0;
     if registered {
-        backend.liveness.hear(
+        backend.liveness.record_heartbeat(
             request.node,
             ReceivedHeartbeat {
                 at: now,
@@ -131,7 +131,7 @@ fn correct_address(backend: &Backend, request: &HeartbeatRequest) {
     tracing::info!(node = request.node, from = %known.address, to = %corrected.address, "a member has moved");
     let (metadata, node) = (backend.metadata.clone(), request.node);
     tokio::spawn(async move {
-        let change = tokio::time::timeout(CORRECTION, metadata.set_member(node, corrected)).await;
+        let change = tokio::time::timeout(ADDRESS_UPDATE_TIMEOUT, metadata.set_member(node, corrected)).await;
         if let Ok(Err(failure)) = change {
             tracing::warn!(node, "its address is not corrected yet: {failure}");
         }

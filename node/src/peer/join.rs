@@ -12,10 +12,10 @@ use oms_proto::{
 use super::seal::{JOIN_VERSION, NONCE_BYTES, TokenSecret, fresh_nonce};
 use crate::{api::Backend, metadata::Metadata, secrets::Vault};
 
-/// What a newcomer says is bounded before it is looked at.
-const LONGEST_TEXT: usize = 500;
+/// The limit on each text of a join request, checked before the request is processed.
+const MAX_TEXT: usize = 500;
 
-/// Answers a newcomer: proves and asks to be proven, gives it an id, and hands over the cluster's key.
+/// Answers a joining node: authenticates both sides, gives it an id, and hands over the cluster's key.
 /// Any member can; the id comes from the replicated state. Repeating a request gives the same id.
 ///
 /// # Errors
@@ -26,7 +26,7 @@ pub(crate) async fn join(backend: &Backend, request: JoinRequest) -> Result<Join
     let metadata = &backend.metadata;
     let state = metadata.latest().await?;
     let token = state.tokens().find(|t| id_of(t) == request.token_id);
-    let secret = token.map(|t| opened(&backend.vault, t)).transpose()?;
+    let secret = token.map(|t| unseal_secret(&backend.vault, t)).transpose()?;
     let Some(secret) = secret.filter(|s| s.verify_request(&request)) else {
         return Err(Failure::new(
             codes::cluster::TOKEN_UNKNOWN,
@@ -37,7 +37,7 @@ pub(crate) async fn join(backend: &Backend, request: JoinRequest) -> Result<Join
     let node = admit(metadata, &request).await?;
     tracing::info!(node, address = %request.address, token = %request.token_id, "a node was let in");
     let nonce = fresh_nonce()?;
-    // An older newcomer would not find it in the proof.
+    // An older joining node would not find it in the proof.
     let told = request.feature_level >= Feature::PeerTls.level();
     let mut response = JoinResponse {
         feature_level: if told {
@@ -76,11 +76,11 @@ async fn admit(metadata: &Metadata, request: &JoinRequest) -> Result<u64, Failur
 
 fn check_shape(request: &JoinRequest) -> Result<(), Failure> {
     if request.version != JOIN_VERSION {
-        let words = format!(
+        let message = format!(
             "the new node speaks version {} of the join, this cluster speaks {JOIN_VERSION}",
             request.version
         );
-        return Err(Failure::new(codes::cluster::VERSION_MISMATCH, words));
+        return Err(Failure::new(codes::cluster::VERSION_MISMATCH, message));
     }
     let texts = [
         &request.token_id,
@@ -90,7 +90,7 @@ fn check_shape(request: &JoinRequest) -> Result<(), Failure> {
         &request.zone,
         &request.software_version,
     ];
-    let whole = texts.iter().all(|t| !t.is_empty() && t.len() <= LONGEST_TEXT);
+    let whole = texts.iter().all(|t| !t.is_empty() && t.len() <= MAX_TEXT);
     if !whole || request.nonce.len() != NONCE_BYTES {
         return Err(Failure::new(
             codes::api::INVALID_ARGUMENT,
@@ -100,7 +100,7 @@ fn check_shape(request: &JoinRequest) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A newcomer must understand what all nodes may use already, and be understood by them: commands of its
+/// A joining node must understand what all nodes may use already, and be understood by them: commands of its
 /// own level are not used before all nodes have it, and one step is what upgrades are made of.
 fn check_version(state: &MetaState, request: &JoinRequest) -> Result<(), Failure> {
     let used = level_in_use(state);
@@ -108,11 +108,11 @@ fn check_version(state: &MetaState, request: &JoinRequest) -> Result<(), Failure
     if fits {
         return Ok(());
     }
-    let words = format!(
+    let message = format!(
         "omsnode {} has feature level {}, the cluster works at level {used}",
         request.software_version, request.feature_level
     );
-    Err(Failure::new(codes::cluster::VERSION_MISMATCH, words))
+    Err(Failure::new(codes::cluster::VERSION_MISMATCH, message))
 }
 
 fn level_in_use(state: &MetaState) -> u32 {
@@ -124,11 +124,11 @@ fn id_of(token: &TokenRecord) -> &str {
     token.public.as_ref().map_or("", |p| p.id.as_str())
 }
 
-fn opened(vault: &Vault, token: &TokenRecord) -> Result<TokenSecret, Failure> {
+fn unseal_secret(vault: &Vault, token: &TokenRecord) -> Result<TokenSecret, Failure> {
     let text = vault.unseal(id_of(token), &token.sealed_secret)?;
     TokenSecret::decode(text.expose()).ok_or_else(|| {
-        let words = format!("the secret of token {} is damaged", id_of(token));
-        Failure::new(codes::cluster::METADATA_CORRUPT, words)
+        let message = format!("the secret of token {} is damaged", id_of(token));
+        Failure::new(codes::cluster::METADATA_CORRUPT, message)
     })
 }
 

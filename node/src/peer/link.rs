@@ -8,7 +8,7 @@ use oms_proto::peer::{MeasureLinkRequest, MeasureLinkResponse};
 
 use crate::api::Backend;
 
-const PATIENCE: Duration = Duration::from_secs(12);
+const MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(12);
 
 pub(crate) async fn measure_link(
     backend: &Backend,
@@ -17,11 +17,14 @@ pub(crate) async fn measure_link(
     let data_source = backend
         .wiring
         .data_source(&*backend.metadata.state()?, &request.data_source)?;
-    let speed = tokio::time::timeout(PATIENCE, data_source.link_speed(request.upload)).await;
+    let speed = tokio::time::timeout(MEASUREMENT_TIMEOUT, data_source.link_speed(request.upload)).await;
     let speed = speed.map_err(|_| {
         Failure::new(
             codes::api::UNAVAILABLE,
-            format!("the link was not measured within {} s", PATIENCE.as_secs()),
+            format!(
+                "the link was not measured within {} s",
+                MEASUREMENT_TIMEOUT.as_secs()
+            ),
         )
     })??;
     Ok(

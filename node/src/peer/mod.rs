@@ -9,6 +9,7 @@ mod link;
 mod observe;
 mod remote_log;
 mod seal;
+mod shard_session;
 mod stand;
 #[cfg(test)]
 mod stream_tests;
@@ -18,8 +19,8 @@ use std::pin::Pin;
 use futures::Stream;
 use oms_proto::peer::{
     HeartbeatRequest, HeartbeatResponse, JoinRequest, JoinResponse, MeasureLinkRequest, MeasureLinkResponse,
-    ObserveRequest, ObserveResponse, ReadChangeLogRequest, ReadChangeLogResponse, StandForElectionRequest,
-    StandForElectionResponse,
+    ObserveRequest, ObserveResponse, OpenShardSessionRequest, OpenShardSessionResponse, ReadChangeLogRequest,
+    ReadChangeLogResponse, StandForElectionRequest, StandForElectionResponse,
     peer_service_server::{PeerService, PeerServiceServer},
 };
 use tonic::{Request, Response, Status, Streaming, codec::CompressionEncoding};
@@ -31,6 +32,7 @@ pub(crate) use elsewhere::RemoteComponents;
 pub(crate) use link::measure_link;
 pub(crate) use observe::observe;
 pub(crate) use seal::{JOIN_VERSION, TokenSecret, fresh_nonce};
+pub(crate) use shard_session::PeerShardTransport;
 
 /// The service, which compresses what it sends to those who understand it.
 pub(crate) fn service(backend: Backend) -> PeerServiceServer<PeerApi> {
@@ -77,6 +79,17 @@ impl PeerService for PeerApi {
             .await
             .map(Response::new)
             .map_err(status)
+    }
+
+    type OpenShardSessionStream =
+        Pin<Box<dyn Stream<Item = Result<OpenShardSessionResponse, Status>> + Send>>;
+
+    async fn open_shard_session(
+        &self,
+        request: Request<Streaming<OpenShardSessionRequest>>,
+    ) -> Result<Response<Self::OpenShardSessionStream>, Status> {
+        let accepted = shard_session::accept(&self.0, request.into_inner()).await;
+        accepted.map(Response::new)
     }
 
     type ReadChangeLogStream = Pin<Box<dyn Stream<Item = Result<ReadChangeLogResponse, Status>> + Send>>;

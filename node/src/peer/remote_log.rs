@@ -26,21 +26,21 @@ use tonic::{Status, Streaming, codec::CompressionEncoding, transport::Channel};
 use super::change_log::cost;
 
 /// Bytes that may be on their way. With 80 ms between two regions this allows about 200 MB a second.
-const CREDIT: u64 = 16 << 20;
+const CREDIT_BYTES: u64 = 16 << 20;
 /// Credit is given back in parts of this size.
-const CREDIT_PART: u64 = CREDIT / 8;
+const CREDIT_REFILL_BYTES: u64 = CREDIT_BYTES / 8;
 /// The Store's node says something every second: one that is silent for so long is cut off.
-const SILENCE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Messages to the Store's node that may wait.
-const QUEUED: usize = 16;
+const QUEUE_CAPACITY: usize = 16;
 /// A message holds 256 KiB of payload, and the position of one large record.
-const MOST_MESSAGE: usize = 24 << 20;
+const MAX_MESSAGE_BYTES: usize = 24 << 20;
 
 /// One connection to a change log on another node.
 pub(crate) struct RemoteStream {
     log_id: LogId,
     responses: Streaming<ReadChangeLogResponse>,
-    requests: Arc<Requests>,
+    requests: Arc<RequestQueue>,
     /// The number that must come next; the first one is the log's choice.
     next: Option<LogSeq>,
     /// The beginning of a record that did not fit into a message.
@@ -61,8 +61,8 @@ impl RemoteStream {
         project: &ProjectId,
         from: &LogStart,
     ) -> Result<Self, Failure> {
-        let (sender, outgoing) = mpsc::channel(QUEUED);
-        let requests = Arc::new(Requests {
+        let (sender, outgoing) = mpsc::channel(QUEUE_CAPACITY);
+        let requests = Arc::new(RequestQueue {
             sender,
             waiting: Mutex::default(),
         });
@@ -74,15 +74,15 @@ impl RemoteStream {
             log_id: from
                 .next
                 .map_or_else(Bytes::new, |(id, _)| Bytes::copy_from_slice(&id.0)),
-            credit_bytes: CREDIT,
+            credit_bytes: CREDIT_BYTES,
             consumer: from.consumer.clone(),
             exact: from.exact,
         }));
         let mut client = PeerServiceClient::new(channel)
             .accept_compressed(CompressionEncoding::Zstd)
-            .max_decoding_message_size(MOST_MESSAGE);
+            .max_decoding_message_size(MAX_MESSAGE_BYTES);
         let opening = client.read_change_log(ReceiverStream::new(outgoing));
-        let responses = timeout(SILENCE, opening)
+        let responses = timeout(IDLE_TIMEOUT, opening)
             .await
             .map_err(|_| silent())?
             .map_err(|status| failure_of(&status))?;
@@ -112,7 +112,7 @@ impl RemoteStream {
     }
 
     async fn message(&mut self) -> Result<ReadChangeLogResponse, Failure> {
-        match timeout(SILENCE, self.responses.message()).await {
+        match timeout(IDLE_TIMEOUT, self.responses.message()).await {
             Ok(Ok(Some(response))) => Ok(response),
             Ok(Ok(None)) => Err(Failure::new(codes::api::UNAVAILABLE, "the Store closed its log")),
             Ok(Err(status)) => Err(failure_of(&status)),
@@ -205,25 +205,25 @@ impl LogStream for RemoteStream {
     }
 }
 
-/// What is said to the Store's node. Never waits: what finds no room is said with the next message.
-struct Requests {
+/// The queue of requests to the Store's node. Never waits: what finds no room is said with the next message.
+struct RequestQueue {
     sender: mpsc::Sender<ReadChangeLogRequest>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingRequest>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingRequest {
     credit: u64,
     applied: Option<u64>,
 }
 
-impl Requests {
+impl RequestQueue {
     fn send(&self, body: Body) -> bool {
         let request = ReadChangeLogRequest { body: Some(body) };
         self.sender.try_send(request).is_ok()
     }
 
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+    fn waiting(&self) -> MutexGuard<'_, PendingRequest> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -233,8 +233,8 @@ impl Requests {
         self.flush(&mut waiting);
     }
 
-    fn flush(&self, waiting: &mut Waiting) {
-        if waiting.credit >= CREDIT_PART
+    fn flush(&self, waiting: &mut PendingRequest) {
+        if waiting.credit >= CREDIT_REFILL_BYTES
             && self.send(Body::Credit(Credit {
                 bytes: waiting.credit,
             }))
@@ -250,7 +250,7 @@ impl Requests {
 }
 
 #[async_trait]
-impl LogConsumer for Requests {
+impl LogConsumer for RequestQueue {
     async fn needs_from(&self, seq: LogSeq) -> Result<(), Failure> {
         let mut waiting = self.waiting();
         waiting.applied = Some(seq.0);
@@ -262,7 +262,7 @@ impl LogConsumer for Requests {
 fn silent() -> Failure {
     Failure::new(
         codes::api::UNAVAILABLE,
-        format!("nothing came for {} s", SILENCE.as_secs()),
+        format!("nothing came for {} s", IDLE_TIMEOUT.as_secs()),
     )
 }
 
@@ -273,7 +273,7 @@ fn malformed(what: &str) -> Failure {
     )
 }
 
-/// What the other node said of its log; everything else is a connection that may come back.
+/// Passes on the other node's change log error; any other status is a transient connection failure.
 fn failure_of(status: &Status) -> Failure {
     let said = error_of(status);
     let of_the_log = ErrorCode::find(&said.code)

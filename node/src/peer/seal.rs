@@ -47,8 +47,8 @@ impl TokenSecret {
             _ => None,
         };
         parsed.ok_or_else(|| {
-            let words = format!("the text is not a whole token; one looks like {PREFIX}.ID.SECRET");
-            Failure::new(codes::cluster::TOKEN_UNKNOWN, words)
+            let message = format!("the text is not a whole token; one looks like {PREFIX}.ID.SECRET");
+            Failure::new(codes::cluster::TOKEN_UNKNOWN, message)
         })
     }
 
@@ -81,7 +81,7 @@ impl TokenSecret {
     ) -> Result<Bytes, Failure> {
         let mut sealed = key.to_vec();
         self.sealing_key(&request.nonce, nonce)?
-            .seal_in_place_append_tag(once(), Aad::from(&request.proof), &mut sealed)
+            .seal_in_place_append_tag(fixed_nonce(), Aad::from(&request.proof), &mut sealed)
             .map_err(|_| Failure::new(codes::api::INTERNAL, "the key cannot be sealed"))?;
         Ok(sealed.into())
     }
@@ -101,7 +101,7 @@ impl TokenSecret {
         let mut sealed = response.sealed_key.to_vec();
         let key = self
             .sealing_key(&request.nonce, &response.nonce)?
-            .open_in_place(once(), Aad::from(&request.proof), &mut sealed)
+            .open_in_place(fixed_nonce(), Aad::from(&request.proof), &mut sealed)
             .map_err(|_| failed())?;
         (&*key).try_into().map_err(|_| failed())
     }
@@ -138,7 +138,7 @@ pub(crate) fn fresh_nonce() -> Result<Bytes, Failure> {
 }
 
 /// Every derived key seals exactly one thing, so its nonce need not differ.
-fn once() -> Nonce {
+fn fixed_nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 

@@ -8,7 +8,7 @@ use oms_proto::peer::{StandForElectionRequest, StandForElectionResponse};
 use crate::api::Backend;
 
 /// The longest time that a leader may ask to wait for. Longer than any lease.
-const LONGEST: Duration = Duration::from_secs(60);
+const MAX_ELECTION_DELAY: Duration = Duration::from_secs(60);
 
 /// Stands for election when the time has come. Dropped before that, as when the leader ends the call, it does nothing.
 ///
@@ -20,16 +20,16 @@ pub(crate) async fn stand(
     request: StandForElectionRequest,
 ) -> Result<StandForElectionResponse, Failure> {
     if request.cluster_id != backend.cluster_id {
-        let words = format!(
+        let message = format!(
             "this node belongs to cluster {}, the request came from {}",
             backend.cluster_id, request.cluster_id
         );
-        return Err(Failure::new(codes::cluster::WRONG_CLUSTER, words));
+        return Err(Failure::new(codes::cluster::WRONG_CLUSTER, message));
     }
     let after = Duration::from_millis(request.after_ms);
-    if after > LONGEST {
-        let words = format!("{} ms are longer than any lease", request.after_ms);
-        return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+    if after > MAX_ELECTION_DELAY {
+        let message = format!("{} ms are longer than any lease", request.after_ms);
+        return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
     }
     let from = (request.leader, request.term);
     backend.metadata.stand(from, request.last_log, after).await?;

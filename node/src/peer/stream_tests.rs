@@ -1,4 +1,4 @@
-//! Change logs over real connections, whole and broken.
+//! Tests streaming of change logs over healthy and broken connections.
 #![allow(clippy::unwrap_used)]
 
 use std::{
@@ -48,7 +48,7 @@ fn project() -> ProjectId {
     "p_1".parse().unwrap()
 }
 
-/// The answering side with a registry alone.
+/// A peer service that serves only change logs.
 struct LogsOnly(Arc<LogRegistry>);
 
 #[tonic::async_trait]
@@ -74,6 +74,13 @@ impl PeerService for LogsOnly {
     ) -> Result<Response<oms_proto::peer::MeasureLinkResponse>, Status> {
         Err(Status::unimplemented("measure_link"))
     }
+    type OpenShardSessionStream = <PeerApi as PeerService>::OpenShardSessionStream;
+    async fn open_shard_session(
+        &self,
+        _: Request<Streaming<oms_proto::peer::OpenShardSessionRequest>>,
+    ) -> Result<Response<Self::OpenShardSessionStream>, Status> {
+        Err(Status::unimplemented("open_shard_session"))
+    }
     type ReadChangeLogStream = <PeerApi as PeerService>::ReadChangeLogStream;
     async fn read_change_log(
         &self,
@@ -84,15 +91,15 @@ impl PeerService for LogsOnly {
     }
 }
 
-/// A node that serves logs, and the link to it.
-struct Bed {
+/// A node that serves logs, and the proxy in front of it.
+struct TestNode {
     log_registry: Arc<LogRegistry>,
-    link: Link,
+    link: FaultyProxy,
     folder: tempfile::TempDir,
     up: Mutex<Option<LogRegistration>>,
 }
 
-impl Bed {
+impl TestNode {
     async fn new() -> Self {
         let log_registry = Arc::new(LogRegistry::default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -103,7 +110,7 @@ impl Bed {
         tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
         Self {
             log_registry,
-            link: Link::new(address).await,
+            link: FaultyProxy::new(address).await,
             folder: tempfile::tempdir().unwrap(),
             up: Mutex::default(),
         }
@@ -148,12 +155,12 @@ fn start(at: u64) -> LogStart {
     }
 }
 
-/// Passes bytes on, until it does not.
-struct Link {
+/// A TCP proxy that can stall, throttle or reset connections.
+struct FaultyProxy {
     address: SocketAddr,
     /// Connections are reset; new ones are let through.
     resets: Arc<AtomicU64>,
-    /// Nothing is passed on, and nobody is told.
+    /// Forwards nothing, but keeps the connections open.
     stalled: Arc<AtomicBool>,
     /// Bytes a second towards the reader; 0: any number.
     rate: Arc<AtomicU64>,
@@ -161,7 +168,7 @@ struct Link {
     passed: Arc<AtomicU64>,
 }
 
-impl Link {
+impl FaultyProxy {
     async fn new(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let link = Self {
@@ -239,13 +246,13 @@ async fn pass(
 /// Bytes that do not compress.
 fn noise(len: usize) -> Bytes {
     let mut state = 0x9E37_79B9_7F4A_7C15u64;
-    let words = std::iter::repeat_with(|| {
+    let message = std::iter::repeat_with(|| {
         state ^= state << 13;
         state ^= state >> 7;
         state ^= state << 17;
         state.to_le_bytes()
     });
-    words
+    message
         .take(len.div_ceil(8))
         .flatten()
         .take(len)
@@ -272,9 +279,9 @@ async fn read(stream: &mut RemoteStream, count: usize) -> Result<Vec<LogRecord>,
     Ok(records)
 }
 
-/// A log whose readers come over the wire; everything else is done where the log is.
-struct OverTheWire {
-    bed: Arc<Bed>,
+/// A change log that is read over the network; all other operations are local.
+struct NetworkedLog {
+    bed: Arc<TestNode>,
     log: Arc<SegmentLog>,
 }
 
@@ -300,7 +307,7 @@ impl LogReader for WireReader {
 }
 
 #[async_trait]
-impl ChangeLog for OverTheWire {
+impl ChangeLog for NetworkedLog {
     async fn writer(&self) -> oms_changelog::Result<Box<dyn LogWriter>> {
         self.log.writer().await
     }
@@ -339,30 +346,30 @@ impl ChangeLog for OverTheWire {
     }
 }
 
-struct Wire;
+struct NetworkedLogFixture;
 
 #[async_trait]
-impl ChangeLogFixture for Wire {
+impl ChangeLogFixture for NetworkedLogFixture {
     async fn fresh(&self) -> Arc<dyn ChangeLog> {
-        let bed = Arc::new(Bed::new().await);
+        let bed = Arc::new(TestNode::new().await);
         let log = bed.log(1, 0).await;
-        Arc::new(OverTheWire { bed, log })
+        Arc::new(NetworkedLog { bed, log })
     }
 }
 
 /// The cases of the log's contract that are about reading.
 #[tokio::test(flavor = "multi_thread")]
 async fn reading_keeps_the_contract_of_the_log() {
-    testing::order_and_content(&Wire).await;
-    testing::uncommitted_is_invisible(&Wire).await;
-    testing::commit_wakes_reader(&Wire).await;
-    testing::open_transaction_is_voided(&Wire).await;
-    testing::many_readers(&Wire).await;
+    testing::order_and_content(&NetworkedLogFixture).await;
+    testing::uncommitted_is_invisible(&NetworkedLogFixture).await;
+    testing::commit_wakes_reader(&NetworkedLogFixture).await;
+    testing::open_transaction_is_voided(&NetworkedLogFixture).await;
+    testing::many_readers(&NetworkedLogFixture).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_within_a_transaction_costs_nothing() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     write(&mut *writer, 1..3, 40, 30_000).await;
@@ -408,7 +415,7 @@ async fn a_reset_within_a_transaction_costs_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stalled_link_is_given_up() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     write(&mut *writer, 1..2, 3, 100).await;
@@ -431,7 +438,7 @@ async fn a_stalled_link_is_given_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_that_was_begun_anew_is_read_behind_the_position() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     write(&mut *writer, 1..9, 4, 100).await;
@@ -466,7 +473,7 @@ async fn a_log_that_was_begun_anew_is_read_behind_the_position() {
     );
     assert_eq!(records[0].payload, payload(4, 100));
 
-    // One that began behind the reader's position cannot serve it.
+    // One that began after the reader's position cannot serve it.
     bed.log(3, 7).await;
     let purged = bed.open(&from).await.err().unwrap();
     assert_eq!(purged.code(), codes::store::POSITION_PURGED, "{purged}");
@@ -485,7 +492,7 @@ async fn a_log_that_was_begun_anew_is_read_behind_the_position() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_record_of_64_mib_passes() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     let large = noise(64 << 20);
@@ -506,7 +513,7 @@ async fn a_record_of_64_mib_passes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_link_is_not_taken_for_a_stalled_one() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     let large = noise(3 << 20);
@@ -523,7 +530,7 @@ async fn a_slow_link_is_not_taken_for_a_stalled_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_repeats_travels_small() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     write(&mut *writer, 1..101, 10, 4_000).await;
@@ -535,7 +542,7 @@ async fn what_repeats_travels_small() {
 
 /// The first messages of a reader that speaks for itself.
 async fn by_hand(
-    bed: &Bed,
+    bed: &TestNode,
     open: OpenChangeLog,
 ) -> Result<
     (
@@ -564,7 +571,7 @@ fn opening(credit_bytes: u64) -> OpenChangeLog {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_more_is_sent_than_there_is_credit() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     write(&mut *writer, 1..101, 10, 5_000).await;
@@ -591,7 +598,7 @@ async fn no_more_is_sent_than_there_is_credit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_of_other_clusters_and_nonsense_are_refused() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let of = |change: fn(&mut OpenChangeLog)| {
         let mut open = opening(1);
@@ -627,7 +634,7 @@ async fn readers_of_other_clusters_and_nonsense_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_reader_no_longer_needs_may_go() {
-    let bed = Bed::new().await;
+    let bed = TestNode::new().await;
     let log = bed.log(1, 0).await;
     let mut writer = log.writer().await.unwrap();
     write(&mut *writer, 1..1_001, 2, 5_000).await;

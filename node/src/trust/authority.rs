@@ -21,7 +21,7 @@ use crate::secrets::KEY_LEN;
 pub(crate) const NODE: &str = "node.omsnode";
 /// The name in the certificate of every client.
 pub(crate) const CLIENT: &str = "client.omsnode";
-/// How an Ed25519 key is written as PKCS #8 (RFC 8410, section 7), up to its 32 bytes.
+/// The PKCS #8 prefix of an Ed25519 key (RFC 8410, section 7), which precedes its 32 bytes.
 const PKCS8_ED25519: &[u8] = &[
     0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
 ];
@@ -75,7 +75,7 @@ impl ClusterAuthority {
         &self.certificate
     }
 
-    /// A certificate for a client of this name, valid between two moments since 1970.
+    /// Issues a certificate for a client of this name, valid between two times since 1970.
     pub(super) fn client(
         &self,
         name: &str,
@@ -89,7 +89,8 @@ impl ClusterAuthority {
         self.issue(&params)
     }
 
-    /// How a node serves and calls: TLS 1.3, callers may show a certificate, servers must show a node's.
+    /// Builds a node's TLS 1.3 configurations: client certificates are optional, servers must present a node
+    /// certificate.
     pub(crate) fn node(&self) -> Result<NodeTls, Failure> {
         let mut params = params("omsnode node", &[NODE])?;
         params.extended_key_usages = vec![

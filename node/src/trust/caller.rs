@@ -12,20 +12,20 @@ use super::authority::{CLIENT, NODE};
 pub(crate) enum Caller {
     /// A node of this cluster: it has the cluster's key.
     Node,
-    /// Somebody to whom a node's owner gave credentials.
+    /// A client with credentials that the cluster issued.
     Client,
-    /// Somebody on this machine.
-    Neighbour,
-    /// Somebody on another machine, under the console's certificate. Only a login lets them do anything.
+    /// A caller on this machine.
+    Local,
+    /// A browser on another machine, under the console's certificate. Only a login lets them do anything.
     Web,
-    /// Nothing.
-    Stranger,
-    /// Nothing, at a time when a node of an older version could not have proven anything.
+    /// A caller on another machine without credentials.
+    Unauthenticated,
+    /// A caller without credentials, while older nodes, which have none, may be members.
     Unproven,
 }
 
 impl Caller {
-    /// Who holds a certificate that the cluster's authority has signed.
+    /// Classifies the holder of a certificate that the cluster's authority has signed.
     pub(super) fn certified(certificate: &CertificateDer<'_>) -> Option<Self> {
         let certificate = EndEntityCert::try_from(certificate).ok()?;
         let is = |name: &'static str| {
@@ -39,16 +39,16 @@ impl Caller {
         }
     }
 
-    /// Who shows no certificate. `secured`: whether nodes have one.
+    /// Classifies a caller without a certificate. `secured`: whether nodes have one.
     pub(super) fn uncertified(local: Option<SocketAddr>, remote: Option<SocketAddr>, secured: bool) -> Self {
-        let neighbour = remote.is_some_and(|remote| {
+        let is_local = remote.is_some_and(|remote| {
             let ip = remote.ip().to_canonical();
             ip.is_loopback() || local.is_some_and(|local| local.ip().to_canonical() == ip)
         });
-        match (secured, neighbour) {
+        match (secured, is_local) {
             (false, _) => Self::Unproven,
-            (true, true) => Self::Neighbour,
-            (true, false) => Self::Stranger,
+            (true, true) => Self::Local,
+            (true, false) => Self::Unauthenticated,
         }
     }
 }
@@ -61,11 +61,11 @@ mod tests {
     fn neighbours_are_known_by_their_address() {
         let at = |text: &str| Some(text.parse::<SocketAddr>().unwrap());
         let who = |local, remote| Caller::uncertified(at(local), at(remote), true);
-        assert_eq!(who("10.0.0.5:7070", "10.0.0.5:4000"), Caller::Neighbour);
-        assert_eq!(who("127.0.0.1:7070", "127.0.0.9:4000"), Caller::Neighbour);
-        assert_eq!(who("[::]:7070", "[::ffff:127.0.0.1]:4000"), Caller::Neighbour);
-        assert_eq!(who("10.0.0.5:7070", "10.0.0.6:4000"), Caller::Stranger);
-        assert_eq!(Caller::uncertified(None, None, true), Caller::Stranger);
+        assert_eq!(who("10.0.0.5:7070", "10.0.0.5:4000"), Caller::Local);
+        assert_eq!(who("127.0.0.1:7070", "127.0.0.9:4000"), Caller::Local);
+        assert_eq!(who("[::]:7070", "[::ffff:127.0.0.1]:4000"), Caller::Local);
+        assert_eq!(who("10.0.0.5:7070", "10.0.0.6:4000"), Caller::Unauthenticated);
+        assert_eq!(Caller::uncertified(None, None, true), Caller::Unauthenticated);
         let early = Caller::uncertified(at("10.0.0.5:1"), at("10.0.0.6:1"), false);
         assert_eq!(early, Caller::Unproven);
     }

@@ -24,7 +24,7 @@ use super::authority::NODE;
 use crate::metadata::Metadata;
 
 /// How long a node may take to accept a connection and to prove who it is.
-const WITHIN: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The remote end is not a node of this cluster.
 #[derive(Debug, Error)]
@@ -34,7 +34,7 @@ pub(crate) struct ForeignNodeError(rustls::Error);
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Connects to nodes: under TLS, where both sides prove that they have the cluster's key, or in plain text while a node
-/// of an older version may be a member. Which of the two is decided anew for each connection.
+/// of an older version may be a member. Which of the two is decided for each connection.
 #[derive(Clone)]
 pub(crate) struct NodeConnect {
     tls: Arc<ClientConfig>,
@@ -54,7 +54,7 @@ impl NodeConnect {
         self.secured.load(Ordering::Acquire)
     }
 
-    /// All nodes can prove who they are, and must from now on. There is no way back.
+    /// All nodes can prove who they are, and must from now on. This cannot be undone.
     pub(crate) fn secure(&self) {
         if !self.secured.swap(true, Ordering::AcqRel) {
             tracing::info!("nodes talk to each other under TLS");
@@ -65,7 +65,7 @@ impl NodeConnect {
     pub(crate) async fn secure_when_possible(self, metadata: Metadata) {
         let mut changes = metadata.watch();
         loop {
-            if metadata.state().is_ok_and(|state| all_can(&state)) {
+            if metadata.state().is_ok_and(|state| all_support_tls(&state)) {
                 return self.secure();
             }
             if changes.changed().await.is_err() {
@@ -102,7 +102,7 @@ impl NodeConnect {
 }
 
 /// Whether every node of the cluster can prove who it is. Nobody knows that of a cluster that has no nodes yet.
-pub(crate) fn all_can(state: &MetaState) -> bool {
+pub(crate) fn all_support_tls(state: &MetaState) -> bool {
     state.nodes().next().is_some() && state.supports(Feature::PeerTls)
 }
 
@@ -113,7 +113,7 @@ impl PeerConnector for NodeConnect {
             let this = this.clone();
             // Within the connector, so that callers learn that nothing was sent.
             async move {
-                match tokio::time::timeout(WITHIN, this.open(&to)).await {
+                match tokio::time::timeout(CONNECT_TIMEOUT, this.open(&to)).await {
                     Ok(opened) => opened.map(TokioIo::new),
                     Err(_) => Err(BoxError::from("it does not answer")),
                 }

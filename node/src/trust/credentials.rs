@@ -10,7 +10,7 @@ use crate::{daemon::DaemonError, identity::Identity, secrets::Vault};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// Clocks of two machines may differ by so much.
-const LENIENCE: Duration = Duration::from_secs(3_600);
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(3_600);
 
 /// Makes credentials for a client: one text with its certificate, its private key and the certificate by which it knows
 /// the cluster's nodes, all as PEM. Reads the node's data directory; the node may run. They are valid for so many days and
@@ -25,8 +25,8 @@ pub fn issue_credentials(config: &NodeConfig, client: &str, days: u32) -> Result
 fn issue(config: &NodeConfig, client: &str, days: u32) -> Result<String, Failure> {
     let dir = &config.data_dir;
     let identity = Identity::read(dir)?.filter(Identity::is_member).ok_or_else(|| {
-        let words = format!("{} is not the data directory of a node", dir.display());
-        Failure::new(codes::cluster::RECOVERY_IMPOSSIBLE, words)
+        let message = format!("{} is not the data directory of a node", dir.display());
+        Failure::new(codes::cluster::RECOVERY_IMPOSSIBLE, message)
     })?;
     let authority = ClusterAuthority::new(&identity.cluster, Vault::open(dir, false)?.expose())?;
     Ok(client_credentials(&authority, client, DAY * days)?.0)
@@ -39,7 +39,7 @@ pub(crate) fn client_credentials(
     valid: Duration,
 ) -> Result<(String, Vec<u8>), Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let issued = authority.client(client, now.saturating_sub(LENIENCE), now + valid)?;
+    let issued = authority.client(client, now.saturating_sub(MAX_CLOCK_SKEW), now + valid)?;
     let text = [
         issued.certificate.pem(),
         issued.key.serialize_pem(),

@@ -17,8 +17,8 @@ use tower::{Layer, Service};
 use super::{Caller, incoming::ConnectionOrigin};
 use crate::api::status;
 
-/// How often is told at most that somebody wants to be a node and cannot prove it.
-const TOLD_EVERY: Duration = Duration::from_secs(60);
+/// The shortest interval between two log lines about callers that cannot prove that they are nodes.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A layer that admits or rejects each call according to its kind of caller.
 #[derive(Clone, Debug)]
@@ -26,14 +26,14 @@ pub(crate) struct AccessGate {
     known_clients_only: bool,
     /// Whether metrics and probes are for anyone all the same.
     open_metrics: bool,
-    /// When a caller was told of that wanted to be a node.
+    /// When such a caller was last logged.
     told: Arc<Mutex<Option<Instant>>>,
 }
 
-/// What a call is for.
+/// The audience of an RPC or HTTP route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
-    /// It proves by itself what has to be proven, or tells nothing.
+enum CallAudience {
+    /// Calls that authenticate themselves or reveal nothing.
     Anyone,
     /// Nodes among themselves.
     Nodes,
@@ -43,13 +43,13 @@ enum Purpose {
     Metrics,
 }
 
-fn purpose(path: &str) -> Purpose {
+fn purpose(path: &str) -> CallAudience {
     match path {
-        "/oms.peer.v1.PeerService/Join" => Purpose::Anyone,
-        "/metrics" | "/livez" | "/readyz" => Purpose::Metrics,
-        _ if path.starts_with("/grpc.health.v1.Health/") => Purpose::Anyone,
-        _ if path.starts_with("/oms.peer.") || path.starts_with("/oms.raft.") => Purpose::Nodes,
-        _ => Purpose::Clients,
+        "/oms.peer.v1.PeerService/Join" => CallAudience::Anyone,
+        "/metrics" | "/livez" | "/readyz" => CallAudience::Metrics,
+        _ if path.starts_with("/grpc.health.v1.Health/") => CallAudience::Anyone,
+        _ if path.starts_with("/oms.peer.") || path.starts_with("/oms.raft.") => CallAudience::Nodes,
+        _ => CallAudience::Clients,
     }
 }
 
@@ -63,21 +63,21 @@ impl AccessGate {
         }
     }
 
-    /// The same, which gives metrics and probes to anyone if `open_metrics`.
-    pub(crate) fn opening_metrics(self, open_metrics: bool) -> Self {
+    /// Opens metrics and probes to anyone if `open_metrics`.
+    pub(crate) fn with_open_metrics(self, open_metrics: bool) -> Self {
         Self { open_metrics, ..self }
     }
 
     /// Says in the log who wanted to be a node: its own log may not know why it is left alone.
-    fn tell(&self, path: &str, opened: Option<&ConnectionOrigin>) {
+    fn log_unproven_node(&self, path: &str, opened: Option<&ConnectionOrigin>) {
         let Some(from) = opened
             .and_then(|o| o.from)
-            .filter(|_| purpose(path) == Purpose::Nodes)
+            .filter(|_| purpose(path) == CallAudience::Nodes)
         else {
             return;
         };
         let mut told = self.told.lock();
-        if told.is_none_or(|at| at.elapsed() >= TOLD_EVERY) {
+        if told.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             *told = Some(Instant::now());
             tracing::warn!(
                 "{} calls like a node and does not prove that it is one: it has an older version, or belongs to another cluster",
@@ -90,13 +90,14 @@ impl AccessGate {
     /// `OMS-CLUSTER-0034` for who would have to be a node, `OMS-API-0011` for an unknown client.
     fn check(&self, path: &str, caller: Caller) -> Result<(), Failure> {
         match (purpose(path), caller) {
-            (Purpose::Anyone, _) | (_, Caller::Node | Caller::Unproven) => Ok(()),
-            (Purpose::Nodes, _) => Err(Failure::new(
+            (CallAudience::Anyone, _) | (_, Caller::Node | Caller::Unproven) => Ok(()),
+            (CallAudience::Nodes, _) => Err(Failure::new(
                 codes::cluster::NOT_A_NODE,
                 "the caller did not prove that it is a node of this cluster",
             )),
-            (Purpose::Metrics, _) if self.open_metrics => Ok(()),
-            (Purpose::Clients | Purpose::Metrics, Caller::Stranger) | (Purpose::Metrics, Caller::Web)
+            (CallAudience::Metrics, _) if self.open_metrics => Ok(()),
+            (CallAudience::Clients | CallAudience::Metrics, Caller::Unauthenticated)
+            | (CallAudience::Metrics, Caller::Web)
                 if self.known_clients_only =>
             {
                 Err(Failure::new(
@@ -104,7 +105,7 @@ impl AccessGate {
                     "this node answers clients on other machines only if they have credentials, and browsers only under console.certificate",
                 ))
             }
-            (Purpose::Clients | Purpose::Metrics, _) => Ok(()),
+            (CallAudience::Clients | CallAudience::Metrics, _) => Ok(()),
         }
     }
 }
@@ -141,12 +142,12 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let opened = request.extensions().get::<ConnectionOrigin>();
-        let caller = opened.map_or(Caller::Stranger, |o| o.by);
+        let caller = opened.map_or(Caller::Unauthenticated, |o| o.by);
         let path = request.uri().path();
         match self.gate.check(path, caller) {
             Ok(()) => Either::Right(self.services.call(request)),
             Err(failure) => {
-                self.gate.tell(path, opened);
+                self.gate.log_unproven_node(path, opened);
                 let response = match crate::http::is_grpc(request.headers()) {
                     true => status(failure).into_http(),
                     false => crate::http::refusal(&failure).map(Body::new),
@@ -180,24 +181,27 @@ mod tests {
         for known in [true, false] {
             assert_eq!(allowed(known, Caller::Node), [JOIN, BEAT, VOTE, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Client), [JOIN, LIST, HEALTH]);
-            assert_eq!(allowed(known, Caller::Neighbour), [JOIN, LIST, HEALTH]);
+            assert_eq!(allowed(known, Caller::Local), [JOIN, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Web), [JOIN, LIST, HEALTH]);
             assert_eq!(allowed(known, Caller::Unproven), [JOIN, BEAT, VOTE, LIST, HEALTH]);
         }
-        assert_eq!(allowed(true, Caller::Stranger), [JOIN, HEALTH]);
-        assert_eq!(allowed(false, Caller::Stranger), [JOIN, LIST, HEALTH]);
+        assert_eq!(allowed(true, Caller::Unauthenticated), [JOIN, HEALTH]);
+        assert_eq!(allowed(false, Caller::Unauthenticated), [JOIN, LIST, HEALTH]);
     }
 
     #[test]
     fn other_machines_get_metrics_only_if_told() {
-        let (closed, open) = (AccessGate::new(true), AccessGate::new(true).opening_metrics(true));
-        assert!(
-            closed.check("/metrics", Caller::Neighbour).is_ok()
-                && closed.check("/metrics", Caller::Stranger).is_err()
+        let (closed, open) = (
+            AccessGate::new(true),
+            AccessGate::new(true).with_open_metrics(true),
         );
         assert!(
-            open.check("/readyz", Caller::Stranger).is_ok()
-                && open.check("/api/v2", Caller::Stranger).is_err()
+            closed.check("/metrics", Caller::Local).is_ok()
+                && closed.check("/metrics", Caller::Unauthenticated).is_err()
+        );
+        assert!(
+            open.check("/readyz", Caller::Unauthenticated).is_ok()
+                && open.check("/api/v2", Caller::Unauthenticated).is_err()
         );
     }
 
@@ -209,7 +213,11 @@ mod tests {
                 let path = format!("/{}.{}/X", file.package(), service.name());
                 let between =
                     file.package().starts_with("oms.peer") || file.package().starts_with("oms.raft");
-                let expected = if between { Purpose::Nodes } else { Purpose::Clients };
+                let expected = if between {
+                    CallAudience::Nodes
+                } else {
+                    CallAudience::Clients
+                };
                 assert_eq!(purpose(&path), expected, "{path}");
             }
         }

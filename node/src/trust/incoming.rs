@@ -24,13 +24,13 @@ use tonic::transport::server::Connected;
 use super::{Caller, NodeConnect, authority::NODE};
 
 /// First byte of a TLS connection: a record of the handshake. Plain HTTP/2 begins with a `P`.
-const HANDSHAKE: u8 = 22;
-/// How long a caller may take to say who it is.
-const WITHIN: Duration = Duration::from_secs(10);
+const TLS_HANDSHAKE_BYTE: u8 = 22;
+/// How long a caller may take to identify itself.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Callers that may be asked at the same time; more wait in the queue of the system.
-const MOST: usize = 256;
-/// How long nothing is accepted when the system has no room for another connection.
-const PAUSE: Duration = Duration::from_millis(100);
+const MAX_PENDING_HANDSHAKES: usize = 256;
+/// The pause in accepting when the system has no resources for another connection.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An accepted connection whose caller has been identified as far as possible.
 pub(crate) struct AcceptedConnection {
@@ -63,7 +63,7 @@ impl ConnectionOrigin {
 
     /// Whether it is on this machine, whatever it has shown.
     pub(crate) fn is_local(&self) -> bool {
-        Caller::uncertified(self.local, self.from, true) == Caller::Neighbour
+        Caller::uncertified(self.local, self.from, true) == Caller::Local
     }
 }
 
@@ -82,10 +82,10 @@ impl ConnectionAcceptor {
         self,
         listener: TcpListener,
     ) -> ReceiverStream<Result<AcceptedConnection, Infallible>> {
-        let (found, connections) = mpsc::channel(MOST);
+        let (found, connections) = mpsc::channel(MAX_PENDING_HANDSHAKES);
         let this = Arc::new(self);
         tokio::spawn(async move {
-            let room = Arc::new(Semaphore::new(MOST));
+            let room = Arc::new(Semaphore::new(MAX_PENDING_HANDSHAKES));
             loop {
                 let next = async {
                     let permit = room.clone().acquire_owned().await;
@@ -99,14 +99,14 @@ impl ConnectionAcceptor {
                     Ok((stream, _)) => stream,
                     Err(error) => {
                         tracing::warn!("a connection was not accepted: {error}");
-                        tokio::time::sleep(PAUSE).await;
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                         continue;
                     }
                 };
                 let (this, found) = (this.clone(), found.clone());
                 tokio::spawn(async move {
                     let _permit = permit;
-                    match tokio::time::timeout(WITHIN, this.meet(stream)).await {
+                    match tokio::time::timeout(HANDSHAKE_TIMEOUT, this.identify(stream)).await {
                         // The server may have stopped meanwhile.
                         Ok(Ok(connection)) => drop(found.send(Ok(connection)).await),
                         Ok(Err(error)) => tracing::debug!("a caller was not understood: {error}"),
@@ -118,7 +118,7 @@ impl ConnectionAcceptor {
         ReceiverStream::new(connections)
     }
 
-    async fn meet(&self, stream: TcpStream) -> io::Result<AcceptedConnection> {
+    async fn identify(&self, stream: TcpStream) -> io::Result<AcceptedConnection> {
         stream.set_nodelay(true)?;
         let uncertified = Caller::uncertified(
             stream.local_addr().ok(),
@@ -129,7 +129,7 @@ impl ConnectionAcceptor {
         if stream.peek(&mut first).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        if first != [HANDSHAKE] {
+        if first != [TLS_HANDSHAKE_BYTE] {
             return Ok(AcceptedConnection {
                 stream: Either::Left(stream),
                 caller: uncertified,
@@ -141,7 +141,7 @@ impl ConnectionAcceptor {
         let (config, uncertified) = match &self.console_tls {
             Some(console) if handshake.client_hello().server_name() != Some(NODE) => (
                 console,
-                if place == Caller::Neighbour {
+                if place == Caller::Local {
                     place
                 } else {
                     Caller::Web

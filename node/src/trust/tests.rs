@@ -1,4 +1,4 @@
-//! Real connections between two ends that know each other, or do not.
+//! Tests TLS connections and access control between trusted and untrusted peers.
 
 use std::time::Duration;
 
@@ -22,13 +22,13 @@ use super::{AccessGate, ClusterAuthority, ConnectionAcceptor, ForeignNodeError, 
 const KEY: [u8; 32] = [7; 32];
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// A port with the gate and no service behind it: what the gate lets through is answered with `UNIMPLEMENTED`.
-struct Port {
+/// A port with the access gate and no services: admitted calls get `UNIMPLEMENTED`.
+struct GatedPort {
     address: String,
     _running: DropGuard,
 }
 
-async fn port(authority: &ClusterAuthority, secured: bool) -> Port {
+async fn port(authority: &ClusterAuthority, secured: bool) -> GatedPort {
     let tls = authority.node().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -44,7 +44,7 @@ async fn port(authority: &ClusterAuthority, secured: bool) -> Port {
     let running =
         server.serve_with_incoming_shutdown(incoming.accept(listener), stop.clone().cancelled_owned());
     tokio::spawn(running);
-    Port {
+    GatedPort {
         address,
         _running: stop.drop_guard(),
     }
@@ -54,7 +54,7 @@ fn node(authority: &ClusterAuthority, secured: bool) -> NodeConnect {
     NodeConnect::new(authority.node().unwrap().client, secured)
 }
 
-fn channel(connect: &dyn PeerConnector, port: &Port) -> Channel {
+fn channel(connect: &dyn PeerConnector, port: &GatedPort) -> Channel {
     let node = NodeInfo {
         address: port.address.clone(),
         ..NodeInfo::default()

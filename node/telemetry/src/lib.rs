@@ -1,4 +1,4 @@
-//! Logs and traces of the daemon.
+//! Sets up the daemon's logging and tracing.
 
 mod one_line;
 mod traces;
@@ -20,7 +20,7 @@ use tracing_subscriber::{
 use crate::one_line::SingleLineWriter;
 pub use crate::traces::{TRACEPARENT, continue_trace, traceparent};
 
-/// Why telemetry could not be set up.
+/// An error in setting up telemetry.
 #[derive(Debug, Error)]
 pub enum TelemetryError {
     /// The filter is not one.
@@ -40,7 +40,7 @@ pub enum TelemetryError {
 /// Logging and tracing options.
 #[derive(Clone, Debug)]
 pub struct TelemetryOptions {
-    /// What is logged, for example `info` or `warn,oms_mysql=debug`.
+    /// The log filter, for example `info` or `warn,oms_mysql=debug`.
     pub filter: String,
     /// JSON lines instead of text.
     pub json: bool,
@@ -71,7 +71,7 @@ impl Drop for TelemetryGuard {
 
 /// Sets up logging, and tracing if a collector is named. Call once, inside a tokio runtime.
 pub fn start(options: &TelemetryOptions) -> Result<TelemetryGuard, TelemetryError> {
-    // Ractor would put the number of an actor before every line that a component logs; ZooKeeper's client tells of every session.
+    // Ractor would put the number of an actor before every line that a component logs; ZooKeeper's client logs every session.
     let filter = EnvFilter::try_new(format!("ractor=error,zookeeper_client=error,{}", options.filter))
         .map_err(|e| TelemetryError::Filter(options.filter.clone(), e.to_string()))?;
     let writer = match &options.file {

@@ -23,11 +23,11 @@ use crate::{TelemetryError, TelemetryOptions};
 /// The header, and the key of gRPC metadata, that carries a span's context (W3C Trace Context).
 pub const TRACEPARENT: &str = "traceparent";
 
-/// Takes every step, of which there are few; of the others a share, or what their parent says.
+/// A trace sampler that keeps every step span; other spans are sampled by ratio or follow their parent.
 #[derive(Clone, Debug)]
-struct StepsAndAShare(Sampler);
+struct StepSampler(Sampler);
 
-impl ShouldSample for StepsAndAShare {
+impl ShouldSample for StepSampler {
     fn should_sample(
         &self,
         parent: Option<&Context>,
@@ -63,7 +63,7 @@ pub(crate) fn provider(options: &TelemetryOptions) -> Result<SdkTracerProvider, 
         .build();
     let share = Sampler::TraceIdRatioBased(f64::from(options.trace_percent) / 100.0);
     Ok(SdkTracerProvider::builder()
-        .with_sampler(StepsAndAShare(Sampler::ParentBased(Box::new(share))))
+        .with_sampler(StepSampler(Sampler::ParentBased(Box::new(share))))
         .with_batch_exporter(exporter)
         .with_resource(resource)
         .build())

@@ -1,4 +1,4 @@
-//! Any node answers any call, and the same.
+//! Tests that every node accepts any API call and gives the same answer.
 
 use oms_proto::{
     error_of,
@@ -19,7 +19,7 @@ fn code(status: &Status) -> String {
     error_of(status).code
 }
 
-/// Without what changes from one moment to the next.
+/// Omits the fields that change constantly.
 fn steady(mut nodes: Vec<Shown>) -> Vec<Shown> {
     for node in &mut nodes {
         node.silent_ms = None;
@@ -79,7 +79,7 @@ async fn every_node_shows_and_changes_the_same_nodes() {
     assert_eq!((shown.state(), shown.reason.as_str()), (NodeState::Active, ""));
     assert_eq!(show(&nodes[0], 2).await.quota, 5);
 
-    // Refused by the leader, told by the node that was asked.
+    // Refused by the leader, reported by the node that was asked.
     let force = false;
     let refused = second
         .remove_node(RemoveNodeRequest { id: 3, force })

@@ -1,4 +1,4 @@
-//! Nodes that can be started, crashed and started again.
+//! Test fixture: in-process nodes that can be started, crashed and restarted.
 
 use std::{path::Path, time::Duration};
 
@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 use tonic::transport::Channel;
 
 /// Long enough for a machine that does much else.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const LEASE_MS: u64 = 1_000;
 
 /// A node with its directory.
@@ -34,10 +34,10 @@ pub(crate) fn config(dir: &Path) -> NodeConfig {
     }
 }
 
-type Started = Result<(Runtime, Daemon), DaemonError>;
+type StartResult = Result<(Runtime, Daemon), DaemonError>;
 
 /// Starts or joins on a runtime of its own.
-pub(crate) async fn launch(config: NodeConfig, join: Option<JoinOptions>) -> Started {
+pub(crate) async fn launch(config: NodeConfig, join: Option<JoinOptions>) -> StartResult {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -87,7 +87,7 @@ impl Node {
         Self::first_in(&NodeConfig::default().region).await
     }
 
-    /// The same, in a region.
+    /// Starts the first node of a cluster, in a region.
     pub(crate) async fn first_in(region: &str) -> Self {
         Self::new(region, None).await
     }
@@ -112,7 +112,7 @@ impl Node {
         self.another_in(&self.region).await
     }
 
-    /// The same, in a region.
+    /// Starts a further node, in a region.
     pub(crate) async fn another_in(&self, region: &str) -> Self {
         let token = self.token(1).await;
         Self::new(region, Some(options(&self.address, &token))).await
@@ -146,7 +146,7 @@ impl Node {
             region: self.region.clone(),
             ..config(self.dir.path())
         };
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         loop {
             match launch(config.clone(), None).await {
                 Ok(running) => {
@@ -154,7 +154,7 @@ impl Node {
                     self.running = Some(running);
                     return Ok(());
                 }
-                // Threads of the crashed node may still hold the directory for a moment.
+                // Threads of the crashed node may still hold the directory briefly.
                 Err(error) if is_busy(&error) && tokio::time::Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
@@ -181,7 +181,7 @@ impl Node {
     /// Waits until the node ends by itself.
     pub(crate) async fn ended(&mut self) -> StopReason {
         let daemon = &mut self.running.as_mut().expect("it runs").1;
-        tokio::time::timeout(PATIENCE, daemon.ended()).await.unwrap()
+        tokio::time::timeout(WAIT_TIMEOUT, daemon.ended()).await.unwrap()
     }
 
     pub(crate) async fn channel(&self) -> Channel {
@@ -225,7 +225,7 @@ impl Node {
     }
 
     pub(crate) async fn until_cluster(&self, what: &str, reached: impl Fn(&Cluster) -> bool) -> Cluster {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         loop {
             let now = self.cluster().await;
             if reached(&now) {
@@ -241,7 +241,7 @@ impl Node {
         what: &str,
         reached: impl Fn(&[NodeInfo]) -> bool,
     ) -> Vec<NodeInfo> {
-        let deadline = tokio::time::Instant::now() + PATIENCE;
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         loop {
             let now = self.list().await;
             if reached(&now) {

@@ -1,11 +1,11 @@
-//! Who is let in.
+//! Tests joining a cluster: tokens, seeds and interrupted joins.
 
 use std::time::Duration;
 
 use oms_node::JoinOptions;
 use oms_types::codes::cluster as codes;
 
-use crate::cluster::bed::{Node, PATIENCE, config, launch, options};
+use crate::cluster::bed::{Node, WAIT_TIMEOUT, config, launch, options};
 
 /// The code that a join ends with; the directory stays empty.
 async fn refused(options: JoinOptions) -> &'static str {
@@ -88,7 +88,7 @@ async fn only_a_good_token_lets_a_node_in() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    let code = tokio::time::timeout(PATIENCE, expired).await.unwrap();
+    let code = tokio::time::timeout(WAIT_TIMEOUT, expired).await.unwrap();
     assert_eq!(code, codes::TOKEN_EXPIRED.as_str());
 }
 
@@ -128,7 +128,7 @@ async fn a_folder_belongs_to_one_cluster() {
         codes::FOLDER_NOT_EMPTY.as_str()
     );
 
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     loop {
         let code = refused_at(&config(other.dir.path()), options(first.address(), &token)).await;
         if code == codes::WRONG_CLUSTER.as_str() {
@@ -162,7 +162,7 @@ async fn an_interrupted_join_goes_on_as_the_same_node() {
     for file in ["secret.key", "local.token"] {
         std::fs::remove_file(dir.path().join(file)).unwrap();
     }
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
     for made in ["meta", "history", "logs"].map(|name| dir.path().join(name)) {
         while made.exists() {
             let _ = std::fs::remove_dir_all(&made);

@@ -1,4 +1,4 @@
-//! Where the leader is, and how it goes.
+//! Tests leader placement and leadership transfer.
 
 use std::time::Instant;
 

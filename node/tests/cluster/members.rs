@@ -1,4 +1,4 @@
-//! Voters, leases and losses.
+//! Tests voters, leases, and the loss and removal of nodes.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use crate::cluster::bed::{Node, PATIENCE, three};
+use crate::cluster::bed::{Node, WAIT_TIMEOUT, three};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_nodes_vote_and_go_on_without_the_leader() {
@@ -105,7 +105,7 @@ async fn a_removed_node_is_told_and_never_comes_back() {
     let mut nodes = three().await;
     let remove = |id| RemoveNodeRequest { id, force: true };
 
-    // One that runs is told at once.
+    // A running node is notified at once.
     nodes[0].nodes().await.remove_node(remove(3)).await.unwrap();
     let StopReason::Failed { code, .. } = nodes[2].ended().await else {
         panic!("ended without a reason");
@@ -181,7 +181,7 @@ async fn a_node_that_stops_says_so() {
         })
         .await;
     println!("known to be down after {} ms", begun.elapsed().as_millis());
-    assert!(begun.elapsed() < PATIENCE);
+    assert!(begun.elapsed() < WAIT_TIMEOUT);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! Nodes of one cluster in one process, each on a runtime of its own that can be torn down like a process.
+//! Cluster tests: the nodes run in one process, each on its own runtime, which can be torn down like a process.
 
 mod any_node;
 mod bed;

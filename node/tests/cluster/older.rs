@@ -1,4 +1,4 @@
-//! What older versions wrote is taken over.
+//! Tests that data directories and backups of older versions still open.
 //!
 //! `fixtures/level2` was written by a version of feature level 2: a cluster of one with two data sources, a project that
 //! follows its source, and a token, as the node's directory with its log and as a backup. It is never changed.
@@ -93,7 +93,7 @@ async fn the_folder_of_an_older_version_is_started() {
         .list_tokens(ListTokensRequest {})
         .await;
     assert_eq!(tokens.unwrap().into_inner().tokens.len(), 1);
-    // What it writes itself comes behind that.
+    // Its own writes come after that.
     node.stop().await;
     node.restart().await;
     knows_everything(&node, |epoch| epoch < 100).await;

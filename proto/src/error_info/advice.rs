@@ -12,9 +12,10 @@ const WRAPPERS: [ErrorCode; 3] = [
 ];
 
 impl ErrorInfo {
-    /// What to do about the error; `None` if its code is unknown. `project` is a name or an id, or empty if it is not known.
+    /// The advice for the error; `None` if its code is unknown. `project` is a name or an id, or empty if it is not
+    /// known.
     ///
-    /// For a wrapping code, the advice of the cause comes first and the wrapper's says how to go on.
+    /// For a wrapping code, the advice of the cause comes first and the wrapper's says how to continue.
     pub fn advice(&self, project: &str) -> Option<LocalizedText> {
         let code = ErrorCode::find(&self.code)?;
         let chain: Vec<ErrorCode> = self.cause(code).into_iter().chain([code]).collect();

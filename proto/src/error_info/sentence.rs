@@ -3,6 +3,7 @@
 //! A message is `title: context: … : reason`. The sentence has the title, the fields and the reason. Contexts that locate the
 //! error inside the applier go to the detail. Anything that is not recognised stays in the sentence, so nothing is lost.
 
+use oms_sql::quote_identifier;
 use oms_types::{ErrorCode, codes};
 
 use crate::v1::{ErrorInfo, FailureFields, FailureReport, LocalizedText};
@@ -57,7 +58,11 @@ impl SentenceParts {
 
         let mut table = match fields.table.is_empty() {
             true => String::new(),
-            false => format!("{}.{}", quoted(&fields.database), quoted(&fields.table)),
+            false => format!(
+                "{}.{}",
+                quote_identifier(&fields.database),
+                quote_identifier(&fields.table)
+            ),
         };
         let mut detail = Vec::new();
         let mut reason = message.as_str();
@@ -88,11 +93,11 @@ impl SentenceParts {
             format!("column {column}"),
             format!("'{column}'"),
             format!("\"{column}\""),
-            quoted(column),
+            quote_identifier(column),
         ];
         let column = match column.is_empty() || spellings.iter().any(|s| self.reason.contains(s.as_str())) {
             true => String::new(),
-            false => quoted(column),
+            false => quote_identifier(column),
         };
         labels
             .into_iter()
@@ -166,10 +171,6 @@ fn without_position(message: &str, position: &str) -> String {
     phrases.iter().fold(message.to_owned(), |text, phrase| {
         text.replace(&format!("{phrase}: "), ": ")
     })
-}
-
-fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 fn is_table_name(context: &str) -> bool {

@@ -1,3 +1,5 @@
+//! Tests the rendering of errors and their advice.
+
 use oms_types::{ErrorCode, ErrorFields, catalogue, codes};
 
 use crate::v1::ErrorInfo;

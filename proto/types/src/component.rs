@@ -41,7 +41,7 @@ macro_rules! named_enum {
 }
 
 named_enum!(
-    /// What a component does. Each runs as one supervised actor on one node at a time.
+    /// The kind of a component. Each runs as one supervised actor on one node at a time.
     ComponentKind {
         /// Checks both ends before anything is changed.
         Precheck = "precheck",

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 use crate::ComponentKind;
 
-/// Why a text is not an identifier.
+/// An error in parsing an identifier.
 #[derive(Debug, Error, Clone, PartialEq, Eq)]
 #[error("{text:?} is not a {what} id: {expected}")]
 pub struct IdError {
@@ -27,8 +27,7 @@ macro_rules! text_id {
             /// Prefix of every id of this kind.
             pub const PREFIX: &'static str = $prefix;
 
-            /// Makes an id from its part behind the prefix, which must be 1 to 40 lower-case
-            /// letters and digits.
+            /// Makes an id from its part after the prefix, which must be 1 to 40 lower-case letters and digits.
             pub fn from_suffix(suffix: &str) -> Result<Self, IdError> {
                 format!("{}{suffix}", $prefix).parse()
             }
@@ -90,19 +89,19 @@ text_id!(
 );
 
 /// Characters of the random part of the ids that projects are given.
-const RANDOM: usize = 32;
+const RANDOM_CHARACTERS: usize = 32;
 
 impl ProjectId {
-    /// What the id of a project has in common with those of its reverse projects, of their reverse projects, and so on.
+    /// The part of a project's id that it shares with its reverse projects, theirs, and so on.
     ///
     /// A project that is no reverse project is given 32 hexadecimal digits; a reverse project those of its project, `r` and 1 to 7
-    /// further letters and digits. So an id alone tells whose link it belongs to, also to a reader that has never heard of the
+    /// further letters and digits. So an id alone identifies its topology, also to a reader that does not know the
     /// project. Any other id is a family of its own.
     pub fn family(&self) -> &str {
         family(&self.0)
     }
 
-    /// The id of a reverse project of this one. `own` are 1 to 7 lower-case letters and digits that tell it from the others.
+    /// The id of a reverse project of this one. `own` are 1 to 7 lower-case letters and digits that distinguish it from the others.
     ///
     /// # Errors
     /// When this id was not given to a project by a node, or `own` is something else.
@@ -122,7 +121,7 @@ impl ProjectId {
 
 /// The family of a project by its id ([`ProjectId::family`]).
 fn family(id: &str) -> &str {
-    let end = ProjectId::PREFIX.len() + RANDOM;
+    let end = ProjectId::PREFIX.len() + RANDOM_CHARACTERS;
     let (Some(first), Some(rest)) = (id.get(..end), id.get(end..)) else {
         return id;
     };
@@ -153,7 +152,7 @@ impl ComponentId {
         &self.project
     }
 
-    /// What it does.
+    /// The kind of the component.
     pub fn kind(&self) -> ComponentKind {
         self.kind
     }

@@ -1,4 +1,4 @@
-//! Atomic writes.
+//! Write batches: sets of changes that are applied atomically.
 
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
@@ -12,7 +12,7 @@ use crate::space::{KeyCodec, KeyRange, KeySpace, SpaceId, prefixed};
 pub enum BatchOperation {
     /// Insert or replace.
     Put {
-        /// Where.
+        /// The key space.
         space: SpaceId,
         /// Encoded key.
         key: Vec<u8>,
@@ -21,16 +21,16 @@ pub enum BatchOperation {
     },
     /// Remove; no error when absent.
     Delete {
-        /// Where.
+        /// The key space.
         space: SpaceId,
         /// Encoded key.
         key: Vec<u8>,
     },
     /// Remove every key in a range, including keys put earlier in the same batch.
     DeleteRange {
-        /// Where.
+        /// The key space.
         space: SpaceId,
-        /// Which keys.
+        /// The keys to delete.
         range: KeyRange,
     },
 }
@@ -70,7 +70,7 @@ impl WriteBatch {
     pub fn delete_range<S: KeySpace>(&mut self, range: impl RangeBounds<S::Key>) -> &mut Self {
         self.push(BatchOperation::DeleteRange {
             space: S::ID,
-            range: KeyRange::of(range),
+            range: KeyRange::from_bounds(range),
         })
     }
 

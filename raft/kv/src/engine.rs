@@ -1,4 +1,4 @@
-//! The engine interface.
+//! The key-value engine trait, and typed reads on top of it.
 
 use std::ops::RangeBounds;
 
@@ -31,7 +31,7 @@ pub enum ScanOrder {
     Descending,
 }
 
-/// Where a scan stops early. At least one record is returned whenever the range holds one.
+/// The limits at which a scan stops early. At least one record is returned whenever the range holds one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ScanLimit {
     /// Most records to return.
@@ -66,12 +66,12 @@ pub type Record = (Vec<u8>, Vec<u8>);
 /// - **Atomic.** A batch takes effect entirely or not at all, for readers and across crashes.
 /// - **Ordered.** Batches take effect in the order their `write` calls took effect for readers; what
 ///   survives a crash is always a prefix of that order. There is never a hole.
-/// - **Durable.** After `write(_, Durable)` or `sync` returned `Ok`, the state at that moment survives
+/// - **Durable.** After `write(_, Durable)` or `sync` returned `Ok`, the state at that time survives
 ///   loss of power. Concurrent durable writers may share one disk sync.
 /// - **Visible before durable.** A reader may see a batch whose durable write has not returned yet.
 /// - **Consistent scans.** One `scan` sees one state: no batch is half visible in its result.
 /// - **Fail-stop.** Once a write or sync failed, every later write and sync fails with
-///   [`KvError::Stopped`]; only opening the engine again tells what is stored.
+///   [`KvError::Stopped`]; only opening the engine again shows what is stored.
 /// - **Blocking.** Calls may block on the disk. Call from a thread that may block. A call runs to its
 ///   end; there is nothing to cancel.
 ///
@@ -128,7 +128,7 @@ impl<E: KvEngine + ?Sized> TypedKv for E {
         range: impl RangeBounds<S::Key>,
         limit: ScanLimit,
     ) -> KvResult<Vec<(S::Key, S::Value)>> {
-        let records = self.scan(S::ID, &KeyRange::of(range), ScanOrder::Ascending, limit)?;
+        let records = self.scan(S::ID, &KeyRange::from_bounds(range), ScanOrder::Ascending, limit)?;
         records.iter().map(decode_record::<S>).collect()
     }
 

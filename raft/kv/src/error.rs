@@ -15,7 +15,7 @@ pub enum KvError {
     /// The operating system refused a file operation.
     #[error("cannot {action} {path}: {source}")]
     Io {
-        /// What was attempted, as a verb phrase.
+        /// The attempted action, as a verb phrase.
         action: &'static str,
         /// The file or directory.
         path: PathBuf,
@@ -28,13 +28,13 @@ pub enum KvError {
         /// The directory.
         path: PathBuf,
     },
-    /// What is on disk is not what was acknowledged. The directory is left for inspection and must not be
-    /// used to run a node: restore it from a backup, or remove it and let the node join again.
+    /// The data on disk differs from what was acknowledged. The directory is left for inspection and must not be used
+    /// to run a node: restore it from a backup, or remove it and let the node join again.
     #[error("data directory {path} is damaged: {detail}")]
     Damaged {
         /// The directory.
         path: PathBuf,
-        /// What does not match, without any stored value.
+        /// A description of the mismatch, without any stored value.
         detail: String,
     },
     /// The directory was written by a version of the program this one does not know.
@@ -64,7 +64,7 @@ pub enum KvError {
     Undecodable {
         /// Name of the key space.
         space: &'static str,
-        /// What is wrong, without any stored value.
+        /// A description of the fault, without any stored value.
         detail: String,
     },
     /// An earlier write or sync failed; what is durable is no longer known, so nothing more is

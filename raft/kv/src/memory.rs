@@ -11,12 +11,12 @@ use crate::space::{KeyRange, SpaceId, prefixed};
 
 /// Buffered batches kept apart from the durable state. An older one is taken as durable, which a power
 /// cut is free to do as well.
-const MOST_BUFFERED: usize = 1024;
+const MAX_BUFFERED: usize = 1024;
 
 type Map = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Debug, Default)]
-struct Inner {
+struct MemoryState {
     live: Map,
     durable: Map,
     buffered: VecDeque<WriteBatch>,
@@ -27,7 +27,7 @@ struct Inner {
 /// [`MemoryEngine::after_power_loss`] returns what survives a power loss.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryEngine {
-    inner: Arc<RwLock<Inner>>,
+    inner: Arc<RwLock<MemoryState>>,
 }
 
 impl MemoryEngine {
@@ -46,10 +46,10 @@ impl MemoryEngine {
             apply(&mut durable, batch)?;
         }
         Ok(Self {
-            inner: Arc::new(RwLock::new(Inner {
+            inner: Arc::new(RwLock::new(MemoryState {
                 live: durable.clone(),
                 durable,
-                ..Inner::default()
+                ..MemoryState::default()
             })),
         })
     }
@@ -96,8 +96,8 @@ fn apply(map: &mut Map, batch: &WriteBatch) -> KvResult<()> {
     Ok(())
 }
 
-impl Inner {
-    fn harden(&mut self, keep: usize) -> KvResult<()> {
+impl MemoryState {
+    fn make_durable(&mut self, keep: usize) -> KvResult<()> {
         while self.buffered.len() > keep {
             if let Some(batch) = self.buffered.pop_front() {
                 apply(&mut self.durable, &batch)?;
@@ -153,16 +153,16 @@ impl KvEngine for MemoryEngine {
         inner.writable()?;
         apply(&mut inner.live, batch)?;
         inner.buffered.push_back(batch.clone());
-        inner.harden(match durability {
+        inner.make_durable(match durability {
             Durability::Durable => 0,
-            Durability::Buffered => MOST_BUFFERED,
+            Durability::Buffered => MAX_BUFFERED,
         })
     }
 
     fn sync(&self) -> KvResult<()> {
         let mut inner = self.inner.write().map_err(|_| stopped("a writer panicked"))?;
         inner.writable()?;
-        inner.harden(0)
+        inner.make_durable(0)
     }
 
     fn header(&self) -> DataHeader {

@@ -95,9 +95,9 @@ impl KeyCodec for String {
 /// A range of encoded keys inside one space. An empty or inverted range holds no key; it is no error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRange {
-    /// Where it starts.
+    /// The lower bound.
     pub start: Bound<Vec<u8>>,
-    /// Where it ends.
+    /// The upper bound.
     pub end: Bound<Vec<u8>>,
 }
 
@@ -112,7 +112,7 @@ impl KeyRange {
     }
 
     /// The encoded form of a range of typed keys.
-    pub fn of<K: KeyCodec>(range: impl RangeBounds<K>) -> Self {
+    pub fn from_bounds<K: KeyCodec>(range: impl RangeBounds<K>) -> Self {
         Self {
             start: range.start_bound().map(K::encode),
             end: range.end_bound().map(K::encode),
@@ -146,7 +146,7 @@ impl KeyRange {
         after && before
     }
 
-    /// The same range over keys prefixed with the number of `space`.
+    /// This range over keys prefixed with the number of `space`.
     pub(crate) fn in_space(&self, space: SpaceId) -> (Bound<Vec<u8>>, Bound<Vec<u8>>) {
         let with = |key: &Vec<u8>| prefixed(space, key);
         let start = match &self.start {

@@ -15,16 +15,16 @@ use crate::space::{KeyRange, KeySpace, SpaceId};
 pub trait EngineBench {
     /// Opens an engine on the data that the previous one left. The caller has dropped the previous engine.
     fn open(&mut self) -> KvResult<Arc<dyn KvEngine>>;
-    /// Opens an engine on what a power cut at this moment would leave, which may be as little as the
-    /// contract allows. An engine opened before goes on undisturbed.
+    /// Opens an engine on the data that a power cut would leave now, which may be as little as the contract allows. An
+    /// engine opened before is unaffected.
     fn open_after_power_loss(&mut self) -> KvResult<Arc<dyn KvEngine>>;
 }
 
 /// A key space that maps numbers to bytes, for tests.
 #[derive(Debug)]
-pub struct Numbers;
+pub struct NumberKeySpace;
 
-impl KeySpace for Numbers {
+impl KeySpace for NumberKeySpace {
     const ID: SpaceId = SpaceId::new(201);
     const NAME: &'static str = "test-numbers";
     type Key = u64;
@@ -37,11 +37,11 @@ impl KeySpace for Numbers {
     }
 }
 
-/// A key space that maps names to strings, adjacent to [`Numbers`], for tests.
+/// A key space that maps names to strings, adjacent to [`NumberKeySpace`], for tests.
 #[derive(Debug)]
-pub struct Names;
+pub struct NameKeySpace;
 
-impl KeySpace for Names {
+impl KeySpace for NameKeySpace {
     const ID: SpaceId = SpaceId::new(202);
     const NAME: &'static str = "test-names";
     type Key = String;
@@ -90,13 +90,13 @@ pub fn contract_suite<B: EngineBench>(mut new_bench: impl FnMut() -> B) {
 
 fn put(key: u64, value: &[u8]) -> WriteBatch {
     let mut batch = WriteBatch::new();
-    batch.put::<Numbers>(&key, &value.to_vec());
+    batch.put::<NumberKeySpace>(&key, &value.to_vec());
     batch
 }
 
 fn keys(engine: &dyn KvEngine) -> KvResult<Vec<u64>> {
     Ok(engine
-        .read_range::<Numbers>(.., ScanLimit::NONE)?
+        .read_range::<NumberKeySpace>(.., ScanLimit::NONE)?
         .into_iter()
         .map(|(key, _)| key)
         .collect())
@@ -105,9 +105,9 @@ fn keys(engine: &dyn KvEngine) -> KvResult<Vec<u64>> {
 fn new_store(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     assert_eq!(engine.header(), DataHeader::CURRENT);
-    assert_eq!(engine.read::<Numbers>(&1)?, None);
+    assert_eq!(engine.read::<NumberKeySpace>(&1)?, None);
     assert_eq!(keys(&*engine)?, []);
-    assert_eq!(engine.first::<Numbers>()?, None);
+    assert_eq!(engine.first::<NumberKeySpace>()?, None);
     engine.write(&WriteBatch::new(), Durability::Durable)?;
     engine.sync()
 }
@@ -115,34 +115,43 @@ fn new_store(bench: &mut dyn EngineBench) -> KvResult<()> {
 fn put_replace_delete(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     engine.write(&put(1, b"one"), Durability::Buffered)?;
-    assert_eq!(engine.read::<Numbers>(&1)?.as_deref(), Some(b"one".as_slice()));
+    assert_eq!(
+        engine.read::<NumberKeySpace>(&1)?.as_deref(),
+        Some(b"one".as_slice())
+    );
     engine.write(&put(1, b"uno"), Durability::Durable)?;
     engine.write(&put(1, b"uno"), Durability::Durable)?;
-    assert_eq!(engine.read::<Numbers>(&1)?.as_deref(), Some(b"uno".as_slice()));
+    assert_eq!(
+        engine.read::<NumberKeySpace>(&1)?.as_deref(),
+        Some(b"uno".as_slice())
+    );
     let mut batch = WriteBatch::new();
-    batch.delete::<Numbers>(&1).delete::<Numbers>(&2);
+    batch.delete::<NumberKeySpace>(&1).delete::<NumberKeySpace>(&2);
     engine.write(&batch, Durability::Durable)?;
-    assert_eq!(engine.read::<Numbers>(&1)?, None);
+    assert_eq!(engine.read::<NumberKeySpace>(&1)?, None);
     Ok(())
 }
 
 fn spaces_are_separate(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     let mut batch = put(u64::MAX, b"number");
-    batch.put::<Names>(&String::new(), &"empty name".to_owned());
+    batch.put::<NameKeySpace>(&String::new(), &"empty name".to_owned());
     engine.write(&batch, Durability::Durable)?;
-    assert_eq!(engine.read_range::<Numbers>(.., ScanLimit::NONE)?.len(), 1);
-    assert_eq!(engine.last::<Numbers>()?.map(|(key, _)| key), Some(u64::MAX));
+    assert_eq!(engine.read_range::<NumberKeySpace>(.., ScanLimit::NONE)?.len(), 1);
     assert_eq!(
-        engine.first::<Names>()?,
+        engine.last::<NumberKeySpace>()?.map(|(key, _)| key),
+        Some(u64::MAX)
+    );
+    assert_eq!(
+        engine.first::<NameKeySpace>()?,
         Some((String::new(), "empty name".to_owned()))
     );
     let mut clear = WriteBatch::new();
-    clear.delete_range::<Numbers>(..);
+    clear.delete_range::<NumberKeySpace>(..);
     engine.write(&clear, Durability::Durable)?;
     assert_eq!(keys(&*engine)?, []);
     assert_eq!(
-        engine.read::<Names>(&String::new())?.as_deref(),
+        engine.read::<NameKeySpace>(&String::new())?.as_deref(),
         Some("empty name")
     );
     Ok(())
@@ -152,30 +161,41 @@ fn scans(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     let mut batch = WriteBatch::new();
     for key in [300u64, 2, 1, 255, 256, 1 << 40] {
-        batch.put::<Numbers>(&key, &vec![b'x'; 10]);
+        batch.put::<NumberKeySpace>(&key, &vec![b'x'; 10]);
     }
     engine.write(&batch, Durability::Durable)?;
     assert_eq!(keys(&*engine)?, [1, 2, 255, 256, 300, 1 << 40]);
-    assert_eq!(engine.first::<Numbers>()?.map(|(key, _)| key), Some(1));
-    assert_eq!(engine.last::<Numbers>()?.map(|(key, _)| key), Some(1 << 40));
+    assert_eq!(engine.first::<NumberKeySpace>()?.map(|(key, _)| key), Some(1));
+    assert_eq!(
+        engine.last::<NumberKeySpace>()?.map(|(key, _)| key),
+        Some(1 << 40)
+    );
     let some = |range: KeyRange, order, limit| -> KvResult<Vec<u64>> {
-        let records = engine.scan(Numbers::ID, &range, order, limit)?;
+        let records = engine.scan(NumberKeySpace::ID, &range, order, limit)?;
         Ok(records
             .iter()
             .filter_map(|(key, _)| Some(u64::from_be_bytes(key.as_slice().try_into().ok()?)))
             .collect())
     };
     assert_eq!(
-        some(KeyRange::of(2..300u64), ScanOrder::Ascending, ScanLimit::NONE)?,
+        some(
+            KeyRange::from_bounds(2..300u64),
+            ScanOrder::Ascending,
+            ScanLimit::NONE
+        )?,
         [2, 255, 256]
     );
     assert_eq!(
-        some(KeyRange::of(2..=300u64), ScanOrder::Descending, ScanLimit::NONE)?,
+        some(
+            KeyRange::from_bounds(2..=300u64),
+            ScanOrder::Descending,
+            ScanLimit::NONE
+        )?,
         [300, 256, 255, 2]
     );
     assert_eq!(
         some(
-            KeyRange::of(256u64..),
+            KeyRange::from_bounds(256u64..),
             ScanOrder::Ascending,
             ScanLimit::records(2)
         )?,
@@ -196,17 +216,17 @@ fn empty_ranges(bench: &mut dyn EngineBench) -> KvResult<()> {
     engine.write(&put(5, b"five"), Durability::Buffered)?;
     #[allow(clippy::reversed_empty_ranges)]
     for range in [
-        KeyRange::of(5..5u64),
-        KeyRange::of(6..5u64),
-        KeyRange::of(9..=5u64),
+        KeyRange::from_bounds(5..5u64),
+        KeyRange::from_bounds(6..5u64),
+        KeyRange::from_bounds(9..=5u64),
     ] {
         assert_eq!(
-            engine.scan(Numbers::ID, &range, ScanOrder::Ascending, ScanLimit::NONE)?,
+            engine.scan(NumberKeySpace::ID, &range, ScanOrder::Ascending, ScanLimit::NONE)?,
             []
         );
         let mut batch = WriteBatch::new();
         batch.push(BatchOperation::DeleteRange {
-            space: Numbers::ID,
+            space: NumberKeySpace::ID,
             range,
         });
         engine.write(&batch, Durability::Buffered)?;
@@ -218,10 +238,17 @@ fn empty_ranges(bench: &mut dyn EngineBench) -> KvResult<()> {
 fn batch_order(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     let mut batch = put(1, b"first");
-    batch.delete::<Numbers>(&1).put::<Numbers>(&1, &b"last".to_vec());
-    batch.put::<Numbers>(&2, &b"gone".to_vec()).delete::<Numbers>(&2);
+    batch
+        .delete::<NumberKeySpace>(&1)
+        .put::<NumberKeySpace>(&1, &b"last".to_vec());
+    batch
+        .put::<NumberKeySpace>(&2, &b"gone".to_vec())
+        .delete::<NumberKeySpace>(&2);
     engine.write(&batch, Durability::Durable)?;
-    assert_eq!(engine.read::<Numbers>(&1)?.as_deref(), Some(b"last".as_slice()));
+    assert_eq!(
+        engine.read::<NumberKeySpace>(&1)?.as_deref(),
+        Some(b"last".as_slice())
+    );
     assert_eq!(keys(&*engine)?, [1]);
     Ok(())
 }
@@ -233,8 +260,8 @@ fn range_delete(bench: &mut dyn EngineBench) -> KvResult<()> {
     }
     let mut batch = put(100, b"new");
     batch
-        .delete_range::<Numbers>(5..)
-        .put::<Numbers>(&7, &b"again".to_vec());
+        .delete_range::<NumberKeySpace>(5..)
+        .put::<NumberKeySpace>(&7, &b"again".to_vec());
     engine.write(&batch, Durability::Durable)?;
     assert_eq!(keys(&*engine)?, [0, 1, 2, 3, 4, 7]);
     Ok(())
@@ -253,15 +280,18 @@ fn value_sizes(bench: &mut dyn EngineBench) -> KvResult<()> {
             engine.write(&put(key, &value(size / 2)), Durability::Durable)?;
         }
         let mut batch = WriteBatch::new();
-        batch.delete::<Numbers>(&107);
+        batch.delete::<NumberKeySpace>(&107);
         engine.write(&batch, Durability::Durable)?;
     }
     let engine = bench.open()?;
     for (key, size) in (0u64..).zip(sizes) {
-        assert!(engine.read::<Numbers>(&key)? == Some(value(size)), "size {size}");
+        assert!(
+            engine.read::<NumberKeySpace>(&key)? == Some(value(size)),
+            "size {size}"
+        );
         let halved = (key < 7).then(|| value(size / 2));
         assert!(
-            engine.read::<Numbers>(&(key + 100))? == halved,
+            engine.read::<NumberKeySpace>(&(key + 100))? == halved,
             "size {size}, halved"
         );
     }
@@ -271,9 +301,9 @@ fn value_sizes(bench: &mut dyn EngineBench) -> KvResult<()> {
 fn too_large(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     let mut key = put(1, b"with the key");
-    key.put::<Names>(&"k".repeat(MAX_KEY_BYTES + 1), &String::new());
+    key.put::<NameKeySpace>(&"k".repeat(MAX_KEY_BYTES + 1), &String::new());
     let mut value = put(1, b"with the value");
-    value.put::<Numbers>(&2, &vec![0; MAX_VALUE_BYTES + 1]);
+    value.put::<NumberKeySpace>(&2, &vec![0; MAX_VALUE_BYTES + 1]);
     for batch in [key, value] {
         assert!(matches!(
             engine.write(&batch, Durability::Durable),
@@ -282,7 +312,7 @@ fn too_large(bench: &mut dyn EngineBench) -> KvResult<()> {
     }
     assert_eq!(keys(&*engine)?, [], "nothing of a refused batch is stored");
     let mut fits = WriteBatch::new();
-    fits.put::<Names>(&"k".repeat(MAX_KEY_BYTES), &String::new());
+    fits.put::<NameKeySpace>(&"k".repeat(MAX_KEY_BYTES), &String::new());
     engine.write(&fits, Durability::Durable)
 }
 
@@ -290,22 +320,22 @@ fn undecodable(bench: &mut dyn EngineBench) -> KvResult<()> {
     let engine = bench.open()?;
     let mut batch = WriteBatch::new();
     batch.push(BatchOperation::Put {
-        space: Names::ID,
+        space: NameKeySpace::ID,
         key: b"n".to_vec(),
         value: vec![0xff],
     });
     batch.push(BatchOperation::Put {
-        space: Numbers::ID,
+        space: NumberKeySpace::ID,
         key: b"short".to_vec(),
         value: vec![],
     });
     engine.write(&batch, Durability::Durable)?;
     assert!(matches!(
-        engine.read::<Names>(&"n".to_owned()),
+        engine.read::<NameKeySpace>(&"n".to_owned()),
         Err(KvError::Undecodable { .. })
     ));
     assert!(matches!(
-        engine.first::<Numbers>(),
+        engine.first::<NumberKeySpace>(),
         Err(KvError::Undecodable { .. })
     ));
     Ok(())
@@ -332,7 +362,7 @@ fn power_loss(bench: &mut dyn EngineBench) -> KvResult<()> {
         }
     }
     let mut purge = WriteBatch::new();
-    purge.delete_range::<Numbers>(..30);
+    purge.delete_range::<NumberKeySpace>(..30);
     engine.write(&purge, Durability::Durable)?;
     assert_eq!(
         keys(&*bench.open_after_power_loss()?)?,
@@ -379,15 +409,18 @@ fn sync_is_durable(bench: &mut dyn EngineBench) -> KvResult<()> {
 
 fn concurrent_writers(bench: &mut dyn EngineBench) -> KvResult<()> {
     const THREADS: u64 = 8;
-    const EACH: u64 = 25;
+    const WRITES_PER_THREAD: u64 = 25;
     let engine = bench.open()?;
     std::thread::scope(|scope| {
         let writers: Vec<_> = (0..THREADS)
             .map(|thread| {
                 let engine = &engine;
                 scope.spawn(move || -> KvResult<()> {
-                    for number in 0..EACH {
-                        engine.write(&put(thread * EACH + number, b"x"), Durability::Durable)?;
+                    for number in 0..WRITES_PER_THREAD {
+                        engine.write(
+                            &put(thread * WRITES_PER_THREAD + number, b"x"),
+                            Durability::Durable,
+                        )?;
                     }
                     Ok(())
                 })
@@ -403,7 +436,7 @@ fn concurrent_writers(bench: &mut dyn EngineBench) -> KvResult<()> {
     })?;
     assert_eq!(
         keys(&*bench.open_after_power_loss()?)?,
-        (0..THREADS * EACH).collect::<Vec<_>>()
+        (0..THREADS * WRITES_PER_THREAD).collect::<Vec<_>>()
     );
     Ok(())
 }
@@ -413,7 +446,7 @@ fn consistent_scans(bench: &mut dyn EngineBench) -> KvResult<()> {
     let batch = |round: u8| {
         let mut batch = WriteBatch::new();
         for key in 0..30u64 {
-            batch.put::<Numbers>(&key, &vec![round]);
+            batch.put::<NumberKeySpace>(&key, &vec![round]);
         }
         batch
     };
@@ -422,7 +455,7 @@ fn consistent_scans(bench: &mut dyn EngineBench) -> KvResult<()> {
         let writer =
             scope.spawn(|| (1..=100).try_for_each(|round| engine.write(&batch(round), Durability::Buffered)));
         while !writer.is_finished() {
-            let records = engine.read_range::<Numbers>(.., ScanLimit::NONE)?;
+            let records = engine.read_range::<NumberKeySpace>(.., ScanLimit::NONE)?;
             assert_eq!(records.len(), 30);
             assert!(
                 records.iter().all(|(_, value)| *value == records[0].1),

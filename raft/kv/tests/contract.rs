@@ -1,11 +1,11 @@
-//! Both engines against the one contract suite, and against a plain map.
+//! Runs the contract suite on both engines, and compares them with a plain map.
 
 use crate::shadow_disk;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use oms_kv::testing::{EngineBench, Numbers, contract_suite};
+use oms_kv::testing::{EngineBench, NumberKeySpace, contract_suite};
 use oms_kv::{
     Durability, KvEngine, KvError, KvResult, MemoryEngine, ScanLimit, SledEngine, SledOptions, TypedKv,
     WriteBatch,
@@ -34,7 +34,7 @@ impl SledBench {
     fn new() -> Self {
         let live = tempfile::tempdir().unwrap();
         Self {
-            disk: Arc::new(ShadowDisk::of(live.path())),
+            disk: Arc::new(ShadowDisk::new(live.path())),
             live,
             copies: Vec::new(),
         }
@@ -67,7 +67,7 @@ fn sled_engine_keeps_the_contract() {
     contract_suite(SledBench::new);
 }
 
-/// The suite can tell: an engine whose syncs reach no disk fails it.
+/// The suite detects faults: an engine whose syncs reach no disk fails it.
 #[test]
 fn an_engine_that_does_not_sync_fails_the_contract() {
     struct NoSync;
@@ -80,7 +80,7 @@ fn an_engine_that_does_not_sync_fails_the_contract() {
         }
     }
     let live = tempfile::tempdir().unwrap();
-    let disk = ShadowDisk::of(live.path());
+    let disk = ShadowDisk::new(live.path());
     let engine = SledEngine::open_with(
         live.path(),
         &SledOptions {
@@ -90,30 +90,30 @@ fn an_engine_that_does_not_sync_fails_the_contract() {
     )
     .unwrap();
     let mut batch = WriteBatch::new();
-    batch.put::<Numbers>(&1, &b"x".to_vec());
+    batch.put::<NumberKeySpace>(&1, &b"x".to_vec());
     engine.write(&batch, Durability::Durable).unwrap();
     let after = SledEngine::open(disk.copy_of_what_is_on_disk().path()).unwrap();
-    assert_eq!(after.read::<Numbers>(&1).unwrap(), None);
+    assert_eq!(after.read::<NumberKeySpace>(&1).unwrap(), None);
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+enum ModelOperation {
     Put(u64, usize),
     Delete(u64),
     DeleteRange(u64, u64),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ModelOperation> {
     prop_oneof![
-        4 => (0..40u64, prop_oneof![0..50usize, 4000..9000usize]).prop_map(|(key, size)| Step::Put(key, size)),
-        2 => (0..40u64).prop_map(Step::Delete),
-        1 => (0..40u64, 0..40u64).prop_map(|(from, to)| Step::DeleteRange(from, to)),
+        4 => (0..40u64, prop_oneof![0..50usize, 4000..9000usize]).prop_map(|(key, size)| ModelOperation::Put(key, size)),
+        2 => (0..40u64).prop_map(ModelOperation::Delete),
+        1 => (0..40u64, 0..40u64).prop_map(|(from, to)| ModelOperation::DeleteRange(from, to)),
     ]
 }
 
 fn same_as_a_map(
     bench: &mut dyn EngineBench,
-    batches: &[(Vec<Step>, bool, bool)],
+    batches: &[(Vec<ModelOperation>, bool, bool)],
 ) -> Result<(), TestCaseError> {
     let mut model: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
     let mut engine = Some(bench.open().unwrap());
@@ -121,17 +121,17 @@ fn same_as_a_map(
         let mut batch = WriteBatch::new();
         for step in steps {
             match *step {
-                Step::Put(key, size) => {
+                ModelOperation::Put(key, size) => {
                     let value = vec![number as u8; size];
-                    batch.put::<Numbers>(&key, &value);
+                    batch.put::<NumberKeySpace>(&key, &value);
                     model.insert(key, value);
                 }
-                Step::Delete(key) => {
-                    batch.delete::<Numbers>(&key);
+                ModelOperation::Delete(key) => {
+                    batch.delete::<NumberKeySpace>(&key);
                     model.remove(&key);
                 }
-                Step::DeleteRange(from, to) => {
-                    batch.delete_range::<Numbers>(from..to);
+                ModelOperation::DeleteRange(from, to) => {
+                    batch.delete_range::<NumberKeySpace>(from..to);
                     model.retain(|key, _| !(from..to).contains(key));
                 }
             }
@@ -148,7 +148,7 @@ fn same_as_a_map(
         }
         let engine = engine.as_ref().unwrap();
         let stored: BTreeMap<_, _> = engine
-            .read_range::<Numbers>(.., ScanLimit::NONE)
+            .read_range::<NumberKeySpace>(.., ScanLimit::NONE)
             .unwrap()
             .into_iter()
             .collect();
@@ -156,7 +156,7 @@ fn same_as_a_map(
         if *durable {
             let left = bench.open_after_power_loss().unwrap();
             let left: BTreeMap<_, _> = left
-                .read_range::<Numbers>(.., ScanLimit::NONE)
+                .read_range::<NumberKeySpace>(.., ScanLimit::NONE)
                 .unwrap()
                 .into_iter()
                 .collect();
@@ -166,7 +166,7 @@ fn same_as_a_map(
     Ok(())
 }
 
-fn batches() -> impl Strategy<Value = Vec<(Vec<Step>, bool, bool)>> {
+fn batches() -> impl Strategy<Value = Vec<(Vec<ModelOperation>, bool, bool)>> {
     prop::collection::vec(
         (
             prop::collection::vec(step(), 0..12),
@@ -198,7 +198,7 @@ fn a_failed_sync_stops_the_engine_and_acknowledges_nothing() {
     let mut bench = SledBench::new();
     let engine = bench.open().unwrap();
     let mut batch = WriteBatch::new();
-    batch.put::<Numbers>(&1, &b"x".to_vec());
+    batch.put::<NumberKeySpace>(&1, &b"x".to_vec());
     engine.write(&batch, Durability::Durable).unwrap();
     bench.disk.fail_from_now_on();
     let error = engine.write(&batch, Durability::Durable).unwrap_err();
@@ -211,7 +211,7 @@ fn a_failed_sync_stops_the_engine_and_acknowledges_nothing() {
     }
     assert!(matches!(engine.sync(), Err(KvError::Stopped { .. })));
     assert_eq!(
-        engine.read::<Numbers>(&1).unwrap().as_deref(),
+        engine.read::<NumberKeySpace>(&1).unwrap().as_deref(),
         Some(b"x".as_slice())
     );
 }
@@ -230,7 +230,7 @@ fn concurrent_durable_writers_share_syncs() {
             scope.spawn(move || {
                 for number in 0..10 {
                     let mut batch = WriteBatch::new();
-                    batch.put::<Numbers>(&(thread * 10 + number), &b"x".to_vec());
+                    batch.put::<NumberKeySpace>(&(thread * 10 + number), &b"x".to_vec());
                     engine.write(&batch, Durability::Durable).unwrap();
                 }
             });

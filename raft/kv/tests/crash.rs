@@ -1,4 +1,4 @@
-//! Processes that die, files that are torn, and what the kernel was really asked to do.
+//! Tests the sled engine against killed processes and torn files, and checks its sync system calls.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -8,11 +8,11 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use oms_kv::testing::Numbers;
+use oms_kv::testing::NumberKeySpace;
 use oms_kv::{Durability, KvEngine, KvResult, ScanLimit, SledEngine, TypedKv, WriteBatch};
 use oms_types::codes::cluster as codes;
 
-const FOLDER: &str = "OMS_KV_TEST_FOLDER";
+const DIRECTORY_VARIABLE: &str = "OMS_KV_TEST_FOLDER";
 const FIRST: &str = "OMS_KV_TEST_FIRST";
 const THREADS: &str = "OMS_KV_TEST_THREADS";
 const WRITES: &str = "OMS_KV_TEST_WRITES";
@@ -24,7 +24,7 @@ fn value_of(key: u64) -> Vec<u8> {
 
 fn put(engine: &SledEngine, key: u64, durability: Durability) -> KvResult<()> {
     let mut batch = WriteBatch::new();
-    batch.put::<Numbers>(&key, &value_of(key));
+    batch.put::<NumberKeySpace>(&key, &value_of(key));
     engine.write(&batch, durability)
 }
 
@@ -38,7 +38,7 @@ fn writer_process() {
             .parse::<u64>()
             .unwrap()
     };
-    let engine = SledEngine::open(std::env::var(FOLDER).unwrap()).unwrap();
+    let engine = SledEngine::open(std::env::var(DIRECTORY_VARIABLE).unwrap()).unwrap();
     let (first, threads, writes) = (number(FIRST), number(THREADS), number(WRITES));
     std::thread::scope(|scope| {
         for thread in 0..threads {
@@ -65,7 +65,7 @@ fn writer(mut command: Command, folder: &Path, first: u64, threads: u64, writes:
             "--nocapture",
             "--test-threads=1",
         ])
-        .env(FOLDER, folder)
+        .env(DIRECTORY_VARIABLE, folder)
         .env(FIRST, first.to_string())
         .env(THREADS, threads.to_string())
         .env(WRITES, writes.to_string())
@@ -128,7 +128,7 @@ fn every_acknowledged_write_survives_kill_9() {
 
         let engine = SledEngine::open(folder.path()).unwrap();
         for key in &acknowledged_ever {
-            let stored = engine.read::<Numbers>(key).unwrap();
+            let stored = engine.read::<NumberKeySpace>(key).unwrap();
             assert!(
                 stored == Some(value_of(*key)),
                 "round {round}, killed after {kill_after}: {key} is lost"
@@ -215,7 +215,7 @@ fn contents(folder: &Path) -> KvResult<BTreeMap<u64, Vec<u8>>> {
     let folder = folder.to_path_buf();
     std::thread::spawn(move || {
         let outcome = SledEngine::open(folder)
-            .and_then(|engine| engine.read_range::<Numbers>(.., ScanLimit::NONE))
+            .and_then(|engine| engine.read_range::<NumberKeySpace>(.., ScanLimit::NONE))
             .map(|records| records.into_iter().collect());
         sender.send(outcome).unwrap();
     });
@@ -224,13 +224,13 @@ fn contents(folder: &Path) -> KvResult<BTreeMap<u64, Vec<u8>>> {
         .expect("opening neither hangs nor panics")
 }
 
-struct Victim {
+struct DatabaseUnderTest {
     _folder: tempfile::TempDir,
     path: std::path::PathBuf,
     all: BTreeMap<u64, Vec<u8>>,
 }
 
-impl Victim {
+impl DatabaseUnderTest {
     fn with(writes: u64) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("data");
@@ -281,7 +281,7 @@ fn cut(file: &Path, bytes: u64) {
 
 #[test]
 fn a_torn_database_file_is_refused_or_complete() {
-    let victim = Victim::with(400);
+    let victim = DatabaseUnderTest::with(400);
     let length = fs::metadata(victim.path.join("db")).unwrap().len();
     let mut refused = 0;
     let cuts = [
@@ -311,7 +311,7 @@ fn a_torn_database_file_is_refused_or_complete() {
 
 #[test]
 fn a_corrupted_database_file_is_refused_or_complete() {
-    let victim = Victim::with(200);
+    let victim = DatabaseUnderTest::with(200);
     let length = fs::metadata(victim.path.join("db")).unwrap().len();
     let mut refused = 0;
     let mut random = 0x2545_f491_4f6c_dd1d_u64;
@@ -339,7 +339,7 @@ fn a_corrupted_database_file_is_refused_or_complete() {
 
 #[test]
 fn missing_or_foreign_files_are_refused() {
-    let victim = Victim::with(50);
+    let victim = DatabaseUnderTest::with(50);
     assert!(victim.refuses("db removed", |path| fs::remove_file(path.join("db")).unwrap()));
     assert!(victim.refuses("everything of sled removed", |path| {
         for entry in fs::read_dir(path).unwrap() {

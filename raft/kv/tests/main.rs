@@ -1,4 +1,4 @@
-//! The key-value store: its contract, and crashes.
+//! Integration tests of the key-value engines.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod contract;

@@ -29,7 +29,7 @@ pub fn capabilities_of(record: &DataSourceRecord) -> DataSourceCapabilities {
     }
 }
 
-/// Whether anti-entropy can correct its rows. Records do not store this, so the kind tells.
+/// Whether anti-entropy can correct its rows. Records do not store this, so it is derived from the kind.
 pub(crate) fn takes_corrections(record: &DataSourceRecord) -> bool {
     let connection = record.public.as_ref().and_then(|p| p.connection.as_ref());
     matches!(

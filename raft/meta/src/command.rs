@@ -1,4 +1,4 @@
-//! Commands of the replicated log.
+//! Encodes the commands of the replicated log.
 
 use oms_proto::meta::{Command, command::Body};
 use prost::Message as _;
@@ -13,7 +13,7 @@ pub fn command(now_ms: i64, body: Body) -> Vec<u8> {
     command_of(String::new(), now_ms, body)
 }
 
-/// The same for one that comes from a user's call.
+/// Encodes a command that comes from a user's call.
 pub fn command_of(user: String, now_ms: i64, body: Body) -> Vec<u8> {
     Command {
         version: VERSION,

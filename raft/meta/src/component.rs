@@ -1,4 +1,4 @@
-//! Commands on the components of projects.
+//! Applies the commands that assign and freeze components, and records the components' reports.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::{
     node::is_removed,
     project::{bump, touch},
     recopy,
-    recovery::EPOCHS,
+    recovery::RECOVERY_EPOCH_JUMP,
     state::{CommandResult, MetaState, refuse},
     switchover::{forward_stopped, is_cancelling},
     verification::verifies_failed,
@@ -26,9 +26,9 @@ use crate::{
 
 /// A component that was with its node for this long ran well there: what it avoided before is forgotten
 /// with its next failover.
-pub(crate) const RAN_WELL_MS: i64 = 600_000;
+pub(crate) const STABLE_RUN_MS: i64 = 600_000;
 /// Nodes that a component remembers to avoid.
-const MAX_AVOID: usize = 16;
+const MAX_AVOIDED_NODES: usize = 16;
 /// Characters of a reason to freeze.
 const MAX_REASON: usize = 500;
 
@@ -66,7 +66,7 @@ impl MetaState {
         }
         let undoes = may_undo && record.public.as_ref().is_some_and(is_cancelling);
         if c.raise_epoch && !undoes {
-            still_wanted(record, at.and_then(|i| record.components.get(i)), c)?;
+            check_still_desired(record, at.and_then(|i| record.components.get(i)), c)?;
         }
         let mut component = at
             .and_then(|i| record.components.get(i))
@@ -92,7 +92,7 @@ impl MetaState {
                 );
             }
             let was_live = is_live(&component);
-            let ran_well = elapsed(now, component.assigned_at_ms, RAN_WELL_MS);
+            let ran_well = elapsed(now, component.assigned_at_ms, STABLE_RUN_MS);
             if c.by_user || !was_live && !c.failover || ran_well {
                 component.avoid.clear();
             }
@@ -108,7 +108,9 @@ impl MetaState {
             // The cluster before a restore may have assigned a component that the backup does not have.
             let highest = record.components.iter().map(|k| k.epoch).max();
             let highest = highest.filter(|_| raises_first && current == 0).unwrap_or(0);
-            component.epoch = current.max(highest / EPOCHS * EPOCHS).saturating_add(1);
+            component.epoch = current
+                .max(highest / RECOVERY_EPOCH_JUMP * RECOVERY_EPOCH_JUMP)
+                .saturating_add(1);
             component.set_state(ComponentState::Assigned);
             component.error = None;
             component.removed = false;
@@ -127,7 +129,7 @@ impl MetaState {
     }
 
     /// Refuses nodes that never run components, whoever asks.
-    fn takes_components(&self, node: u64) -> CommandResult {
+    pub(crate) fn takes_components(&self, node: u64) -> CommandResult {
         match self.node(node) {
             None => refuse(codes::api::NOT_FOUND, format!("node {node} does not exist")),
             Some(n) if is_removed(n) => refuse(
@@ -253,7 +255,7 @@ impl MetaState {
         bump(record, now)
     }
 
-    /// Every component gets a higher epoch and is started anew by its node.
+    /// Raises the epoch of every component, so that its node restarts it.
     pub(crate) fn raise_epochs(&mut self, now: i64, c: &RaiseEpochs) -> CommandResult {
         if c.by == 0 {
             return refuse(codes::api::INVALID_ARGUMENT, "epochs are raised by at least 1");
@@ -293,9 +295,9 @@ pub(crate) fn is_live(component: &ComponentRecord) -> bool {
     )
 }
 
-/// Refuses an assignment that a user overtook: the epoch does not tell that a project was paused or released, a step
-/// skipped.
-fn still_wanted(
+/// Refuses an assignment that a user's action has outdated: the epoch does not show that a project was paused or
+/// released, or a step skipped.
+fn check_still_desired(
     record: &ProjectRecord,
     current: Option<&ComponentRecord>,
     c: &AssignComponent,
@@ -349,7 +351,7 @@ fn note_failover(component: &mut ComponentRecord, avoid_former: bool) {
     component.failovers = component.failovers.saturating_add(1);
     if avoid_former && !component.avoid.contains(&component.node) {
         component.avoid.push(component.node);
-        let excess = component.avoid.len().saturating_sub(MAX_AVOID);
+        let excess = component.avoid.len().saturating_sub(MAX_AVOIDED_NODES);
         component.avoid.drain(..excess);
     }
 }

@@ -19,14 +19,14 @@ use crate::{
 };
 
 /// The replication of one table.
-struct Edge<'a> {
+struct ReplicationEdge<'a> {
     project: &'a ProjectRecord,
     source: &'a QualifiedName,
     destination: &'a QualifiedName,
 }
 
 /// The tables whose changes a project replicates to a database, now or when it is started or resumed.
-fn edges(record: &ProjectRecord) -> impl Iterator<Item = Edge<'_>> {
+fn edges(record: &ProjectRecord) -> impl Iterator<Item = ReplicationEdge<'_>> {
     let replicates = record.public.as_ref().is_some_and(|project| {
         let ended = matches!(project.state(), ProjectState::Releasing | ProjectState::Released);
         let spec = project.spec.as_ref();
@@ -39,7 +39,7 @@ fn edges(record: &ProjectRecord) -> impl Iterator<Item = Edge<'_>> {
         .iter()
         .filter(move |o| replicates && !o.view && !o.gone);
     tables.filter_map(move |table| {
-        Some(Edge {
+        Some(ReplicationEdge {
             project: record,
             source: table.source.as_ref()?,
             destination: table.destination.as_ref()?,
@@ -59,12 +59,12 @@ fn main_id(record: &ProjectRecord) -> &str {
 impl MetaState {
     /// The data sources whose servers decide whether `wanted` is part of a cycle, going by table names alone.
     pub fn cycle_candidates<'a>(&'a self, wanted: &'a ProjectRecord) -> BTreeSet<&'a str> {
-        let mut readers: BTreeMap<_, Vec<Edge<'_>>> = BTreeMap::new();
+        let mut readers: BTreeMap<_, Vec<ReplicationEdge<'_>>> = BTreeMap::new();
         for edge in self.projects().flat_map(edges) {
             readers.entry(folded(edge.source)).or_default().push(edge);
         }
         let mut found = BTreeSet::new();
-        let mut open: Vec<Edge<'_>> = edges(wanted).collect();
+        let mut open: Vec<ReplicationEdge<'_>> = edges(wanted).collect();
         while let Some(edge) = open.pop() {
             found.extend([
                 edge.project.source_id.as_str(),
@@ -77,7 +77,7 @@ impl MetaState {
 
     /// The refusal for a project whose changes would come back to one of its tables.
     ///
-    /// `identities` has what the servers of data sources say they are, by id. Others are told apart by their address.
+    /// `identities` has the identities that servers report, by data source id. Others are distinguished by their address.
     pub fn cycle(
         &self,
         wanted: &ProjectRecord,
@@ -86,7 +86,7 @@ impl MetaState {
         edges(wanted).next()?;
         let servers = self.servers(identities);
         let table = |data_source: &str, name: &QualifiedName| (servers.get(data_source), folded(name));
-        let mut readers: BTreeMap<_, Vec<Edge<'_>>> = BTreeMap::new();
+        let mut readers: BTreeMap<_, Vec<ReplicationEdge<'_>>> = BTreeMap::new();
         for edge in self.projects().chain([wanted]).flat_map(edges) {
             readers
                 .entry(table(&edge.project.source_id, edge.source))

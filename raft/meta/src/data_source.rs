@@ -1,4 +1,4 @@
-//! Commands on data sources.
+//! Applies the commands that create, update and delete data sources.
 
 use std::sync::Arc;
 

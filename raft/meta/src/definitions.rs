@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Decisions that are kept. Older ones were followed long ago.
-const DECISIONS: usize = 1_000;
+const MAX_KEPT_DECISIONS: usize = 1_000;
 
 impl MetaState {
     pub(crate) fn decide_ddl(&mut self, now: i64, c: &DecideDdl) -> CommandResult {
@@ -54,7 +54,7 @@ impl MetaState {
             decided_at_ms: now.max(last.unwrap_or(0).saturating_add(1)),
             statements: c.statements.clone(),
         });
-        let over = record.ddl_decisions.len().saturating_sub(DECISIONS);
+        let over = record.ddl_decisions.len().saturating_sub(MAX_KEPT_DECISIONS);
         record.ddl_decisions.drain(..over);
         let version = bump(record, now);
         let decision = if c.statements.is_empty() {

@@ -7,7 +7,7 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use crate::{
-    recovery::EPOCHS,
+    recovery::RECOVERY_EPOCH_JUMP,
     state::{CommandResult, refuse},
     switchover::{forward_stopped, under_way},
 };
@@ -61,7 +61,7 @@ pub(crate) fn reset(record: &mut ProjectRecord) {
     }
 }
 
-/// Records the user's decision to go on with the destination as it is. A refusal changes nothing.
+/// Records the user's decision to continue with the destination as it is. A refusal changes nothing.
 pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
     let failed = record
         .public
@@ -79,8 +79,9 @@ pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
         return Ok(0);
     }
     if code != rewound.as_str() {
-        let words = format!("a destination is accepted only after {rewound} or {doubt}; resume without that");
-        return refuse(codes::api::WRONG_STATE, words);
+        let message =
+            format!("a destination is accepted only after {rewound} or {doubt}; resume without that");
+        return refuse(codes::api::WRONG_STATE, message);
     }
     reset(record);
     record.destination.get_or_insert_default().accepted = true;
@@ -118,7 +119,7 @@ pub fn may_have_ended(record: &ProjectRecord, fence: impl Fn(ComponentKind) -> u
     // Far higher epochs are those of the restored cluster.
     let drained = sync
         .checked_sub(restored.incr_sync)
-        .is_some_and(|later| later < EPOCHS / 2);
+        .is_some_and(|later| later < RECOVERY_EPOCH_JUMP / 2);
     let switched = drained && fence(ComponentKind::FullVerification) >= restored.verification;
     let released = restored.claimed && sync == 0 && fence(ComponentKind::FullImport) == 0;
     (switched || released) && !direction_ended(record)
@@ -163,7 +164,10 @@ mod tests {
         assert!(!doubted(&record, [1, 1, 1]));
         assert!(!doubted(&record, [1, 4, 1]), "paused and resumed");
         assert!(!doubted(&record, [1, 1, 3]), "verified again");
-        assert!(!doubted(&record, [1, EPOCHS + 2, 3]), "claimed after the restore");
+        assert!(
+            !doubted(&record, [1, RECOVERY_EPOCH_JUMP + 2, 3]),
+            "claimed after the restore"
+        );
         assert!(doubted(&record, [1, 2, 3]), "switched over");
         assert!(doubted(&record, [0, 0, 0]), "released");
     }

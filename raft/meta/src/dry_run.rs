@@ -1,4 +1,4 @@
-//! Tells whether commands on a project would be accepted, without changing anything.
+//! Checks whether commands on a project would be accepted, without changing the state.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -49,7 +49,8 @@ impl MetaState {
     }
 }
 
-/// What the checks of commands read. The lists of objects and tables may have megabytes.
+/// A copy of the record with only the fields that the checks of commands read. The lists of objects and tables may have
+/// megabytes.
 fn without_results(record: &ProjectRecord, with_selection: bool) -> ProjectRecord {
     ProjectRecord {
         public: record.public.clone(),

@@ -27,7 +27,7 @@ impl MetaState {
         };
         let mut affected = vec![id.to_owned()];
         affected.extend(self.log_readers(id).map(|r| project_id(r).to_owned()));
-        affected.extend(self.way_back(project).map(|r| project_id(r).to_owned()));
+        affected.extend(self.opposite_project(project).map(|r| project_id(r).to_owned()));
         let reason: String = reason.chars().take(MAX_REASON).collect();
         for id in affected {
             if let Some(record) = self.project_mut(&id) {
@@ -37,7 +37,7 @@ impl MetaState {
     }
 
     /// Expires the earlier verification of both directions because a switchover has found differences. The switchover's own
-    /// verification goes on. With `keeps_tables` the results per table are those that show the differences.
+    /// verification continues. With `keeps_tables` the results per table are those that show the differences.
     pub(crate) fn expire_by_differences(&mut self, now: i64, id: &str, keeps_tables: bool) {
         const REASON: &str = "a switchover has found differences";
         if !self.supports(Feature::VerificationExpiry) {
@@ -46,7 +46,7 @@ impl MetaState {
         let says_equal = |p: &Project| p.verification.is_some_and(|result| result.consistent);
         let project = self.projects.get(id).and_then(|r| r.public.as_ref());
         let opposite = project
-            .and_then(|p| self.way_back(p))
+            .and_then(|p| self.opposite_project(p))
             .filter(|r| r.public.as_ref().is_some_and(says_equal))
             .map(|r| project_id(r).to_owned());
         if let Some(opposite) = opposite

@@ -45,7 +45,7 @@ impl MetaState {
     }
 }
 
-/// When leadership is handed over. All times are milliseconds of the leader's monotonic clock.
+/// The thresholds for transferring leadership. All times are milliseconds of the leader's monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeadershipPolicy {
     /// A leader that may stay, and only stands in a region that is not the best one, stays at least this long.
@@ -97,27 +97,27 @@ pub struct FollowerProgress {
 }
 
 /// Entries that a voter may lack and still be caught up: it gets them while the leader waits.
-const LATE: u64 = 64;
+const MAX_VOTER_LAG: u64 = 64;
 
 /// The target and the reason of a leadership transfer that is due.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandoverTarget {
     /// A voter that is alive and has the leader's log, nearly.
     pub to: u64,
-    /// Why, for the log.
+    /// The reason, for the log.
     pub because: String,
 }
 
-/// How good a node is as the leader; less is better.
+/// A node's suitability as leader; lower is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Rank {
+struct LeaderRank {
     /// Active before cordoned before draining before removed.
     standing: u8,
     /// The place of its region in the list.
     region: usize,
 }
 
-fn rank(state: &MetaState, node: Option<&NodeRecord>) -> Rank {
+fn rank(state: &MetaState, node: Option<&NodeRecord>) -> LeaderRank {
     let regions = state.preferred_regions();
     let standing = match node.map(state_of) {
         Some(NodeState::Active | NodeState::Unspecified) => 0,
@@ -126,7 +126,7 @@ fn rank(state: &MetaState, node: Option<&NodeRecord>) -> Rank {
         Some(NodeState::Removed) | None => 3,
     };
     let region = node.and_then(|n| regions.iter().position(|r| *r == n.region));
-    Rank {
+    LeaderRank {
         standing,
         region: region.unwrap_or(regions.len()),
     }
@@ -218,7 +218,7 @@ fn best<'a>(
         })
         .filter_map(|n| {
             let matched = followers.matched.get(&n.id).copied()?;
-            (matched.saturating_add(LATE) >= followers.last_log).then_some((n, matched))
+            (matched.saturating_add(MAX_VOTER_LAG) >= followers.last_log).then_some((n, matched))
         })
         .min_by_key(|(n, matched)| (rank(state, Some(n)), n.witness, Reverse(*matched), n.id))
         .map(|(n, _)| n)

@@ -12,7 +12,8 @@ use oms_types::ComponentKind;
 
 use crate::{MetaCommand, capabilities_of, switchover::clears_alert};
 
-/// What this binary can do. Rises when a command, or a field that changes what a command does, is added.
+/// The highest feature level that this binary supports. Rises when a command, or a field that changes what a command
+/// does, is added.
 ///
 /// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
 pub const FEATURE_LEVEL: u32 = 8;
@@ -33,8 +34,8 @@ pub fn chooses_rows_or_columns(spec: &ProjectSpec) -> bool {
         || spec.databases.iter().flat_map(|d| &d.tables).any(shapes)
 }
 
-/// What a spec needs: an older node would ignore its newest options. `spec.proto` has the level of each; here are the
-/// combinations that came later than their parts.
+/// The feature level that a spec needs: an older node would ignore its newest options. `spec.proto` has the level of
+/// each; here are the combinations that came later than their parts.
 fn of_spec(spec: &ProjectSpec) -> u32 {
     let replicates_ddl = spec.replicates_ddl();
     let combined = if replicates_ddl && spec.merge_tables {
@@ -56,7 +57,7 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
         (Feature::TableStates, record.copied_by_parent),
         // An older node would read a log of its own.
         (Feature::SharedLog, !record.log_project.is_empty()),
-        // An older node would not know where the log of a way back begins, nor which writes are those of the other project.
+        // An older node would not know where the log of a reverse project begins, nor which writes are those of the other project.
         (Feature::ReverseProjects, !record.log_start.is_empty()),
         (
             Feature::ReverseProjects,
@@ -73,7 +74,8 @@ fn of_project(record: Option<&ProjectRecord>) -> u32 {
         .max(of_spec)
 }
 
-/// What a data source needs: an older node would lack its connector, or forget its capabilities or settings.
+/// The feature level that a data source needs: an older node would lack its connector, or forget its capabilities or
+/// settings.
 fn of_data_source(record: Option<&DataSourceRecord>) -> u32 {
     let Some(record) = record else { return BASE };
     let recorded = record
@@ -190,6 +192,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         }
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
         Body::ReportStaleTopics(_) => Feature::TableStates.level(),
+        Body::RequestShards(_) | Body::AssignShards(_) => Feature::Shards.level(),
         Body::ReportPrograms(_) => Feature::ReplicationGroups.level(),
         Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {
             Feature::TableStates.level()

@@ -1,4 +1,4 @@
-//! Commands on nodes.
+//! Applies the commands that admit, register, change and remove nodes.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ const MAX_TOMBSTONES: usize = 256;
 /// Characters of a reason, an address, a region and the like.
 const MAX_TEXT: usize = 500;
 
-/// Whether the node is out of the cluster for good.
+/// Whether the node was removed from the cluster.
 pub(crate) fn is_removed(node: &NodeRecord) -> bool {
     node.state() == NodeState::Removed
 }
@@ -42,7 +42,7 @@ impl MetaState {
             );
         }
         bounded(node)?;
-        self.knows_enough(node)?;
+        self.check_feature_level(node)?;
         self.check_token(now, &c.token_id)?;
         let known = self.nodes.values().find(|n| n.folder_id == node.folder_id);
         if let Some(known) = known {
@@ -55,7 +55,7 @@ impl MetaState {
                 );
             }
             self.address_is_free(&node.address, id)?;
-            let record = said_by_itself(node, Some(known), id);
+            let record = merge_description(node, Some(known), id);
             self.insert_node(record);
             return Ok(id);
         }
@@ -64,13 +64,13 @@ impl MetaState {
         };
         self.address_is_free(&node.address, id)?;
         self.use_token(now, &c.token_id)?;
-        let mut record = said_by_itself(node, None, id);
+        let mut record = merge_description(node, None, id);
         record.joined_at_ms = now;
         self.insert_node(record);
         Ok(id)
     }
 
-    /// What a node says about itself at every start; gives its generation.
+    /// Records a node's description of itself, sent at every start; returns its generation.
     pub(crate) fn register_node(&mut self, now: i64, node: Option<&NodeRecord>) -> CommandResult {
         let Some(node) = node.filter(|n| n.id != 0) else {
             return refuse(codes::api::INVALID_ARGUMENT, "a node needs an id");
@@ -100,10 +100,10 @@ impl MetaState {
             }
         }
         if !self.nodes.is_empty() {
-            self.knows_enough(node)?;
+            self.check_feature_level(node)?;
         }
         self.address_is_free(&node.address, node.id)?;
-        let mut record = said_by_itself(node, known, node.id);
+        let mut record = merge_description(node, known, node.id);
         record.generation = known.map_or(0, |n| n.generation).saturating_add(1);
         if record.joined_at_ms == 0 {
             record.joined_at_ms = now;
@@ -171,7 +171,7 @@ impl MetaState {
     }
 
     /// A node that knows less than all others together would not understand what is in the log.
-    fn knows_enough(&self, node: &NodeRecord) -> CommandResult {
+    fn check_feature_level(&self, node: &NodeRecord) -> CommandResult {
         let (has, needs) = (
             node.feature_level.max(Feature::Base.level()),
             self.feature_level(),
@@ -223,8 +223,8 @@ impl MetaState {
     }
 }
 
-/// The node's own words, with what others decided about it.
-fn said_by_itself(node: &NodeRecord, known: Option<&NodeRecord>, id: u64) -> NodeRecord {
+/// Merges a node's description of itself with the fields that the cluster controls.
+fn merge_description(node: &NodeRecord, known: Option<&NodeRecord>, id: u64) -> NodeRecord {
     let mut record = NodeRecord {
         id,
         generation: 0,

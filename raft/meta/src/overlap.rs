@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Names in a message.
-const LISTED: usize = 5;
+const MAX_NAMES: usize = 5;
 
 impl MetaState {
     /// Why a project must not be created, or get further tables, beside what other projects there are, if so.
@@ -34,7 +34,7 @@ impl MetaState {
                     codes::api::INVALID_ARGUMENT,
                     format!(
                         "source and destination are the same server, and {} would be written onto itself",
-                        listed(&onto_itself)
+                        name_list(&onto_itself)
                     ),
                 ));
             }
@@ -86,7 +86,7 @@ impl MetaState {
             if !shared.is_empty() {
                 return Some((
                     codes::api::OVERLAPPING_OBJECTS,
-                    format!("project {:?} writes {}", project_name(other), listed(&shared)),
+                    format!("project {:?} writes {}", project_name(other), name_list(&shared)),
                 ));
             }
         }
@@ -102,7 +102,7 @@ impl MetaState {
     }
 }
 
-/// Host, port and, of OceanBase's `user@tenant#cluster`, what is behind the user.
+/// Host, port and, of OceanBase's `user@tenant#cluster`, the part after the user.
 pub(crate) fn address(connection: &Connection) -> (String, u32, &str) {
     let tenant = connection.user.split_once('@').map_or("", |(_, tenant)| tenant);
     (
@@ -116,13 +116,13 @@ pub(crate) fn folded(name: &QualifiedName) -> (String, String) {
     (name.database.to_lowercase(), name.table.to_lowercase())
 }
 
-fn listed(names: &[&QualifiedName]) -> String {
+fn name_list(names: &[&QualifiedName]) -> String {
     let shown: Vec<_> = names
         .iter()
-        .take(LISTED)
+        .take(MAX_NAMES)
         .map(|t| format!("`{}`.`{}`", t.database, t.table))
         .collect();
-    match names.len().saturating_sub(LISTED) {
+    match names.len().saturating_sub(MAX_NAMES) {
         0 => shown.join(", "),
         more => format!("{} and {more} more", shown.join(", ")),
     }

@@ -1,4 +1,4 @@
-//! Records what a link of a replication group has found about the triggers and routines at its destination.
+//! Records the status of the triggers and stored routines at the destination of a replication group's link.
 
 use oms_proto::meta::ReportPrograms;
 use oms_types::ComponentKind;

@@ -1,4 +1,4 @@
-//! Commands on projects.
+//! Applies the project lifecycle commands: create, start, pause, resume, release and delete.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl MetaState {
             }
         }
         if let Some(refusal) = self
-            .unfit_reverse(record)
+            .reverse_obstacle(record)
             .or_else(|| self.overlap_or_cycle(record))
         {
             return Err(refusal);
@@ -99,7 +99,7 @@ impl MetaState {
 
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {
         let level = self.feature_level();
-        // Nodes below this level would go on counting as before.
+        // Nodes below this level would keep counting as before.
         let fences_runs = level >= Feature::VerificationFencing.level();
         let verifies_failed = level >= Feature::VerifyFailedProject.level();
         let verifies_late = level >= Feature::LateVerification.level();
@@ -346,7 +346,7 @@ pub(crate) fn suspend(record: &mut ProjectRecord) {
         project.set_state(ProjectState::Suspend);
     }
     for component in &mut record.components {
-        // The Store goes on: what it misses while the project rests might be gone later.
+        // The Store keeps running: changes made while the project is paused might be gone later.
         if component.kind != ComponentKind::Store.as_str() && component.desired() == Desired::Run {
             component.set_desired(Desired::Stop);
         }
@@ -399,9 +399,9 @@ pub(crate) fn release(record: &mut ProjectRecord, force: bool) {
     }
 }
 
-/// Refuses what would come in the way of a switchover, or what has no meaning behind it.
+/// Refuses changes that would disturb a switchover, or that have no meaning after it.
 fn refuse_while_switching(project: &Project, c: &ChangeProject) -> CommandResult {
-    let wrong = |words: &str| refuse(codes::api::WRONG_STATE, words);
+    let wrong = |message: &str| refuse(codes::api::WRONG_STATE, message);
     match c.change() {
         ProjectChange::Verify if under_way(project).is_some() => {
             wrong("the project switches over, and is verified by that")

@@ -37,14 +37,14 @@ pub(crate) fn unfinished(record: &ProjectRecord) -> Option<&Recopy> {
     record.recopy.as_ref().filter(|_| open)
 }
 
-/// What is done for a request: that, and what is left of the recopy before it.
+/// Combines a requested recopy with the unfinished part of the previous one.
 pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
     let imported = record.public.as_ref().is_some_and(|project| {
         let done = |kind| state_of(project, kind).is_none_or(is_passed);
         done(StepKind::FullTransfer) && done(StepKind::IndexTransfer)
     });
     let earlier = unfinished(record);
-    // After its preparation a recopy of all tables goes on by its receipts, as a first import does.
+    // After its preparation a recopy of all tables resumes from its chunk checkpoints, as a first import does.
     if wanted.all || earlier.is_some_and(|e| e.all && !e.prepared) {
         return Recopy {
             all: true,
@@ -144,7 +144,7 @@ impl MetaState {
         )
     }
 
-    /// The same for a copy that incremental synchronization does, which needs no step `full`.
+    /// The obstacle to a copy that incremental synchronization does, which needs no step `full`.
     pub fn table_copy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
         let project = record.public.as_ref()?;
         let is_queue = self.is_to_queue(record);
@@ -225,7 +225,7 @@ impl MetaState {
                 return None;
             }
         } else {
-            let other = project_name(self.way_back(project)?);
+            let other = project_name(self.opposite_project(project)?);
             format!(
                 "project {other} replicates in the other direction, and rows that only the destination has would be lost; release it first; {RESTART}"
             )
@@ -256,8 +256,8 @@ impl MetaState {
             .and_then(not_streaming)
             .filter(|_| !wanted.all)
         {
-            let words = format!("{tables}; this kind of copy is possible when all tables are streaming");
-            return refuse(codes::api::WRONG_STATE, words);
+            let message = format!("{tables}; this kind of copy is possible when all tables are streaming");
+            return refuse(codes::api::WRONG_STATE, message);
         }
         let is_queue = self.is_to_queue(record);
         let recopy = combined_recopy(record, wanted);

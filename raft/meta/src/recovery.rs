@@ -12,13 +12,13 @@ use crate::{destination, node::is_removed, state::MetaState};
 
 /// More than any cluster assigns its components while it lives: what the lost part of a cluster assigned
 /// without this part's knowledge stays below.
-pub(crate) const EPOCHS: u64 = 1 << 20;
+pub(crate) const RECOVERY_EPOCH_JUMP: u64 = 1 << 20;
 
 impl MetaState {
     /// Makes the state that of a new cluster with one node: `survivor`, which is one of its nodes or, with id
     /// 0, a new one. Gives the node's id.
     ///
-    /// All other nodes are removed: they cannot come back, only join anew with an empty directory. Every component
+    /// All other nodes are removed: they cannot come back, only join again with an empty directory. Every component
     /// gets an epoch above all that may have been given out, so that no former owner can write to a
     /// destination once the new one has claimed it. Join tokens and freezes end, because both were
     /// decided about nodes that are no more.
@@ -60,7 +60,9 @@ impl MetaState {
         self.last_node_id = self.last_node_id.max(id);
         self.tokens = Arc::default();
         // The state does not know of earlier restores of it, so the clock orders them.
-        let lowest_epoch = u64::try_from(now_ms / 1000).unwrap_or(0).saturating_mul(EPOCHS);
+        let lowest_epoch = u64::try_from(now_ms / 1000)
+            .unwrap_or(0)
+            .saturating_mul(RECOVERY_EPOCH_JUMP);
         for project in self.projects.values_mut() {
             for component in &mut Arc::make_mut(project).components {
                 component.frozen_reason.clear();
@@ -68,7 +70,12 @@ impl MetaState {
             }
         }
         // It only refuses to raise by zero.
-        let _ = self.raise_epochs(now_ms, &RaiseEpochs { by: EPOCHS });
+        let _ = self.raise_epochs(
+            now_ms,
+            &RaiseEpochs {
+                by: RECOVERY_EPOCH_JUMP,
+            },
+        );
         id
     }
 }

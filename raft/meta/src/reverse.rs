@@ -12,7 +12,7 @@ use crate::{
     changes::is_under_way,
     state::{CommandResult, MetaState, project_name, refuse},
     steps_of,
-    switchover::{forward_stopped, makes_way_back, under_way},
+    switchover::{creates_reverse_project, forward_stopped, under_way},
 };
 
 impl MetaState {
@@ -24,9 +24,9 @@ impl MetaState {
         })
     }
 
-    /// The project that brings changes of this one back now, or is to: a reverse project of it, or the one that it is a reverse
-    /// project of, as long as that goes on.
-    pub fn way_back<'a>(&'a self, project: &'a Project) -> Option<&'a ProjectRecord> {
+    /// The project that replicates this one's changes back, now or later: its reverse project, or its forward project
+    /// while that has not stopped.
+    pub fn opposite_project<'a>(&'a self, project: &'a Project) -> Option<&'a ProjectRecord> {
         let goes_on = |r: &&ProjectRecord| r.public.as_ref().is_some_and(|p| !forward_stopped(p));
         let forward = self.projects.get(&project.reverse_of).map(AsRef::as_ref);
         let forward = forward.filter(|r| {
@@ -42,13 +42,13 @@ impl MetaState {
     }
 
     /// Why a record must not become a reverse project, if it wants to be one and must not.
-    pub(crate) fn unfit_reverse(&self, record: &ProjectRecord) -> Option<(ErrorCode, String)> {
+    pub(crate) fn reverse_obstacle(&self, record: &ProjectRecord) -> Option<(ErrorCode, String)> {
         let project = record.public.as_ref()?;
         if project.reverse_of.is_empty() {
             return None;
         }
-        let invalid = |words: String| Some((codes::api::INVALID_ARGUMENT, words));
-        let wrong = |words: String| Some((codes::api::WRONG_STATE, words));
+        let invalid = |message: String| Some((codes::api::INVALID_ARGUMENT, message));
+        let wrong = |message: String| Some((codes::api::WRONG_STATE, message));
         let Some((forward, of)) = self
             .projects
             .get(&project.reverse_of)
@@ -80,7 +80,7 @@ impl MetaState {
         if !record
             .selection
             .iter()
-            .all(|o| turned(o, &forward.selection, may_fold))
+            .all(|o| is_reversed_table(o, &forward.selection, may_fold))
         {
             return invalid(
                 "a reverse project moves its project's tables in the opposite direction, and no others"
@@ -120,8 +120,8 @@ impl MetaState {
                 project_name(forward)
             ));
         }
-        // Its own way back begins behind everything that it has written.
-        if under_way(of).is_some_and(|s| !makes_way_back(s, &record.log_start)) {
+        // Its own reverse project begins after everything that it has written.
+        if under_way(of).is_some_and(|s| !creates_reverse_project(s, &record.log_start)) {
             return wrong(format!(
                 "project {:?} is switching over; wait for that",
                 project_name(forward)
@@ -175,7 +175,7 @@ impl MetaState {
 }
 
 /// Whether it is one of the tables with its names exchanged.
-fn turned(object: &SelectedObject, tables: &[SelectedObject], may_fold: bool) -> bool {
+fn is_reversed_table(object: &SelectedObject, tables: &[SelectedObject], may_fold: bool) -> bool {
     // A destination that folds case has the tables under their names in lower case.
     let folded = |name: &QualifiedName| QualifiedName {
         database: name.database.to_lowercase(),

@@ -19,7 +19,7 @@ use crate::{
 /// When an option of a project may change, and what the change does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingEffect {
-    /// At any time: what works goes on with it within a second.
+    /// At any time: running components adopt it within a second.
     AtOnce,
     /// At any time: what begins later begins with it.
     Later,
@@ -45,6 +45,7 @@ pub const SETTINGS: &[(&str, SettingEffect)] = &[
     ("full.chunk_rows", SettingEffect::AtRest),
     ("full.max_conflicts", SettingEffect::AtRest),
     ("full.lock_keyless_tables", SettingEffect::AtRest),
+    ("full.direct_load", SettingEffect::AtRest),
     ("full.on_existing_rows", SettingEffect::BeforeStart),
     (
         "incremental.lanes",
@@ -187,7 +188,7 @@ impl MetaState {
             Some("DDL replication cannot be turned off after the start")
         } else if source.is_some_and(|s| s.net_changes) {
             Some("what is captured of this source is fixed at the start; create the project again")
-        } else if self.way_back(project).is_some() || !project.reverse_of.is_empty() {
+        } else if self.opposite_project(project).is_some() || !project.reverse_of.is_empty() {
             Some("DDL is replicated in one direction only; release the reverse project first")
         } else {
             None

@@ -86,7 +86,7 @@ impl MetaState {
         self.projects.insert(id, Arc::new(log));
     }
 
-    /// A reader starts or goes on: so does its log.
+    /// Starts or resumes a shared log when one of its readers does.
     pub(crate) fn wake_log(&mut self, now: i64, reader: &str) {
         let Some(id) = self.projects.get(reader).map(|r| r.log_project.clone()) else {
             return;
@@ -104,7 +104,7 @@ impl MetaState {
             ProjectState::Failed => {
                 let error = log.public.as_ref().and_then(|p| p.error.clone());
                 resume(log);
-                // Those that failed with it go on with it.
+                // Readers that failed with the log resume with it.
                 let failed: Vec<String> = self
                     .log_readers(&id)
                     .filter(|r| state_of(r) == ProjectState::Failed)
@@ -126,7 +126,7 @@ impl MetaState {
         }
     }
 
-    /// The log cannot go on: its readers say why. A sub-project waits with its project.
+    /// Fails the readers of a failed log with its error. A sub-project waits with its project.
     pub(crate) fn fail_readers(&mut self, now: i64, log: &str) {
         let Some(record) = self.projects.get(log).filter(|r| r.keeps_log) else {
             return;

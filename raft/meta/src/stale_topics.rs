@@ -1,4 +1,4 @@
-//! The list of a project's tables whose topics may hold other rows than the source.
+//! Records the tables whose message topics may be out of sync with the source.
 
 use std::collections::BTreeSet;
 

@@ -114,6 +114,8 @@ impl MetaState {
             Some(Body::StepTransition(c)) => self.step_transition(now, c),
             Some(Body::AssignComponent(c)) => self.assign_component(now, c),
             Some(Body::ReportComponent(c)) => self.report_component(now, c),
+            Some(Body::RequestShards(c)) => self.request_shards(c),
+            Some(Body::AssignShards(c)) => self.assign_shards(c),
             Some(Body::UpsertObjects(c)) => self.upsert_objects(now, c),
             Some(Body::DecideObject(c)) => self.decide_object(now, c),
             Some(Body::DecideDdl(c)) => self.decide_ddl(now, c),
@@ -277,12 +279,12 @@ impl MetaState {
         self.templates.values()
     }
 
-    /// Where the leader should be, the best region first. Empty: anywhere.
+    /// The leader's preferred regions, the best first. Empty: anywhere.
     pub fn preferred_regions(&self) -> &[String] {
         &self.preferred_regions
     }
 
-    /// What every node of the cluster can do: commands above it must not be proposed, and are refused.
+    /// The feature level that every node supports: commands above it must not be proposed, and are refused.
     ///
     /// Without nodes, what this binary can do: the one that makes a cluster is alone.
     pub fn feature_level(&self) -> u32 {

@@ -1,4 +1,4 @@
-//! Which steps a project has and which component does each.
+//! Derives a project's steps from its spec, and maps each step to its component.
 
 use oms_proto::v1::{ProjectSpec, Step, StepKind, StepState};
 use oms_types::ComponentKind;

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Interventions and decisions that are kept. The log has long passed older ones.
-const KEPT: usize = 1_000;
+const MAX_KEPT_ENTRIES: usize = 1_000;
 
 impl MetaState {
     pub(crate) fn report_blocker(&mut self, now: i64, c: &ReportBlocker) -> CommandResult {
@@ -29,7 +29,7 @@ impl MetaState {
 
 fn push_bounded<T>(list: &mut Vec<T>, item: T) {
     list.push(item);
-    list.drain(..list.len().saturating_sub(KEPT));
+    list.drain(..list.len().saturating_sub(MAX_KEPT_ENTRIES));
 }
 
 /// Notes what a user did, for `project show`.
@@ -42,7 +42,7 @@ pub(crate) fn note(project: &mut Project, kind: InterventionKind, description: S
     push_bounded(&mut project.interventions, intervention);
 }
 
-/// The same for what was done to these tables, if there are any.
+/// Records an intervention on these tables, if there are any.
 pub(crate) fn note_tables(project: &mut Project, kind: InterventionKind, tables: &[QualifiedName], now: i64) {
     let names: Vec<String> = tables.iter().map(|t| quoted(&t.database, &t.table)).collect();
     if !names.is_empty() {
@@ -59,9 +59,9 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
         c.accept_destination,
     ];
     if decisions.into_iter().filter(|given| *given).count() > 1 {
-        let words =
+        let message =
             "safe mode, a skipped transaction, applied DDL and an accepted destination exclude each other";
-        return refuse(codes::api::INVALID_ARGUMENT, words);
+        return refuse(codes::api::INVALID_ARGUMENT, message);
     }
     if c.accept_destination {
         crate::destination::accept(record)?;
@@ -79,11 +79,11 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
         let blocker = match blocker {
             Some(blocker) if blocker.transaction == c.skip_transaction => blocker,
             Some(other) if other.transaction != 0 => {
-                let words = format!(
+                let message = format!(
                     "transaction {} stops the project; no other can be skipped",
                     other.transaction
                 );
-                return refuse(codes::api::WRONG_STATE, words);
+                return refuse(codes::api::WRONG_STATE, message);
             }
             _ => {
                 return refuse(
@@ -104,9 +104,9 @@ pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) ->
         );
     } else if c.ddl_applied {
         let Some(mut blocker) = blocker.filter(|b| !b.position.is_empty()) else {
-            let words =
+            let message =
                 "no DDL statement stops the project with OMS-APPLY-0003; resume without confirming one";
-            return refuse(codes::api::WRONG_STATE, words);
+            return refuse(codes::api::WRONG_STATE, message);
         };
         note(
             project,
@@ -150,8 +150,8 @@ pub(crate) fn forget_blocker(record: &mut ProjectRecord) {
 fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
     let rules = project.spec.as_ref().and_then(|spec| spec.conflicts.as_ref());
     if rules.is_some_and(|rules| rules.tables.iter().any(|table| !table.counters.is_empty())) {
-        let words = "safe mode would overwrite the increments of counter columns; correct the row at one site, and resume without it";
-        return refuse(codes::api::WRONG_STATE, words);
+        let message = "safe mode would overwrite the increments of counter columns; correct the row at one site, and resume without it";
+        return refuse(codes::api::WRONG_STATE, message);
     }
     let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
     if project
@@ -161,7 +161,7 @@ fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
     {
         return Ok(0);
     }
-    let words =
+    let message =
         format!("safe mode is for a project that has failed with {missing} or {exists}; resume without it");
-    refuse(codes::api::WRONG_STATE, words)
+    refuse(codes::api::WRONG_STATE, message)
 }

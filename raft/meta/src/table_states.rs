@@ -1,5 +1,5 @@
-//! Requests to copy single tables while the others flow, and the lists of tables that are not streaming or new. The states
-//! themselves are kept at the destination: see `node/docs/design/table-states.md`.
+//! Requests to copy single tables while the others keep streaming, and the lists of new and non-streaming tables. The
+//! states themselves are kept at the destination: see `node/docs/design/table-states.md`.
 
 use std::collections::BTreeSet;
 
@@ -70,8 +70,8 @@ impl MetaState {
         if record.table_requests.len() >= KEPT_REQUESTS
             && pending.all(|r| r.number > record.taken_table_request)
         {
-            let words = "earlier requests have not been taken; see why in `omsnode project show`";
-            return refuse(codes::api::WRONG_STATE, words);
+            let message = "earlier requests have not been taken; see why in `omsnode project show`";
+            return refuse(codes::api::WRONG_STATE, message);
         }
         let request = c.request.clone().unwrap_or_default();
         if request.emptied.is_empty() && request.repaired.is_empty() && request.rebuilt.is_empty() {

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Templates of a cluster.
-const MOST: usize = 1_000;
+const MAX_TEMPLATES: usize = 1_000;
 
 impl MetaState {
     pub(crate) fn put_template(&mut self, now: i64, template: Option<&Template>) -> CommandResult {
@@ -46,10 +46,10 @@ impl MetaState {
                 return refuse(codes::api::INVALID_ARGUMENT, problem);
             }
         }
-        if self.templates.len() >= MOST && !self.templates.contains_key(name) {
+        if self.templates.len() >= MAX_TEMPLATES && !self.templates.contains_key(name) {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
-                format!("there are {MOST} templates; delete one first"),
+                format!("there are {MAX_TEMPLATES} templates; delete one first"),
             );
         }
         let version = self

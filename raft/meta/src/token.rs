@@ -12,8 +12,8 @@ use crate::state::{CommandResult, MetaState, refuse};
 
 /// Tokens that can still be used.
 const MAX_TOKENS: usize = 100;
-/// Expired tokens are remembered for a day, so that whoever comes late hears that it has expired.
-const REMEMBERED_MS: i64 = 86_400_000;
+/// Expired tokens are remembered for a day, so that a late join is refused as expired.
+const EXPIRED_RETENTION_MS: i64 = 86_400_000;
 /// Nodes that one token can let in.
 const MAX_USES: u32 = 1000;
 /// Characters of the remarks.
@@ -113,7 +113,7 @@ impl MetaState {
     }
 
     fn forget_expired(&mut self, now: i64) {
-        let gone = |p: &Token| p.expires_at_ms.saturating_add(REMEMBERED_MS) <= now;
+        let gone = |p: &Token| p.expires_at_ms.saturating_add(EXPIRED_RETENTION_MS) <= now;
         let any = self.tokens.values().any(|t| t.public.as_ref().is_none_or(gone));
         if any {
             Arc::make_mut(&mut self.tokens).retain(|_, t| !t.public.as_ref().is_none_or(gone));

@@ -39,7 +39,7 @@ pub enum AntiEntropyObstacle {
 }
 
 /// Whether the project has not ended, by a release or a switchover.
-fn goes_on(record: &ProjectRecord) -> bool {
+fn is_ongoing(record: &ProjectRecord) -> bool {
     record.public.as_ref().is_some_and(|project| {
         !matches!(project.state(), ProjectState::Releasing | ProjectState::Released)
             && !forward_stopped(project)
@@ -81,10 +81,13 @@ impl MetaState {
     }
 
     fn two_way_topology(&self, record: &ProjectRecord) -> Option<Topology> {
-        let project = record.public.as_ref().filter(|_| goes_on(record))?;
-        let (forward, reverse) = match self.projects.get(&project.reverse_of).filter(|r| goes_on(r)) {
+        let project = record.public.as_ref().filter(|_| is_ongoing(record))?;
+        let (forward, reverse) = match self.projects.get(&project.reverse_of).filter(|r| is_ongoing(r)) {
             Some(forward) => (forward.as_ref(), record),
-            None => (record, self.reverse_projects(&project.id).find(|r| goes_on(r))?),
+            None => (
+                record,
+                self.reverse_projects(&project.id).find(|r| is_ongoing(r))?,
+            ),
         };
         let mut sites = vec![forward.source_id.clone(), forward.destination_id.clone()];
         let rule = forward.public.as_ref()?.spec.as_ref()?.conflicts.as_ref();
@@ -102,7 +105,7 @@ impl MetaState {
 
     fn group_topology(&self, group: &GroupRecord) -> Option<Topology> {
         let group = group.public.as_ref()?;
-        let mut links: Vec<&ProjectRecord> = self.links(&group.id).filter(|r| goes_on(r)).collect();
+        let mut links: Vec<&ProjectRecord> = self.links(&group.id).filter(|r| is_ongoing(r)).collect();
         let mut members: Vec<&str> = Vec::new();
         for site in group.sites.iter().filter(|s| s.state() == SiteState::Active) {
             members.push(&site.data_source);
@@ -199,7 +202,7 @@ impl MetaState {
         }
     }
 
-    /// What this project's anti-entropy component has reported.
+    /// The last report of this project's anti-entropy component.
     pub fn anti_entropy_state(&self, project: &str) -> Option<&AntiEntropyState> {
         let component = self.component(project, ComponentKind::AntiEntropy)?;
         component.facts.as_ref()?.anti_entropy.as_deref()

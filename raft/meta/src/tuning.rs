@@ -1,4 +1,4 @@
-//! Options that may change while a project runs.
+//! Validates and applies changes to the limits and concurrency of a running project.
 
 use oms_proto::{
     meta::TuneProject,
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Most workers of full import that one may ask for; each has a connection to both sides.
-pub const MOST_WORKERS: u32 = 64;
+pub const MAX_WORKERS: u32 = 64;
 
 impl MetaState {
     pub(crate) fn tune_project(&mut self, now: i64, c: &TuneProject) -> CommandResult {
@@ -81,14 +81,14 @@ fn tune_full(options: &mut FullOptions, tuning: &FullTuning) {
     }
 }
 
-/// What is wrong with the concurrency of full import, if anything. Specs are checked with it, too; those of earlier
-/// releases may name a preset beside `workers`, which then counts.
+/// Validates the concurrency of full import. Specs are checked with it, too; those of earlier releases may name a
+/// preset beside `workers`, which then counts.
 ///
 /// # Errors
 /// A sentence for people, beginning with the field.
 pub fn check_full(options: &FullOptions) -> Result<(), String> {
-    if options.workers > MOST_WORKERS {
-        return Err(format!("full.workers: at most {MOST_WORKERS}"));
+    if options.workers > MAX_WORKERS {
+        return Err(format!("full.workers: at most {MAX_WORKERS}"));
     }
     match (options.concurrency(), options.workers) {
         (Concurrency::Custom, 0) => {
@@ -102,13 +102,13 @@ pub fn check_full(options: &FullOptions) -> Result<(), String> {
     }
 }
 
-/// What is wrong with the concurrency of incremental synchronization, if anything.
+/// Validates the concurrency of incremental synchronization.
 ///
 /// # Errors
 /// A sentence for people, beginning with the field.
 pub fn check_incremental(options: &IncrementalOptions) -> Result<(), String> {
-    if options.lanes > MOST_WORKERS {
-        return Err(format!("incremental.lanes: at most {MOST_WORKERS}"));
+    if options.lanes > MAX_WORKERS {
+        return Err(format!("incremental.lanes: at most {MAX_WORKERS}"));
     }
     match (options.concurrency(), options.lanes) {
         (Concurrency::Custom, 0) => {

@@ -1,4 +1,4 @@
-//! Repeating the verification of a project.
+//! Applies the commands that repeat a project's verification.
 
 use oms_proto::{
     meta::{Desired, ProjectRecord},
@@ -85,11 +85,11 @@ fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> Com
         return refuse(codes::api::WRONG_STATE, "the project has no verification step");
     };
     if failed && let Some(kind) = unfinished {
-        let words = format!(
+        let message = format!(
             "the project has failed before the end of {}; resume it first",
             kind.name()
         );
-        return refuse(codes::api::WRONG_STATE, words);
+        return refuse(codes::api::WRONG_STATE, message);
     }
     if failed && (!at_sync || step.error.is_some() && step.error == project.error) {
         return refuse(
@@ -103,8 +103,8 @@ fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> Com
     );
     if !failed && !reverifies && (unfinished.is_some() || !has_ended) {
         let state = step.state().name();
-        let words = format!("the verification is {state}; it can be repeated once it has finished");
-        return refuse(codes::api::WRONG_STATE, words);
+        let message = format!("the verification is {state}; it can be repeated once it has finished");
+        return refuse(codes::api::WRONG_STATE, message);
     }
     *step = Step {
         kind: step.kind,

@@ -14,7 +14,7 @@ pub enum Liveness {
         /// Since when, in milliseconds of the leader's monotonic clock.
         for_ms: u64,
     },
-    /// The leader is too new to tell.
+    /// The leader has not led long enough to know.
     #[default]
     Unknown,
 }
@@ -24,7 +24,7 @@ pub enum Liveness {
 pub struct NodeView {
     /// Whether it is there.
     pub liveness: Liveness,
-    /// What it said about its resources, if it did.
+    /// The node's reported load, if any.
     pub load: Option<NodeLoad>,
     /// Components of it that run and get nowhere.
     pub troubles: Vec<Trouble>,

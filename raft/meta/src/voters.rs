@@ -13,7 +13,7 @@ use crate::{
     view::{ClusterView, Liveness, RaftMembers},
 };
 
-/// When voters change.
+/// The thresholds for changing voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterPolicy {
     /// A voter that has been lost for this long gives its vote to a learner, if one is there. Milliseconds.
@@ -33,7 +33,7 @@ pub enum VoterChange {
     Voters {
         /// All voters after the change; each is a voter or a learner now.
         voters: BTreeSet<u64>,
-        /// Why, for the log.
+        /// The reason, for the log.
         because: String,
     },
     /// A learner leaves consensus: its node was removed from the cluster.
@@ -64,10 +64,10 @@ fn is_leaving(node: &NodeRecord) -> bool {
     state_of(node) == NodeState::Draining
 }
 
-/// How good a set of voters is; more is better, in the order of the fields. Says nothing about which node leads, so
-/// that two leaders agree and every change is a gain.
+/// The quality of a set of voters; higher is better, compared in the order of the fields. Says nothing about which node
+/// leads, so that two leaders agree and every change is a gain.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Worth {
+struct VoterSetScore {
     /// Members that must not vote.
     forbidden: Reverse<usize>,
     /// Distance from the number that there should be.
@@ -124,12 +124,12 @@ impl VoterPolicy {
             _ => 5,
         };
         let chosen = self.choose(state, view, members, target);
-        let chosen = self.safely(state, view, members, chosen);
-        let now = self.worth(state, view, &members.voters, target);
+        let chosen = self.safe_step(state, view, members, chosen);
+        let now = self.score(state, view, &members.voters, target);
         let better =
-            !chosen.is_empty() && self.worth(state, view, &chosen, target) > now && has_majority(&chosen);
+            !chosen.is_empty() && self.score(state, view, &chosen, target) > now && has_majority(&chosen);
         if better {
-            let because = self.because(state, view, members, &chosen);
+            let because = self.change_reason(state, view, members, &chosen);
             return Some(VoterChange::Voters {
                 voters: chosen,
                 because,
@@ -139,10 +139,10 @@ impl VoterPolicy {
         Some(VoterChange::Forget { node })
     }
 
-    /// Of several voters none but the leader becomes the only one. Another may have been lost a moment ago, and nobody has noticed:
-    /// the rest could go on without it, but not once a change has begun that only its vote completes. That the leader is there is
+    /// Only the leader may become the sole voter. Another voter may just have been lost unnoticed:
+    /// the rest could continue without it, but not once a change has begun that only its vote completes. That the leader is there is
     /// certain. One that is to go hands over first: an empty set as long as a voter is there that may lead in its place.
-    fn safely(
+    fn safe_step(
         &self,
         state: &MetaState,
         view: &ClusterView,
@@ -215,7 +215,13 @@ impl VoterPolicy {
         chosen.iter().map(|n| n.id).collect()
     }
 
-    fn worth(&self, state: &MetaState, view: &ClusterView, set: &BTreeSet<u64>, target: usize) -> Worth {
+    fn score(
+        &self,
+        state: &MetaState,
+        view: &ClusterView,
+        set: &BTreeSet<u64>,
+        target: usize,
+    ) -> VoterSetScore {
         let mut regions: BTreeMap<&str, usize> = BTreeMap::new();
         let mut zones: BTreeMap<(&str, &str), usize> = BTreeMap::new();
         let (mut forbidden, mut lost, mut witnesses) = (0, 0, 0);
@@ -229,7 +235,7 @@ impl VoterPolicy {
             *regions.entry(&node.region).or_default() += 1;
             *zones.entry((&node.region, &node.zone)).or_default() += 1;
         }
-        Worth {
+        VoterSetScore {
             forbidden: Reverse(forbidden),
             missing: Reverse(set.len().abs_diff(target)),
             lost: Reverse(lost),
@@ -241,7 +247,7 @@ impl VoterPolicy {
         }
     }
 
-    fn because(
+    fn change_reason(
         &self,
         state: &MetaState,
         view: &ClusterView,

@@ -1,4 +1,4 @@
-//! When anti-entropy runs.
+//! Tests when anti-entropy is scheduled.
 
 use oms_meta::AntiEntropyObstacle;
 use oms_proto::{

@@ -1,4 +1,4 @@
-//! The metadata of a cluster in which much comes and goes stays as large as what is there.
+//! Tests that the metadata stays bounded while many objects are created and deleted.
 
 use crate::made;
 
@@ -80,7 +80,7 @@ fn project(c: &mut Cluster, n: u32) {
 #[test]
 fn what_is_gone_takes_no_room() {
     const HOURS: u32 = 24 * 60;
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     c.join("r", "z2");
     c.join("r", "z3");
     // Tickets stay for their retention.

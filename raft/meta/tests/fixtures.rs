@@ -1,4 +1,4 @@
-//! Bytes that releases wrote are read as what they meant, for ever.
+//! Tests that the metadata written by every release still decodes to the same meaning.
 //!
 //! Each file is one shape of one feature level. A file is never changed: who adds a field adds a level, a sample and a
 //! file (`WRITE_FIXTURES=1 cargo test -p oms-meta --test it fixtures` writes those that are missing).
@@ -318,6 +318,7 @@ fn project() -> ProjectRecord {
             waiting: "w".into(),
             moved_at_ms: 9,
             by_user: true,
+            shards: None,
         }],
         objects: vec![object()],
         precheck_items: vec![item()],
@@ -343,7 +344,7 @@ fn project() -> ProjectRecord {
 }
 
 /// One command of each kind, every field set.
-/// What the component of a switchover reports.
+/// A report of the switchover component.
 fn report_switchover_of(outcome: report_switchover::Outcome) -> ReportSwitchover {
     ReportSwitchover {
         project: "p_1".into(),
@@ -788,6 +789,23 @@ fn commands() -> Vec<(&'static str, command::Body)> {
             }),
         ),
         (
+            "request_shards",
+            B::RequestShards(RequestShards {
+                project: "p_1".into(),
+                kind: "full-import".into(),
+                epoch: 2,
+            }),
+        ),
+        (
+            "assign_shards",
+            B::AssignShards(AssignShards {
+                project: "p_1".into(),
+                kind: "full-import".into(),
+                epoch: 2,
+                nodes: vec![2, 3],
+            }),
+        ),
+        (
             "report_programs",
             B::ReportPrograms(oms_proto::meta::ReportPrograms {
                 project: "p_1".into(),
@@ -953,6 +971,7 @@ fn shape(name: &str) -> u32 {
         "start_switchover" | "decide_switchover" | "advance_switchover" | "report_switchover" => 5,
         "start_recopy" | "report_recopy" | "report_blocker" | "change_operations" => 7,
         "report_programs" | "report_stale_topics" => 8,
+        "request_shards" | "assign_shards" => 8,
         "request_table_copy" | "report_table_states" | "report_new_tables" => 8,
         "keep_objects" | "put_group" | "change_group" | "advance_group" => 8,
         _ => 2,
@@ -1149,7 +1168,7 @@ fn rocketmq() -> DataSourceRecord {
     record
 }
 
-/// What is said of messages to RocketMQ.
+/// Sample options of RocketMQ messages.
 fn rocketmq_options() -> v1::RocketmqOptions {
     v1::RocketmqOptions {
         format: v1::MessageFormat::Debezium as i32,
@@ -1187,7 +1206,7 @@ fn to_rocketmq() -> command::Body {
     command::Body::CreateProject(CreateProject { record: Some(record) })
 }
 
-/// A project to Kafka that tells of statements.
+/// A project to Kafka that publishes DDL statements.
 fn to_kafka_following() -> command::Body {
     let mut record = project();
     if let Some(spec) = record.public.as_mut().and_then(|p| p.spec.as_mut()) {
@@ -1256,7 +1275,7 @@ fn a_project_that_merges_tables_needs_level_4_and_reads_as_it_was_written() {
 
 #[test]
 fn later_shapes_read_as_they_were_written() {
-    use report_switchover::Outcome as Said;
+    use report_switchover::Outcome as ReportOutcome;
     let reported = |said| command::Body::ReportSwitchover(report_switchover_of(said));
     let said = || v1::ErrorInfo {
         code: "OMS-SWITCH-0002".into(),
@@ -1354,13 +1373,13 @@ fn later_shapes_read_as_they_were_written() {
                     name: "'app'@'%'".into(),
                     grants: vec!["GRANT SELECT ON `a`.* TO 'app'@'%'".into()],
                 }],
-                ..report_switchover_of(Said::ProgramsCreated("c".into()))
+                ..report_switchover_of(ReportOutcome::ProgramsCreated("c".into()))
             }),
         ),
         (
             "report_switchover_programs_activated",
             7,
-            reported(Said::ProgramsActivated("a".into())),
+            reported(ReportOutcome::ProgramsActivated("a".into())),
         ),
         (
             "start_switchover_prepared",
@@ -1377,12 +1396,12 @@ fn later_shapes_read_as_they_were_written() {
         (
             "report_switchover_prepared",
             7,
-            reported(Said::Prepared("p".into())),
+            reported(ReportOutcome::Prepared("p".into())),
         ),
         (
             "report_switchover_change_verification",
             7,
-            reported(Said::ChangeVerification(v1::ChangeVerification {
+            reported(ReportOutcome::ChangeVerification(v1::ChangeVerification {
                 untracked: vec![v1::UntrackedTable {
                     table: "`a`.`b`".into(),
                     reason: "r".into(),
@@ -1393,12 +1412,20 @@ fn later_shapes_read_as_they_were_written() {
                 differing_rows: 2,
             })),
         ),
-        ("report_switchover_failed", 5, reported(Said::Failed(said()))),
-        ("report_switchover_written", 5, reported(Said::Written(said()))),
+        (
+            "report_switchover_failed",
+            5,
+            reported(ReportOutcome::Failed(said())),
+        ),
+        (
+            "report_switchover_written",
+            5,
+            reported(ReportOutcome::Written(said())),
+        ),
         (
             "report_switchover_stopped_at",
             5,
-            reported(Said::StoppedAt("p".into())),
+            reported(ReportOutcome::StoppedAt("p".into())),
         ),
         (
             "report_switchover_destination_end",
@@ -1407,18 +1434,18 @@ fn later_shapes_read_as_they_were_written() {
                 step: v1::SwitchStepKind::Objects as i32,
                 items: Vec::new(),
                 destination_end: "q".into(),
-                ..report_switchover_of(Said::QuietUntil("p".into()))
+                ..report_switchover_of(ReportOutcome::QuietUntil("p".into()))
             }),
         ),
         (
             "report_switchover_quiet_until",
             5,
-            reported(Said::QuietUntil("p".into())),
+            reported(ReportOutcome::QuietUntil("p".into())),
         ),
         (
             "report_switchover_before",
             5,
-            reported(Said::Before(v1::SourceWrites {
+            reported(ReportOutcome::Before(v1::SourceWrites {
                 read_only: true,
                 super_read_only: Some(false),
             })),
@@ -1426,7 +1453,7 @@ fn later_shapes_read_as_they_were_written() {
         (
             "report_switchover_undone",
             5,
-            reported(Said::Undone("off".into())),
+            reported(ReportOutcome::Undone("off".into())),
         ),
         (
             "assign_component_switchover",

@@ -1,4 +1,4 @@
-//! Replication groups: sites join and leave, and links are protected and resumed.
+//! Tests replication groups: sites join and leave, and links are protected and resumed.
 
 use oms_meta::{GroupMove, MetaCommand, MetaState, VisibilityScope, sites_in};
 use oms_proto::{
@@ -175,7 +175,7 @@ fn held_links(cluster: &Cluster) -> Vec<String> {
 }
 
 fn active_group(sites: &[&str]) -> Cluster {
-    let mut cluster = Cluster::of("east", "1");
+    let mut cluster = Cluster::in_zone("east", "1");
     for id in ["a", "b", "c", "x"] {
         cluster.data_source(id, "east");
     }

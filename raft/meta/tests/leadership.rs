@@ -1,4 +1,4 @@
-//! Who leads.
+//! Tests the choice of the leader and of its successor.
 
 use crate::made;
 
@@ -32,7 +32,7 @@ const LONG: LeaderTenure = LeaderTenure {
 
 /// One node in each region, all of them voters; node 1 leads.
 fn cluster(regions: &[&str]) -> (Cluster, RaftMembers) {
-    let mut c = Cluster::of(regions[0], "z");
+    let mut c = Cluster::in_zone(regions[0], "z");
     for region in &regions[1..] {
         c.join(region, "z");
     }

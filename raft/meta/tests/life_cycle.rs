@@ -1,4 +1,4 @@
-//! Projects driven by the reconciler and an owner that does what it is told.
+//! Tests the project lifecycle, driven by the reconciler and a simulated component owner.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +86,7 @@ fn register(id: u64) -> Body {
     })
 }
 
-/// What a leader that sees only itself proposes.
+/// The commands proposed by a leader that sees only itself.
 fn reconcile(state: &MetaState) -> Vec<MetaCommand> {
     reconcile_at(state, 1)
 }

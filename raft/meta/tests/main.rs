@@ -1,4 +1,4 @@
-//! The metadata state machine.
+//! Integration tests of the metadata state machine.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod anti_entropy;
@@ -14,6 +14,7 @@ mod operations;
 mod recovery;
 mod reverse;
 mod scheduling;
+mod shards;
 mod shared_log;
 mod simulation;
 mod switchover;

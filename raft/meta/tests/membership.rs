@@ -1,4 +1,4 @@
-//! Nodes and the tokens that let them in.
+//! Tests node membership and join tokens.
 
 use crate::made;
 
@@ -19,7 +19,7 @@ fn refusal(outcome: Result<u64, String>) -> String {
 
 #[test]
 fn a_token_lets_in_as_many_as_it_says_and_not_after_it_expired() {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     c.propose(token("two", c.now + 100, 2)).unwrap();
     assert_eq!(
         refusal(c.propose(admit("none", record("a", "r", "z")))),
@@ -58,7 +58,7 @@ fn a_token_lets_in_as_many_as_it_says_and_not_after_it_expired() {
 
 #[test]
 fn tokens_are_bounded_and_spent_ones_make_room() {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     for i in 0..100 {
         c.propose(token(&format!("t{i}"), c.now + 100, 1)).unwrap();
     }
@@ -86,7 +86,7 @@ fn tokens_are_bounded_and_spent_ones_make_room() {
 
 #[test]
 fn addresses_are_unique_among_nodes_that_are_not_removed() {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     let two = c.join("r", "z");
     let same = NodeRecord {
         address: "F2:7070".into(),
@@ -109,7 +109,7 @@ fn addresses_are_unique_among_nodes_that_are_not_removed() {
 
 #[test]
 fn registering_keeps_what_others_decided() {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     c.join("r", "z");
     c.propose(Body::ChangeNode(ChangeNode {
         id: 2,
@@ -150,7 +150,7 @@ fn registering_keeps_what_others_decided() {
 
 #[test]
 fn a_removed_node_never_comes_back_and_its_id_is_never_used_again() {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     let two = c.join("r", "z");
     c.remove_node(two);
     c.remove_node(two);
@@ -212,7 +212,7 @@ fn a_state_from_before_membership_works() {
         }],
         ..Default::default()
     };
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     c.state = MetaState::restore(&old.encode_to_vec()).unwrap();
     assert_eq!((c.state.feature_level(), c.state.last_node_id()), (1, 1));
     // Nothing that an old binary would not understand.
@@ -250,7 +250,7 @@ fn a_state_from_before_membership_works() {
 
 #[test]
 fn raised_epochs_start_everything_again() {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     c.data_source("s", "");
     c.data_source("d", "");
     c.project("p", "s", "d");
@@ -272,7 +272,7 @@ fn raised_epochs_start_everything_again() {
 
 #[test]
 fn commands_of_the_future_are_refused_by_everybody() {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     let before = c.state.clone();
     let reply = c.state.apply(&Command {
         version: 1,

@@ -1,4 +1,4 @@
-//! Objects of projects that exist: what is allowed when, and that changes are applied exactly once whoever crashes.
+//! Tests adding objects to a project and removing them: preconditions, and exactly-once application despite crashes.
 #![allow(clippy::indexing_slicing)]
 
 use crate::made;
@@ -287,7 +287,7 @@ fn an_addition_follows_the_states_of_its_tables() {
     let record = c.state.project("p").unwrap();
     assert_eq!(record.table_requests.last().unwrap().added, [name("c")]);
 
-    // It also goes on when something else has let the table wait again.
+    // It also continues when something else has let the table wait again.
     reports(&mut c, &[("c", TableState::Parked)]);
     assert_eq!(last(&c).0, C::Failed);
     reports(&mut c, &[("c", TableState::CatchingUp)]);
@@ -388,7 +388,7 @@ fn not_started_projects_change_at_once_and_paused_ones_when_they_go_on() {
         (c.project_state("p"), last(&c).0, c.project_state("n")),
         (P::RunningModifying, C::Running, P::Running)
     );
-    // Both rest and go on together.
+    // Both pause and resume together.
     c.change("p", ProjectChange::Pause).unwrap();
     assert_eq!(
         (c.project_state("p"), c.project_state("n")),
@@ -479,7 +479,7 @@ fn bad_decisions_are_refused() {
     };
     wrong(c.propose(Body::SetProject(set)), "options do not change then");
 
-    // A sub-project that fails is shown with its cause, and the project goes on.
+    // A sub-project that fails is shown with its cause, and the project continues.
     c.settle_until(|c| c.state.component("n", ComponentKind::FullImport).is_some());
     c.fail("n.full-import", "OMS-IMPORT-0001");
     c.settle();
@@ -575,7 +575,7 @@ fn a_removal_restarts_what_works_on_objects_and_notes_where() {
     assert_eq!((change.position.as_str(), change.state()), ("x", C::Succeeded));
 }
 
-/// The rows of one of several merged tables could not be told from those of the others.
+/// The rows of one of several merged tables could not be distinguished from those of the others.
 #[test]
 fn merged_tables_are_removed_together() {
     let mut c = with_project();
@@ -630,8 +630,7 @@ fn a_failed_project_goes_on_without_the_object() {
     assert_eq!(c.project_state("p"), P::Running);
 }
 
-/// A destination: who may write as which component, how far that component is, and how often each transaction's change
-/// of each table is there.
+/// A model destination: the claim and applied position of each component, and how often each change was applied.
 #[derive(Default)]
 struct Destination {
     claims: BTreeMap<String, (u64, u64)>,
@@ -641,7 +640,7 @@ struct Destination {
 
 /// A run of incremental synchronization, which may outlive its assignment.
 #[derive(Clone)]
-struct Owner {
+struct SyncOwner {
     project: String,
     epoch: u64,
     claim: Option<u64>,
@@ -658,9 +657,9 @@ fn number(text: &str) -> u64 {
     text.parse().unwrap_or_default()
 }
 
-impl Owner {
+impl SyncOwner {
     /// As the record says: what `Behaviors::build` does.
-    fn of(record: &ProjectRecord, component: &ComponentRecord) -> Self {
+    fn new(record: &ProjectRecord, component: &ComponentRecord) -> Self {
         let fact = |kind: &str| {
             let c = record.components.iter().find(|c| c.kind == kind);
             c.and_then(|c| c.facts.clone()).unwrap_or_default()
@@ -709,7 +708,7 @@ impl Owner {
             return true;
         }
         if self.goal.is_some_and(|goal| at >= goal) {
-            // The next claim tells.
+            // The next claim reveals the outcome.
             (self.goal, self.claim) = (None, None);
             return true;
         }
@@ -731,14 +730,14 @@ impl Owner {
 }
 
 /// The cluster, its owners, their destination and the source's log, whose every transaction changes every table.
-struct World {
+struct ObjectChangeModel {
     c: Cluster,
     d: Destination,
-    owners: Vec<Owner>,
+    owners: Vec<SyncOwner>,
     end: u64,
 }
 
-impl World {
+impl ObjectChangeModel {
     fn report(
         &mut self,
         project: &str,
@@ -769,14 +768,14 @@ impl World {
         for (record, k) in all {
             let id = record.public.as_ref().unwrap().id.clone();
             let none = ComponentFacts::default;
-            let here = |o: &Owner| o.project == id && o.epoch == k.epoch;
+            let here = |o: &SyncOwner| o.project == id && o.epoch == k.epoch;
             match (k.desired(), k.state()) {
                 (Desired::Run, ComponentState::Assigned | ComponentState::Running)
                     if k.kind == "incr-sync" =>
                 {
                     let works = self.owners.iter().any(here);
                     if !works {
-                        self.owners.push(Owner::of(&record, &k));
+                        self.owners.push(SyncOwner::new(&record, &k));
                         self.report(&id, &k, ComponentState::Running, none());
                     }
                 }
@@ -810,7 +809,7 @@ impl World {
                     self.report(&id, &k, ComponentState::Completed, none());
                 }
                 (Desired::Stop, ComponentState::Assigned | ComponentState::Running) => {
-                    // Its owner may go on all the same: frozen, it hears of it later.
+                    // Its owner may keep running anyway: frozen, it hears of it later.
                     self.report(&id, &k, ComponentState::Stopped, none());
                 }
                 (Desired::Remove, _) if !k.removed => self.report(&id, &k, ComponentState::Stopped, none()),
@@ -867,7 +866,7 @@ proptest! {
     #[test]
     fn every_change_is_applied_once(level in 7..=FEATURE_LEVEL, moves in proptest::collection::vec((0u8..12, 0usize..8), 50..400)) {
         let c = with_options(level, IncrementalOptions::default());
-        let mut w = World { c, d: Destination::default(), owners: Vec::new(), end: 5 };
+        let mut w = ObjectChangeModel { c, d: Destination::default(), owners: Vec::new(), end: 5 };
         w.c.change("p", ProjectChange::Start).unwrap();
         let mut added = false;
         for (what, which) in moves {
@@ -881,7 +880,7 @@ proptest! {
                     w.owners.truncate(w.owners.len() / 2);
                 }
                 9 if which == 1 => {
-                    // All components go elsewhere; former owners go on.
+                    // All components go elsewhere; former owners keep running.
                     let raise = Body::RaiseEpochs(oms_proto::meta::RaiseEpochs { by: 1 });
                     w.c.propose(raise).unwrap();
                 }
@@ -919,7 +918,7 @@ proptest! {
 #[test]
 fn the_model_notices_when_the_project_does_not_hold() {
     // The same join with an owner of the project that is not fenced: it passes the position with its old tables.
-    let mut w = World {
+    let mut w = ObjectChangeModel {
         c: running_by_hand(),
         d: Destination::default(),
         owners: Vec::new(),

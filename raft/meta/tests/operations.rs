@@ -1,4 +1,4 @@
-//! Tickets follow their actions; alerts and audit stay bounded; a locked password opens again.
+//! Tests tickets, the bounds of alerts and the audit log, and password lockout.
 
 use oms_meta::{MetaState, operation};
 use oms_proto::{
@@ -26,7 +26,7 @@ fn last(c: &Cluster, kind: TicketKind) -> TicketState {
 
 #[test]
 fn a_drain_fails_while_no_node_has_room_and_then_goes_on() {
-    let mut c = Cluster::of("r", "a");
+    let mut c = Cluster::in_zone("r", "a");
     c.data_source("s", "");
     c.data_source("d", "");
     c.project("p", "s", "d");
@@ -45,7 +45,7 @@ fn a_drain_fails_while_no_node_has_room_and_then_goes_on() {
 
 #[test]
 fn audit_and_alerts_are_bounded_in_number_and_age() {
-    let mut c = Cluster::of("r", "a");
+    let mut c = Cluster::in_zone("r", "a");
     let fire = |c: &mut Cluster, key: &str| {
         change(
             c,
@@ -83,7 +83,7 @@ fn audit_and_alerts_are_bounded_in_number_and_age() {
 
 #[test]
 fn only_wrong_passwords_in_a_row_lock() {
-    let mut c = Cluster::of("r", "a");
+    let mut c = Cluster::in_zone("r", "a");
     let user = User {
         name: "ann".into(),
         role: Role::Root as i32,
@@ -116,7 +116,7 @@ fn only_wrong_passwords_in_a_row_lock() {
 
 #[test]
 fn associations_with_ocp_are_bounded_and_outlast_a_snapshot() {
-    let mut c = Cluster::of("r", "a");
+    let mut c = Cluster::in_zone("r", "a");
     let put = |name: &str, replace: bool| {
         let record = OcpRecord {
             public: Some(Ocp {

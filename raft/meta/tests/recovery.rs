@@ -1,4 +1,4 @@
-//! A state becomes that of a new cluster.
+//! Tests recovering a metadata state as a new cluster.
 
 use oms_meta::MetaState;
 use oms_proto::{

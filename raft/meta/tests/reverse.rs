@@ -1,4 +1,4 @@
-//! Which projects may bring changes of others back.
+//! Tests the preconditions of reverse projects and the detection of replication loops.
 
 use oms_meta::{MetaState, command};
 use oms_proto::{
@@ -73,7 +73,7 @@ fn create(record: ProjectRecord) -> Body {
     Body::CreateProject(CreateProject { record: Some(record) })
 }
 
-/// A reverse project of the forward one, with another id behind it.
+/// A reverse project of the forward one, with another id suffix.
 fn reverse(own: &str) -> ProjectRecord {
     let mut reverse = record(&format!("{FORWARD}{own}"), ("e_b", "e_a"), vec![object("u", "t")]);
     reverse.public.as_mut().unwrap().reverse_of = FORWARD.into();

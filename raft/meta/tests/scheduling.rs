@@ -1,4 +1,4 @@
-//! Who does what.
+//! Tests component placement, failover, quotas and rebalancing.
 
 use crate::made;
 
@@ -14,7 +14,7 @@ use proptest::prelude::*;
 
 /// Two regions of two nodes each (1 and 2 in `a`, 3 and 4 in `b`), a source in a, a destination in b.
 fn two_regions() -> Cluster {
-    let mut c = Cluster::of("a", "a1");
+    let mut c = Cluster::in_zone("a", "a1");
     c.join("a", "a2");
     c.join("b", "b1");
     c.join("b", "b2");
@@ -25,7 +25,7 @@ fn two_regions() -> Cluster {
 
 /// One region of `n` nodes, databases without a region.
 fn one_region(n: u64) -> Cluster {
-    let mut c = Cluster::of("a", "z1");
+    let mut c = Cluster::in_zone("a", "z1");
     for i in 1..n {
         c.join("a", &format!("z{}", i + 1));
     }
@@ -251,7 +251,7 @@ fn witnesses_take_nothing_and_quotas_hold() {
     assert_eq!(c.loads()[&1], 4);
 }
 
-/// Applying changes goes before comparing rows: where quotas leave no room, a verification stops, and goes on later.
+/// Applying changes goes before comparing rows: where quotas leave no room, a verification stops, and resumes later.
 #[test]
 fn a_verification_makes_room_for_changes() {
     for lost in ["p.store", "p.incr-sync"] {
@@ -268,8 +268,8 @@ fn a_verification_makes_room_for_changes() {
         assert_eq!(c.round(), 2, "{lost}: one stops, the other starts");
         let now = c.component(lost);
         assert_eq!((now.node, now.epoch), (verification.node, before.epoch + 1));
-        let words = format!("node {} is down; p.full-verification makes room", before.node);
-        assert_eq!(now.placed_because, words);
+        let expected_reason = format!("node {} is down; p.full-verification makes room", before.node);
+        assert_eq!(now.placed_because, expected_reason);
         let stopping = c.component("p.full-verification");
         assert_eq!(
             (stopping.desired(), stopping.epoch),
@@ -331,8 +331,8 @@ fn several_verifications_make_room_together() {
     assert_eq!(c.round(), 3, "two stop, the third starts");
     let now = c.component("p.store");
     assert_eq!(now.node, 1);
-    let words = "node 2 is down; p.full-verification, q.full-verification make room";
-    assert_eq!(now.placed_because, words);
+    let expected_reason = "node 2 is down; p.full-verification, q.full-verification make room";
+    assert_eq!(now.placed_because, expected_reason);
     for p in ["p", "q"] {
         let stopping = c.component(&format!("{p}.full-verification"));
         assert_eq!(stopping.desired(), Desired::Stop);
@@ -713,7 +713,7 @@ proptest! {
         faults in prop::collection::vec((0u8..7, 0usize..7), 0..12),
     ) {
         let regions = ["a", "b", "c", ""];
-        let mut c = Cluster::of(regions[nodes[0].0], "z");
+        let mut c = Cluster::in_zone(regions[nodes[0].0], "z");
         for (region, zone, ..) in &nodes[1..] {
             c.join(regions[*region], ["y", "z"][*zone]);
         }

@@ -1,4 +1,4 @@
-//! A change log that several projects read: it begins with the first of them, outlives each, and ends with the last.
+//! Tests shared change logs: a log starts with its first reading project and ends with its last.
 
 use crate::made;
 
@@ -14,7 +14,7 @@ use oms_proto::{
 
 /// With data sources `src` and `dst`.
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of("r", "z");
+    let mut cluster = Cluster::in_zone("r", "z");
     cluster.data_source("src", "r");
     cluster.data_source("dst", "r");
     cluster

@@ -1,4 +1,4 @@
-//! Switchovers: what is allowed when, and that nothing of the source's log is lost whoever crashes or changes their mind.
+//! Tests switchovers: preconditions, and that no change is lost despite crashes and cancellations.
 #![allow(clippy::indexing_slicing)]
 
 mod emergency;
@@ -19,7 +19,7 @@ use oms_proto::{
     meta::{
         AddObjects, AssignComponent, ChangeProject, ComponentFacts, CreateProject, DecideSwitchover, Desired,
         ProjectChange, ProjectRecord, RemoveObjects, ReportComponent, ReportSwitchover, StartSwitchover,
-        State, WantedWayBack, command::Body, report_switchover::Outcome as Said,
+        State, WantedWayBack, command::Body, report_switchover::Outcome as ReportOutcome,
     },
     v1::{
         ComponentState, DecideSwitchoverRequest, ErrorInfo, Project, ProjectSpec, ProjectState as P,
@@ -32,7 +32,7 @@ use proptest::prelude::*;
 use prost::Message as _;
 
 fn running() -> Cluster {
-    let mut c = Cluster::of("r", "z");
+    let mut c = Cluster::in_zone("r", "z");
     c.data_source("s", "r");
     c.data_source("t", "r");
     c.verified_project("p", "s", "t");
@@ -67,7 +67,7 @@ fn prepared(c: &mut Cluster) -> Result<u64, String> {
         number: order.number,
         step: K::Prepared as i32,
         attempt: order.attempt,
-        outcome: Some(Said::Prepared("equal".into())),
+        outcome: Some(ReportOutcome::Prepared("equal".into())),
         ..Default::default()
     }))
 }
@@ -130,7 +130,7 @@ fn error(code: &str) -> ErrorInfo {
     }
 }
 
-fn report(order: &SwitchoverOrder, epoch: u64, said: Said) -> Body {
+fn report(order: &SwitchoverOrder, epoch: u64, said: ReportOutcome) -> Body {
     Body::ReportSwitchover(ReportSwitchover {
         project: "p".into(),
         epoch,
@@ -144,7 +144,7 @@ fn report(order: &SwitchoverOrder, epoch: u64, said: Said) -> Body {
 }
 
 /// The switchover's component says this about what it is to do.
-fn says(c: &mut Cluster, said: Said) -> Result<u64, String> {
+fn report_outcome(c: &mut Cluster, said: ReportOutcome) -> Result<u64, String> {
     let order = switchover_order(&record(c)).expect("nothing is to be done");
     let epoch = c.component("p.switchover").epoch;
     c.propose(report(&order, epoch, said))
@@ -194,11 +194,11 @@ fn verifies(c: &mut Cluster, consistent: bool) {
 fn drained(c: &mut Cluster) {
     begin(c, false).unwrap();
     c.settle();
-    says(c, Said::Done("lag 1 s".into())).unwrap();
+    report_outcome(c, ReportOutcome::Done("lag 1 s".into())).unwrap();
     c.settle();
     assert_eq!(at(c), (K::WritesStopped, S::NeedsUser));
     decide(c, D::Confirm, K::WritesStopped, "").unwrap();
-    says(c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(c, ReportOutcome::StoppedAt("5".into())).unwrap();
     c.settle();
     assert_eq!(at(c), (K::Drained, S::Running));
     assert!(switchover_order(&record(c)).is_none(), "nothing is settled yet");
@@ -207,7 +207,7 @@ fn drained(c: &mut Cluster) {
 }
 
 /// The switchover's component says this, with items that it has done itself or leaves to the user.
-fn says_of_items(c: &mut Cluster, said: Said, items: &[(&str, bool)]) -> Body {
+fn says_of_items(c: &mut Cluster, said: ReportOutcome, items: &[(&str, bool)]) -> Body {
     let order = switchover_order(&record(c)).expect("nothing is to be done");
     let mut body = report(&order, c.component("p.switchover").epoch, said);
     if let Body::ReportSwitchover(r) = &mut body {
@@ -240,35 +240,39 @@ fn programs_are_created_before_the_last_look_and_activated_after_it() {
     .unwrap();
     c.settle();
     let listed = [("made", false), ("by hand", false), ("refused", false)];
-    says_of_items(&mut c, Said::Done("close".into()), &listed);
+    says_of_items(&mut c, ReportOutcome::Done("close".into()), &listed);
     decide(&mut c, D::Complete, K::Unspecified, "by hand").unwrap();
-    says(&mut c, Said::Before(SourceWrites::default())).unwrap();
-    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Before(SourceWrites::default())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("5".into())).unwrap();
     c.settle();
     settles(&mut c, "6");
-    says(&mut c, Said::QuietUntil("7".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("7".into())).unwrap();
     verifies(&mut c, true);
-    says(&mut c, Said::QuietUntil("8".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("8".into())).unwrap();
     c.settle();
     assert!(last(&c).forward_stopped);
     assert_eq!(work(&c), Some(SwitchoverWork::CreatePrograms));
     let created = [("made", true), ("by hand", false), ("refused", false)];
-    let late = says_of_items(&mut c, Said::ProgramsCreated("1".into()), &created);
+    let late = says_of_items(&mut c, ReportOutcome::ProgramsCreated("1".into()), &created);
     assert_eq!((at(&c), work(&c)), ((K::Objects, S::NeedsUser), None));
     assert_eq!(open(&c), ["refused"]);
     // Tried again, and refused again.
     decide(&mut c, D::Retry, K::Unspecified, "").unwrap();
     assert!(c.propose(late).is_err());
     assert_eq!(work(&c), Some(SwitchoverWork::CreatePrograms));
-    let twice = says_of_items(&mut c, Said::ProgramsCreated("2".into()), &created);
+    let twice = says_of_items(&mut c, ReportOutcome::ProgramsCreated("2".into()), &created);
     decide(&mut c, D::Complete, K::Unspecified, "refused").unwrap();
     c.settle();
     assert!(c.propose(twice).is_err());
     assert!(matches!(work(&c), Some(SwitchoverWork::LookAtLog { .. })));
-    says(&mut c, Said::QuietUntil("9".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("9".into())).unwrap();
     c.settle();
     assert_eq!(work(&c), Some(SwitchoverWork::ActivatePrograms));
-    says_of_items(&mut c, Said::ProgramsActivated("3".into()), &[("drop", false)]);
+    says_of_items(
+        &mut c,
+        ReportOutcome::ProgramsActivated("3".into()),
+        &[("drop", false)],
+    );
     assert_eq!(
         (at(&c), open(&c)),
         ((K::Objects, S::NeedsUser), vec!["drop".to_owned()])
@@ -291,7 +295,7 @@ fn a_switchover_goes_through_its_sub_steps_in_order() {
     let order = switchover_order(&record(&c)).unwrap();
     assert_eq!(order.work, SwitchoverWork::Precheck);
     let epoch = c.component("p.switchover").epoch;
-    let mut done = report(&order, epoch, Said::Done("lag 1 s".into()));
+    let mut done = report(&order, epoch, ReportOutcome::Done("lag 1 s".into()));
     if let Body::ReportSwitchover(r) = &mut done {
         r.items.push(SwitchoverItem {
             name: "trigger/a.t".into(),
@@ -303,7 +307,7 @@ fn a_switchover_goes_through_its_sub_steps_in_order() {
     assert_eq!(at(&c), (K::WritesStopped, S::NeedsUser));
     assert!(decide(&mut c, D::Confirm, K::Drained, "").is_err());
     decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
-    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("5".into())).unwrap();
     c.settle();
     assert_eq!(
         (at(&c), last(&c).stop_position.as_str()),
@@ -316,7 +320,7 @@ fn a_switchover_goes_through_its_sub_steps_in_order() {
     let order = switchover_order(&record(&c)).unwrap();
     let stop_position = "5".to_owned();
     assert_eq!(order.work, SwitchoverWork::LookAtLog { stop_position });
-    says(&mut c, Said::QuietUntil("7".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("7".into())).unwrap();
     let run = record(&c).verify_run;
     verifies(&mut c, true);
     assert_eq!(record(&c).verify_run, run + 1);
@@ -324,7 +328,7 @@ fn a_switchover_goes_through_its_sub_steps_in_order() {
     // Once more at the source, then forward ends.
     assert_eq!(at(&c), (K::ForwardStopped, S::Running));
     assert!(!last(&c).forward_stopped);
-    says(&mut c, Said::QuietUntil("8".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("8".into())).unwrap();
     c.settle();
     assert!(last(&c).forward_stopped);
     assert_eq!(at(&c), (K::Objects, S::NeedsUser));
@@ -348,7 +352,7 @@ fn a_switchover_goes_through_its_sub_steps_in_order() {
     assert!(decide(&mut c, D::Complete, K::Unspecified, "trigger/x").is_err());
     decide(&mut c, D::Complete, K::Unspecified, "trigger/a.t").unwrap();
     c.settle();
-    says(&mut c, Said::QuietUntil("9".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("9".into())).unwrap();
     c.now += 1_000;
     c.settle();
     let project = public(&c);
@@ -399,7 +403,7 @@ fn one_verification_works_from_the_preparation_to_the_write_stop() {
     };
     begin_prepared(&mut c, wanted).unwrap();
     c.settle();
-    says(&mut c, Said::Done("close".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("close".into())).unwrap();
     assigned(&mut c);
     assert_eq!(at(&c), (K::Prepared, S::Running));
     assert!(prepares_constraints(&record(&c)) && work_of_verification(&c).is_none());
@@ -429,10 +433,10 @@ fn one_verification_works_from_the_preparation_to_the_write_stop() {
 
     decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
     assert!(last(&c).set_read_only && oms_meta::reads_from_stop(&record(&c)));
-    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("5".into())).unwrap();
     assigned(&mut c);
     settles(&mut c, "5");
-    says(&mut c, Said::QuietUntil("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("5".into())).unwrap();
     assigned(&mut c);
     assert_eq!(
         (at(&c), work_of_verification(&c)),
@@ -449,7 +453,7 @@ fn a_preparation_that_loses_a_log_begins_again_twice_and_may_be_skipped() {
     let mut c = running();
     begin_prepared(&mut c, StartSwitchover::default()).unwrap();
     c.settle();
-    says(&mut c, Said::Done("close".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("close".into())).unwrap();
     for attempt in 1..=3 {
         assigned(&mut c);
         assert_eq!(
@@ -482,21 +486,21 @@ fn writes_after_the_stop_take_it_back_and_synchronization_goes_on() {
     let mut c = running();
     drained(&mut c);
     let epoch = c.component("p.incr-sync").epoch;
-    says(&mut c, Said::Written(error("OMS-SWITCH-0002"))).unwrap();
+    report_outcome(&mut c, ReportOutcome::Written(error("OMS-SWITCH-0002"))).unwrap();
     c.settle();
     assert_eq!(at(&c), (K::WritesStopped, S::Failed));
     assert!(last(&c).stop_position.is_empty() && !record(&c).settle);
     assert_eq!(c.component("p.incr-sync").epoch, epoch + 1);
     decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
-    says(&mut c, Said::StoppedAt("9".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("9".into())).unwrap();
     c.settle();
     // What was settled before says nothing now.
     assert!(switchover_order(&record(&c)).is_none());
     settles(&mut c, "9");
-    says(&mut c, Said::QuietUntil("9".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("9".into())).unwrap();
     verifies(&mut c, true);
     // And again at the last moment.
-    says(&mut c, Said::Written(error("OMS-SWITCH-0002"))).unwrap();
+    report_outcome(&mut c, ReportOutcome::Written(error("OMS-SWITCH-0002"))).unwrap();
     c.settle();
     assert_eq!(at(&c), (K::WritesStopped, S::Failed));
     assert!(!last(&c).forward_stopped && !record(&c).settle);
@@ -506,7 +510,7 @@ fn writes_after_the_stop_take_it_back_and_synchronization_goes_on() {
 fn a_verification_that_differs_stops_it_and_is_tried_again_or_skipped_by_name() {
     let mut c = running();
     drained(&mut c);
-    says(&mut c, Said::QuietUntil("6".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("6".into())).unwrap();
     verifies(&mut c, false);
     assert_eq!(at(&c), (K::Verified, S::Failed));
     assert_eq!(last(&c).steps[3].error.as_ref().unwrap().code, "OMS-SWITCH-0003");
@@ -547,24 +551,24 @@ fn a_cancellation_undoes_what_was_done() {
     // With the source set read-only there is something to undo there.
     begin(&mut c, true).unwrap();
     c.settle();
-    says(&mut c, Said::Done("lag".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("lag".into())).unwrap();
     c.settle();
     assert_eq!(at(&c), (K::WritesStopped, S::Running));
     let before = SourceWrites::default();
-    says(&mut c, Said::Before(before)).unwrap();
+    report_outcome(&mut c, ReportOutcome::Before(before)).unwrap();
     // Whoever comes later finds it read-only already, and does not note that.
     let read_only = SourceWrites {
         read_only: true,
         ..before
     };
-    says(&mut c, Said::Before(read_only)).unwrap();
+    report_outcome(&mut c, ReportOutcome::Before(read_only)).unwrap();
     decide(&mut c, D::Cancel, K::Unspecified, "").unwrap();
     assert_eq!(last(&c).state(), SwitchoverState::Cancelling);
     assert!(begin(&mut c, true).unwrap_err().contains("under way"));
     c.settle();
     let order = switchover_order(&record(&c)).unwrap();
     assert_eq!(order.work, SwitchoverWork::Undo { before });
-    says(&mut c, Said::Undone("read_only is off".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Undone("read_only is off".into())).unwrap();
     c.settle();
     assert_eq!(last(&c).state(), SwitchoverState::Canceled);
     assert_eq!(c.project_state("p"), P::Running);
@@ -574,18 +578,18 @@ fn a_cancellation_undoes_what_was_done() {
 
 /// To the way back, from the beginning.
 fn at_way_back(c: &mut Cluster) {
-    says(c, Said::Done("lag 1 s".into())).unwrap();
+    report_outcome(c, ReportOutcome::Done("lag 1 s".into())).unwrap();
     c.settle();
     decide(c, D::Confirm, K::WritesStopped, "").unwrap();
-    says(c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(c, ReportOutcome::StoppedAt("5".into())).unwrap();
     c.settle();
     settles(c, "6");
     c.settle();
-    says(c, Said::QuietUntil("6".into())).unwrap();
+    report_outcome(c, ReportOutcome::QuietUntil("6".into())).unwrap();
     verifies(c, true);
-    says(c, Said::QuietUntil("7".into())).unwrap();
+    report_outcome(c, ReportOutcome::QuietUntil("7".into())).unwrap();
     c.settle();
-    says(c, Said::QuietUntil("8".into())).unwrap();
+    report_outcome(c, ReportOutcome::QuietUntil("8".into())).unwrap();
     c.settle();
 }
 
@@ -621,7 +625,7 @@ fn reverse(of: &ProjectRecord, id: &str, log_start: &str) -> Body {
 /// An id as nodes give them: only these have relatives.
 const ID: &str = "p_0191d0c0a0b07e3c8f00000000000001";
 
-/// The same cluster, its first project changed.
+/// A copy of the cluster with a changed project.
 fn changed(c: &Cluster, id: &str, change: impl FnOnce(&mut Project)) -> Cluster {
     let mut state = State::decode(c.state.snapshot().as_slice()).unwrap();
     let mut projects = state.projects.iter_mut().filter_map(|p| p.public.as_mut());
@@ -647,11 +651,15 @@ fn a_switchover_makes_its_way_back_itself_and_that_one_another() {
     assert!(refused.unwrap_err().contains("is switching over"));
     let refused = c.propose(reverse(&forward, &back, "elsewhere"));
     assert!(refused.unwrap_err().contains("is switching over"));
-    assert!(c.state.way_back(forward.public.as_ref().unwrap()).is_none());
+    assert!(
+        c.state
+            .opposite_project(forward.public.as_ref().unwrap())
+            .is_none()
+    );
     c.propose(reverse(&forward, &back, "objects ends")).unwrap();
     let found = c
         .state
-        .way_back(forward.public.as_ref().unwrap())
+        .opposite_project(forward.public.as_ref().unwrap())
         .unwrap()
         .clone();
     assert_eq!(found.public.as_ref().unwrap().id, back);
@@ -673,12 +681,12 @@ fn the_way_back_is_made_before_a_switchover_is_done() {
     );
     assert_eq!(last(&c).state(), SwitchoverState::Running);
     // It fails, is tried again, and has its own attempt then.
-    says(&mut c, Said::Failed(error("OMS-SWITCH-0005"))).unwrap();
+    report_outcome(&mut c, ReportOutcome::Failed(error("OMS-SWITCH-0005"))).unwrap();
     assert_eq!(at(&c), (K::WayBack, S::Failed));
     assert!(decide(&mut c, D::Cancel, K::Unspecified, "").is_err());
     decide(&mut c, D::Retry, K::Unspecified, "").unwrap();
     assert_eq!(switchover_order(&record(&c)).unwrap().attempt, 2);
-    says(&mut c, Said::Done("changes come back".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("changes come back".into())).unwrap();
     c.settle();
     assert_eq!(last(&c).state(), SwitchoverState::Done);
     assert!(last(&c).skips.is_empty());
@@ -695,13 +703,13 @@ fn a_way_back_is_left_out_by_name_alone() {
     );
     c.settle();
     // Also when writes had not stopped and it went back.
-    says(&mut c, Said::Done("lag 1 s".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("lag 1 s".into())).unwrap();
     c.settle();
     decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
-    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("5".into())).unwrap();
     c.settle();
     settles(&mut c, "6");
-    says(&mut c, Said::Written(error("OMS-SWITCH-0002"))).unwrap();
+    report_outcome(&mut c, ReportOutcome::Written(error("OMS-SWITCH-0002"))).unwrap();
     assert_eq!(last(&c).steps[6].state(), S::Skipped);
     let long = "x".repeat(501);
     assert!(begin_with_way_back(&mut running(), "p", &long).is_err());
@@ -731,7 +739,7 @@ fn what_does_not_fit_is_refused() {
     let order = switchover_order(&record(&c)).unwrap();
     let epoch = c.component("p.switchover").epoch;
     // A former owner, another attempt, another sub-step, another number.
-    let said = || Said::Done("x".into());
+    let said = || ReportOutcome::Done("x".into());
     let refusals = [
         (report(&order, epoch - 1, said()), "OMS-APPLY-"),
         (
@@ -767,8 +775,14 @@ fn what_does_not_fit_is_refused() {
             ),
             "OMS-API-",
         ),
-        (report(&order, epoch, Said::StoppedAt("5".into())), "OMS-API-"),
-        (report(&order, epoch, Said::Undone("x".into())), "OMS-API-"),
+        (
+            report(&order, epoch, ReportOutcome::StoppedAt("5".into())),
+            "OMS-API-",
+        ),
+        (
+            report(&order, epoch, ReportOutcome::Undone("x".into())),
+            "OMS-API-",
+        ),
         (
             Body::AddObjects(AddObjects {
                 project: "p".into(),
@@ -796,7 +810,7 @@ fn what_does_not_fit_is_refused() {
         let refused = c.propose(body).unwrap_err();
         assert!(refused.contains(part), "{part}: {refused}");
     }
-    // A paused project rests with its switchover, is not released, and goes on where it was.
+    // A paused project pauses its switchover, is not released, and resumes where it was.
     c.change("p", ProjectChange::Pause).unwrap();
     c.settle();
     assert!(switchover_order(&record(&c)).is_none());
@@ -809,7 +823,7 @@ fn what_does_not_fit_is_refused() {
     c.settle();
     assert_eq!(at(&c), (K::Precheck, S::Running));
     assert!(c.component("p.switchover").epoch > epoch && c.component("p.incr-sync").epoch > old);
-    // Released by force, nobody goes on with it.
+    // After a forced release it never resumes.
     c.change("p", ProjectChange::Pause).unwrap();
     c.propose(Body::ChangeProject(ChangeProject {
         id: "p".into(),
@@ -826,7 +840,7 @@ fn what_does_not_fit_is_refused() {
 }
 
 /// Owners of incremental synchronization and of the switchover, the source's log and what is at the destination.
-struct World {
+struct SwitchoverModel {
     c: Cluster,
     /// Changes in the source's log.
     log: usize,
@@ -848,7 +862,7 @@ struct World {
 }
 
 #[derive(Clone, Debug)]
-enum Act {
+enum ModelAction {
     Write,
     Round,
     Owners,
@@ -861,22 +875,22 @@ enum Act {
     Expire,
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> impl Strategy<Value = ModelAction> {
     prop_oneof![
-        1 => Just(Act::Write),
-        8 => Just(Act::Round),
-        8 => Just(Act::Owners),
-        8 => any::<u8>().prop_map(Act::Apply),
-        8 => Just(Act::Work),
-        8 => any::<bool>().prop_map(Act::Deliver),
-        2 => Just(Act::Kill),
-        6 => any::<u8>().prop_map(Act::User),
-        1 => Just(Act::Pause),
-        1 => Just(Act::Expire),
+        1 => Just(ModelAction::Write),
+        8 => Just(ModelAction::Round),
+        8 => Just(ModelAction::Owners),
+        8 => any::<u8>().prop_map(ModelAction::Apply),
+        8 => Just(ModelAction::Work),
+        8 => any::<bool>().prop_map(ModelAction::Deliver),
+        2 => Just(ModelAction::Kill),
+        6 => any::<u8>().prop_map(ModelAction::User),
+        1 => Just(ModelAction::Pause),
+        1 => Just(ModelAction::Expire),
     ]
 }
 
-impl World {
+impl SwitchoverModel {
     fn new() -> Self {
         let mut c = running();
         c.join("r", "z");
@@ -943,30 +957,32 @@ impl World {
             return;
         };
         let said = match &order.work {
-            SwitchoverWork::Precheck if self.log > self.applied + 3 => Said::Failed(error("OMS-SWITCH-0001")),
-            SwitchoverWork::Precheck => Said::Done("close".into()),
+            SwitchoverWork::Precheck if self.log > self.applied + 3 => {
+                ReportOutcome::Failed(error("OMS-SWITCH-0001"))
+            }
+            SwitchoverWork::Precheck => ReportOutcome::Done("close".into()),
             SwitchoverWork::StopWrites {
                 set_read_only: true,
                 before: None,
-            } => Said::Before(SourceWrites {
+            } => ReportOutcome::Before(SourceWrites {
                 read_only: self.read_only,
                 ..Default::default()
             }),
             SwitchoverWork::StopWrites { set_read_only, .. } => {
                 self.read_only |= set_read_only;
-                Said::StoppedAt(self.log.to_string())
+                ReportOutcome::StoppedAt(self.log.to_string())
             }
             SwitchoverWork::LookAtLog { stop_position } => match stop_position.parse::<usize>().unwrap() {
-                stop if stop < self.log => Said::Written(error("OMS-SWITCH-0002")),
-                _ => Said::QuietUntil(self.log.to_string()),
+                stop if stop < self.log => ReportOutcome::Written(error("OMS-SWITCH-0002")),
+                _ => ReportOutcome::QuietUntil(self.log.to_string()),
             },
-            SwitchoverWork::ApplySchema => Said::SchemaApplied("applied".into()),
-            SwitchoverWork::CreatePrograms => Said::ProgramsCreated("created".into()),
-            SwitchoverWork::ActivatePrograms => Said::ProgramsActivated("activated".into()),
-            SwitchoverWork::WayBack => Said::Done("changes come back".into()),
+            SwitchoverWork::ApplySchema => ReportOutcome::SchemaApplied("applied".into()),
+            SwitchoverWork::CreatePrograms => ReportOutcome::ProgramsCreated("created".into()),
+            SwitchoverWork::ActivatePrograms => ReportOutcome::ProgramsActivated("activated".into()),
+            SwitchoverWork::WayBack => ReportOutcome::Done("changes come back".into()),
             SwitchoverWork::Undo { before } => {
                 self.read_only = before.read_only;
-                Said::Undone("writes are allowed".into())
+                ReportOutcome::Undone("writes are allowed".into())
             }
         };
         self.sent.push(report(&order, own.epoch, said));
@@ -1015,14 +1031,14 @@ impl World {
         };
     }
 
-    fn step(&mut self, act: &Act) {
+    fn step(&mut self, act: &ModelAction) {
         match act {
-            Act::Write if !self.read_only => self.log += 1,
-            Act::Write => {}
-            Act::Round => {
+            ModelAction::Write if !self.read_only => self.log += 1,
+            ModelAction::Write => {}
+            ModelAction::Round => {
                 self.c.round();
             }
-            Act::Owners => {
+            ModelAction::Owners => {
                 // The verification is clean if both sides are equal then.
                 let v = self
                     .c
@@ -1056,18 +1072,18 @@ impl World {
                     self.c.owners();
                 }
             }
-            Act::Apply(which) => self.apply(usize::from(*which)),
-            Act::Work => self.work(),
-            Act::Deliver(again) => self.deliver(*again),
-            Act::Kill => {
+            ModelAction::Apply(which) => self.apply(usize::from(*which)),
+            ModelAction::Work => self.work(),
+            ModelAction::Deliver(again) => self.deliver(*again),
+            ModelAction::Kill => {
                 let node = self.c.component("p.incr-sync").node;
                 self.c.lose(node);
                 self.c.round();
                 self.c.alive(node);
             }
-            Act::User(what) => self.user(*what),
-            Act::Expire => interruptions::expire(&mut self.c),
-            Act::Pause => {
+            ModelAction::User(what) => self.user(*what),
+            ModelAction::Expire => interruptions::expire(&mut self.c),
+            ModelAction::Pause => {
                 let change = match self.c.project_state("p") {
                     P::Running => ProjectChange::Pause,
                     _ => ProjectChange::Resume,
@@ -1138,7 +1154,7 @@ proptest! {
     /// log held has arrived, unless that was skipped by name; and what has stopped never begins again.
     #[test]
     fn nothing_is_lost(acts in proptest::collection::vec(act(), 1..600)) {
-        let mut world = World::new();
+        let mut world = SwitchoverModel::new();
         for act in &acts {
             world.step(act);
         }
@@ -1148,10 +1164,10 @@ proptest! {
 /// The model reaches the end: else the property would hold for nothing.
 #[test]
 fn without_disturbance_the_model_switches_over() {
-    let mut world = World::new();
+    let mut world = SwitchoverModel::new();
     begin(&mut world.c, true).unwrap();
     runs_to_its_end(world);
-    let mut world = World::new();
+    let mut world = SwitchoverModel::new();
     begin_prepared(
         &mut world.c,
         StartSwitchover {
@@ -1163,14 +1179,14 @@ fn without_disturbance_the_model_switches_over() {
     runs_to_its_end(world);
 }
 
-fn runs_to_its_end(mut world: World) {
+fn runs_to_its_end(mut world: SwitchoverModel) {
     for _ in 0..200 {
         for act in [
-            Act::Round,
-            Act::Owners,
-            Act::Apply(255),
-            Act::Work,
-            Act::Deliver(false),
+            ModelAction::Round,
+            ModelAction::Owners,
+            ModelAction::Apply(255),
+            ModelAction::Work,
+            ModelAction::Deliver(false),
         ] {
             world.step(&act);
         }

@@ -1,4 +1,4 @@
-//! Who votes.
+//! Tests the selection of Raft voters.
 
 use crate::made;
 
@@ -29,7 +29,7 @@ fn voters(c: &Cluster, m: &RaftMembers) -> Option<Vec<u64>> {
 
 /// Nodes of `regions`, one in each zone after the other.
 fn cluster(regions: &[&str]) -> Cluster {
-    let mut c = Cluster::of(regions[0], "z1");
+    let mut c = Cluster::in_zone(regions[0], "z1");
     for (i, region) in regions.iter().enumerate().skip(1) {
         c.join(region, &format!("z{}", i + 1));
     }
@@ -74,7 +74,7 @@ fn votes_are_spread_over_regions_then_zones() {
     m = members(&[1, 2, 3], &[4]);
     assert_eq!(voters(&c, &m), None);
     // Two of one zone, while another zone has none.
-    let mut c = Cluster::of("a", "z1");
+    let mut c = Cluster::in_zone("a", "z1");
     for zone in ["z1", "z2", "z3"] {
         c.join("a", zone);
     }
@@ -127,7 +127,7 @@ fn drained_and_removed_nodes_lose_their_vote_and_removed_ones_their_place() {
         let after = members(&[1], learners);
         assert_eq!(voter_change(&c.state, &c.view, &after, 0), forgotten);
     }
-    // A cordoned node goes on voting.
+    // A cordoned node keeps voting.
     let mut c = cluster(&["a", "a", "a"]);
     c.change_node(2, NodeState::Cordoned);
     assert_eq!(voters(&c, &members(&[1, 2, 3], &[])), None);
@@ -206,7 +206,7 @@ proptest! {
         start in any::<u16>(),
     ) {
         let names = ["a", "b", "c"];
-        let mut c = Cluster::of(names[nodes[0].0], names[nodes[0].1]);
+        let mut c = Cluster::in_zone(names[nodes[0].0], names[nodes[0].1]);
         for (i, (region, zone, _, _, witness)) in nodes.iter().enumerate().skip(1) {
             c.join_as(NodeRecord { witness: *witness && i % 2 == 0, ..record(&format!("n{i}"), names[*region], names[*zone]) }).unwrap();
         }

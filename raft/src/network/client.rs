@@ -28,7 +28,7 @@ type RpcResult<T, E = OpenraftError<u64>> = Result<T, RPCError<u64, NodeInfo, E>
 
 /// How long a call without an answer takes at least. Whoever answers at once with the end of the connection, such as a
 /// program that has the address by now, would else be called without a pause.
-const PAUSE: Duration = Duration::from_millis(20);
+const MIN_FAILED_CALL_TIME: Duration = Duration::from_millis(20);
 
 /// Makes a [`PeerNetwork`] per target.
 pub(crate) struct NetworkFactory(pub(crate) Arc<Peers>);
@@ -85,7 +85,7 @@ impl PeerNetwork {
     ///
     /// They travel in an [`AppendTransfer`]. Until it is over, each call is a heartbeat that reports no progress, and
     /// openraft calls again. openraft takes an answer as proof that the follower followed when the call began, so what
-    /// a transfer has stored is confirmed by a heartbeat behind its last entry.
+    /// a transfer has stored is confirmed by a heartbeat after its last entry.
     async fn append_large(&mut self, request: pb::AppendRequest, option: &RPCOption) -> RpcResult<Appended> {
         let mut heartbeat = pb::AppendRequest {
             ballot: request.ballot,
@@ -135,7 +135,7 @@ async fn for_openraft<A, E: std::error::Error>(outcome: Result<A, CallError>) ->
         }
         // After this it does not, as long as there are entries to send.
         Err(error @ CallError::Lost(_)) => {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(MIN_FAILED_CALL_TIME).await;
             Err(RPCError::Network(NetworkError::new(&error)))
         }
     }
@@ -247,7 +247,7 @@ mod tests {
         }
     }
 
-    /// What has the address now ends every connection at once: calls to it are paced.
+    /// Calls to a peer that closes every connection at once are paced.
     #[tokio::test]
     async fn who_ends_every_connection_is_not_called_without_a_pause() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -267,7 +267,7 @@ mod tests {
                 .vote(request, RPCOption::new(Duration::from_secs(60)))
                 .await;
             match answer.unwrap_err() {
-                RPCError::Network(_) => assert!(begun.elapsed() >= PAUSE),
+                RPCError::Network(_) => assert!(begun.elapsed() >= MIN_FAILED_CALL_TIME),
                 // This it does not repeat at once by itself.
                 RPCError::Unreachable(_) => {}
                 other => panic!("{other}"),

@@ -17,7 +17,7 @@ pub trait PeerConnector: Send + Sync + 'static {
     fn channel(&self, node: &NodeInfo) -> Result<Channel, String>;
 }
 
-/// How HTTP/2 is spoken with the node at an address. An error says why the text is no address.
+/// The HTTP/2 endpoint for the node at an address. An error says why the text is no address.
 pub fn endpoint(address: &str) -> Result<Endpoint, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| format!("\"{address}\" is not an address: {error}"))?;

@@ -41,21 +41,21 @@ pub(crate) enum CallError {
     Refused(String),
 }
 
-/// Calls in a row without an answer after which a connection is made anew. Packets into a cut network can hold
-/// up a connection for long after the cut has healed.
-const MOST_MISSES: u32 = 5;
+/// Consecutive unanswered calls after which a connection is reopened. Packets into a cut network can hold up a
+/// connection for long after the cut has healed.
+const MAX_MISSES: u32 = 5;
 
-/// A member and whether the connection is the one for large requests, behind which no heartbeat must wait.
-type LineId = (u64, bool);
+/// Identifies a connection: the member, and whether it is the one for large requests, which must not delay heartbeats.
+type ConnectionId = (u64, bool);
 
 /// Channels to other nodes, two per member.
 pub(crate) struct Peers {
     config: RaftConfig,
     connect: Arc<dyn PeerConnector>,
-    clients: Mutex<BTreeMap<LineId, Line>>,
+    clients: Mutex<BTreeMap<ConnectionId, PeerConnection>>,
 }
 
-struct Line {
+struct PeerConnection {
     node: NodeInfo,
     client: RaftServiceClient<Channel>,
     /// Calls without an answer since the last one with.
@@ -75,11 +75,11 @@ impl Peers {
         &self.config.timings
     }
 
-    fn client(&self, id: LineId, node: &NodeInfo) -> Result<RaftServiceClient<Channel>, CallError> {
+    fn client(&self, id: ConnectionId, node: &NodeInfo) -> Result<RaftServiceClient<Channel>, CallError> {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = clients.get(&id)
             && line.node == *node
-            && line.misses < MOST_MISSES
+            && line.misses < MAX_MISSES
         {
             return Ok(line.client.clone());
         }
@@ -88,7 +88,7 @@ impl Peers {
         let client = RaftServiceClient::new(channel)
             .max_decoding_message_size(limit)
             .max_encoding_message_size(limit);
-        let line = Line {
+        let line = PeerConnection {
             node: node.clone(),
             client: client.clone(),
             misses: 0,
@@ -97,7 +97,7 @@ impl Peers {
         Ok(client)
     }
 
-    fn note(&self, id: LineId, answered: bool) {
+    fn record_outcome(&self, id: ConnectionId, answered: bool) {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(line) = clients.get_mut(&id) else { return };
         line.misses = match answered {
@@ -106,12 +106,13 @@ impl Peers {
         };
         // Large requests are too rare and wait too long to count their misses.
         let (member, large) = id;
-        if !answered && (large || line.misses >= MOST_MISSES) {
+        if !answered && (large || line.misses >= MAX_MISSES) {
             clients.remove(&(member, true));
         }
     }
 
-    /// The next call connects anew: whom a node refuses it may know by another connection.
+    /// Drops a member's connections, so that the next call reconnects: a node that refuses one connection may accept a
+    /// new one.
     fn renew(&self, id: u64) {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         clients.retain(|(member, _), _| *member != id);
@@ -145,7 +146,7 @@ impl Peers {
             }
         };
         let outcome = tokio::time::timeout(deadline, answer).await;
-        self.note(line, outcome.is_ok());
+        self.record_outcome(line, outcome.is_ok());
         let reply = match outcome {
             Ok(Ok(reply)) => reply.into_inner(),
             Ok(Err(status)) => {

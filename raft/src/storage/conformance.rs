@@ -1,4 +1,5 @@
-//! openraft's own storage suite on both engines, and the order of snapshot and purge, which it leaves out.
+//! Runs openraft's storage conformance suite on both engines, and tests the order of snapshot and purge, which it
+//! omits.
 
 use std::io::Cursor;
 use std::pin::pin;
@@ -15,7 +16,7 @@ use crate::config::{NodeInfo, RaftConfig};
 use crate::state_machine::{RestoreError, StateMachine};
 use crate::types::{LogId, SnapshotMeta, StorageError, StorageIOError, TypeConfig};
 
-/// Remembers how many commands it saw.
+/// A state machine that counts commands.
 struct Counter(u64);
 
 impl StateMachine for Counter {

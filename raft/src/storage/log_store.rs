@@ -16,7 +16,7 @@ use crate::config::RaftConfig;
 use crate::types::{Entry, LogId, StorageError, StorageIOError, TypeConfig, Vote};
 
 /// Entries that one batch of a purge removes.
-const PURGE_PART: usize = 64;
+const PURGE_BATCH_ENTRIES: usize = 64;
 
 /// openraft's log storage on a key-value engine. Clones share the engine and serve as readers.
 ///
@@ -54,7 +54,7 @@ impl LogStore {
         }
     }
 
-    /// Follows the last index. It is known from the moment openraft has asked for the log's state.
+    /// Tracks the last index. It is known once openraft has asked for the log's state.
     pub(crate) fn last_index(&self) -> LastIndex {
         self.last.clone()
     }
@@ -229,9 +229,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             |e| StorageIOError::write_logs(&e),
             move |engine| {
                 loop {
-                    let part =
-                        engine.read_range::<LogSpace>(..=log_id.index, ScanLimit::records(PURGE_PART))?;
-                    let whole = part.len() < PURGE_PART;
+                    let part = engine
+                        .read_range::<LogSpace>(..=log_id.index, ScanLimit::records(PURGE_BATCH_ENTRIES))?;
+                    let whole = part.len() < PURGE_BATCH_ENTRIES;
                     let end = match part.last() {
                         Some((_, entry)) if !whole => entry.log_id,
                         _ => log_id,

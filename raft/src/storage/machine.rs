@@ -1,4 +1,4 @@
-//! The applied state, in memory, with durable snapshots.
+//! Holds the applied state in memory, and builds and installs its durable snapshots.
 
 use std::io::Cursor;
 use std::sync::{Arc, PoisonError, RwLock};

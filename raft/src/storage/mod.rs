@@ -1,4 +1,4 @@
-//! Log, state machine and snapshots over a key-value engine.
+//! Raft storage on a key-value engine: the log, the state machine and snapshots.
 
 // The size of openraft's storage error is not ours to choose.
 #![allow(clippy::result_large_err)]

@@ -26,11 +26,11 @@ pub struct SalvagedState<S> {
     pub node_id: u64,
     /// The last entry that was applied to `machine`.
     pub last_index: u64,
-    /// The last entry that this node knew to be committed; entries behind it may have been, or not.
+    /// The last entry that this node knew to be committed; later entries may or may not have been.
     pub committed_index: u64,
 }
 
-/// Reads a directory without taking part in anything: the snapshot, and *every* entry of the log behind it.
+/// Reads a directory offline: the snapshot, and *every* log entry after it.
 ///
 /// Entries that this node did not know to be committed are included: one of them may have been
 /// acknowledged by a majority that is gone, and what was acknowledged must not be lost, while a command

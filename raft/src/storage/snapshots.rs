@@ -15,7 +15,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks written in one batch.
 const CHUNKS_PER_BATCH: usize = 16;
 
-/// Why a snapshot cannot be read or written.
+/// An error in reading or writing a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SnapshotError {
     /// The engine failed.

@@ -27,7 +27,7 @@ macro_rules! message_space {
 }
 
 message_space!(
-    /// Whose directory this is.
+    /// The node and cluster that own this directory.
     IdentitySpace, 1, "raft-identity", () => pb::Identity
 );
 message_space!(

@@ -1,4 +1,4 @@
-//! Nodes in one process that talk over real sockets on loopback.
+//! Test fixture: Raft nodes in one process that communicate over loopback sockets.
 #![allow(dead_code, unused_imports)]
 
 mod slots;

@@ -18,7 +18,7 @@ pub(crate) struct CascadeActions {
 
 impl CascadeActions {
     /// `None` where no key cascades.
-    pub(crate) fn of(tables: &Arc<Vec<TablePair>>) -> Option<Self> {
+    pub(crate) fn for_tables(tables: &Arc<Vec<TablePair>>) -> Option<Self> {
         let graph = CascadeGraph::of(tables);
         (!graph.is_empty()).then(|| Self {
             graph,

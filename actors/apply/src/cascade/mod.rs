@@ -1,4 +1,4 @@
-//! Actions of foreign keys that the source does not log: `node/docs/design/foreign-keys.md`.
+//! Reproduces the foreign key actions that the source does not log: `node/docs/design/foreign-keys.md`.
 
 mod actions;
 mod scope;

@@ -80,21 +80,24 @@ impl CascadeScope {
         }
         let updates = key.on_update.is_some() || key.on_delete == Some(CascadeAction::SetNull);
         if let Some(choice) = self.choices.get(child).filter(|_| updates)
-            && let Some(column) = choice.columns_read().iter().find(|c| names(&key.columns, c))
+            && let Some(column) = choice
+                .columns_read()
+                .iter()
+                .find(|c| contains_column(&key.columns, c))
         {
             return Err(format!(
                 "a filter or an added column reads `{column}`, which the key changes"
             ));
         }
         Ok(Cascade {
-            columns: self.moved(child, &key.columns)?,
-            parent_columns: self.moved(parent, &key.parent_columns)?,
+            columns: self.destination_columns(child, &key.columns)?,
+            parent_columns: self.destination_columns(parent, &key.parent_columns)?,
             ..key.clone()
         })
     }
 
     /// The names under which columns move, with all their changes.
-    fn moved(&self, table: &TableName, columns: &[String]) -> Result<Vec<String>, String> {
+    fn destination_columns(&self, table: &TableName, columns: &[String]) -> Result<Vec<String>, String> {
         let Some(choice) = self.choices.get(table) else {
             return Ok(columns.to_vec());
         };
@@ -102,8 +105,8 @@ impl CascadeScope {
             return Err(format!("`dml` leaves out changes of {table}"));
         }
         let moved = |column: &String| {
-            if names(&choice.omitted, column)
-                || !(choice.columns.is_empty() || names(&choice.columns, column))
+            if contains_column(&choice.omitted, column)
+                || !(choice.columns.is_empty() || contains_column(&choice.columns, column))
             {
                 return Err(format!("column `{column}` of {table} does not move"));
             }
@@ -118,7 +121,7 @@ fn same(a: &str, b: &str) -> bool {
     a.to_lowercase() == b.to_lowercase()
 }
 
-fn names(columns: &[String], column: &str) -> bool {
+fn contains_column(columns: &[String], column: &str) -> bool {
     columns.iter().any(|c| same(c, column))
 }
 

@@ -193,7 +193,7 @@ fn trim(bytes: &[u8], padding: u8) -> &[u8] {
     bytes.get(..end).unwrap_or(bytes)
 }
 
-/// The first characters of a text; `None` where they cannot be told.
+/// The first characters of a text; `None` where they cannot be determined.
 fn first_characters(bytes: &[u8], limit: usize, utf8: bool) -> Option<&[u8]> {
     if bytes.len() <= limit {
         return Some(bytes);
@@ -269,7 +269,7 @@ fn extends_ascii(charset: &str) -> bool {
 /// they differ in more than case, even within ASCII: `v` and `u` in Roman, `ch` and `c` in Lithuanian,
 /// `ccs` and `cscs` in Hungarian.
 fn is_known_order(collation: &str) -> bool {
-    const KNOWN: &[&str] = &[
+    const KNOWN_COLLATIONS: &[&str] = &[
         "ascii_general_ci",
         "latin1_swedish_ci",
         "latin1_general_ci",
@@ -300,7 +300,7 @@ fn is_known_order(collation: &str) -> bool {
         "unicode_520_nopad_ci",
     ];
     let name = collation.to_ascii_lowercase();
-    KNOWN.contains(&name.as_str())
+    KNOWN_COLLATIONS.contains(&name.as_str())
         || name
             .split_once('_')
             .is_some_and(|(charset, form)| is_utf8(charset) && UTF8_FORMS.contains(&form))

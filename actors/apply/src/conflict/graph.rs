@@ -12,8 +12,8 @@ use super::{
 pub enum LanePlacement {
     /// It conflicts with nothing in flight: any lane.
     Anywhere,
-    /// All it conflicts with is on this lane: behind it.
-    Behind(u32),
+    /// All its conflicts are on this lane, so it queues there.
+    OnLane(u32),
     /// It conflicts with transactions on several lanes: wait until one of them is left.
     Wait,
 }
@@ -24,14 +24,14 @@ pub enum LanePlacement {
 /// that the answer allows, and leaves once it is committed. Lanes execute in the order of entering.
 #[derive(Debug, Default)]
 pub struct ConflictGraph {
-    held: HashedMap<Holders>,
+    held: HashedMap<LockHolders>,
 }
 
 /// Lanes that hold a lock. Nearly always one.
-type Holders = SmallVec<[Holder; 1]>;
+type LockHolders = SmallVec<[LockHolder; 1]>;
 
 #[derive(Clone, Copy, Debug)]
-struct Holder {
+struct LockHolder {
     lane: u32,
     shared: u32,
     exclusive: u32,
@@ -55,9 +55,9 @@ impl ConflictGraph {
                     continue;
                 }
                 match found {
-                    LanePlacement::Anywhere => found = LanePlacement::Behind(holder.lane),
-                    LanePlacement::Behind(lane) if lane == holder.lane => {}
-                    LanePlacement::Behind(_) | LanePlacement::Wait => return LanePlacement::Wait,
+                    LanePlacement::Anywhere => found = LanePlacement::OnLane(holder.lane),
+                    LanePlacement::OnLane(lane) if lane == holder.lane => {}
+                    LanePlacement::OnLane(_) | LanePlacement::Wait => return LanePlacement::Wait,
                 }
             }
         }
@@ -71,7 +71,7 @@ impl ConflictGraph {
             let at = match holders.iter().position(|h| h.lane == lane) {
                 Some(at) => at,
                 None => {
-                    holders.push(Holder {
+                    holders.push(LockHolder {
                         lane,
                         shared: 0,
                         exclusive: 0,
@@ -147,7 +147,7 @@ mod tests {
         graph.enter(&keys(&[(1, true)]), 1);
         assert_eq!(graph.place(&keys(&[(1, false)])), LanePlacement::Wait);
         graph.leave(&keys(&[(1, true)]), 0);
-        assert_eq!(graph.place(&keys(&[(1, false)])), LanePlacement::Behind(1));
+        assert_eq!(graph.place(&keys(&[(1, false)])), LanePlacement::OnLane(1));
         graph.leave(&keys(&[(1, true)]), 1);
         assert!(graph.is_empty());
     }
@@ -176,7 +176,7 @@ mod tests {
                 if next < all.len() && pick & 1 == 0 {
                     let lane = match graph.place(&all[next]) {
                         LanePlacement::Anywhere => Some(u32::from(pick >> 1) % lanes),
-                        LanePlacement::Behind(lane) => Some(lane),
+                        LanePlacement::OnLane(lane) => Some(lane),
                         LanePlacement::Wait => None,
                     };
                     if let Some(lane) = lane {

@@ -45,6 +45,8 @@ impl TransactionKeys {
 #[derive(Debug)]
 pub struct KeyExtractor {
     tables: Vec<TableLocks>,
+    /// Changes with [`RowOp::cascades`] are range deletes, which lock their range.
+    range_deletes: bool,
 }
 
 #[derive(Debug)]
@@ -81,14 +83,30 @@ impl KeyExtractor {
                 }
             }
         }
-        Self { tables }
+        Self {
+            tables,
+            range_deletes: false,
+        }
     }
 
-    /// The same for a log that may lack the old values of any key but the row key, whatever the tables' definitions say now.
+    /// Adapts the extractor to a log that may lack the old values of any key but the row key, whatever the tables'
+    /// definitions say now.
     #[must_use]
     pub fn with_unlogged_keys(mut self) -> Self {
         for spec in self.tables.iter_mut().flat_map(|table| &mut table.specs) {
             spec.may_be_unlogged = !spec.always;
+        }
+        self
+    }
+
+    /// Adapts the extractor to a log with range deletes. Each names at least the leading column of its table's row key,
+    /// so changes conflict if they agree in that column.
+    #[must_use]
+    pub fn with_range_deletes(mut self) -> Self {
+        self.range_deletes = true;
+        for table in &mut self.tables {
+            let leading = table.row_key.as_ref().and_then(|key| key.first().copied());
+            table.specs = specs::of_ranges(&table.specs, leading).into_iter().collect();
         }
         self
     }
@@ -108,7 +126,7 @@ impl KeyExtractor {
             // Which rows an action changes is not known here, so it excludes every change of the tables that it can reach.
             let shared = !op.cascades;
             locks.extend(table.group.map(|hash| KeyLock { hash, shared }));
-            if op.cascades {
+            if op.cascades && !self.range_deletes {
                 continue;
             }
             for spec in &table.specs {

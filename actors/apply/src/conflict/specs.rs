@@ -77,12 +77,31 @@ pub(super) fn build(tables: &[TablePair], edges: &[ForeignKeyEdge]) -> Vec<Vec<L
     specs
 }
 
-type Folds = BTreeMap<(TableName, usize), FoldRule>;
+/// The one lock that stands for all of a table's where range deletes name only the leading column of the row key for sure.
+///
+/// It is the whole table if some key lacks that column: a range delete may then free a value that any row can take.
+pub(super) fn of_ranges(specs: &[LockSpec], leading: Option<usize>) -> Option<LockSpec> {
+    let part_of = |spec: &LockSpec| {
+        let is_leading = |part: &&LockKeyColumn| leading.is_some() && part.column == leading;
+        spec.parts.iter().find(is_leading).copied()
+    };
+    let parts: Option<Vec<LockKeyColumn>> = specs.iter().map(part_of).collect();
+    let shortest = parts
+        .into_iter()
+        .flatten()
+        .min_by_key(|part| part.prefix.unwrap_or(u32::MAX));
+    Some(LockSpec {
+        always: true,
+        ..LockSpec::new(specs.first()?.seed, shortest.into_iter().collect())
+    })
+}
+
+type ColumnFoldRules = BTreeMap<(TableName, usize), FoldRule>;
 
 /// The fold of every destination column. Where several source tables go to one destination table
 /// and their rules differ, nothing is known.
-fn common_folds(tables: &[TablePair]) -> Folds {
-    let mut folds = Folds::new();
+fn common_folds(tables: &[TablePair]) -> ColumnFoldRules {
+    let mut folds = ColumnFoldRules::new();
     for pair in tables {
         for destination in 0..pair.destination.columns.len() {
             let fold = fold_of(pair, destination);
@@ -118,7 +137,7 @@ fn fold_of(pair: &TablePair, destination: usize) -> FoldRule {
     }
 }
 
-fn of_table(pair: &TablePair, folds: &Folds) -> Vec<LockSpec> {
+fn of_table(pair: &TablePair, folds: &ColumnFoldRules) -> Vec<LockSpec> {
     let mut known: BTreeSet<Vec<(Option<usize>, Option<u32>)>> = BTreeSet::new();
     let mut specs = Vec::new();
     let mut add = |mut parts: Vec<(Option<usize>, Option<u32>)>, always: bool| {
@@ -150,7 +169,7 @@ fn of_table(pair: &TablePair, folds: &Folds) -> Vec<LockSpec> {
 
 fn with_unique_keys(
     pair: &TablePair,
-    folds: &Folds,
+    folds: &ColumnFoldRules,
     mut specs: Vec<LockSpec>,
     mut known: BTreeSet<Vec<(Option<usize>, Option<u32>)>>,
 ) -> Vec<LockSpec> {
@@ -186,7 +205,7 @@ fn with_unique_keys(
     specs
 }
 
-fn key_spec(pair: &TablePair, folds: &Folds, parts: &[(Option<usize>, Option<u32>)]) -> LockSpec {
+fn key_spec(pair: &TablePair, folds: &ColumnFoldRules, parts: &[(Option<usize>, Option<u32>)]) -> LockSpec {
     let name = &pair.destination.name;
     let mut seed = KeyHash::new(1);
     seed.bytes(name.database.as_bytes());

@@ -11,26 +11,27 @@ use tokio::{
 use super::ImportTuning;
 
 /// Time between two readings.
-const LOOK: Duration = Duration::from_secs(1);
-/// How long a reading may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout of one reading.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// OMS, too, suspends writes while less than a fifth is free.
 const FULL_PERCENT: u64 = 80;
 
+/// Whether back pressure holds the import.
 #[derive(Debug, Default, PartialEq, Eq)]
-enum State {
+enum PressureState {
     /// Nothing was read yet.
     #[default]
     Unread,
     Released,
-    /// Why, for people.
+    /// The reason, as shown to the user.
     Applied(String),
 }
 
 /// Controls whether new chunks may start. None starts before [`BackPressure::operate`] has first checked the signals.
 #[derive(Debug, Default)]
 pub(super) struct BackPressure {
-    state: watch::Sender<State>,
+    state: watch::Sender<PressureState>,
 }
 
 impl BackPressure {
@@ -40,15 +41,15 @@ impl BackPressure {
         let _ = self
             .state
             .subscribe()
-            .wait_for(|state| *state == State::Released)
+            .wait_for(|state| *state == PressureState::Released)
             .await;
     }
 
-    /// Why the import is held back, if it is.
+    /// The reason why the import is paused, if it is.
     pub(super) fn reason(&self) -> Option<String> {
         match &*self.state.borrow() {
-            State::Applied(reason) => Some(reason.clone()),
-            State::Unread | State::Released => None,
+            PressureState::Applied(reason) => Some(reason.clone()),
+            PressureState::Unread | PressureState::Released => None,
         }
     }
 
@@ -59,48 +60,48 @@ impl BackPressure {
         tuning: watch::Receiver<ImportTuning>,
     ) -> Infallible {
         let Some(mut gauge) = gauge else {
-            self.state.send_replace(State::Released);
+            self.state.send_replace(PressureState::Released);
             return std::future::pending().await;
         };
         let mut readable = true;
         loop {
             let mut reason = None;
             if readable {
-                match timeout(PATIENCE, gauge.memstores()).await {
-                    Ok(Ok(memstores)) => reason = memstores.iter().find_map(full),
+                match timeout(READ_TIMEOUT, gauge.memstores()).await {
+                    Ok(Ok(memstores)) => reason = memstores.iter().find_map(full_memstore_reason),
                     Ok(Err(failure)) if !failure.is_transient() => {
                         tracing::warn!("import goes on without watching the memstore: {failure}");
                         readable = false;
                     }
-                    // If the destination is gone, it is for the workers to say so.
+                    // If the destination is gone, the workers report it.
                     Ok(Err(_)) | Err(_) => {}
                 }
             }
             let most = tuning.borrow().replica_lag;
             if let (None, Some(most)) = (&reason, most) {
-                let why = match timeout(PATIENCE, gauge.replicas()).await {
-                    Ok(replicas) => lagging(replicas, most),
+                let why = match timeout(READ_TIMEOUT, gauge.replicas()).await {
+                    Ok(replicas) => replica_lag_reason(replicas, most),
                     Err(_) => Some("the destination or a replica of it does not answer".to_owned()),
                 };
                 reason =
                     why.map(|why| format!("{why}; set full.max_replica_lag_seconds=0 to go on regardless"));
             }
             self.state
-                .send_replace(reason.map_or(State::Released, State::Applied));
-            sleep(LOOK).await;
+                .send_replace(reason.map_or(PressureState::Released, PressureState::Applied));
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
-fn full(memstore: &Memstore) -> Option<String> {
+fn full_memstore_reason(memstore: &Memstore) -> Option<String> {
     let percent = memstore.used.saturating_mul(100).checked_div(memstore.limit)?;
-    // One that is not flushed does not become emptier by waiting.
+    // A memstore that is not being flushed does not shrink by waiting.
     (percent >= FULL_PERCENT && memstore.used > memstore.flush_at)
         .then(|| format!("the destination's memstore is {percent} % full"))
 }
 
-/// What is not known counts as too far behind.
-fn lagging(replicas: Result<Vec<ReplicaLag>, Failure>, most: Duration) -> Option<String> {
+/// Describes a replica whose lag is too large or unknown.
+fn replica_lag_reason(replicas: Result<Vec<ReplicaLag>, Failure>, most: Duration) -> Option<String> {
     match replicas {
         Err(failure) => Some(format!("the lag of replicas cannot be read: {failure}")),
         Ok(replicas) if replicas.is_empty() => Some("the destination lists no replica".to_owned()),
@@ -141,7 +142,7 @@ mod tests {
         }
     }
 
-    /// Whether a chunk may begin, behind each reading.
+    /// Whether a chunk may begin, after each reading.
     async fn released(readings: Vec<Result<u64, Failure>>, replica_lag: Option<Duration>) -> Vec<bool> {
         let (back_pressure, count) = (BackPressure::default(), readings.len());
         let tuning = watch::Sender::new(ImportTuning {
@@ -150,10 +151,10 @@ mod tests {
         });
         let looks = async {
             let mut seen = Vec::new();
-            sleep(LOOK / 2).await;
+            sleep(POLL_INTERVAL / 2).await;
             for _ in 0..count {
                 seen.push(timeout(Duration::ZERO, back_pressure.released()).await.is_ok());
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
             seen
         };
@@ -169,20 +170,24 @@ mod tests {
             released(vec![Ok(95), Ok(79), Ok(80), Ok(3)], None).await,
             [false, true, false, true]
         );
-        assert_eq!(full(&memstore(85, 90)), None, "it would never be flushed");
+        assert_eq!(
+            full_memstore_reason(&memstore(85, 90)),
+            None,
+            "it would never be flushed"
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_memstore_that_cannot_be_read_stops_nothing() {
-        let behind = |code| released(vec![Err(Failure::new(code, "")), Ok(95)], None);
-        assert_eq!(behind(codes::dst::TRANSIENT).await, [true, false]);
-        assert_eq!(behind(codes::dst::STATEMENT_FAILED).await, [true, true]);
+        let after_error = |code| released(vec![Err(Failure::new(code, "")), Ok(95)], None);
+        assert_eq!(after_error(codes::dst::TRANSIENT).await, [true, false]);
+        assert_eq!(after_error(codes::dst::STATEMENT_FAILED).await, [true, true]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn replicas_that_never_answer_hold_back() {
         let empty = (0..30).map(|_| Ok(0)).collect();
-        assert_eq!(released(empty, Some(LOOK)).await, [false; 30]);
+        assert_eq!(released(empty, Some(POLL_INTERVAL)).await, [false; 30]);
     }
 
     #[test]
@@ -193,11 +198,11 @@ mod tests {
                 address: "r:1".to_owned(),
                 lag: lag.map(Duration::from_secs),
             };
-            lagging(Ok(lags.iter().map(replica).collect()), most)
+            replica_lag_reason(Ok(lags.iter().map(replica).collect()), most)
         };
         assert_eq!(of(&[Some(0), Some(5)]), None);
         assert_eq!(of(&[Some(0), Some(6)]).as_deref(), Some("replica r:1 lags 6 s"));
         assert!(of(&[Some(0), None]).is_some() && of(&[]).is_some());
-        assert!(lagging(Err(Failure::new(codes::dst::TRANSIENT, "")), most).is_some());
+        assert!(replica_lag_reason(Err(Failure::new(codes::dst::TRANSIENT, "")), most).is_some());
     }
 }

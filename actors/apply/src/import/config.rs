@@ -6,7 +6,7 @@ use oms_core::Backoff;
 
 use super::ImportTuning;
 
-/// What is done about rows that are at the destination before the import.
+/// The policy for rows that are at the destination before the import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExistingPolicy {
     /// A table that holds rows when its import begins fails with `OMS-IMPORT-0001`.
@@ -16,7 +16,7 @@ pub enum ExistingPolicy {
     Ignore,
 }
 
-/// How often transient failures are tried again.
+/// The retry policy for transient failures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
     /// The pauses between attempts.
@@ -25,7 +25,7 @@ pub struct RetryPolicy {
     pub window: Duration,
 }
 
-/// Sizes, limits and policies.
+/// The sizes, limits and policies of an import.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportConfig {
     /// Workers and limits at the beginning; [`super::Importer::tune`] changes them.
@@ -36,18 +36,23 @@ pub struct ImportConfig {
     pub chunk_bytes: u64,
     /// Bytes that are read at once. Rows in memory are at most two such batches per worker.
     pub batch_bytes: usize,
-    /// What is done about rows that are there already.
+    /// The policy for rows that the destination already has.
     pub existing: ExistingPolicy,
     /// Whether a table that holds rows is refused when its import begins. Set to false when the user
     /// resumes in spite of `OMS-IMPORT-0001`: keys are then replaced, tables without a key emptied.
     pub check_empty: bool,
-    /// Tables that foreign keys change are copied by chunks where the source cannot tell the position of a snapshot, instead of
+    /// Tables that foreign keys change are copied by chunks where the source cannot report the position of a snapshot, instead of
     /// failing.
     pub optional_snapshots: bool,
     /// Conflicting rows of a table above which it fails with `OMS-IMPORT-0004`.
     pub max_conflicts: u64,
     /// Chunks with conflicts that are listed per table.
     pub listed_conflicts: usize,
+    /// Whether empty tables are loaded whole, by the destination's direct load.
+    pub direct_load: super::DirectLoadPolicy,
+    /// Whether a large table without a key is copied in ranges, where the source can. Needs feature level 8: an older node that
+    /// begins to empty such a table leaves checkpoints of rows that are gone.
+    pub range_copies: bool,
     /// Repetition of transient failures.
     pub retry: RetryPolicy,
 }
@@ -64,6 +69,8 @@ impl Default for ImportConfig {
             optional_snapshots: false,
             max_conflicts: 10_000,
             listed_conflicts: 100,
+            direct_load: super::DirectLoadPolicy::Off,
+            range_copies: false,
             retry: RetryPolicy {
                 backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(10)),
                 window: Duration::from_secs(3_600),

@@ -12,17 +12,21 @@ use tracing::Instrument as _;
 
 use super::{
     ChunkPlan, ExistingPolicy,
+    key_collations::{is_plain_ascii, non_ascii_reason},
+    merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     retries::RetryState,
 };
 
 /// Fewest rows of a chunk, however large they are.
-const LEAST_ROWS: u64 = 50;
+const MIN_CHUNK_ROWS: u64 = 50;
 
-struct Copied {
-    rows: u64,
-    bytes: u64,
-    kept: u64,
+/// The rows and bytes of a committed chunk, and how many existing rows were kept instead.
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+pub(super) struct ChunkTotals {
+    pub(super) rows: u64,
+    pub(super) bytes: u64,
+    pub(super) kept: u64,
 }
 
 impl ImportPass {
@@ -39,13 +43,20 @@ impl ImportPass {
                 Ok(taken) => break taken,
                 Err(failure) => {
                     connections.drop_all();
-                    self.again(&mut retries, failure).await?;
+                    self.wait_for_retry(&mut retries, failure).await?;
                 }
             }
         };
         let Some((number, range)) = taken else {
             return Ok(());
         };
+        // Shards do not check values.
+        let is_checked = !self.work.ascii_columns(table).is_empty();
+        if !is_checked
+            && let Some(copied) = Box::pin(self.copy_on_shard(pair, number, &range, connections)).await?
+        {
+            return self.record_chunk(table, pair, &range, &copied).await;
+        }
         retries.reset();
         loop {
             self.back_pressure.released().await;
@@ -55,22 +66,26 @@ impl ImportPass {
                 .instrument(span)
                 .await
             {
-                Ok(copied) => return self.note(table, pair, &range, &copied).await,
+                Ok(copied) => return self.record_chunk(table, pair, &range, &copied).await,
                 Err(failure) => {
                     connections.drop_all();
-                    self.again(&mut retries, failure).await?;
+                    self.wait_for_retry(&mut retries, failure).await?;
                 }
             }
         }
     }
 
-    /// A trace of its own for a chunk.
+    /// Starts a separate trace for a chunk.
     pub(super) fn span(&self, pair: &TablePair, number: u64) -> tracing::Span {
         tracing::trace_span!(target: TRACES, parent: None, "chunk", component = %self.component, table = %pair.source.name, number)
     }
 
-    /// Waits before a repetition, unless the failure stands or ends the pass.
-    pub(super) async fn again(&self, retries: &mut RetryState, failure: Failure) -> Result<(), CopyFailure> {
+    /// Waits before a retry. Fails if the failure is permanent, has lasted too long, or ends the pass.
+    pub(super) async fn wait_for_retry(
+        &self,
+        retries: &mut RetryState,
+        failure: Failure,
+    ) -> Result<(), CopyFailure> {
         if failure.is_transient() {
             self.load.troubles.fetch_add(1, Ordering::Relaxed);
         }
@@ -122,7 +137,7 @@ impl ImportPass {
     }
 
     async fn prepare(&self, table: usize, pair: &TablePair) -> Result<ChunkPlan, Failure> {
-        let receipts = self.claim.receipts(&pair.source.name).await?;
+        let receipts = merged_receipts::read(&*self.claim, &pair.source.name).await?;
         let first = receipts.is_empty();
         if first
             && self.config.existing == ExistingPolicy::Stop
@@ -138,25 +153,46 @@ impl ImportPass {
         Ok(ChunkPlan::after(receipts)?)
     }
 
-    async fn copy_range(
+    pub(super) async fn copy_range(
         &self,
         table: usize,
         pair: &TablePair,
         number: u64,
         range: &ChunkRange,
         connections: &mut WorkerConnections,
-    ) -> Result<Copied, Failure> {
+    ) -> Result<ChunkTotals, Failure> {
         let existing = match self.config.existing {
             ExistingPolicy::Stop => ExistingRows::Replace,
             ExistingPolicy::Ignore => ExistingRows::Ignore,
         };
-        let (reader, writer) = connections.both(self).await?;
-        let (reading, writing) = (&self.progress.reading, &self.progress.writing);
-        reading
+        let (reader, _) = connections.reader_and_writer(self).await?;
+        self.progress
+            .reading
             .during(reader.read_chunk(pair.source.clone(), range, KeyOrder::Any))
             .await?;
+        let receipt = ChunkReceipt {
+            table: pair.source.name.clone(),
+            number,
+            range: range.clone(),
+            rows: 0,
+            bytes: 0,
+            snapshot: None,
+        };
+        self.write_chunk(table, receipt, existing, connections).await
+    }
+
+    /// Commits the rows that the reader has begun to read, together with this checkpoint and their totals.
+    pub(super) async fn write_chunk(
+        &self,
+        table: usize,
+        mut receipt: ChunkReceipt,
+        existing: ExistingRows,
+        connections: &mut WorkerConnections,
+    ) -> Result<ChunkTotals, Failure> {
+        let (reader, writer) = connections.reader_and_writer(self).await?;
+        let (reading, writing) = (&self.progress.reading, &self.progress.writing);
         let mut batch = reading.during(reader.next_batch(self.config.batch_bytes)).await?;
-        let mut copied = Copied {
+        let mut copied = ChunkTotals {
             rows: 0,
             bytes: 0,
             kept: 0,
@@ -169,7 +205,12 @@ impl ImportPass {
             .during(writer.begin(u32::try_from(table).unwrap_or(u32::MAX), existing))
             .await?;
         let mut large = false;
+        let ascii_columns = self.work.ascii_columns(table);
         while let Some(rows) = batch.take() {
+            if !rows.rows.iter().all(|row| is_plain_ascii(row, &ascii_columns)) {
+                let failure = Failure::new(codes::import::COPIED_AGAIN, non_ascii_reason(&receipt.table));
+                return Err(failure.about_table(&receipt.table));
+            }
             let (count, bytes) = (rows.rows.len() as u64, rows.bytes);
             let alone = rows.room.is_some();
             large |= alone;
@@ -178,7 +219,7 @@ impl ImportPass {
                 // A large row is gone before its room is given back.
                 let rows = rows;
                 let written = writing.during(writer.write(&rows.rows)).await;
-                self.load.wrote(count, bytes, begun.elapsed());
+                self.load.record_write(count, bytes, begun.elapsed());
                 written
             };
             let (written, next) = if alone {
@@ -200,14 +241,7 @@ impl ImportPass {
                 self.throttle.pass(rows.rows.len() as u64, rows.bytes).await;
             }
         }
-        let receipt = ChunkReceipt {
-            table: pair.source.name.clone(),
-            number,
-            range: range.clone(),
-            rows: copied.rows,
-            bytes: copied.bytes,
-            snapshot: None,
-        };
+        (receipt.rows, receipt.bytes) = (copied.rows, copied.bytes);
         writing.during(writer.commit(&receipt)).await?;
         if large {
             // Connections keep buffers of the size of what went through them.
@@ -216,12 +250,13 @@ impl ImportPass {
         Ok(copied)
     }
 
-    async fn note(
+    /// Counts a committed chunk, adapts the chunk size, and enforces the limit on conflicts.
+    pub(super) async fn record_chunk(
         &self,
         table: usize,
         pair: &TablePair,
         range: &ChunkRange,
-        copied: &Copied,
+        copied: &ChunkTotals,
     ) -> Result<(), CopyFailure> {
         self.work.add(table, copied.rows, copied.bytes);
         self.progress.add(table, copied.rows, copied.bytes);
@@ -237,7 +272,8 @@ impl ImportPass {
                 .tuning
                 .borrow()
                 .bound_chunk(u64::MAX, self.config.chunk_bytes);
-            let rows = (bytes / mean.max(1)).clamp(LEAST_ROWS, self.config.chunk_rows.max(LEAST_ROWS));
+            let rows =
+                (bytes / mean.max(1)).clamp(MIN_CHUNK_ROWS, self.config.chunk_rows.max(MIN_CHUNK_ROWS));
             self.work
                 .set_target_rows(table, rows.min(self.config.chunk_rows.max(1)));
         }

@@ -1,4 +1,4 @@
-//! Finds the empty tables of an import, so that a destination can tell which row is the import's last.
+//! Finds the empty tables of an import, so that a destination can mark the import's last row.
 
 use oms_core::{Claim, Failure, Source, TablePair};
 

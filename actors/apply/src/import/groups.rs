@@ -1,10 +1,10 @@
-//! Groups the tables that must be read in one snapshot because foreign keys change their rows without logging it.
+//! Groups the tables whose copy must equal one snapshot because foreign keys change their rows without logging it.
 
 use std::collections::BTreeSet;
 
 use oms_core::{CascadeGraph, Claim, Failure, Sink, Source, TableName, TablePair};
 
-use super::{ExistingPolicy, ImportConfig};
+use super::{ExistingPolicy, ImportConfig, group_markers::FIRST_MARKER, merged_receipts};
 
 /// Tables that are copied in one snapshot, all or none.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ impl SnapshotGroup {
 }
 
 /// The groups of cascading keys that can be copied in a snapshot. The answer is the same in every pass, because each way of
-/// copying leaves receipts that tell it.
+/// copying leaves receipts that identify it.
 pub(super) async fn snapshot_groups(
     tables: &[TablePair],
     config: &ImportConfig,
@@ -44,7 +44,9 @@ pub(super) async fn snapshot_groups(
             if pair.key.is_none() {
                 continue;
             }
-            match claim.receipts(&pair.source.name).await?.first() {
+            let receipts = merged_receipts::read(claim, &pair.source.name).await?;
+            match receipts.last() {
+                Some(receipt) if receipt.number >= FIRST_MARKER => begun = true,
                 Some(receipt) if receipt.snapshot.is_some() => begun = true,
                 Some(_) => by_chunks = true,
                 // An interrupted snapshot is removed whole, which rows that are not ours would not survive.

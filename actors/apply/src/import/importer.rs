@@ -7,18 +7,21 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ImportConfig, ImportProgress, ImportReport, ImportTuning,
+    ImportConfig, ImportLog, ImportProgress, ImportReport, ImportShards, ImportTuning,
     back_pressure::BackPressure,
-    groups::snapshot_groups,
+    chunked_group::ChunkedGroup,
+    copy_remote::PassShards,
+    direct_load::{DirectLoadLog, DirectLoadPhase},
+    groups::{SnapshotGroup, snapshot_groups},
     load::WorkerLoad,
-    pass::{ImportPass, ROOM},
+    pass::{ImportPass, LARGE_ROW_BUDGET_KIB},
     retries::RetryState,
     throttle::Throttle,
     work::TableScheduler,
     worker_pool::WorkerPool,
 };
 
-/// How an import ended.
+/// The outcome of an import.
 #[derive(Debug)]
 pub enum ImportEnd {
     /// Every table was tried to the end; look into the report for those that failed.
@@ -37,15 +40,18 @@ pub struct Importer {
     token: ClaimToken,
     tables: Arc<Vec<TablePair>>,
     config: ImportConfig,
+    log: Option<Arc<dyn ImportLog>>,
     tuning: watch::Sender<ImportTuning>,
     back_pressure: Arc<BackPressure>,
+    direct_loads: DirectLoadLog,
     counters: Arc<ProgressCounters>,
     progress: Arc<ImportProgress>,
     final_claim: Mutex<Option<Arc<dyn Claim>>>,
+    shards: Option<ImportShards>,
 }
 
 impl Importer {
-    /// An import of these tables under the right of `token`, which it uses to claim by itself.
+    /// An import of these tables that claims the destination with `token`.
     pub fn new(
         source: Arc<dyn Source>,
         sink: Arc<dyn Sink>,
@@ -57,14 +63,29 @@ impl Importer {
             progress: Arc::new(ImportProgress::new(&tables)),
             tuning: watch::Sender::new(config.tuning),
             back_pressure: Arc::default(),
+            direct_loads: DirectLoadLog::default(),
             counters: Arc::default(),
             final_claim: Mutex::default(),
+            shards: None,
+            log: None,
             source,
             sink,
             token,
             tables,
             config,
         }
+    }
+
+    /// Lets shards on other nodes copy chunks, if the import is large and the destination can fence them.
+    #[must_use]
+    pub fn with_shards(self, shards: Option<ImportShards>) -> Self {
+        Self { shards, ..self }
+    }
+
+    /// Copies tables that foreign keys change by chunks, where it can. Without a log they are copied in one snapshot.
+    #[must_use]
+    pub fn with_log(self, log: Option<Arc<dyn ImportLog>>) -> Self {
+        Self { log, ..self }
     }
 
     /// Rows, bytes and chunks that were written by this value.
@@ -85,13 +106,23 @@ impl Importer {
         self.progress.clone()
     }
 
-    /// Why no chunk begins now, if the destination's own signals hold the import back; for people.
+    /// The reason, for the user, if back pressure from the destination pauses the import.
     pub fn held_back(&self) -> Option<String> {
         self.back_pressure.reason()
     }
 
-    /// Changes workers and limits, also while it runs: the new ones hold at once, workers that are too many leave
-    /// after the chunk at which they are.
+    /// Takes the new lines about tables that were loaded directly, and about those that were not and why.
+    pub fn take_direct_load_lines(&self) -> Vec<String> {
+        self.direct_loads.take_lines()
+    }
+
+    /// Whether the server is finishing a direct load, which shows no progress for long.
+    pub fn is_finishing_load(&self) -> bool {
+        self.direct_loads.finishing.now() > 0
+    }
+
+    /// Changes workers and limits, also while it runs: new limits apply at once, and surplus workers leave
+    /// after their current chunk.
     pub fn tune(&self, tuning: ImportTuning) {
         self.tuning.send_if_modified(|now| {
             let changed = *now != tuning;
@@ -149,7 +180,22 @@ impl Importer {
         Ok(ImportEnd::Finished(report))
     }
 
-    /// One claim. When it returns no worker is left; cancelled, it may return `Ok` early.
+    /// The cascade groups that are copied in one snapshot, and those that are copied by chunks.
+    async fn groups(&self, claim: &dyn Claim) -> Result<(Vec<SnapshotGroup>, Vec<ChunkedGroup>), Failure> {
+        let (tables, sink) = (self.tables.as_slice(), &*self.sink);
+        let (mut whole, mut chunked) = (Vec::new(), Vec::new());
+        for group in snapshot_groups(tables, &self.config, (&*self.source, sink, claim)).await? {
+            let begun =
+                ChunkedGroup::begin(&group, (tables, &self.config), self.log.as_ref(), (sink, claim)).await?;
+            match begun {
+                Some(begun) => chunked.push(begun),
+                None => whole.push(group),
+            }
+        }
+        Ok((whole, chunked))
+    }
+
+    /// Runs one pass under a new claim. When it returns no worker is left; cancelled, it may return `Ok` early.
     async fn pass(
         &self,
         work: &Arc<TableScheduler>,
@@ -166,10 +212,26 @@ impl Importer {
             () = cancel.cancelled() => return Ok(()),
             claim = self.sink.claim(self.token.clone(), options) => claim?,
         };
-        let groups = tokio::select! {
+        let direct = DirectLoadPhase {
+            source: &*self.source,
+            sink: &*self.sink,
+            claim: &*claim,
+            tables: &self.tables,
+            config: &self.config,
+            throttle,
+            tuning: &self.tuning,
+            counters: &self.counters,
+            progress: &self.progress,
+            log: &self.direct_loads,
+        };
+        match cancel.run_until_cancelled(Box::pin(direct.run())).await {
+            Some(loaded) => loaded?,
+            None => return Ok(()),
+        }
+        let (groups, chunked) = tokio::select! {
             biased;
             () = cancel.cancelled() => return Ok(()),
-            groups = snapshot_groups(&self.tables, &self.config, (&*self.source, &*self.sink, &*claim)) => groups?,
+            groups = Box::pin(self.groups(&*claim)) => groups?,
         };
         let probing = Box::pin(super::empty_tables::report(&self.tables, &*self.source, &*claim));
         match cancel.run_until_cancelled(probing).await {
@@ -178,6 +240,10 @@ impl Importer {
         }
         for group in &groups {
             work.group(&group.tables);
+        }
+        for (table, member) in chunked.iter().flat_map(|group| &group.plan.members) {
+            work.hold(*table, &member.follows);
+            work.require_ascii(*table, &member.ascii_columns);
         }
         let pass = Arc::new(ImportPass {
             component: self.token.component.clone(),
@@ -192,14 +258,31 @@ impl Importer {
             back_pressure: self.back_pressure.clone(),
             tuning: self.tuning.subscribe(),
             load: WorkerLoad::default(),
-            room: Arc::new(Semaphore::new(ROOM as usize)),
+            room: Arc::new(Semaphore::new(LARGE_ROW_BUDGET_KIB as usize)),
             counters: self.counters.clone(),
             progress: self.progress.clone(),
+            shards: PassShards::new(self.shards.as_ref(), &*claim),
         });
-        tokio::select! {
+        let requesting = Box::pin(pass.clone().request_shards());
+        let ended = tokio::select! {
             biased;
             never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
-            ended = WorkerPool::new(pass, self.tuning.subscribe()).work(cancel) => ended?,
+            never = requesting => match never {},
+            ended = WorkerPool::new(pass.clone(), self.tuning.subscribe()).work(cancel) => ended,
+        };
+        if let Err(failure) = ended {
+            for group in &chunked {
+                Box::pin(group.abandon_after(&pass, &failure)).await?;
+            }
+            return Err(failure);
+        }
+        for group in chunked {
+            tokio::select! {
+                biased;
+                () = cancel.cancelled() => return Ok(()),
+                never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
+                finished = Box::pin(group.finish(&pass)) => finished?,
+            }
         }
         if !cancel.is_cancelled() {
             *self.final_claim.lock().unwrap_or_else(PoisonError::into_inner) = Some(claim);

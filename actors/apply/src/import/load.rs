@@ -10,20 +10,21 @@ use std::{
 pub(super) struct WorkerLoad {
     /// Workers with this number and higher ones leave after their chunk.
     pub(super) level: AtomicUsize,
-    /// Bytes that were written, with something for each row.
+    /// Bytes that were written, plus an overhead for each row.
     pub(super) done: AtomicU64,
-    /// Failures that were worth a repetition.
+    /// Transient failures.
     pub(super) troubles: AtomicU64,
-    /// The longest time that a batch took since the last look, in microseconds.
+    /// The longest time that a batch took since the last sample, in microseconds.
     pub(super) slowest_us: AtomicU64,
 }
 
-/// What a row costs beside its bytes.
-const ROW: u64 = 64;
+/// The cost of a row in addition to its bytes.
+const ROW_OVERHEAD_BYTES: u64 = 64;
 
 impl WorkerLoad {
-    pub(super) fn wrote(&self, rows: u64, bytes: u64, took: Duration) {
-        self.done.fetch_add(bytes + rows * ROW, Ordering::Relaxed);
+    pub(super) fn record_write(&self, rows: u64, bytes: u64, took: Duration) {
+        self.done
+            .fetch_add(bytes + rows * ROW_OVERHEAD_BYTES, Ordering::Relaxed);
         let took = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.slowest_us.fetch_max(took, Ordering::Relaxed);
     }

@@ -1,27 +1,47 @@
 //! Full import: copies the existing rows of the source.
 
 mod back_pressure;
+mod chunked_group;
 mod config;
 mod copy_keyed;
+mod copy_ranges;
+mod copy_remote;
 mod copy_snapshot;
+mod direct_load;
 mod empty_tables;
+mod group_markers;
 mod groups;
 mod importer;
+mod key_collations;
 mod load;
+mod merged_receipts;
 mod pass;
 mod plan;
 mod progress;
+mod refresh_log;
+mod refresh_plan;
+mod refresh_rows;
 mod report;
 mod retries;
+mod row_lookup;
+mod shard;
+mod shard_protocol;
+mod snapshot_writers;
+mod stale_rows;
 mod throttle;
 mod tuning;
 mod work;
 mod worker_pool;
 
 pub use config::{ExistingPolicy, ImportConfig, RetryPolicy};
+pub use copy_remote::{ImportShards, ShardEvent};
+pub use direct_load::DirectLoadPolicy;
 pub use importer::{ImportEnd, Importer};
 pub use plan::ChunkPlan;
 pub use progress::{ImportProgress, InFlightCalls, TableProgress, TableState};
+pub use refresh_log::ImportLog;
+pub use refresh_plan::snapshot_reason;
 pub use report::{ConflictedChunk, ImportReport, TableReport};
+pub use shard::{ImportShard, ImportShardSettings};
 pub use throttle::TokenBucket;
 pub use tuning::{ImportTuning, ImportWorkers};

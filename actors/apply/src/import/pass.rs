@@ -27,27 +27,30 @@ pub(super) struct ImportPass {
     pub(super) back_pressure: Arc<BackPressure>,
     pub(super) tuning: watch::Receiver<ImportTuning>,
     pub(super) load: WorkerLoad,
-    /// What large rows on the way may take, a permit per KiB.
+    /// The memory budget for large rows in flight, a permit per KiB.
     pub(super) room: Arc<Semaphore>,
     pub(super) counters: Arc<ProgressCounters>,
     pub(super) progress: Arc<ImportProgress>,
+    pub(super) shards: Option<Arc<super::copy_remote::PassShards>>,
 }
 
-/// KiB that large rows of all workers take at most, but for a row that is larger.
-pub(super) const ROOM: u32 = 64 << 10;
+/// The memory that all workers share for large rows. A single larger row may exceed it.
+pub(super) const LARGE_ROW_BUDGET_KIB: u32 = 64 << 10;
 
 /// A failure that ends work on a table early, classified by whether it affects the table or the whole pass.
 pub(super) enum CopyFailure {
     /// The table cannot be completed.
     Table(Failure),
-    /// Nobody can go on under this claim.
+    /// The claim is unusable, so the whole pass ends.
     Pass(Failure),
 }
 
 impl From<Failure> for CopyFailure {
-    /// A lost claim and a commit that nobody knows the outcome of end the pass.
+    /// A lost claim, a commit with an unknown outcome, and a cascade group that needs one snapshot end the pass.
     fn from(failure: Failure) -> Self {
-        if failure.is_fenced() || failure.code() == codes::apply::COMMIT_UNKNOWN {
+        if failure.is_fenced()
+            || [codes::apply::COMMIT_UNKNOWN, codes::import::COPIED_AGAIN].contains(&failure.code())
+        {
             Self::Pass(failure)
         } else {
             Self::Table(failure)
@@ -57,7 +60,7 @@ impl From<Failure> for CopyFailure {
 
 async fn open_reader(pass: &ImportPass) -> Result<Box<dyn SnapshotReader>, Failure> {
     let mut reader = pass.source.open_snapshot().await?;
-    reader.share_room(pass.room.clone(), ROOM);
+    reader.share_room(pass.room.clone(), LARGE_ROW_BUDGET_KIB);
     // Messages carry the text of a document and nothing else.
     if !pass.sink.announces() {
         reader.mark_json_types();
@@ -70,6 +73,7 @@ async fn open_reader(pass: &ImportPass) -> Result<Box<dyn SnapshotReader>, Failu
 pub(super) struct WorkerConnections {
     reader: Option<Box<dyn SnapshotReader>>,
     writer: Option<Box<dyn ChunkWriter>>,
+    pub(super) shard: super::copy_remote::WorkerShard,
 }
 
 impl WorkerConnections {
@@ -84,10 +88,11 @@ impl WorkerConnections {
         Ok(self.reader.insert(reader))
     }
 
-    pub(super) async fn both(
+    pub(super) async fn reader_and_writer(
         &mut self,
         pass: &ImportPass,
     ) -> Result<(&mut Box<dyn SnapshotReader>, &mut Box<dyn ChunkWriter>), Failure> {
+        self.shard.make_local(pass);
         let reader = match self.reader.take() {
             Some(reader) => reader,
             None => open_reader(pass).await?,
@@ -97,6 +102,23 @@ impl WorkerConnections {
             None => pass.claim.chunk_writer().await?,
         };
         Ok((self.reader.insert(reader), self.writer.insert(writer)))
+    }
+
+    pub(super) async fn writer(&mut self, pass: &ImportPass) -> Result<&mut Box<dyn ChunkWriter>, Failure> {
+        let writer = match self.writer.take() {
+            Some(writer) => writer,
+            None => pass.claim.chunk_writer().await?,
+        };
+        Ok(self.writer.insert(writer))
+    }
+
+    /// Ends the reader's snapshot, or else its connection.
+    pub(super) async fn end_snapshot(&mut self) {
+        if let Some(mut reader) = self.reader.take()
+            && reader.end_consistent().await.is_ok()
+        {
+            self.reader = Some(reader);
+        }
     }
 
     pub(super) fn drop_reader(&mut self) {

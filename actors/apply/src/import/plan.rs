@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 
 use oms_core::{ChunkRange, ChunkReceipt, Row};
 
+use super::group_markers::FIRST_MARKER;
 use crate::ApplyError;
 
 /// The chunks of a table with a key, planned on demand. Pure.
 ///
 /// Chunks are numbered in key order. Keys are only tested for equality, never ordered: a chunk starts where the
 /// previous one ends.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub struct ChunkPlan {
     gaps: VecDeque<(u64, ChunkRange)>,
     /// Number and lower end of the first chunk that has no upper end yet; `None` when all have.
@@ -18,11 +19,12 @@ pub struct ChunkPlan {
 }
 
 impl ChunkPlan {
-    /// What the receipts leave, which may come in any order.
+    /// Plans the chunks that remain after these receipts, which may come in any order.
     ///
     /// # Errors
     /// [`ApplyError::Protocol`] when they do not fit together.
     pub fn after(mut receipts: Vec<ChunkReceipt>) -> Result<Self, ApplyError> {
+        receipts.retain(|r| r.number < FIRST_MARKER);
         receipts.sort_by_key(|r| r.number);
         let mut gaps = VecDeque::new();
         let mut next = 0;
@@ -64,7 +66,7 @@ impl ChunkPlan {
         self.gaps.pop_front()
     }
 
-    /// Where the next chunk begins: `None` if every chunk has an end, `Some(None)` for the
+    /// The next chunk's lower bound: `None` if every chunk has an end, `Some(None)` for the
     /// beginning of the table.
     pub fn frontier(&self) -> Option<Option<&Row>> {
         self.frontier.as_ref().map(|(_, after)| after.as_ref())
@@ -91,6 +93,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::import::merged_receipts::add_page;
 
     fn key(v: i64) -> Row {
         RowBuilder::build([Value::Int(v)].into_iter()).unwrap()
@@ -125,6 +128,10 @@ mod tests {
             let mut receipts: Vec<ChunkReceipt> = Vec::new();
             let mut run = |steps: &mut dyn Iterator<Item = (i64, bool)>| -> Result<(), TestCaseError> {
                 let mut plan = ChunkPlan::after(receipts.clone()).unwrap();
+                let (mut stored, mut merged) = (receipts.clone(), Vec::new());
+                stored.sort_by_key(|r| r.number);
+                add_page(&mut merged, stored);
+                prop_assert!(ChunkPlan::after(merged).unwrap() == plan);
                 for (size, finished) in steps {
                     let taken = plan.take_gap().or_else(|| {
                         let after = plan.frontier()?.map(|r| value(&Some(r.clone())).unwrap()).unwrap_or(0);
@@ -164,7 +171,7 @@ mod tests {
             receipt(1, range(Some(4), Some(9))),
         ];
         assert!(ChunkPlan::after(overlap).is_err());
-        let behind_the_end = vec![receipt(0, range(None, None)), receipt(1, range(Some(4), Some(9)))];
-        assert!(ChunkPlan::after(behind_the_end).is_err());
+        let after_the_end = vec![receipt(0, range(None, None)), receipt(1, range(Some(4), Some(9)))];
+        assert!(ChunkPlan::after(after_the_end).is_err());
     }
 }

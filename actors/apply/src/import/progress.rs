@@ -25,7 +25,7 @@ pub enum TableState {
 pub struct TableProgress {
     /// The source table.
     pub table: TableName,
-    /// Where it is.
+    /// The state of its import.
     pub state: TableState,
     /// Rows that are at the destination, those of earlier runs included.
     pub rows: u64,
@@ -38,7 +38,7 @@ pub struct TableProgress {
 /// The progress of all tables. Read at any time.
 #[derive(Debug)]
 pub struct ImportProgress {
-    tables: Vec<Gauges>,
+    tables: Vec<TableGauges>,
     retrying: Mutex<Option<(ErrorCode, String, ErrorFields)>>,
     /// Calls that wait for the source.
     pub reading: InFlightCalls,
@@ -51,27 +51,27 @@ pub struct ImportProgress {
 pub struct InFlightCalls(AtomicU64);
 
 impl InFlightCalls {
-    /// How many now.
+    /// The number of calls in flight.
     pub fn now(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 
     /// Counts a call until it ends or is dropped.
     pub(super) async fn during<T>(&self, call: impl Future<Output = T>) -> T {
-        struct Counted<'a>(&'a AtomicU64);
-        impl Drop for Counted<'_> {
+        struct CallGuard<'a>(&'a AtomicU64);
+        impl Drop for CallGuard<'_> {
             fn drop(&mut self) {
                 self.0.fetch_sub(1, Ordering::Relaxed);
             }
         }
         self.0.fetch_add(1, Ordering::Relaxed);
-        let _counted = Counted(&self.0);
+        let _counted = CallGuard(&self.0);
         call.await
     }
 }
 
 #[derive(Debug)]
-struct Gauges {
+struct TableGauges {
     table: TableName,
     estimated_rows: u64,
     rows: AtomicU64,
@@ -81,7 +81,7 @@ struct Gauges {
 
 impl ImportProgress {
     pub(super) fn new(tables: &[TablePair]) -> Self {
-        let gauges = |pair: &TablePair| Gauges {
+        let gauges = |pair: &TablePair| TableGauges {
             table: pair.source.name.clone(),
             estimated_rows: pair.source.estimated_rows,
             rows: AtomicU64::new(0),

@@ -28,7 +28,7 @@ pub struct TableReport {
     pub conflicts: u64,
     /// The first chunks with such rows.
     pub conflicted: Vec<ConflictedChunk>,
-    /// Why the table is not complete.
+    /// The failure that left the table incomplete.
     pub failure: Option<Failure>,
 }
 

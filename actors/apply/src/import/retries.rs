@@ -19,12 +19,12 @@ impl RetryState {
         }
     }
 
-    /// It worked.
+    /// Resets the state after a success.
     pub(super) fn reset(&mut self) {
         self.running = None;
     }
 
-    /// Waits before the next try; gives the failure back when it stands.
+    /// Waits before the next try, or returns the failure if it must not be retried.
     pub(super) async fn pause(&mut self, failure: Failure, progress: &ImportProgress) -> Result<(), Failure> {
         let (begun, earlier) = self.running.unwrap_or_else(|| (Instant::now(), 0));
         let delay = self.policy.backoff.pause(earlier);

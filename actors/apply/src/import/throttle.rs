@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::{
-    sync::Notify,
+    sync::{Notify, mpsc, oneshot},
     time::{Instant, sleep},
 };
 
@@ -30,7 +30,7 @@ impl TokenBucket {
         }
     }
 
-    /// Takes an amount at a time (since any fixed moment); says how long to wait before using it.
+    /// Takes an amount at a time (since any fixed instant); returns how long to wait before using it.
     pub fn take(&mut self, amount: u64, now: Duration) -> Duration {
         let passed = now.saturating_sub(self.at).as_secs_f64();
         self.at = self.at.max(now);
@@ -47,13 +47,23 @@ impl TokenBucket {
 #[derive(Debug)]
 pub(super) struct Throttle {
     begun: Instant,
-    buckets: Mutex<Buckets>,
+    buckets: Mutex<ThrottleBuckets>,
     /// Ends waits under former limits.
     changed: Notify,
+    /// On a shard: the way to the coordinator's throttle.
+    relay: Option<mpsc::Sender<ThrottleRequest>>,
+}
+
+/// A shard's batch that waits for the coordinator's throttle.
+#[derive(Debug)]
+pub(super) struct ThrottleRequest {
+    pub(super) rows: u64,
+    pub(super) bytes: u64,
+    pub(super) permit: oneshot::Sender<()>,
 }
 
 #[derive(Debug, Default)]
-struct Buckets {
+struct ThrottleBuckets {
     limits: (Option<u64>, Option<u64>),
     rows: Option<TokenBucket>,
     bytes: Option<TokenBucket>,
@@ -66,16 +76,25 @@ impl Throttle {
             begun: Instant::now(),
             buckets: Mutex::default(),
             changed: Notify::new(),
+            relay: None,
         }
     }
 
-    /// Sets other limits. Whoever waits under former ones goes on at once.
+    /// Creates a throttle that asks the receiver of its requests for each permit.
+    pub(super) fn relayed(relay: mpsc::Sender<ThrottleRequest>) -> Self {
+        Self {
+            relay: Some(relay),
+            ..Self::new()
+        }
+    }
+
+    /// Changes the limits, and releases the workers that wait under the old ones.
     pub(super) fn set(&self, rows: Option<u64>, bytes: Option<u64>) {
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
         if buckets.limits == (rows, bytes) {
             return;
         }
-        *buckets = Buckets {
+        *buckets = ThrottleBuckets {
             limits: (rows, bytes),
             rows: rows.map(TokenBucket::new),
             bytes: bytes.map(TokenBucket::new),
@@ -83,8 +102,17 @@ impl Throttle {
         self.changed.notify_waiters();
     }
 
-    /// Waits until these may be written.
+    /// Waits until so many rows and bytes may be written.
     pub(super) async fn pass(&self, rows: u64, bytes: u64) {
+        if let Some(relay) = &self.relay {
+            let (permit, permitted) = oneshot::channel();
+            let request = ThrottleRequest { rows, bytes, permit };
+            if relay.send(request).await.is_err() || permitted.await.is_err() {
+                // The session has ended, and drops the caller.
+                std::future::pending::<()>().await;
+            }
+            return;
+        }
         let changed = self.changed.notified();
         let now = self.begun.elapsed();
         let wait = {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-/// How many chunks are copied at the same time; each has a connection to both sides.
+/// The number of chunks that are copied concurrently; each has a connection to both sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImportWorkers {
-    /// So many; at least one.
+    /// A fixed number; at least one.
     Fixed(usize),
-    /// As many as make it faster, at most this many, and fewer when a database suffers ([`crate::AdaptiveConcurrency`]).
+    /// As many as make it faster, at most this many, and fewer when a database is overloaded ([`crate::AdaptiveConcurrency`]).
     Auto(usize),
 }
 
@@ -20,7 +20,7 @@ pub struct ImportTuning {
     pub rows_per_second: Option<u64>,
     /// Bytes per second over all workers.
     pub bytes_per_second: Option<u64>,
-    /// How far the destination's replicas may be behind when a chunk begins. `None`: they are not asked.
+    /// The maximum lag of the destination's replicas at which a chunk begins. `None`: it is not checked.
     pub replica_lag: Option<Duration>,
 }
 

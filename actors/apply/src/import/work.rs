@@ -9,30 +9,48 @@ use super::{ChunkPlan, ConflictedChunk, ImportReport, TableReport};
 /// The scheduling state of an import's tables. Kept across passes.
 #[derive(Debug)]
 pub(super) struct TableScheduler {
-    tables: Mutex<Vec<Table>>,
-    /// Chunk plans and what finds the ends of chunks, by table; made when a table is first worked on in a pass.
+    tables: Mutex<Vec<ScheduledTable>>,
+    /// The chunk plan and the finder of chunk bounds, by table; made when a table is first worked on in a pass.
     pub(super) plans: Vec<tokio::sync::Mutex<Option<(ChunkPlan, ChunkEnds)>>>,
 }
 
 #[derive(Debug)]
-struct Table {
+struct ScheduledTable {
     keyed: bool,
     workers: usize,
     /// Nothing is left to take; the last worker on it finishes it.
     taken: bool,
     finished: bool,
+    /// The tables that must be copied before this one begins.
+    follows: Vec<usize>,
+    /// The columns in which chunks may hold only plain ASCII.
+    ascii_columns: Vec<usize>,
     target_rows: u64,
     remaining: u64,
     report: TableReport,
 }
 
+impl ScheduledTable {
+    fn is_copied(&self) -> bool {
+        self.finished && self.report.failure.is_none()
+    }
+
+    /// Whether one more worker can work on it now.
+    fn is_open(&self, all: &[ScheduledTable]) -> bool {
+        let is_copied = |table: &usize| all.get(*table).is_none_or(ScheduledTable::is_copied);
+        !self.taken && (self.keyed || self.workers == 0) && self.follows.iter().all(is_copied)
+    }
+}
+
 impl TableScheduler {
     pub(super) fn new(tables: &[TablePair], target_rows: impl Fn(&TablePair) -> u64) -> Self {
-        let table = |pair: &TablePair| Table {
+        let table = |pair: &TablePair| ScheduledTable {
             keyed: pair.key.is_some(),
             workers: 0,
             taken: false,
             finished: false,
+            follows: Vec::new(),
+            ascii_columns: Vec::new(),
             target_rows: target_rows(pair),
             remaining: pair.source.estimated_rows,
             report: TableReport {
@@ -51,7 +69,7 @@ impl TableScheduler {
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, Vec<Table>> {
+    fn tables(&self) -> MutexGuard<'_, Vec<ScheduledTable>> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -63,6 +81,8 @@ impl TableScheduler {
         for table in self.tables().iter_mut() {
             table.workers = 0;
             table.finished = false;
+            table.follows.clear();
+            table.ascii_columns.clear();
             table.taken = table.report.failure.is_some();
         }
     }
@@ -85,30 +105,66 @@ impl TableScheduler {
     /// with the most rows to come.
     pub(super) fn pick(&self) -> Option<usize> {
         let mut tables = self.tables();
-        let (number, table) = tables
-            .iter_mut()
+        let (number, _) = tables
+            .iter()
             .enumerate()
-            .filter(|(_, t)| !t.taken && (t.keyed || t.workers == 0))
+            .filter(|(_, t)| t.is_open(&tables))
             .min_by_key(|(_, t)| (t.workers, std::cmp::Reverse(t.remaining)))?;
-        table.workers += 1;
+        tables.get_mut(number)?.workers += 1;
         Some(number)
     }
 
     /// Whether [`TableScheduler::pick`] would find a table now.
     pub(super) fn has_more(&self) -> bool {
-        self.tables()
-            .iter()
-            .any(|t| !t.taken && (t.keyed || t.workers == 0))
+        let tables = self.tables();
+        tables.iter().any(|t| t.is_open(&tables))
     }
 
-    /// Nothing of the table is left to take.
+    /// The number of workers that are on a table.
+    pub(super) fn workers(&self) -> usize {
+        self.tables().iter().map(|t| t.workers).sum()
+    }
+
+    /// No chunk of the table is read until these tables are copied.
+    pub(super) fn hold(&self, table: usize, follows: &[usize]) {
+        if let Some(t) = self.tables().get_mut(table) {
+            t.follows = follows.to_vec();
+        }
+    }
+
+    /// A chunk of the table fails with `OMS-IMPORT-0006` unless these columns are plain ASCII.
+    pub(super) fn require_ascii(&self, table: usize, columns: &[usize]) {
+        if let Some(t) = self.tables().get_mut(table) {
+            t.ascii_columns = columns.to_vec();
+        }
+    }
+
+    pub(super) fn ascii_columns(&self, table: usize) -> Vec<usize> {
+        self.tables()
+            .get(table)
+            .map(|t| t.ascii_columns.clone())
+            .unwrap_or_default()
+    }
+
+    /// Whether every chunk of the table is written.
+    pub(super) fn is_copied(&self, table: usize) -> bool {
+        self.tables().get(table).is_some_and(ScheduledTable::is_copied)
+    }
+
+    pub(super) fn has_failed(&self, table: usize) -> bool {
+        self.tables()
+            .get(table)
+            .is_some_and(|t| t.report.failure.is_some())
+    }
+
+    /// Marks that all chunks of the table are assigned.
     pub(super) fn exhaust(&self, table: usize) {
         if let Some(t) = self.tables().get_mut(table) {
             t.taken = true;
         }
     }
 
-    /// A worker leaves the table. Says whether that finished it.
+    /// Removes a worker from the table, and returns whether the table is now finished.
     pub(super) fn leave(&self, table: usize) -> bool {
         let mut tables = self.tables();
         let Some(t) = tables.get_mut(table) else {
@@ -122,7 +178,7 @@ impl TableScheduler {
         false
     }
 
-    /// The table cannot be completed; what others do on it ends by itself.
+    /// Marks the table as failed. Chunks in progress run to their end.
     pub(super) fn fail(&self, table: usize, failure: Failure) {
         if let Some(t) = self.tables().get_mut(table) {
             t.taken = true;
@@ -130,7 +186,7 @@ impl TableScheduler {
         }
     }
 
-    /// What earlier runs or passes have done.
+    /// Restores a table's progress from earlier runs or passes.
     pub(super) fn restore(&self, table: usize, rows: u64, bytes: u64, snapshot: Option<Position>) {
         if let Some(t) = self.tables().get_mut(table) {
             t.report.rows = rows;
@@ -147,7 +203,7 @@ impl TableScheduler {
         }
     }
 
-    /// A chunk is done.
+    /// Counts a committed chunk.
     pub(super) fn add(&self, table: usize, rows: u64, bytes: u64) {
         if let Some(t) = self.tables().get_mut(table) {
             t.report.rows += rows;
@@ -156,7 +212,7 @@ impl TableScheduler {
         }
     }
 
-    /// Rows of a chunk were not written. Gives the table's total.
+    /// Records a chunk's conflicting rows, and returns the table's total.
     pub(super) fn conflict(&self, table: usize, range: &ChunkRange, rows: u64, listed: usize) -> u64 {
         let mut tables = self.tables();
         let Some(t) = tables.get_mut(table) else {

@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 use super::{ImportTuning, ImportWorkers, pass::ImportPass};
 use crate::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 
-/// How often throughput is looked at.
-const SAMPLE: Duration = Duration::from_secs(1);
-/// Workers to begin with where their number is found.
-const START: usize = 4;
+/// The interval between throughput samples.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The initial number of workers under adaptive concurrency.
+const INITIAL_WORKERS: usize = 4;
 
 /// Starts and stops import workers. Used only by the pass that created it.
 pub(super) struct WorkerPool {
@@ -25,7 +25,7 @@ pub(super) struct WorkerPool {
     /// By number, whether a worker is there.
     present: Vec<bool>,
     controller: Option<AdaptiveConcurrency>,
-    /// Work done and troubles seen when the last sample was taken.
+    /// The work and the transient failures counted at the last sample.
     seen: (u64, u64),
 }
 
@@ -39,14 +39,14 @@ impl WorkerPool {
             present: Vec::new(),
             controller: None,
         };
-        worker_pool.adopt();
+        worker_pool.apply_tuning();
         worker_pool
     }
 
-    /// Works until nothing is left, a worker cannot go on under this claim, or it is cancelled. When this returns no
+    /// Works until nothing is left, a worker cannot continue under this claim, or it is cancelled. When this returns no
     /// worker is left.
     pub(super) async fn work(mut self, cancel: &CancellationToken) -> Result<(), Failure> {
-        let mut samples = tokio::time::interval(SAMPLE);
+        let mut samples = tokio::time::interval(SAMPLE_INTERVAL);
         samples.set_missed_tick_behavior(MissedTickBehavior::Delay);
         samples.tick().await;
         loop {
@@ -56,7 +56,7 @@ impl WorkerPool {
                     self.workers.shutdown().await;
                     return Ok(());
                 }
-                Ok(()) = self.tuning.changed() => self.adopt(),
+                Ok(()) = self.tuning.changed() => self.apply_tuning(),
                 ended = self.workers.join_next() => {
                     let failed = match ended {
                         None => return Ok(()),
@@ -64,6 +64,7 @@ impl WorkerPool {
                             if let Some(present) = self.present.get_mut(number) {
                                 *present = false;
                             }
+                            self.restart_workers();
                             continue;
                         }
                         Some(Ok((_, Err(failure)))) => failure,
@@ -79,8 +80,8 @@ impl WorkerPool {
         }
     }
 
-    /// Takes over the present tuning.
-    fn adopt(&mut self) {
+    /// Applies the current tuning.
+    fn apply_tuning(&mut self) {
         let tuning = *self.tuning.borrow_and_update();
         self.pass
             .throttle
@@ -88,24 +89,25 @@ impl WorkerPool {
         match tuning.workers {
             ImportWorkers::Fixed(workers) => {
                 self.controller = None;
-                self.staff(workers.max(1));
+                self.resize(workers.max(1));
             }
             ImportWorkers::Auto(most) => {
                 let config = AdaptiveConfig {
-                    start: START,
+                    start: INITIAL_WORKERS,
                     most: most.max(1),
                     ..AdaptiveConfig::default()
                 };
-                // A new limit changes what can be had: begin anew.
+                // A new limit changes the achievable throughput: restart the tuning.
                 let controller = self.controller.insert(AdaptiveConcurrency::new(config));
                 let level = controller.level();
-                self.staff(level);
+                self.resize(level);
             }
         }
     }
 
-    /// Looks at the last interval.
+    /// Measures the last interval, and adapts the number of workers.
     fn sample(&mut self) {
+        self.restart_workers();
         let load = &self.pass.load;
         let (done, troubles) = (
             load.done.load(Ordering::Relaxed),
@@ -116,7 +118,7 @@ impl WorkerPool {
         let Some(controller) = &mut self.controller else {
             return;
         };
-        // What is done while it is held back says nothing about the number of workers.
+        // Throughput under back pressure shows nothing about the number of workers.
         if self.pass.back_pressure.reason().is_some() {
             return;
         }
@@ -133,11 +135,18 @@ impl WorkerPool {
         if level != from {
             tracing::debug!(from, to = level, ?strain, "the number of import workers changes");
         }
-        self.staff(level);
+        self.resize(level);
     }
 
-    /// Makes it so many: those that are too many leave after their chunk, the missing ones are started.
-    fn staff(&mut self, wanted: usize) {
+    /// Starts workers again that have left while tables waited for their parents.
+    fn restart_workers(&mut self) {
+        if self.pass.work.has_more() {
+            self.resize(self.pass.load.level.load(Ordering::Relaxed));
+        }
+    }
+
+    /// Sets the number of workers: surplus ones leave after their chunk, and missing ones are started.
+    fn resize(&mut self, wanted: usize) {
         self.pass.load.level.store(wanted, Ordering::Relaxed);
         if self.present.len() < wanted {
             self.present.resize(wanted, false);

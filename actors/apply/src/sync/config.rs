@@ -8,9 +8,9 @@ use std::{
 
 use oms_core::{Position, TablePair};
 
-use crate::{AdaptiveConfig, ForeignKeyEdge, ReselectScope};
+use crate::{AdaptiveConfig, ForeignKeyEdge, KeyExtractor, ReselectScope};
 
-/// What is applied. Fixed for a run.
+/// The tables to apply and their position bounds. Fixed for a run.
 #[derive(Clone, Debug)]
 pub struct SyncPlan {
     /// The tables, in the order of the decoder's [`oms_core::TableMap`] and of
@@ -33,7 +33,7 @@ pub struct SyncPlan {
 /// In which order the source's transactions become visible at the destination. Each is visible as a whole in both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommitOrder {
-    /// Those that change a common key value in the source's order, others in any.
+    /// Transactions that change a common key value keep the source's order; others commit in any order.
     #[default]
     Relaxed,
     /// All in the source's order: who sees one sees all before it.
@@ -47,14 +47,14 @@ pub struct SyncConfig {
     pub lanes: u32,
     /// Finds the number of lanes out while running, between 1 and `lanes`. `None`: all of them work.
     pub adaptive: Option<AdaptiveConfig>,
-    /// Time between two looks at the throughput.
+    /// The interval at which the throughput is sampled.
     pub adapt_interval: Duration,
     /// In which order transactions become visible.
     pub commit_order: CommitOrder,
     /// In strict order: how long a destination transaction may hold its locks while it waits for its turn. Then it is
     /// rolled back, and executed again when it is its turn.
-    pub turn_patience: Duration,
-    /// Rows after which a destination transaction is committed.
+    pub turn_timeout: Duration,
+    /// Rows after which a destination transaction is committed; more where [`oms_core::Applier::network_delay`] is long.
     pub batch_rows: usize,
     /// Bytes of rows after which a destination transaction is committed.
     pub batch_bytes: usize,
@@ -64,7 +64,7 @@ pub struct SyncConfig {
     pub batch_age: Duration,
     /// Rows of a destination transaction that are handed to the destination together, as far as source transactions allow.
     pub write_rows: usize,
-    /// How long a destination transaction waits for more, where ending one is dear. It does so only under a backlog: while it has
+    /// How long a destination transaction waits for more, where a commit is expensive. It does so only under a backlog: while it has
     /// got `write_rows` rows in each such time on average.
     pub linger: Duration,
     /// Reading pauses while the rows that are collected or queued occupy more than this.
@@ -83,12 +83,11 @@ pub struct SyncConfig {
     pub mark_interval: Duration,
     /// How long to wait for a commit that is under way when the run ends early.
     pub stop_grace: Duration,
-    /// How often the destination is told up to when the source was read. `None`: never.
+    /// The interval at which the destination receives the source time that was read. `None`: never.
     pub heartbeat: Option<Duration>,
-    /// Tell the destination of which transaction each change is ([`oms_core::RowOp::origin`]).
+    /// Labels each change with its source transaction ([`oms_core::RowOp::origin`]).
     pub origins: bool,
-    /// Changes with [`oms_core::RowChange::cascades`] are range deletes. Only with one lane: they conflict with rows that they do
-    /// not name.
+    /// Changes with [`oms_core::RowChange::cascades`] are range deletes. Each names at least the leading column of the row key.
     pub range_deletes: bool,
     /// Which changes get values that the log leaves out from [`crate::EventSource::database`].
     pub reselect: ReselectScope,
@@ -101,8 +100,20 @@ pub struct SyncConfig {
 }
 
 impl SyncConfig {
-    /// The same for a queue of messages. Ending a transaction costs it as much as thousands of messages, so under a backlog they
-    /// are long; rows are not kept until then, so little is read ahead.
+    /// Finds the locks of the plan's changes.
+    pub(super) fn key_extractor(&self, plan: &SyncPlan) -> KeyExtractor {
+        let mut keys = KeyExtractor::new(&plan.tables, &plan.foreign_keys);
+        if self.unlogged_keys {
+            keys = keys.with_unlogged_keys();
+        }
+        if self.range_deletes {
+            keys = keys.with_range_deletes();
+        }
+        keys
+    }
+
+    /// Adapts the configuration to a message queue. Ending a transaction costs it as much as thousands of messages, so
+    /// under a backlog they are long; rows are not kept until then, so little is read ahead.
     #[must_use]
     pub fn for_messages(self, heartbeat: Option<Duration>) -> Self {
         Self {
@@ -126,7 +137,7 @@ impl Default for SyncConfig {
             adaptive: None,
             adapt_interval: Duration::from_millis(500),
             commit_order: CommitOrder::Relaxed,
-            turn_patience: Duration::from_secs(1),
+            turn_timeout: Duration::from_secs(1),
             batch_rows: 1_000,
             batch_bytes: 4 << 20,
             batch_time: Duration::from_secs(2),

@@ -8,7 +8,7 @@ use oms_core::{Failure, LoggedDdl, Watermark};
 pub enum AfterDdl {
     /// With the same tables.
     Continue,
-    /// It ends ([`super::SyncEnd::Redefined`]): the tables are others, or look otherwise.
+    /// It ends ([`super::SyncEnd::Redefined`]): the set of tables or their definitions changed.
     Redefined,
 }
 
@@ -20,7 +20,7 @@ pub trait DdlHandler: Send + Sync {
     fn concerns(&self, ddl: &LoggedDdl) -> bool;
 
     /// Replicates the statement. Everything before it in the log is durable at the destination, nothing after it has
-    /// been started, and no lane has an open transaction. `behind` is the durable watermark, which precedes the
+    /// been started, and no lane has an open transaction. `durable` is the durable watermark, which precedes the
     /// statement's position.
     ///
     /// If the run ends before the watermark after the statement is durable, the statement is delivered again. The
@@ -28,5 +28,5 @@ pub trait DdlHandler: Send + Sync {
     ///
     /// # Errors
     /// An error ends the run; the watermark stays before the statement.
-    async fn on_ddl(&self, ddl: &LoggedDdl, behind: &Watermark) -> Result<AfterDdl, Failure>;
+    async fn on_ddl(&self, ddl: &LoggedDdl, durable: &Watermark) -> Result<AfterDdl, Failure>;
 }

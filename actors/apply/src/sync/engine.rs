@@ -94,14 +94,14 @@ impl Synchronizer {
         }
     }
 
-    /// The same with DDL statements carried over by the handler. Without one they stop the run.
+    /// Sets the handler that replicates DDL statements. Without one they stop the run.
     #[must_use]
     pub fn following(mut self, definitions: Arc<dyn DdlHandler>) -> Self {
         self.definitions = Some(definitions);
         self
     }
 
-    /// The same, which knows how earlier engines failed and tells later ones.
+    /// Shares a record of failures with earlier and later engines.
     #[must_use]
     pub fn remembering(self, failure_memory: FailureMemory) -> Self {
         Self {
@@ -110,19 +110,19 @@ impl Synchronizer {
         }
     }
 
-    /// The same, which ends between two transactions once the token is cancelled, and rolls nothing back.
+    /// Sets a token that ends the run between two transactions, without a rollback.
     #[must_use]
     pub fn draining(self, drain: CancellationToken) -> Self {
         Self { drain, ..self }
     }
 
-    /// The same, which counts its changes there.
+    /// Sets the statistics in which changes are counted.
     #[must_use]
     pub fn counting(self, statistics: Arc<ApplyStatistics>) -> Self {
         Self { statistics, ..self }
     }
 
-    /// An engine for another plan that goes on with the same counters, progress and handler.
+    /// An engine for another plan that keeps the same counters, progress and handler.
     #[must_use]
     pub fn succeeded_by(&self, plan: SyncPlan) -> Self {
         Self {
@@ -137,7 +137,7 @@ impl Synchronizer {
         }
     }
 
-    /// The same with another [`SyncConfig::heartbeat`].
+    /// Sets [`SyncConfig::heartbeat`].
     #[must_use]
     pub fn with_heartbeat(mut self, heartbeat: Option<std::time::Duration>) -> Self {
         self.config.heartbeat = heartbeat;
@@ -149,14 +149,14 @@ impl Synchronizer {
         self.counters.clone()
     }
 
-    /// How far the run is.
+    /// The run's progress.
     pub fn progress(&self) -> watch::Receiver<ApplyProgress> {
         self.progress.subscribe()
     }
 
-    /// Reads behind the checkpoint and applies until the stop position, the end of the feed, the
-    /// cancellation or a failure. The claim must have been made for [`SyncConfig::lanes`] lanes and
-    /// the plan's tables, and `checkpoint` must be what it holds ([`resume_or_initialize`]).
+    /// Reads from the checkpoint and applies until the stop position, the end of the feed, the cancellation or a
+    /// failure. The claim must have been made for [`SyncConfig::lanes`] lanes and the plan's tables, and `checkpoint`
+    /// must be what it holds ([`resume_or_initialize`]).
     ///
     /// When it returns no lane works any more and every open transaction is rolled back or its
     /// connection closed. The exception is a commit that did not answer within
@@ -164,9 +164,9 @@ impl Synchronizer {
     /// and closes all connections.
     ///
     /// # Errors
-    /// What a lane, the feed or the handler of definitions failed with. After a transient one (also `OMS-APPLY-0005`) claim
-    /// again and run again; after a fenced one never. Without such a handler `OMS-APPLY-0003` for DDL on a table of the
-    /// plan, with everything before it durable; `-0007`, `-0008` and `-0009` as in [`crate::ApplyError`].
+    /// The failure of a lane, the feed or the DDL handler. After a transient one (also `OMS-APPLY-0005`) claim again
+    /// and run again; after a fenced one never. Without such a handler `OMS-APPLY-0003` for DDL on a table of the plan,
+    /// with everything before it durable; `-0007`, `-0008` and `-0009` as in [`crate::ApplyError`].
     pub async fn run(
         &self,
         claim: &dyn Claim,
@@ -176,7 +176,7 @@ impl Synchronizer {
     ) -> Result<SyncEnd, Failure> {
         let ApplyCheckpoint { watermark, above, .. } = checkpoint;
         let scope = self.config.reselect;
-        let generated = super::generated::GeneratedColumnCheck::of(&self.plan.tables);
+        let generated = super::generated::GeneratedColumnCheck::for_tables(&self.plan.tables);
         let database = source.database().filter(|_| match scope {
             ReselectScope::Never => false,
             ReselectScope::Generated => generated.is_some(),
@@ -199,7 +199,7 @@ impl Synchronizer {
         let mut intake = TransactionAssembler::new(source, &self.config, window, above, tables);
         intake.definitions = self.definitions.as_deref();
         intake.drain = self.drain.clone();
-        intake.cascades = crate::cascade::CascadeActions::of(&self.plan.tables);
+        intake.cascades = crate::cascade::CascadeActions::for_tables(&self.plan.tables);
         // A message names the values that it lacks.
         intake.generated = generated.filter(|_| scope != ReselectScope::Generated);
         let ended = Box::pin(intake.run(&mut running)).await;

@@ -11,7 +11,7 @@ pub(super) struct GeneratedColumnCheck(Arc<Vec<TablePair>>);
 
 impl GeneratedColumnCheck {
     /// `None` where no table has such a column.
-    pub(super) fn of(tables: &Arc<Vec<TablePair>>) -> Option<Self> {
+    pub(super) fn for_tables(tables: &Arc<Vec<TablePair>>) -> Option<Self> {
         let any = tables.iter().any(|pair| written(pair).next().is_some());
         any.then(|| Self(tables.clone()))
     }

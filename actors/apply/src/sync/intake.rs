@@ -26,11 +26,11 @@ fn change_bytes(before: Option<&oms_core::Row>, after: Option<&oms_core::Row>) -
     before.map_or(0, oms_core::Row::size) + after.map_or(0, oms_core::Row::size) + CHANGE_OVERHEAD
 }
 
-type Fetched = Result<(Box<dyn EventFeed>, Option<Vec<LogEvent>>), Failure>;
-type Fetching<'a> = Pin<Box<dyn Future<Output = Fetched> + Send + 'a>>;
+type FetchResult = Result<(Box<dyn EventFeed>, Option<Vec<LogEvent>>), Failure>;
+type PendingFetch<'a> = Pin<Box<dyn Future<Output = FetchResult> + Send + 'a>>;
 
 /// Reads on while what was read is given to the lanes: decoding has a thread of its own where there are several.
-fn fetch(mut feed: Box<dyn EventFeed>, bytes: usize) -> Fetching<'static> {
+fn fetch(mut feed: Box<dyn EventFeed>, bytes: usize) -> PendingFetch<'static> {
     let reading = AbortOnDropHandle::new(tokio::spawn(async move {
         let events = feed.next(bytes).await?;
         Ok((feed, events))
@@ -44,18 +44,18 @@ fn fetch(mut feed: Box<dyn EventFeed>, bytes: usize) -> Fetching<'static> {
 }
 
 /// The transaction that is being read.
-struct Open {
+struct OpenTransaction {
     number: u64,
     /// The source's name of it.
     id: Option<Gtid>,
-    /// What its rows say of it once they are streamed, or where the source tells their event.
+    /// The origin attached to its rows, if they are streamed or the source reports their log event.
     origin: Option<Arc<TransactionOrigin>>,
     rows: usize,
     bytes: usize,
-    stage: Stage,
+    stage: AssemblyMode,
 }
 
-enum Stage {
+enum AssemblyMode {
     /// Its rows are collected.
     Collect(Vec<RowOp>),
     /// It is at the destination already.
@@ -71,12 +71,12 @@ pub(super) struct TransactionAssembler<'a> {
     source: &'a dyn EventSource,
     config: &'a SyncConfig,
     window: PositionBounds,
-    /// Transactions behind the first watermark that are at the destination already.
+    /// Transactions after the first watermark that are at the destination already.
     above: AppliedSet,
     tables: usize,
-    fetching: Option<Fetching<'a>>,
+    fetching: Option<PendingFetch<'a>>,
     events: VecDeque<LogEvent>,
-    open: Option<Open>,
+    open: Option<OpenTransaction>,
     /// Aborted transactions since the last position.
     aborts: u32,
     /// Where a large transaction ends that was read once for this, and which one: its number, and
@@ -120,7 +120,7 @@ impl<'a> TransactionAssembler<'a> {
     /// Reads until the run ends.
     pub(super) async fn run(&mut self, running: &mut RunDispatcher<'_>) -> Result<SyncEnd, RunInterruption> {
         if self.window.stop(&running.tracker.watermark().position)? != StopOrdering::Before {
-            return self.reached(running).await;
+            return self.finish_at_stop(running).await;
         }
         loop {
             self.collect_rows();
@@ -155,15 +155,15 @@ impl<'a> TransactionAssembler<'a> {
                     source_time_us,
                 } => self.on_heartbeat(running, position, source_time_us)?,
                 LogEvent::Ddl(ddl) => match self.on_ddl(running, *ddl).await? {
-                    Behind::Stop => true,
-                    Behind::Go => false,
-                    Behind::Redefined => {
+                    DdlContinuation::Stop => true,
+                    DdlContinuation::Go => false,
+                    DdlContinuation::Redefined => {
                         return Ok(SyncEnd::Redefined(running.tracker.watermark().clone()));
                     }
                 },
             };
             if end {
-                return self.reached(running).await;
+                return self.finish_at_stop(running).await;
             }
         }
     }
@@ -174,7 +174,7 @@ impl<'a> TransactionAssembler<'a> {
         self.open.is_none() && self.drain.is_cancelled() && self.above.ranges().last().is_none_or(is_passed)
     }
 
-    async fn reached(&mut self, running: &mut RunDispatcher<'_>) -> Result<SyncEnd, RunInterruption> {
+    async fn finish_at_stop(&mut self, running: &mut RunDispatcher<'_>) -> Result<SyncEnd, RunInterruption> {
         running.settle().await?;
         Ok(SyncEnd::Reached(running.tracker.watermark().clone()))
     }
@@ -219,7 +219,7 @@ impl<'a> TransactionAssembler<'a> {
         Ok(())
     }
 
-    fn outside(&self, what: &str) -> Result<(), ApplyError> {
+    fn require_no_open_transaction(&self, what: &str) -> Result<(), ApplyError> {
         match self.open {
             None => Ok(()),
             Some(_) => Err(ApplyError::Protocol(format!("{what} within a transaction"))),
@@ -227,14 +227,14 @@ impl<'a> TransactionAssembler<'a> {
     }
 
     fn on_begin(&mut self, running: &RunDispatcher<'_>, id: Option<Gtid>) -> Result<bool, RunInterruption> {
-        self.outside("a transaction begins")?;
+        self.require_no_open_transaction("a transaction begins")?;
         let number = running.tracker.next_number();
         let stage = if self.above.contains(number) {
-            Stage::Skip
+            AssemblyMode::Skip
         } else {
-            Stage::Collect(Vec::new())
+            AssemblyMode::Collect(Vec::new())
         };
-        self.open = Some(Open {
+        self.open = Some(OpenTransaction {
             number,
             id,
             origin: None,
@@ -263,8 +263,8 @@ impl<'a> TransactionAssembler<'a> {
     /// Takes the leading rows that only have to be collected, as nearly all do. Others are left to
     /// [`TransactionAssembler::on_row`].
     fn collect_rows(&mut self) {
-        let Some(Open {
-            stage: Stage::Collect(ops),
+        let Some(OpenTransaction {
+            stage: AssemblyMode::Collect(ops),
             rows,
             bytes,
             origin,
@@ -315,8 +315,8 @@ impl<'a> TransactionAssembler<'a> {
             cascades: change.cascades && (self.cascades.is_some() || self.config.range_deletes),
         };
         match &mut open.stage {
-            Stage::Skip | Stage::Measure => running.gauge.remove(bytes),
-            Stage::Collect(ops) => {
+            AssemblyMode::Skip | AssemblyMode::Measure => running.gauge.remove(bytes),
+            AssemblyMode::Collect(ops) => {
                 ops.push(op);
                 open.rows += 1;
                 open.bytes += bytes;
@@ -324,7 +324,7 @@ impl<'a> TransactionAssembler<'a> {
                     self.escalate(running).await?;
                 }
             }
-            Stage::Stream(streaming) => match self.window.mode(&streaming.treatment, op.table) {
+            AssemblyMode::Stream(streaming) => match self.window.mode(&streaming.treatment, op.table) {
                 Some(mode) => streaming.push(running, RowOp { mode, ..op }, bytes).await?,
                 None => running.gauge.remove(bytes),
             },
@@ -337,7 +337,7 @@ impl<'a> TransactionAssembler<'a> {
         let Some(open) = &mut self.open else {
             return Ok(());
         };
-        let Stage::Collect(ops) = std::mem::replace(&mut open.stage, Stage::Measure) else {
+        let AssemblyMode::Collect(ops) = std::mem::replace(&mut open.stage, AssemblyMode::Measure) else {
             return Ok(());
         };
         let known = match &self.measured {
@@ -381,7 +381,7 @@ impl<'a> TransactionAssembler<'a> {
             }
         }
         if let Some(open) = &mut self.open {
-            open.stage = Stage::Stream(streaming);
+            open.stage = AssemblyMode::Stream(streaming);
         }
         Ok(())
     }
@@ -392,9 +392,9 @@ impl<'a> TransactionAssembler<'a> {
         };
         self.aborts += 1;
         match open.stage {
-            Stage::Skip | Stage::Measure => {}
-            Stage::Collect(_) => running.gauge.remove(open.bytes),
-            Stage::Stream(streaming) => streaming.abort(running).await?,
+            AssemblyMode::Skip | AssemblyMode::Measure => {}
+            AssemblyMode::Collect(_) => running.gauge.remove(open.bytes),
+            AssemblyMode::Stream(streaming) => streaming.abort(running).await?,
         }
         Ok(false)
     }
@@ -409,8 +409,8 @@ impl<'a> TransactionAssembler<'a> {
             return Err(ApplyError::Protocol("a commit outside a transaction".into()).into());
         };
         let stop = self.window.stop(&position)?;
-        if stop == StopOrdering::Behind {
-            if let Stage::Stream(streaming) = open.stage {
+        if stop == StopOrdering::After {
+            if let AssemblyMode::Stream(streaming) = open.stage {
                 streaming.abort(running).await?;
             }
             return Ok(true);
@@ -418,20 +418,20 @@ impl<'a> TransactionAssembler<'a> {
         running.make_room().await?;
         let aborts = std::mem::take(&mut self.aborts);
         match open.stage {
-            Stage::Measure => {
+            AssemblyMode::Measure => {
                 self.measured = Some((open.number, aborts, position));
                 self.reopen(running).await?;
                 return Ok(false);
             }
-            Stage::Skip => {
+            AssemblyMode::Skip => {
                 let number = running.tracker.begin(position, time_us);
                 running.pass(number);
             }
-            Stage::Stream(streaming) => {
+            AssemblyMode::Stream(streaming) => {
                 let number = running.tracker.begin(position, time_us);
                 streaming.commit(running, number).await?;
             }
-            Stage::Collect(mut ops) => {
+            AssemblyMode::Collect(mut ops) => {
                 let treatment = self.window.treatment(&position)?;
                 let mut bytes = open.bytes;
                 let origin = (self.config.origins && !ops.is_empty()).then(|| {
@@ -496,9 +496,9 @@ impl<'a> TransactionAssembler<'a> {
         position: Position,
         time_us: i64,
     ) -> Result<bool, RunInterruption> {
-        self.outside("a heartbeat")?;
+        self.require_no_open_transaction("a heartbeat")?;
         match self.window.stop(&position)? {
-            StopOrdering::Behind => Ok(true),
+            StopOrdering::After => Ok(true),
             stop => {
                 self.aborts = 0;
                 running.heartbeat(position, time_us);
@@ -511,11 +511,11 @@ impl<'a> TransactionAssembler<'a> {
         &mut self,
         running: &mut RunDispatcher<'_>,
         ddl: LoggedDdl,
-    ) -> Result<Behind, RunInterruption> {
-        self.outside("a statement")?;
+    ) -> Result<DdlContinuation, RunInterruption> {
+        self.require_no_open_transaction("a statement")?;
         let stop = self.window.stop(&ddl.position)?;
-        if stop == StopOrdering::Behind {
-            return Ok(Behind::Stop);
+        if stop == StopOrdering::After {
+            return Ok(DdlContinuation::Stop);
         }
         let mut after = AfterDdl::Continue;
         match self.definitions {
@@ -525,8 +525,8 @@ impl<'a> TransactionAssembler<'a> {
             }
             Some(definitions) if definitions.concerns(&ddl) => {
                 running.settle().await?;
-                let behind = running.tracker.watermark().clone();
-                let mut carried = definitions.on_ddl(&ddl, &behind);
+                let durable = running.tracker.watermark().clone();
+                let mut carried = definitions.on_ddl(&ddl, &durable);
                 // Lanes rest meanwhile; a lane whose connection breaks ends the run, which carries on with the statement.
                 after = loop {
                     if let Some(after) = running.step_or(&mut carried).await? {
@@ -540,17 +540,17 @@ impl<'a> TransactionAssembler<'a> {
         running.heartbeat(ddl.position, ddl.source_time_us);
         if after == AfterDdl::Redefined {
             running.settle().await?;
-            return Ok(Behind::Redefined);
+            return Ok(DdlContinuation::Redefined);
         }
         Ok(match stop {
-            StopOrdering::At => Behind::Stop,
-            StopOrdering::Before | StopOrdering::Behind => Behind::Go,
+            StopOrdering::At => DdlContinuation::Stop,
+            StopOrdering::Before | StopOrdering::After => DdlContinuation::Go,
         })
     }
 }
 
-/// How reading goes on behind a DDL statement.
-enum Behind {
+/// How reading continues after a DDL statement.
+enum DdlContinuation {
     Go,
     Stop,
     Redefined,

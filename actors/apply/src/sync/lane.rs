@@ -17,8 +17,8 @@ use super::{
     reason::FirstFailure, statistics::UncommittedCounts,
 };
 
-/// Up to so many rows a batch is offered to the destination as a whole.
-const AT_ONCE_ROWS: usize = 64;
+/// Up to so many rows a batch is offered as a whole to a destination that is near.
+const MAX_SINGLE_CALL_ROWS: usize = 64;
 
 /// A complete source transaction, queued for a lane.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(super) enum LaneWork {
     Apply(QueuedTransaction),
     /// Write the watermark without rows.
     Mark {
-        /// Tell the destination of the time there, too.
+        /// Also sends the source time of the watermark.
         timed: bool,
     },
     /// Apply a transaction in parts, alone.
@@ -61,9 +61,9 @@ pub(super) struct TimedWatermark {
 pub(super) enum StreamPart {
     /// More rows and their bytes.
     Rows(Vec<RowOp>, usize),
-    /// That was all; it ends at this position.
+    /// The transaction commits at this position.
     Commit(Position),
-    /// It did not happen.
+    /// The source rolled the transaction back.
     Abort,
 }
 
@@ -87,13 +87,13 @@ pub(super) enum LaneReport {
 }
 
 /// Why a lane leaves its loop.
-enum Leave {
+enum LaneExit {
     Halted,
     Failed(Failure),
 }
 
-impl Leave {
-    fn explained(self, what: String) -> Self {
+impl LaneExit {
+    fn with_context(self, what: String) -> Self {
         match self {
             Self::Failed(failure) => Self::Failed(failure.context(what)),
             Self::Halted => Self::Halted,
@@ -101,7 +101,7 @@ impl Leave {
     }
 }
 
-impl From<Failure> for Leave {
+impl From<Failure> for LaneExit {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
@@ -114,11 +114,11 @@ pub(super) struct Lane {
     pub(super) reports: mpsc::Sender<LaneReport>,
     /// The watermark; everything up to it is committed.
     pub(super) mark: watch::Receiver<TimedWatermark>,
-    /// What the lane's row of the fence table must go on naming.
+    /// Applied transactions that the lane's row of the fence table must keep listing.
     pub(super) above: AppliedSet,
     /// Number and end of the latest transaction that the lane has taken.
     pub(super) newest: Option<(u64, Position)>,
-    /// Closed by the first failure and when the run ends: nothing new is begun behind it.
+    /// Closed by the first failure and when the run ends: nothing new is begun after it.
     pub(super) halt: CancellationToken,
     /// Where the first failure is kept.
     pub(super) reason: Arc<FirstFailure>,
@@ -132,8 +132,8 @@ pub(super) struct Lane {
 }
 
 /// Rows handed to one `write`, which connectors turn into multi-row statements.
-struct Batch {
-    /// What was given out before the first of the batch.
+struct WriteBatch {
+    /// The transaction that was dispatched before the first of the batch.
     previous: u64,
     numbers: Vec<u64>,
     /// In strict order what was written, to be able to write it again, and its bytes.
@@ -180,8 +180,8 @@ impl Lane {
             };
             match done {
                 Ok(()) => {}
-                Err(Leave::Halted) => return,
-                Err(Leave::Failed(failure)) => {
+                Err(LaneExit::Halted) => return,
+                Err(LaneExit::Failed(failure)) => {
                     self.reason.keep(failure);
                     self.halt.cancel();
                     // The engine may be gone already; then nobody wants to know.
@@ -200,12 +200,12 @@ impl Lane {
 
     /// One destination transaction of one or more source transactions. Gives back the work it took
     /// from the queue and did not do.
-    async fn apply(&mut self, first: QueuedTransaction) -> Result<Option<LaneWork>, Leave> {
+    async fn apply(&mut self, first: QueuedTransaction) -> Result<Option<LaneWork>, LaneExit> {
         let taken_up = Instant::now();
         let permits = self.permits.clone();
         let permit = permits.take(self.number).await;
         let begun = Instant::now();
-        let mut batch = Batch {
+        let mut batch = WriteBatch {
             previous: first.previous,
             numbers: Vec::new(),
             kept: Vec::new(),
@@ -223,7 +223,7 @@ impl Lane {
                 self.tally.add(&ops);
                 if !open && self.may_go_at_once(&batch) {
                     let tried = self.try_at_once(&ops, &batch.numbers).await;
-                    committed = tried.map_err(|leave| leave.explained(what.clone()))?;
+                    committed = tried.map_err(|leave| leave.with_context(what.clone()))?;
                     if committed.is_some() {
                         drop(ops);
                         self.gauge.release(bytes);
@@ -231,11 +231,11 @@ impl Lane {
                     }
                 }
                 let step = if open {
-                    Step::Write(&ops)
+                    ApplierCall::Write(&ops)
                 } else {
-                    Step::BeginWriting(&ops)
+                    ApplierCall::BeginWriting(&ops)
                 };
-                let written = self.guarded(step).await;
+                let written = self.call_applier(step).await;
                 open = true;
                 if self.turn.is_some() {
                     batch.kept.push(ops);
@@ -244,11 +244,11 @@ impl Lane {
                     drop(ops);
                     self.gauge.release(bytes);
                 }
-                written.map_err(|leave| leave.explained(what))?;
+                written.map_err(|leave| leave.with_context(what))?;
             }
             // What came meanwhile is left to the next batch: were it taken, a steady load would put the commit off again and again.
             if batch.next.is_none() && !self.is_full(&batch) && !self.config.linger.is_zero() {
-                batch.next = self.more(&batch, begun.elapsed()).await;
+                batch.next = self.next_work(&batch, begun.elapsed()).await;
             }
             if !self.fits(&batch) || self.is_full(&batch) || begun.elapsed() >= self.config.batch_age {
                 break;
@@ -258,13 +258,14 @@ impl Lane {
             }
         }
         let writing = begun.elapsed();
-        self.size.written(batch.rows, batch.bytes, writing);
+        let delay = self.applier.network_delay();
+        self.size.written(batch.rows, batch.bytes, writing, delay);
         // In strict order the lane whose turn it is may need the permit.
         let _permit = self.turn.is_none().then_some(permit);
         if committed.is_none() {
             self.take_turn(&batch).await?;
         }
-        let Batch {
+        let WriteBatch {
             numbers,
             rows,
             bytes,
@@ -293,9 +294,9 @@ impl Lane {
         Ok(next)
     }
 
-    /// Whether the batch is small, complete, and free to commit.
-    fn may_go_at_once(&self, batch: &Batch) -> bool {
-        batch.rows <= AT_ONCE_ROWS
+    /// Whether the batch is complete, free to commit, and small beside a round trip.
+    fn may_go_at_once(&self, batch: &WriteBatch) -> bool {
+        (batch.rows <= MAX_SINGLE_CALL_ROWS || self.applier.network_delay().is_some())
             && !self.fits(batch)
             && !self.halt.is_cancelled()
             && self
@@ -304,8 +305,8 @@ impl Lane {
                 .is_none_or(|turn| *turn.borrow() == batch.previous)
     }
 
-    /// Gives the watermark that was written, if the destination has committed. As a commit it is not interrupted by a halt.
-    async fn try_at_once(&mut self, ops: &[RowOp], numbers: &[u64]) -> Result<Option<Watermark>, Leave> {
+    /// Returns the watermark that was written, if the destination has committed. As a commit it is not interrupted by a halt.
+    async fn try_at_once(&mut self, ops: &[RowOp], numbers: &[u64]) -> Result<Option<Watermark>, LaneExit> {
         let state = self.state_with(numbers);
         if !self.applier.try_at_once(ops, &state).await? {
             return Ok(None);
@@ -314,8 +315,8 @@ impl Lane {
         Ok(Some(state.watermark))
     }
 
-    /// What waits, or under a backlog comes in a moment ([`SyncConfig::linger`]).
-    async fn more(&mut self, batch: &Batch, age: Duration) -> Option<LaneWork> {
+    /// Returns the next queued work. Under a backlog it waits briefly for it ([`SyncConfig::linger`]).
+    async fn next_work(&mut self, batch: &WriteBatch, age: Duration) -> Option<LaneWork> {
         if let Ok(work) = self.work.try_recv() {
             return Some(work);
         }
@@ -330,7 +331,7 @@ impl Lane {
     }
 
     /// Whether what comes next may go into the batch.
-    fn fits(&self, batch: &Batch) -> bool {
+    fn fits(&self, batch: &WriteBatch) -> bool {
         match &batch.next {
             Some(LaneWork::Apply(next)) => {
                 self.turn.is_none() || batch.numbers.last().is_none_or(|last| *last == next.previous)
@@ -343,7 +344,7 @@ impl Lane {
     ///
     /// The locks of the open transaction may keep an earlier one waiting although they change no common row: a server
     /// locks more than that. So they are not held for long.
-    async fn take_turn(&mut self, batch: &Batch) -> Result<(), Leave> {
+    async fn take_turn(&mut self, batch: &WriteBatch) -> Result<(), LaneExit> {
         let Some(turn) = self.turn.clone() else {
             return Ok(());
         };
@@ -353,7 +354,7 @@ impl Lane {
             tokio::select! {
                 biased;
                 () = self.halt.cancelled() => None,
-                done = timeout(self.config.turn_patience, mine) => Some(done.is_ok()),
+                done = timeout(self.config.turn_timeout, mine) => Some(done.is_ok()),
             }
         };
         match in_time {
@@ -369,27 +370,27 @@ impl Lane {
             done = turns.wait_for(|committed| *committed == batch.previous) => done.is_ok(),
         };
         if !waited {
-            return Err(Leave::Halted);
+            return Err(LaneExit::Halted);
         }
         for (at, ops) in batch.kept.iter().enumerate() {
             let step = if at == 0 {
-                Step::BeginWriting(ops)
+                ApplierCall::BeginWriting(ops)
             } else {
-                Step::Write(ops)
+                ApplierCall::Write(ops)
             };
-            self.guarded(step)
+            self.call_applier(step)
                 .await
-                .map_err(|leave| leave.explained("executed again in its turn".to_owned()))?;
+                .map_err(|leave| leave.with_context("executed again in its turn".to_owned()))?;
         }
         Ok(())
     }
 
-    fn is_full(&self, batch: &Batch) -> bool {
+    fn is_full(&self, batch: &WriteBatch) -> bool {
         self.size.is_reached(batch.rows, batch.bytes)
     }
 
     /// Joins the operations of waiting transactions, as far as they fit into the batch.
-    fn gather(&mut self, batch: &mut Batch) -> (Vec<RowOp>, usize, String) {
+    fn gather(&mut self, batch: &mut WriteBatch) -> (Vec<RowOp>, usize, String) {
         let mut ops: Vec<RowOp> = Vec::new();
         let mut bytes = 0;
         let mut first = 0;
@@ -419,7 +420,10 @@ impl Lane {
                 }
                 None => {}
             }
-            if self.size.is_reached(rows, batch.bytes) || ops.len() >= self.config.write_rows {
+            if self.size.is_reached(rows, batch.bytes)
+                || self.size.fills_window(rows, batch.numbers.len())
+                || ops.len() >= self.config.write_rows
+            {
                 break;
             }
             match self.work.try_recv() {
@@ -443,12 +447,12 @@ impl Lane {
         (ops, bytes, what)
     }
 
-    async fn mark(&mut self, timed: bool) -> Result<(), Leave> {
-        self.guarded(Step::Begin).await?;
-        // Read behind everything that was given to the lane before: what is told is written.
+    async fn mark(&mut self, timed: bool) -> Result<(), LaneExit> {
+        self.call_applier(ApplierCall::Begin).await?;
+        // Read after all work that was queued before, so everything up to the reported time is written.
         let time_us = self.mark.borrow().time_us;
         if let Some(time_us) = time_us.filter(|_| timed) {
-            self.guarded(Step::TellTime(time_us)).await?;
+            self.call_applier(ApplierCall::TellTime(time_us)).await?;
         }
         let watermark = self.commit(&[]).await?;
         self.report(watermark, Vec::new(), 0, 0, None).await;
@@ -456,8 +460,8 @@ impl Lane {
     }
 
     /// One source transaction in one destination transaction, in parts.
-    async fn stream(&mut self, number: u64, mut parts: mpsc::Receiver<StreamPart>) -> Result<(), Leave> {
-        self.guarded(Step::BeginStreamed).await?;
+    async fn stream(&mut self, number: u64, mut parts: mpsc::Receiver<StreamPart>) -> Result<(), LaneExit> {
+        self.call_applier(ApplierCall::BeginStreamed).await?;
         let (mut rows, mut total) = (0, 0);
         loop {
             let part = tokio::select! {
@@ -470,10 +474,10 @@ impl Lane {
                     rows += ops.len() as u64;
                     self.tally.add(&ops);
                     total += bytes as u64;
-                    let written = self.guarded(Step::Write(&ops)).await;
+                    let written = self.call_applier(ApplierCall::Write(&ops)).await;
                     drop(ops);
                     self.gauge.remove(bytes);
-                    written.map_err(|leave| leave.explained(format!("large transaction {number}")))?;
+                    written.map_err(|leave| leave.with_context(format!("large transaction {number}")))?;
                 }
                 Some(StreamPart::Commit(end)) => {
                     self.newest = Some((number, end));
@@ -492,8 +496,8 @@ impl Lane {
         }
     }
 
-    /// Gives the watermark that was written with them.
-    async fn commit(&mut self, numbers: &[u64]) -> Result<Watermark, Leave> {
+    /// Commits these transactions, and returns the watermark that was written with them.
+    async fn commit(&mut self, numbers: &[u64]) -> Result<Watermark, LaneExit> {
         if self.halt.is_cancelled() {
             return Err(self.give_up().await);
         }
@@ -504,7 +508,7 @@ impl Lane {
         Ok(state.watermark)
     }
 
-    /// What the lane's row says once these transactions are committed.
+    /// The state that the lane's row holds once these transactions are committed.
     fn state_with(&self, numbers: &[u64]) -> LaneState {
         let watermark = self.mark.borrow().watermark.clone();
         let mut above = self.above.clone();
@@ -543,32 +547,32 @@ impl Lane {
 
     /// One step of the applier. A halt in the middle drops the step; the connection is then closed
     /// with the lane, and the server rolls back.
-    async fn guarded(&mut self, step: Step<'_>) -> Result<(), Leave> {
+    async fn call_applier(&mut self, step: ApplierCall<'_>) -> Result<(), LaneExit> {
         let applier = &mut self.applier;
         let work = async {
             match step {
-                Step::Begin => applier.begin().await,
-                Step::BeginStreamed => applier.begin_streamed().await,
-                Step::BeginWriting(ops) => applier.begin_writing(ops).await,
-                Step::Write(ops) => applier.write(ops).await,
-                Step::TellTime(time_us) => applier.tell_time(time_us).await,
+                ApplierCall::Begin => applier.begin().await,
+                ApplierCall::BeginStreamed => applier.begin_streamed().await,
+                ApplierCall::BeginWriting(ops) => applier.begin_writing(ops).await,
+                ApplierCall::Write(ops) => applier.write(ops).await,
+                ApplierCall::TellTime(time_us) => applier.tell_time(time_us).await,
             }
         };
         tokio::select! {
             biased;
-            () = self.halt.cancelled() => Err(Leave::Halted),
-            done = work => done.map_err(Leave::Failed),
+            () = self.halt.cancelled() => Err(LaneExit::Halted),
+            done = work => done.map_err(LaneExit::Failed),
         }
     }
 
     /// Rolls back between two steps; if that takes long, closing the connection does it.
-    async fn give_up(&mut self) -> Leave {
+    async fn give_up(&mut self) -> LaneExit {
         let _ = timeout(Duration::from_secs(1), self.applier.rollback()).await;
-        Leave::Halted
+        LaneExit::Halted
     }
 }
 
-enum Step<'a> {
+enum ApplierCall<'a> {
     Begin,
     BeginStreamed,
     BeginWriting(&'a [RowOp]),

@@ -10,11 +10,11 @@ pub enum ReselectScope {
     /// None.
     #[default]
     Never,
-    /// Those after which the destination may not have the values either.
+    /// Changes after which the destination may not have the values either.
     Tables,
     /// All updates, because a message cannot leave a value as it is.
     Messages,
-    /// Those that lack only generated columns, which no queue computes.
+    /// Changes that lack only generated columns, which no queue computes.
     Generated,
 }
 

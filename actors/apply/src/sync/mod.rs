@@ -12,6 +12,7 @@ mod generated;
 mod intake;
 mod lane;
 mod missing_values;
+mod opening;
 mod pace;
 mod permits;
 mod progress;

@@ -9,7 +9,7 @@ use super::{FailureMemory, SyncConfig};
 use crate::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 
 /// A batch that takes no longer than this is mostly its round trips and its sync.
-const BRISK: Duration = Duration::from_millis(5);
+const SHORT_BATCH_TIME: Duration = Duration::from_millis(5);
 
 /// The duration of a committed batch and the load that it indicates.
 #[derive(Clone, Copy, Debug)]
@@ -27,14 +27,14 @@ pub(super) struct LaneScaler<'a> {
     controller: Option<AdaptiveConcurrency>,
     /// How many lanes have work, and since when that is not counted.
     busy: (usize, Instant),
-    stretch: Stretch,
+    stretch: SampleWindow,
     /// When the last batch was committed, if it was brisk.
     brisk: Option<Instant>,
 }
 
-/// What becomes one sample. Times are in seconds.
+/// The measurements that are accumulated into one throughput sample. Times are in seconds.
 #[derive(Debug, Default)]
-struct Stretch {
+struct SampleWindow {
     /// There was a backlog when it began.
     saturated: bool,
     length: f64,
@@ -65,15 +65,15 @@ impl<'a> LaneScaler<'a> {
             failure_memory,
             controller,
             busy: (0, Instant::now()),
-            stretch: Stretch::default(),
+            stretch: SampleWindow::default(),
             brisk: None,
         }
     }
 
-    /// Whether the last batch was over in a moment, and that a moment ago: then waiting for the next one's end costs little.
-    /// It soon ends when the destination holds a lane up.
-    pub(super) fn is_brisk(&self) -> bool {
-        self.brisk.is_some_and(|at| at.elapsed() <= BRISK * 2)
+    /// Whether the last batch was short and recent, so that waiting for the next one costs little. This soon becomes
+    /// false when the destination blocks a lane.
+    pub(super) fn has_short_batches(&self) -> bool {
+        self.brisk.is_some_and(|at| at.elapsed() <= SHORT_BATCH_TIME * 2)
     }
 
     /// How many lanes are to be given work; at least 1.
@@ -116,12 +116,12 @@ impl<'a> LaneScaler<'a> {
     pub(super) fn committed(&mut self, rows: u64, effort: BatchCost) {
         self.stretch.strain = self.stretch.strain.max(effort.strain);
         self.stretch.rows += rows;
-        self.brisk = (effort.took <= BRISK).then(Instant::now);
+        self.brisk = (effort.took <= SHORT_BATCH_TIME).then(Instant::now);
         self.stretch.took += effort.took.as_secs_f64();
     }
 
     /// Called at intervals; `saturated`: the lanes have as much to do as they can take.
-    pub(super) fn look(&mut self, saturated: bool) {
+    pub(super) fn sample_throughput(&mut self, saturated: bool) {
         self.count_time();
         let Some(controller) = &mut self.controller else {
             return;
@@ -130,7 +130,7 @@ impl<'a> LaneScaler<'a> {
         if seen.strain == OverloadLevel::Ease {
             controller.ease();
         } else if seen.saturated && saturated {
-            // A batch may take longer than an interval. So the stretch goes on until most of its work is committed, and
+            // A batch may take longer than an interval. So the window extends until most of its work is committed, and
             // throughput is that of a lane at work times the lanes that were at work.
             if seen.took <= seen.worked * 0.75 {
                 return;
@@ -140,9 +140,9 @@ impl<'a> LaneScaler<'a> {
                 strain: seen.strain,
             });
         }
-        self.stretch = Stretch {
+        self.stretch = SampleWindow {
             saturated,
-            ..Stretch::default()
+            ..SampleWindow::default()
         };
     }
 }

@@ -7,8 +7,8 @@ use oms_core::{AppliedSet, ApplyCheckpoint, ContinuityProof, Watermark};
 pub struct ApplyProgress {
     /// Everything up to here is at the destination. `None` before the run began.
     pub watermark: Option<Watermark>,
-    /// What the destination itself knows to be applied: a new claim's checkpoint is not before it. It may
-    /// be behind `watermark` by transactions without rows and by heartbeats.
+    /// The watermark stored at the destination: a new claim's checkpoint is not before it. It may lag `watermark` by
+    /// transactions without rows and by heartbeats.
     pub durable: Option<Watermark>,
     /// The number of the transaction that a lane committed last; it may be above `durable`.
     pub last_committed: Option<u64>,

@@ -19,9 +19,9 @@ use tokio::{
 use super::missing_values::{IncompleteChange, ReselectScope, RowId, incomplete_changes, key_of};
 
 /// Bytes of rows that a lane holds from the source, and again of completed rows. A single row may be larger.
-const MOST_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = 16 << 20;
 /// Changes whose rows are read together.
-const MOST_CHANGES: usize = 256;
+const MAX_CHANGES: usize = 256;
 /// How long a lane waits for the source's position, and the least time between two such requests.
 const POSITION_REQUEST: (Duration, Duration) = (Duration::from_secs(3), Duration::from_secs(10));
 
@@ -61,7 +61,7 @@ impl Reselector {
         Box::new(ReselectingApplier {
             applier,
             reselector: self,
-            step: MOST_CHANGES,
+            step: MAX_CHANGES,
         })
     }
 
@@ -84,10 +84,10 @@ impl Reselector {
         let Ok(mut state) = self.state.try_lock() else {
             return;
         };
-        let (patience, pause) = POSITION_REQUEST;
+        let (limit, pause) = POSITION_REQUEST;
         if state.bound.is_none() && state.requested.is_none_or(|at| at.elapsed() >= pause) {
             state.requested = Some(Instant::now());
-            let answer = timeout(patience, self.source.current_position()).await;
+            let answer = timeout(limit, self.source.current_position()).await;
             state.bound = answer.ok().and_then(Result::ok);
         }
         if state.bound.as_ref().is_some_and(|bound| applied >= bound) {
@@ -95,7 +95,7 @@ impl Reselector {
         }
     }
 
-    /// The rows that the source has now. `None` if there are several, and they exceed [`MOST_BYTES`].
+    /// The rows that the source has now. `None` if there are several, and they exceed [`MAX_BYTES`].
     async fn read(&self, changes: &[IncompleteChange]) -> Result<Option<HashMap<RowId, Row>>, Failure> {
         let mut wanted: BTreeMap<u32, HashSet<Row>> = BTreeMap::new();
         for change in changes.iter().filter(|change| change.needs_source) {
@@ -126,12 +126,12 @@ impl Reselector {
                 // The row may well exist, and would be missing or keep another row's value.
                 Err(failure) if is_redefined(&failure) && self.scope == ReselectScope::Tables => {
                     let name = &pair.source.name;
-                    let words = format!(
+                    let message = format!(
                         "{name} was redefined before its unchanged large values were read ({}); copy it again: \
                          `omsnode project recopy PROJECT --table {name}`",
                         failure.detail()
                     );
-                    return Err(Failure::new(codes::apply::PARTIAL_IMAGE, words).of_table(name));
+                    return Err(Failure::new(codes::apply::PARTIAL_IMAGE, message).of_table(name));
                 }
                 // A message names the values that it lacks.
                 Err(failure) if is_redefined(&failure) => {
@@ -147,7 +147,7 @@ impl Reselector {
                         rows.insert((number, key), row);
                     }
                 }
-                if bytes > MOST_BYTES && changes.len() > 1 {
+                if bytes > MAX_BYTES && changes.len() > 1 {
                     return Ok(None);
                 }
             }
@@ -178,11 +178,11 @@ impl ReselectingApplier {
                 self.step = (now.len() / 4).max(1);
                 continue;
             };
-            if rows.values().map(Row::size).sum::<usize>() < MOST_BYTES / 4 {
-                self.step = (self.step * 2).min(MOST_CHANGES);
+            if rows.values().map(Row::size).sum::<usize>() < MAX_BYTES / 4 {
+                self.step = (self.step * 2).min(MAX_CHANGES);
             }
             for change in now {
-                if bytes > MOST_BYTES {
+                if bytes > MAX_BYTES {
                     self.applier.write(&part).await?;
                     part.clear();
                     bytes = 0;
@@ -217,6 +217,10 @@ impl Applier for ReselectingApplier {
         }
         self.applier.begin().await?;
         self.write_completed(ops, &changes).await
+    }
+
+    fn network_delay(&self) -> Option<std::time::Duration> {
+        self.applier.network_delay()
     }
 
     async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {

@@ -11,22 +11,22 @@ use oms_core::{
 
 use super::{CommitOrder, SyncConfig};
 
-type Refused = Arc<Mutex<Option<RowOp>>>;
+type RejectedChange = Arc<Mutex<Option<RowOp>>>;
 
 /// A claim whose appliers write one change at a time and keep the one that fails. For a run with
 /// [`RowByRowClaim::config`].
 #[derive(Debug)]
 pub struct RowByRowClaim {
     claim: Arc<dyn Claim>,
-    refused: Refused,
+    refused: RejectedChange,
 }
 
 impl RowByRowClaim {
-    /// Over a claim.
+    /// Wraps a claim.
     pub fn new(claim: Arc<dyn Claim>) -> Self {
         Self {
             claim,
-            refused: Refused::default(),
+            refused: RejectedChange::default(),
         }
     }
 
@@ -64,7 +64,7 @@ impl Claim for RowByRowClaim {
     }
 
     async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
-        Ok(Box::new(SingleRows {
+        Ok(Box::new(RowByRowApplier {
             applier: self.claim.applier(lane).await?,
             refused: self.refused.clone(),
             last: None,
@@ -75,8 +75,13 @@ impl Claim for RowByRowClaim {
         self.claim.chunk_writer().await
     }
 
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
-        self.claim.receipts(table).await
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure> {
+        self.claim.receipts(table, first, limit).await
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {
@@ -84,15 +89,15 @@ impl Claim for RowByRowClaim {
     }
 }
 
-struct SingleRows {
+struct RowByRowApplier {
     applier: Box<dyn Applier>,
-    refused: Refused,
+    refused: RejectedChange,
     /// The last change of the open transaction, without its rows.
     last: Option<RowOp>,
 }
 
 #[async_trait]
-impl Applier for SingleRows {
+impl Applier for RowByRowApplier {
     // Without the usual time limit, which is meant for whole batches.
     async fn begin(&mut self) -> Result<(), Failure> {
         self.applier.begin_streamed().await

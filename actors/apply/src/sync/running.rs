@@ -14,6 +14,7 @@ use super::{
     ApplyProgress, CommitOrder, FailureMemory, MemoryGauge, SyncConfig, SyncPlan, WatermarkTracker,
     batch_size::BatchSize,
     lane::{Lane, LaneReport, LaneWork, QueuedTransaction, TimedWatermark},
+    opening::open_appliers,
     pace::LaneScaler,
     permits::WritePermits,
     reason::FirstFailure,
@@ -46,7 +47,7 @@ impl From<ApplyError> for RunInterruption {
 
 struct LaneHandle {
     work: mpsc::Sender<LaneWork>,
-    /// What it was given and has not committed. It commits in this order.
+    /// Its uncommitted transactions, in commit order.
     in_flight: VecDeque<InFlight>,
     rows: usize,
 }
@@ -72,7 +73,7 @@ pub(super) struct RunDispatcher<'a> {
     keys: KeyExtractor,
     graph: ConflictGraph,
     lanes: Vec<LaneHandle>,
-    /// How many lanes are given work; those behind them finish what they have.
+    /// Decides how many lanes get work; the others finish what they have.
     pace: LaneScaler<'a>,
     permits: Arc<WritePermits>,
     /// When the pace is looked at; `None`: it is fixed.
@@ -80,7 +81,7 @@ pub(super) struct RunDispatcher<'a> {
     /// The lane that was given the last transaction, and that transaction.
     latest: (u32, u64),
     turn: Option<Arc<watch::Sender<u64>>>,
-    /// What the claim's checkpoint names above its watermark: every lane's row begins with it.
+    /// The applied transactions above the watermark of the claim's checkpoint. Every lane's row begins with them.
     above: AppliedSet,
     report: mpsc::Sender<LaneReport>,
     tasks: JoinSet<()>,
@@ -88,8 +89,8 @@ pub(super) struct RunDispatcher<'a> {
     halt: CancellationToken,
     reason: Arc<FirstFailure>,
     mark: watch::Sender<TimedWatermark>,
-    /// When the destination was last told how far the source was read.
-    told: Instant,
+    /// When the destination last received a heartbeat.
+    last_heartbeat: Instant,
     /// The highest watermark that some lane has written.
     durable: Watermark,
     last_committed: Option<u64>,
@@ -140,10 +141,7 @@ impl<'a> RunDispatcher<'a> {
         });
         let (report, reports) = mpsc::channel(count as usize * 4);
         let turn = (config.commit_order == CommitOrder::Strict).then(|| Arc::new(watch::Sender::new(0)));
-        let mut keys = KeyExtractor::new(&plan.tables, &plan.foreign_keys);
-        if config.unlogged_keys {
-            keys = keys.with_unlogged_keys();
-        }
+        let keys = config.key_extractor(plan);
         let mut running = Self {
             tracker: WatermarkTracker::new(watermark.clone()),
             gauge,
@@ -172,35 +170,36 @@ impl<'a> RunDispatcher<'a> {
             mark,
             durable: watermark,
             last_committed: None,
-            told: Instant::now(),
+            last_heartbeat: Instant::now(),
             marking: false,
             tick: every(config.mark_interval),
             aborting: false,
             streaming: false,
         };
         while running.lanes.len() < running.pace.lanes() {
-            let applier = running.claim.applier(running.next_lane()).await;
-            running.add_lane(applier.map_err(|failure| running.pace.failed(failure))?);
+            let opened = open_appliers(running.claim, running.next_lane(), running.pace.lanes()).await;
+            let opened = opened.map_err(|failure| running.pace.failed(failure))?;
+            opened.into_iter().for_each(|applier| running.add_lane(applier));
         }
-        running.show();
+        running.report_progress();
         Ok(running)
     }
 
     /// Opens the lanes that are to work and do not exist yet. A lane stays when there are fewer later: it ends what it
-    /// has and is given nothing more, so nothing that its row names is lost, and its own set goes on when it is needed again.
+    /// has and is given nothing more, so nothing that its row names is lost, and its own set continues when it is
+    /// needed again.
     ///
-    /// A destination that cannot be reached lets nobody in for long, and the lanes that there are learn of it sooner: what
-    /// happens to them counts meanwhile, and so does a cancellation.
+    /// Connecting to an unreachable destination takes long, and existing lanes notice sooner. So their failures and a
+    /// cancellation are handled meanwhile.
     async fn open_lanes(&mut self) -> Result<(), RunInterruption> {
         while self.lanes.len() < self.pace.lanes() {
-            let claim = self.claim;
-            let mut opening = claim.applier(self.next_lane());
-            let applier = loop {
+            let mut opening = Box::pin(open_appliers(self.claim, self.next_lane(), self.pace.lanes()));
+            let opened = loop {
                 if let Some(opened) = self.step_or(&mut opening).await? {
                     break opened.map_err(|failure| self.pace.failed(failure))?;
                 }
             };
-            self.add_lane(applier);
+            opened.into_iter().for_each(|applier| self.add_lane(applier));
         }
         Ok(())
     }
@@ -256,7 +255,7 @@ impl<'a> RunDispatcher<'a> {
             tracing::warn!("a commit at the destination did not end in time; its connection is closed");
             self.tasks.shutdown().await;
         }
-        self.show();
+        self.report_progress();
     }
 
     /// Waits until something happens to the lanes, or the other future is ready.
@@ -276,7 +275,7 @@ impl<'a> RunDispatcher<'a> {
                 self.on_tick()?;
                 Ok(None)
             }
-            () = looked(&mut self.looks) => {
+            () = next_sample_tick(&mut self.looks) => {
                 self.on_look();
                 Ok(None)
             }
@@ -315,14 +314,14 @@ impl<'a> RunDispatcher<'a> {
                 self.last_committed = numbers.last().copied().or(self.last_committed);
                 let mut moved = false;
                 for number in numbers {
-                    self.leave(number, lane)?;
+                    self.release_locks(number, lane)?;
                     moved |= self.tracker.complete(number);
                 }
                 self.count_occupied();
                 if moved {
                     self.publish();
                 }
-                self.show();
+                self.report_progress();
                 Ok(())
             }
             Some(LaneReport::Aborted) => {
@@ -351,15 +350,15 @@ impl<'a> RunDispatcher<'a> {
         let timed = self
             .config
             .heartbeat
-            .is_some_and(|every| self.told.elapsed() >= every);
+            .is_some_and(|every| self.last_heartbeat.elapsed() >= every);
         if (moved || timed) && !self.streaming && !self.marking {
             self.send(0, LaneWork::Mark { timed })?;
             self.marking = true;
             if timed {
-                self.told = Instant::now();
+                self.last_heartbeat = Instant::now();
             }
         }
-        self.show();
+        self.report_progress();
         Ok(())
     }
 
@@ -373,7 +372,7 @@ impl<'a> RunDispatcher<'a> {
 
     fn on_look(&mut self) {
         let saturated = self.is_saturated();
-        self.pace.look(saturated);
+        self.pace.sample_throughput(saturated);
         self.permits.leave_open(self.pace.lanes());
     }
 
@@ -390,7 +389,7 @@ impl<'a> RunDispatcher<'a> {
         });
     }
 
-    fn show(&self) {
+    fn report_progress(&self) {
         self.progress.send_replace(ApplyProgress {
             watermark: Some(self.tracker.watermark().clone()),
             durable: Some(self.durable.clone()),
@@ -427,7 +426,7 @@ impl<'a> RunDispatcher<'a> {
             self.publish();
             // The lag is known from now on; a switchover waits for that with writes stopped.
             if is_first {
-                self.show();
+                self.report_progress();
             }
         }
     }
@@ -436,7 +435,7 @@ impl<'a> RunDispatcher<'a> {
         self.tracker.heartbeat(position, time_us);
         if self.tracker.span() == 0 {
             self.publish();
-            self.show();
+            self.report_progress();
         }
     }
 
@@ -454,19 +453,22 @@ impl<'a> RunDispatcher<'a> {
         mut transaction: QueuedTransaction,
     ) -> Result<(), RunInterruption> {
         let keys = self.locks_of(&transaction)?;
-        self.open_lanes().await?;
+        // Opening takes a dozen round trips, in which nothing is dispatched. Dependent transactions gain nothing by it.
+        if self.lanes.len() < self.pace.lanes() && self.graph.place(&keys) == LanePlacement::Anywhere {
+            self.open_lanes().await?;
+        }
         let lane = loop {
             match self.graph.place(&keys) {
                 LanePlacement::Anywhere => break self.free_lane(),
                 // A lane that is given up must come to its end.
-                LanePlacement::Behind(lane) if (lane as usize) < self.pace.lanes() => break lane,
-                LanePlacement::Behind(_) | LanePlacement::Wait => self.step().await?,
+                LanePlacement::OnLane(lane) if (lane as usize) < self.pace.lanes() => break lane,
+                LanePlacement::OnLane(_) | LanePlacement::Wait => self.step().await?,
             }
         };
         transaction.previous = std::mem::replace(&mut self.latest, (lane, transaction.number)).1;
         self.graph.enter(&keys, lane);
         let rows = transaction.ops.len();
-        self.note(transaction.number, lane, keys, rows);
+        self.track_in_flight(transaction.number, lane, keys, rows);
         self.send(lane, LaneWork::Apply(transaction))
     }
 
@@ -497,13 +499,13 @@ impl<'a> RunDispatcher<'a> {
         };
         let (latest, _) = self.latest;
         let near = lanes().nth(latest as usize).filter(|(_, lane)| {
-            let is_light = || lane.rows < FEW_ROWS && self.pace.is_brisk();
+            let is_light = || lane.rows < FEW_ROWS && self.pace.has_short_batches();
             (!least.in_flight.is_empty() || is_light()) && lane.rows < least.rows + self.config.batch_rows / 4
         });
         near.map_or(number, |(latest, _)| latest)
     }
 
-    fn note(&mut self, number: u64, lane: u32, keys: TransactionKeys, rows: usize) {
+    fn track_in_flight(&mut self, number: u64, lane: u32, keys: TransactionKeys, rows: usize) {
         if let Some(handle) = self.lanes.get_mut(lane as usize) {
             handle.in_flight.push_back(InFlight { number, keys, rows });
             handle.rows += rows;
@@ -512,7 +514,7 @@ impl<'a> RunDispatcher<'a> {
     }
 
     /// Releases the locks of a transaction that a lane has committed.
-    fn leave(&mut self, number: u64, lane: u32) -> Result<(), ApplyError> {
+    fn release_locks(&mut self, number: u64, lane: u32) -> Result<(), ApplyError> {
         let unknown =
             || ApplyError::Protocol(format!("lane {lane} committed transaction {number} out of turn"));
         let handle = self.lanes.get_mut(lane as usize).ok_or_else(unknown)?;
@@ -530,7 +532,7 @@ impl<'a> RunDispatcher<'a> {
 
     /// Notes a transaction that lane 0 has been streamed and now commits.
     pub(super) fn note_streamed(&mut self, number: u64) {
-        self.note(number, 0, TransactionKeys::default(), 0);
+        self.track_in_flight(number, 0, TransactionKeys::default(), 0);
     }
 
     /// Waits until nothing is in flight.
@@ -563,7 +565,7 @@ impl<'a> RunDispatcher<'a> {
         Ok(())
     }
 
-    /// Waits until reading may go on.
+    /// Waits until reading may continue.
     pub(super) async fn wait_for_memory(&mut self) -> Result<(), RunInterruption> {
         while self.is_over_budget() {
             let gauge = self.gauge.clone();
@@ -584,8 +586,8 @@ fn every(period: Duration) -> Interval {
     tick
 }
 
-/// The end of the present interval of climbing; never where there is no climbing.
-async fn looked(looks: &mut Option<Interval>) {
+/// Waits for the end of the sampling interval; forever if the lane count is fixed.
+async fn next_sample_tick(looks: &mut Option<Interval>) {
     match looks {
         Some(looks) => {
             looks.tick().await;

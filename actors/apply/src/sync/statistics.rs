@@ -23,17 +23,17 @@ pub struct ChangeCounts {
 pub struct ApplyStatistics {
     /// Names the component in traces.
     pub component: String,
-    counted: Mutex<Counted>,
+    counted: Mutex<CommittedCounts>,
 }
 
 #[derive(Debug, Default)]
-struct Counted {
+struct CommittedCounts {
     commits: u64,
     tables: BTreeMap<TableName, ChangeCounts>,
 }
 
 impl ApplyStatistics {
-    /// Nothing yet, of this component.
+    /// Empty statistics of a component.
     pub fn of(component: String) -> Self {
         Self {
             component,
@@ -41,7 +41,7 @@ impl ApplyStatistics {
         }
     }
 
-    fn counted(&self) -> MutexGuard<'_, Counted> {
+    fn counted(&self) -> MutexGuard<'_, CommittedCounts> {
         self.counted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -9,7 +9,7 @@ use super::{
     window::TransactionTreatment,
 };
 
-/// Parts that may wait in front of the lane.
+/// Parts that may wait in the lane's queue.
 const QUEUED_PARTS: usize = 2;
 
 /// A transaction being streamed through lane 0 while nothing else runs.

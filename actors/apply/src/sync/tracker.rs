@@ -9,19 +9,19 @@ use oms_core::{Position, Watermark};
 pub struct WatermarkTracker {
     mark: Watermark,
     time_us: Option<i64>,
-    /// The transactions behind the watermark, in order.
-    slots: VecDeque<Slot>,
+    /// The transactions after the watermark, in order.
+    slots: VecDeque<TrackedTransaction>,
 }
 
 #[derive(Debug)]
-struct Slot {
+struct TrackedTransaction {
     position: Position,
     time_us: i64,
     done: bool,
 }
 
 impl WatermarkTracker {
-    /// Behind a watermark.
+    /// Starts tracking after a watermark.
     pub fn new(mark: Watermark) -> Self {
         Self {
             mark,
@@ -38,7 +38,7 @@ impl WatermarkTracker {
     /// Notes the next transaction, which ends at the position, and gives its number.
     pub fn begin(&mut self, position: Position, time_us: i64) -> u64 {
         let number = self.next_number();
-        self.slots.push_back(Slot {
+        self.slots.push_back(TrackedTransaction {
             position,
             time_us,
             done: false,
@@ -92,12 +92,12 @@ impl WatermarkTracker {
         self.time_us
     }
 
-    /// Transactions begun behind the watermark.
+    /// Transactions begun after the watermark.
     pub fn span(&self) -> usize {
         self.slots.len()
     }
 
-    /// The position behind the last transaction that was begun.
+    /// The position after the last transaction that was begun.
     pub fn last_position(&self) -> &Position {
         self.slots.back().map_or(&self.mark.position, |s| &s.position)
     }

@@ -34,8 +34,8 @@ pub(super) enum StopOrdering {
     Before,
     /// At it.
     At,
-    /// Behind it.
-    Behind,
+    /// After it.
+    After,
 }
 
 fn compare(reached: &Position, what: &'static str, bound: &Position) -> Result<Ordering, ApplyError> {
@@ -48,9 +48,9 @@ fn compare(reached: &Position, what: &'static str, bound: &Position) -> Result<O
         })
 }
 
-const SAFE: &str = "the end of full import";
-const SKIP: &str = "the snapshot of a table";
-const STOP: &str = "the stop position";
+const SAFE_MODE_BOUND: &str = "the end of full import";
+const SNAPSHOT_BOUND: &str = "the snapshot of a table";
+const STOP_BOUND: &str = "the stop position";
 
 impl PositionBounds {
     pub(super) fn new(plan: &SyncPlan) -> Self {
@@ -71,10 +71,10 @@ impl PositionBounds {
         let Some(bound) = &self.stop else {
             return Ok(StopOrdering::Before);
         };
-        Ok(match compare(reached, STOP, bound)? {
+        Ok(match compare(reached, STOP_BOUND, bound)? {
             Ordering::Less => StopOrdering::Before,
             Ordering::Equal => StopOrdering::At,
-            Ordering::Greater => StopOrdering::Behind,
+            Ordering::Greater => StopOrdering::After,
         })
     }
 
@@ -83,7 +83,7 @@ impl PositionBounds {
     pub(super) fn treatment(&mut self, end: &Position) -> Result<TransactionTreatment, ApplyError> {
         let mut treatment = TransactionTreatment::default();
         if let Some(bound) = &self.safe {
-            if compare(end, SAFE, bound)? == Ordering::Greater {
+            if compare(end, SAFE_MODE_BOUND, bound)? == Ordering::Greater {
                 self.safe = None;
             } else {
                 treatment.safe = true;
@@ -92,7 +92,7 @@ impl PositionBounds {
         if !self.skip.is_empty() {
             let mut passed = Vec::new();
             for (table, bound) in &self.skip {
-                if compare(end, SKIP, bound)? == Ordering::Greater {
+                if compare(end, SNAPSHOT_BOUND, bound)? == Ordering::Greater {
                     passed.push(*table);
                 } else {
                     treatment.skipped.push(*table);
@@ -112,18 +112,18 @@ impl PositionBounds {
         begin: &Position,
     ) -> Result<Option<TransactionTreatment>, ApplyError> {
         if let Some(bound) = &self.stop
-            && compare(begin, STOP, bound)? == Ordering::Less
+            && compare(begin, STOP_BOUND, bound)? == Ordering::Less
         {
             return Ok(None);
         }
         for bound in self.skip.values() {
-            if compare(begin, SKIP, bound)? == Ordering::Less {
+            if compare(begin, SNAPSHOT_BOUND, bound)? == Ordering::Less {
                 return Ok(None);
             }
         }
         // One that begins before the bound may always be applied in safe mode.
         let safe = match &self.safe {
-            Some(bound) => compare(begin, SAFE, bound)? == Ordering::Less,
+            Some(bound) => compare(begin, SAFE_MODE_BOUND, bound)? == Ordering::Less,
             None => false,
         };
         Ok(Some(TransactionTreatment {

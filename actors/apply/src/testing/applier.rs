@@ -1,4 +1,4 @@
-//! A lane's connection.
+//! The in-memory sink's applier, which writes the transactions of one lane.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,13 +6,13 @@ use async_trait::async_trait;
 use oms_core::{Applier, ClaimNumber, ClaimToken, Failure, LaneId, LaneState, RowOp, TablePair, codes};
 
 use super::{
-    sink::{MemoryClaim, Shared, State},
+    sink::{MemoryClaim, SharedSink, SinkState},
     transaction::Transaction,
 };
 
 #[derive(Debug)]
 pub(super) struct MemoryApplier {
-    shared: Arc<Shared>,
+    shared: Arc<SharedSink>,
     token: ClaimToken,
     number: ClaimNumber,
     tables: Arc<Vec<TablePair>>,
@@ -36,7 +36,7 @@ impl MemoryApplier {
         }
     }
 
-    fn open(&mut self, state: &mut State) -> Result<(), Failure> {
+    fn open(&mut self, state: &mut SinkState) -> Result<(), Failure> {
         state.check(&self.token.component, self.token.epoch, self.number)?;
         if let Some(owner) = state.components.get_mut(&self.token.component) {
             owner.open += 1;

@@ -1,4 +1,4 @@
-//! A connection that writes chunks.
+//! The in-memory sink's writer of full import chunks.
 
 use std::sync::Arc;
 
@@ -9,13 +9,13 @@ use oms_core::{
 
 use super::{
     applier::misuse,
-    sink::{MemoryClaim, Shared},
+    sink::{MemoryClaim, SharedSink},
     transaction::Transaction,
 };
 
 #[derive(Debug)]
 pub(super) struct MemoryChunkWriter {
-    shared: Arc<Shared>,
+    shared: Arc<SharedSink>,
     token: ClaimToken,
     number: ClaimNumber,
     tables: Arc<Vec<TablePair>>,
@@ -111,7 +111,12 @@ impl ChunkWriter for MemoryChunkWriter {
             state.check(&self.token.component, self.token.epoch, self.number)?;
             if let Some(owner) = state.components.get_mut(&self.token.component) {
                 let key = (receipt.table.clone(), receipt.number);
-                if owner.receipts.contains_key(&key) {
+                // Only a checkpoint without rows is ever replaced.
+                if owner
+                    .receipts
+                    .get(&key)
+                    .is_some_and(|r| r.rows + receipt.rows > 0)
+                {
                     return Err(misuse("two chunks of one number"));
                 }
                 owner.receipts.insert(key, receipt.clone());

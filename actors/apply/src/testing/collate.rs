@@ -1,4 +1,4 @@
-//! Keys as a server orders and compares them.
+//! Encodes keys so that they sort and compare as under a server's collation.
 
 use oms_core::{ColumnType, Value};
 

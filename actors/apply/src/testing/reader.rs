@@ -1,30 +1,36 @@
-//! A connection that reads rows.
+//! The in-memory source's snapshot reader.
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkRange, Failure, KeyOrder, Position, Row, RowBatch, SnapshotReader, TableName, TableRead,
-    TableSchema, Value, codes,
+    ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
+    SnapshotReader, TableName, TableRead, TableSchema, Value, codes,
 };
 
 use super::{MemoryTable, collate};
 
-/// All tables at one moment.
-pub(super) struct View {
+/// A snapshot of all tables.
+pub(super) struct MemorySnapshot {
     pub(super) tables: HashMap<TableName, MemoryTable>,
     pub(super) position: Option<Position>,
 }
 
-type Look = Box<dyn Fn() -> View + Send + Sync>;
+/// The rows of the snapshots that readers have shared, by handle. `None` once a snapshot has expired.
+pub(super) type SharedSnapshots = Arc<Mutex<Vec<Option<Vec<Row>>>>>;
+
+/// Takes a snapshot of the current tables.
+type SnapshotFn = Box<dyn Fn() -> MemorySnapshot + Send + Sync>;
 
 pub(super) struct MemoryReader {
-    look: Look,
-    consistent: Option<View>,
+    look: SnapshotFn,
+    consistent: Option<MemorySnapshot>,
     started: VecDeque<Row>,
+    /// Set if it reads ranges.
+    pub(super) shared: Option<SharedSnapshots>,
     /// Asked before every call; an error is returned.
     gate: Box<dyn Fn() -> Result<(), Failure> + Send + Sync>,
 }
@@ -55,11 +61,12 @@ fn key_row(table: &TableSchema, row: &Row) -> Option<Row> {
 }
 
 impl MemoryReader {
-    pub(super) fn new(look: Look) -> Self {
+    pub(super) fn new(look: SnapshotFn) -> Self {
         Self {
             look,
             consistent: None,
             started: VecDeque::new(),
+            shared: None,
             gate: Box::new(|| Ok(())),
         }
     }
@@ -70,7 +77,7 @@ impl MemoryReader {
     }
 
     fn rows(&self, name: &TableName) -> Result<Vec<(Vec<u8>, Row)>, Failure> {
-        let of = |view: &View| view.tables.get(name).map(MemoryTable::in_key_order);
+        let of = |view: &MemorySnapshot| view.tables.get(name).map(MemoryTable::in_key_order);
         match &self.consistent {
             Some(view) => of(view),
             None => of(&(self.look)()),
@@ -99,10 +106,10 @@ impl SnapshotReader for MemoryReader {
         tokio::task::yield_now().await;
         let after = after.map(|key| encoded(table, key));
         let all = self.rows(&table.name)?;
-        let mut behind = all
+        let mut later = all
             .iter()
             .filter(|(key, _)| after.as_ref().is_none_or(|a| key > a));
-        let nth = behind.nth(usize::try_from(rows.saturating_sub(1)).unwrap_or(usize::MAX));
+        let nth = later.nth(usize::try_from(rows.saturating_sub(1)).unwrap_or(usize::MAX));
         Ok(nth.and_then(|(_, row)| key_row(table, row)))
     }
 
@@ -133,7 +140,9 @@ impl SnapshotReader for MemoryReader {
         self.started = self
             .rows(&table.name)?
             .into_iter()
-            .filter(|(key, _)| wanted.contains(key))
+            .filter(|(_, row)| {
+                key_row(&table, row).is_some_and(|key| wanted.contains(&encoded(&table, &key)))
+            })
             .map(|(_, row)| row)
             .collect();
         Ok(())
@@ -183,5 +192,84 @@ impl SnapshotReader for MemoryReader {
 
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
         Ok(self.rows(&table.name)?.len() as u64)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        None
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        None
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        self.shared.as_ref()?;
+        Some(self)
+    }
+}
+
+fn number_row(number: usize) -> Option<Row> {
+    oms_core::RowBuilder::build([Value::UInt(number as u64)].into_iter()).ok()
+}
+
+fn number_in(row: &Row) -> usize {
+    match row.get(0) {
+        Value::UInt(number) => usize::try_from(number).unwrap_or(usize::MAX),
+        _ => usize::MAX,
+    }
+}
+
+impl MemoryReader {
+    fn shared_rows(&self, handle: &Row) -> Result<Vec<Row>, Failure> {
+        (self.gate)()?;
+        let rows = self.shared.as_ref().and_then(|shared| {
+            let all = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            all.get(number_in(handle)).cloned().flatten()
+        });
+        rows.ok_or_else(|| Failure::new(codes::src::LOG_PURGED, "the snapshot has expired"))
+    }
+}
+
+#[async_trait]
+impl RangeReader for MemoryReader {
+    fn has_durable_handles(&mut self) -> bool {
+        true
+    }
+
+    async fn share_snapshot(&mut self, table: &TableSchema, rows: u64) -> Result<Option<Row>, Failure> {
+        let all: Vec<Row> = self.rows(&table.name)?.into_iter().map(|(_, row)| row).collect();
+        let Some(shared) = self.shared.as_ref().filter(|_| all.len() as u64 > rows) else {
+            return Ok(None);
+        };
+        let mut snapshots = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        snapshots.push(Some(all));
+        Ok(number_row(snapshots.len() - 1))
+    }
+
+    async fn range_end(
+        &mut self,
+        _: &TableSchema,
+        handle: &Row,
+        after: Option<&Row>,
+        rows: u64,
+    ) -> Result<Option<Row>, Failure> {
+        let all = self.shared_rows(handle)?.len();
+        let end = after
+            .map_or(0, number_in)
+            .saturating_add(usize::try_from(rows).unwrap_or(usize::MAX));
+        // The last range may be empty.
+        Ok(number_row(end).filter(|_| end <= all))
+    }
+
+    async fn read_range(
+        &mut self,
+        _: Arc<TableSchema>,
+        handle: &Row,
+        range: &ChunkRange,
+    ) -> Result<(), Failure> {
+        let rows = self.shared_rows(handle)?.into_iter();
+        let rows = rows.take(range.through.as_ref().map_or(usize::MAX, number_in));
+        self.started = rows.skip(range.after.as_ref().map_or(0, number_in)).collect();
+        Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! The log as records: a format of its own, one record for each event.
+//! The in-memory source's capture and log decoder, with one record for each event.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -15,9 +15,9 @@ const BEGIN: u8 = 1;
 const ROW: u8 = 2;
 const COMMIT: u8 = 3;
 const DDL: u8 = 4;
-/// Before a row that is there, and for one that is not.
-const SOME: u8 = 1;
-const NONE: u8 = 0;
+/// The tags of an optional row.
+const ROW_PRESENT: u8 = 1;
+const ROW_ABSENT: u8 = 0;
 
 /// The records of one entry of the log, whose tables have these names.
 pub(super) fn encode(names: &[TableName], entry: &[LogEvent]) -> Vec<CapturedRecord> {
@@ -75,7 +75,7 @@ fn put_text(out: &mut BytesMut, text: &str) {
 }
 
 fn put_row(out: &mut BytesMut, row: Option<&Row>) {
-    out.put_u8(if row.is_some() { SOME } else { NONE });
+    out.put_u8(if row.is_some() { ROW_PRESENT } else { ROW_ABSENT });
     if let Some(row) = row {
         out.put_u64(row.size() as u64);
         out.put_slice(row.as_bytes());
@@ -147,7 +147,7 @@ impl LogDecoder for MemoryDecoder {
             record
                 .position
                 .clone()
-                .ok_or_else(|| broken("a record without its position"))
+                .ok_or_else(|| malformed("a record without its position"))
         };
         let source_time_us = record.source_time_us;
         if record.flags.has(RecordFlags::HEARTBEAT) {
@@ -185,38 +185,38 @@ impl LogDecoder for MemoryDecoder {
                     ..DdlContext::default()
                 },
             }))),
-            kind => return Err(broken(format!("a record of the unknown kind {kind}"))),
+            kind => return Err(malformed(format!("a record of the unknown kind {kind}"))),
         }
         Ok(())
     }
 }
 
-fn broken(what: impl Into<String>) -> Failure {
+fn malformed(what: impl Into<String>) -> Failure {
     Failure::new(codes::src::CORRUPT_EVENT, what)
 }
 
 fn short(_: bytes::TryGetError) -> Failure {
-    broken("a record breaks off")
+    malformed("a record breaks off")
 }
 
 fn bytes(payload: &mut Bytes) -> Result<Bytes, Failure> {
     let length = usize::try_from(payload.try_get_u64().map_err(short)?).unwrap_or(usize::MAX);
     if length > payload.len() {
-        return Err(broken("a record breaks off"));
+        return Err(malformed("a record breaks off"));
     }
     Ok(payload.split_to(length))
 }
 
 fn text(payload: &mut Bytes) -> Result<String, Failure> {
-    String::from_utf8(bytes(payload)?.into()).map_err(|e| broken(e.to_string()))
+    String::from_utf8(bytes(payload)?.into()).map_err(|e| malformed(e.to_string()))
 }
 
 fn row(payload: &mut Bytes) -> Result<Option<Row>, Failure> {
     match payload.try_get_u8().map_err(short)? {
-        SOME => Row::from_bytes(bytes(payload)?)
+        ROW_PRESENT => Row::from_bytes(bytes(payload)?)
             .map(Some)
-            .map_err(|e| broken(e.to_string())),
-        NONE => Ok(None),
-        other => Err(broken(format!("{other} instead of a row"))),
+            .map_err(|e| malformed(e.to_string())),
+        ROW_ABSENT => Ok(None),
+        other => Err(malformed(format!("{other} instead of a row"))),
     }
 }

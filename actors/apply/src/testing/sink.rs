@@ -1,4 +1,4 @@
-//! The destination.
+//! An in-memory destination with claims, fencing and injected faults.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -18,8 +18,8 @@ use super::{
     MemoryTable,
     applier::MemoryApplier,
     chunk_writer::MemoryChunkWriter,
-    reader::{MemoryReader, View},
-    table::Touched,
+    reader::{MemoryReader, MemorySnapshot},
+    table::LockTarget,
     transaction::Transaction,
 };
 
@@ -30,29 +30,29 @@ pub struct Fault {
     pub at_step: u64,
     /// Whether a commit that fails has happened all the same.
     pub after_effect: bool,
-    /// What it fails with.
+    /// The code of the failure.
     pub code: ErrorCode,
 }
 
 /// A database in memory. Clones are the same database.
 #[derive(Clone, Debug)]
 pub struct MemorySink {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedSink>,
 }
 
 #[derive(Debug)]
-pub(super) struct Shared {
-    state: Mutex<State>,
+pub(super) struct SharedSink {
+    state: Mutex<SinkState>,
     /// Raised whenever a transaction ends.
     pub(super) ended: Notify,
     records: MemoryRecords,
 }
 
 #[derive(Debug)]
-pub(super) struct State {
+pub(super) struct SinkState {
     pub(super) tables: HashMap<TableName, MemoryTable>,
-    pub(super) components: BTreeMap<ComponentId, Owner>,
-    pub(super) locks: HashMap<(TableName, Touched), u64>,
+    pub(super) components: BTreeMap<ComponentId, ComponentOwner>,
+    pub(super) locks: HashMap<(TableName, LockTarget), u64>,
     transactions: u64,
     random: u64,
     max_latency_us: u64,
@@ -65,7 +65,7 @@ pub(super) struct State {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Owner {
+pub(super) struct ComponentOwner {
     pub(super) epoch: Epoch,
     pub(super) claim: ClaimNumber,
     pub(super) lanes: BTreeMap<u32, LaneState>,
@@ -73,7 +73,7 @@ pub(super) struct Owner {
     pub(super) open: usize,
 }
 
-impl State {
+impl SinkState {
     pub(super) fn next_transaction(&mut self) -> u64 {
         self.transactions += 1;
         self.transactions
@@ -113,8 +113,8 @@ impl Fault {
     }
 }
 
-impl Shared {
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+impl SharedSink {
+    pub(super) fn state(&self) -> MutexGuard<'_, SinkState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -165,7 +165,7 @@ impl MemorySink {
             .into_iter()
             .map(|t| (t.name.clone(), MemoryTable::new(t)))
             .collect();
-        let state = State {
+        let state = SinkState {
             tables,
             components: BTreeMap::new(),
             locks: HashMap::new(),
@@ -180,7 +180,7 @@ impl MemorySink {
             history: Vec::new(),
         };
         Self {
-            shared: Arc::new(Shared {
+            shared: Arc::new(SharedSink {
                 state: Mutex::new(state),
                 ended: Notify::new(),
                 records: MemoryRecords::default(),
@@ -223,7 +223,7 @@ impl MemorySink {
         self.shared.state().tables.get(name).cloned()
     }
 
-    /// Adds a row behind everybody's back. `false`: it has a rival or there is no such table.
+    /// Adds a row as a foreign writer would. `false`: a key conflicts or there is no such table.
     pub fn insert_foreign_row(&self, name: &TableName, row: oms_core::Row) -> bool {
         match self.shared.state().tables.get_mut(name) {
             Some(table) if table.rivals(&row).is_empty() => {
@@ -234,7 +234,7 @@ impl MemorySink {
         }
     }
 
-    /// What is known of a component, without claiming.
+    /// Reads a component's checkpoint without claiming.
     pub fn checkpoint(&self, component: &ComponentId) -> Option<ApplyCheckpoint> {
         let state = self.shared.state();
         ApplyCheckpoint::from_lanes(state.components.get(component)?.lanes.values().cloned())
@@ -316,7 +316,7 @@ impl Sink for MemorySink {
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let shared = self.shared.clone();
-        Ok(Box::new(MemoryReader::new(Box::new(move || View {
+        Ok(Box::new(MemoryReader::new(Box::new(move || MemorySnapshot {
             tables: shared.state().tables.clone(),
             position: None,
         }))))
@@ -325,7 +325,7 @@ impl Sink for MemorySink {
 
 #[derive(Debug)]
 pub(super) struct MemoryClaim {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedSink>,
     records: Arc<dyn RecordWriter>,
     pub(super) token: ClaimToken,
     pub(super) number: ClaimNumber,
@@ -385,16 +385,21 @@ impl Claim for MemoryClaim {
         Ok(self.records.clone())
     }
 
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure> {
         self.check()?;
         let state = self.shared.state();
         let owner = state.components.get(&self.token.component);
         Ok(owner
             .map(|o| {
                 o.receipts
-                    .values()
-                    .filter(|r| r.table == *table)
-                    .cloned()
+                    .range((table.clone(), first)..=(table.clone(), u64::MAX))
+                    .take(limit)
+                    .map(|(_, receipt)| receipt.clone())
                     .collect()
             })
             .unwrap_or_default())

@@ -1,4 +1,4 @@
-//! The source.
+//! An in-memory source with tables, a log and injected faults.
 
 use std::{
     collections::HashMap,
@@ -10,14 +10,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
     BinlogPosition, Capture, CapturedRecord, ContinuityProof, Failure, GtidState, LogDecoder, LogEvent,
-    LoggedDdl, Position, RecordFlags, RowChange, SnapshotReader, Source, TableMap, TableName, TableSchema,
-    codes,
+    LoggedDdl, Position, RecordFlags, RowChange, SnapshotReader, Source, SourceExtensions, TableMap,
+    TableName, TableSchema, codes,
 };
 use tokio::sync::Notify;
 
 use super::{
     Fault, MemoryTable,
-    reader::{MemoryReader, View},
+    reader::{MemoryReader, MemorySnapshot, SharedSnapshots},
     records::{self, MemoryCapture, MemoryDecoder},
 };
 use crate::{EventFeed, EventSource};
@@ -27,17 +27,17 @@ use crate::{EventFeed, EventSource};
 /// Its log is read through [`EventSource`], or as records, one for each event.
 #[derive(Clone, Debug)]
 pub struct MemorySource {
-    shared: Arc<Shared>,
+    shared: Arc<SharedSource>,
 }
 
 #[derive(Debug)]
-struct Shared {
-    state: Mutex<State>,
+struct SharedSource {
+    state: Mutex<SourceState>,
     grown: Notify,
 }
 
 #[derive(Debug)]
-struct State {
+struct SourceState {
     names: Vec<TableName>,
     tables: HashMap<TableName, MemoryTable>,
     /// One entry per commit or other event between transactions.
@@ -47,13 +47,14 @@ struct State {
     closed: bool,
     reads: u64,
     faults: Vec<Fault>,
+    snapshots: Option<SharedSnapshots>,
 }
 
 /// How long captures wait before they say that nothing happened.
-const HEARTBEAT: Duration = Duration::from_millis(500);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const SERVER: &str = "memory";
 
-/// The position behind so many entries of the log.
+/// The position after so many entries of the log.
 fn position(entries: usize) -> Position {
     Position::from(BinlogPosition {
         server: SERVER.into(),
@@ -76,8 +77,8 @@ impl MemorySource {
     pub fn new(tables: impl IntoIterator<Item = Arc<TableSchema>>) -> Self {
         let tables: Vec<_> = tables.into_iter().collect();
         Self {
-            shared: Arc::new(Shared {
-                state: Mutex::new(State {
+            shared: Arc::new(SharedSource {
+                state: Mutex::new(SourceState {
                     names: tables.iter().map(|t| t.name.clone()).collect(),
                     tables: tables
                         .into_iter()
@@ -88,18 +89,19 @@ impl MemorySource {
                     closed: false,
                     reads: 0,
                     faults: Vec::new(),
+                    snapshots: None,
                 }),
                 grown: Notify::new(),
             }),
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SourceState> {
         self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds an empty table behind the others, or empties the table of this name and gives it this
-    /// definition. Gives its number. The log does not tell it.
+    /// Adds an empty table after the others, or empties the table of this name and gives it this definition. Returns
+    /// its number. Nothing is logged.
     pub fn create_table(&self, schema: Arc<TableSchema>) -> u32 {
         let mut state = self.state();
         let name = schema.name.clone();
@@ -109,6 +111,12 @@ impl MemorySource {
             state.names.len() - 1
         });
         u32::try_from(number).unwrap_or(u32::MAX)
+    }
+
+    /// Lets readers read tables without a key in ranges. Snapshots that were shared before expire.
+    pub fn renew_shared_snapshots(&self) {
+        let shared = self.state().snapshots.get_or_insert_default().clone();
+        shared.lock().unwrap_or_else(PoisonError::into_inner).fill(None);
     }
 
     /// Makes everything that the log holds now unreadable for captures.
@@ -241,11 +249,11 @@ impl MemorySource {
                     return Some(records::encode(&state.names, entry));
                 }
             }
-            tokio::time::timeout(HEARTBEAT, grown).await.ok()?;
+            tokio::time::timeout(HEARTBEAT_INTERVAL, grown).await.ok()?;
         }
     }
 
-    /// What a capture says that has nothing else to say behind so many entries.
+    /// The heartbeat record of a capture that is idle after this many entries.
     pub(super) fn alive(&self, number: usize) -> CapturedRecord {
         CapturedRecord {
             flags: RecordFlags::HEARTBEAT,
@@ -365,13 +373,14 @@ impl Source for MemorySource {
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let (look, gate) = (self.clone(), self.clone());
-        let reader = MemoryReader::new(Box::new(move || {
+        let mut reader = MemoryReader::new(Box::new(move || {
             let state = look.state();
-            View {
+            MemorySnapshot {
                 tables: state.tables.clone(),
                 position: Some(position(state.log.len())),
             }
         }));
+        reader.shared = self.state().snapshots.clone();
         Ok(Box::new(reader.with_gate(Box::new(move || {
             let mut state = gate.state();
             let step = state.reads;
@@ -381,5 +390,9 @@ impl Source for MemorySource {
                 None => Ok(()),
             }
         }))))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions::default()
     }
 }

@@ -12,7 +12,7 @@ use super::collate;
 /// The values of one unique key, or of all columns of a row of a table without a key: what locks
 /// are taken on.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Touched {
+pub(super) enum LockTarget {
     Key(usize, Vec<u8>),
     Row(Row),
 }
@@ -41,7 +41,7 @@ impl MemoryTable {
         }
     }
 
-    /// Its definition.
+    /// The table's definition.
     pub fn schema(&self) -> &Arc<TableSchema> {
         &self.schema
     }
@@ -58,7 +58,7 @@ impl MemoryTable {
         self.rows.len()
     }
 
-    /// Whether there are none.
+    /// Whether the table has no rows.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -84,10 +84,10 @@ impl MemoryTable {
         Some(out)
     }
 
-    /// What changing this row touches.
-    pub(super) fn touched(&self, row: &Row) -> Vec<Touched> {
-        let keys = (0..self.indexes.len()).filter_map(|k| Some(Touched::Key(k, self.key_of(k, row)?)));
-        let whole = self.is_keyless().then(|| Touched::Row(row.clone()));
+    /// The locks that a change of this row takes.
+    pub(super) fn lock_targets(&self, row: &Row) -> Vec<LockTarget> {
+        let keys = (0..self.indexes.len()).filter_map(|k| Some(LockTarget::Key(k, self.key_of(k, row)?)));
+        let whole = self.is_keyless().then(|| LockTarget::Row(row.clone()));
         keys.chain(whole).collect()
     }
 
@@ -113,7 +113,7 @@ impl MemoryTable {
         self.rows.get(&id)
     }
 
-    /// Adds a row that has no rivals.
+    /// Adds a row whose unique values are all free.
     pub(super) fn add(&mut self, row: Row) -> u64 {
         let id = self.next;
         self.next += 1;

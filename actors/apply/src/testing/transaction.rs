@@ -1,25 +1,25 @@
-//! A destination transaction: what it locked and how to undo it.
+//! A transaction of the in-memory sink, with its row locks and undo log.
 
 use oms_core::{ApplyMode, ExistingRows, Failure, Row, RowOp, TableName, TablePair, Value, codes};
 
-use super::{sink::State, table::Touched};
+use super::{sink::SinkState, table::LockTarget};
 
 /// An open transaction.
 #[derive(Debug)]
 pub(super) struct Transaction {
     id: u64,
-    locks: Vec<(TableName, Touched)>,
-    undo: Vec<(TableName, Undo)>,
+    locks: Vec<(TableName, LockTarget)>,
+    undo: Vec<(TableName, UndoEntry)>,
 }
 
 #[derive(Debug)]
-enum Undo {
+enum UndoEntry {
     Remove(u64),
     Put(u64, Row),
 }
 
 /// Another transaction holds a lock.
-pub(super) struct Busy;
+pub(super) struct LockConflict;
 
 /// A row of the source as a row of the destination.
 pub(super) fn convert(pair: &TablePair, row: &Row) -> Result<Row, Failure> {
@@ -35,7 +35,7 @@ pub(super) fn convert(pair: &TablePair, row: &Row) -> Result<Row, Failure> {
 }
 
 impl Transaction {
-    pub(super) fn begin(state: &mut State) -> Self {
+    pub(super) fn begin(state: &mut SinkState) -> Self {
         Self {
             id: state.next_transaction(),
             locks: Vec::new(),
@@ -43,23 +43,23 @@ impl Transaction {
         }
     }
 
-    fn lock(&mut self, state: &mut State, table: &TableName, rows: &[Row]) -> Result<(), Busy> {
-        let wanted: Vec<Touched> = rows
+    fn lock(&mut self, state: &mut SinkState, table: &TableName, rows: &[Row]) -> Result<(), LockConflict> {
+        let wanted: Vec<LockTarget> = rows
             .iter()
             .flat_map(|row| {
                 state
                     .tables
                     .get(table)
-                    .map(|t| t.touched(row))
+                    .map(|t| t.lock_targets(row))
                     .unwrap_or_default()
             })
             .collect();
-        let free = |touched: &Touched| {
+        let free = |touched: &LockTarget| {
             let holder = state.locks.get(&(table.clone(), touched.clone()));
             holder.is_none_or(|h| *h == self.id)
         };
         if !wanted.iter().all(free) {
-            return Err(Busy);
+            return Err(LockConflict);
         }
         for touched in wanted {
             let lock = (table.clone(), touched);
@@ -70,21 +70,21 @@ impl Transaction {
         Ok(())
     }
 
-    fn remove(&mut self, state: &mut State, name: &TableName, id: u64) {
+    fn remove(&mut self, state: &mut SinkState, name: &TableName, id: u64) {
         if let Some(row) = state.tables.get_mut(name).and_then(|t| t.remove(id)) {
-            self.undo.push((name.clone(), Undo::Put(id, row)));
+            self.undo.push((name.clone(), UndoEntry::Put(id, row)));
         }
     }
 
-    fn add(&mut self, state: &mut State, name: &TableName, row: Row) {
+    fn add(&mut self, state: &mut SinkState, name: &TableName, row: Row) {
         if let Some(table) = state.tables.get_mut(name) {
             let id = table.add(row);
-            self.undo.push((name.clone(), Undo::Remove(id)));
+            self.undo.push((name.clone(), UndoEntry::Remove(id)));
         }
     }
 
     /// Removes every row that has one of the row's keys, and adds it.
-    fn replace(&mut self, state: &mut State, name: &TableName, row: Row) -> Result<(), Busy> {
+    fn replace(&mut self, state: &mut SinkState, name: &TableName, row: Row) -> Result<(), LockConflict> {
         let (ids, rivals) = rivals(state, name, &row);
         self.lock(state, name, &rivals)?;
         for id in ids {
@@ -94,13 +94,13 @@ impl Transaction {
         Ok(())
     }
 
-    /// Executes one change. `Busy` before anything was changed means: wait and call again.
+    /// Executes one change. `LockConflict` before anything was changed means: wait and call again.
     pub(super) fn execute(
         &mut self,
-        state: &mut State,
+        state: &mut SinkState,
         pair: &TablePair,
         op: &RowOp,
-    ) -> Result<Result<(), Busy>, Failure> {
+    ) -> Result<Result<(), LockConflict>, Failure> {
         let name = &pair.destination.name;
         let before = op.before.as_ref().map(|r| convert(pair, r)).transpose()?;
         let after = op.after.as_ref().map(|r| convert(pair, r)).transpose()?;
@@ -113,7 +113,7 @@ impl Transaction {
             images.extend(found);
         }
         if self.lock(state, name, &images).is_err() {
-            return Ok(Err(Busy));
+            return Ok(Err(LockConflict));
         }
         if op.mode == ApplyMode::Safe && pair.key.is_none() {
             let text = format!("{name} has no key and is written in safe mode");
@@ -144,18 +144,18 @@ impl Transaction {
     /// Inserts a row of a chunk; says whether it was written.
     pub(super) fn insert(
         &mut self,
-        state: &mut State,
+        state: &mut SinkState,
         pair: &TablePair,
         row: &Row,
         existing: ExistingRows,
-    ) -> Result<Result<bool, Busy>, Failure> {
+    ) -> Result<Result<bool, LockConflict>, Failure> {
         let name = &pair.destination.name;
         let row = convert(pair, row)?;
         let (ids, others) = rivals(state, name, &row);
         let mut images = others;
         images.push(row.clone());
         if self.lock(state, name, &images).is_err() {
-            return Ok(Err(Busy));
+            return Ok(Err(LockConflict));
         }
         if existing == ExistingRows::Ignore && !ids.is_empty() {
             return Ok(Ok(false));
@@ -163,22 +163,22 @@ impl Transaction {
         Ok(self.replace(state, name, row).map(|()| true))
     }
 
-    /// Ends it and keeps its changes.
-    pub(super) fn commit(self, state: &mut State) {
+    /// Commits the transaction.
+    pub(super) fn commit(self, state: &mut SinkState) {
         for lock in &self.locks {
             state.locks.remove(lock);
         }
     }
 
-    /// Ends it and takes its changes back.
-    pub(super) fn roll_back(mut self, state: &mut State) {
+    /// Rolls the transaction back.
+    pub(super) fn roll_back(mut self, state: &mut SinkState) {
         while let Some((name, undo)) = self.undo.pop() {
             if let Some(table) = state.tables.get_mut(&name) {
                 match undo {
-                    Undo::Remove(id) => {
+                    UndoEntry::Remove(id) => {
                         table.remove(id);
                     }
-                    Undo::Put(id, row) => table.put(id, row),
+                    UndoEntry::Put(id, row) => table.put(id, row),
                 }
             }
         }
@@ -186,7 +186,7 @@ impl Transaction {
     }
 }
 
-fn rivals(state: &State, name: &TableName, row: &Row) -> (Vec<u64>, Vec<Row>) {
+fn rivals(state: &SinkState, name: &TableName, row: &Row) -> (Vec<u64>, Vec<Row>) {
     let Some(table) = state.tables.get(name) else {
         return (Vec::new(), Vec::new());
     };

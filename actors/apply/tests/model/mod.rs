@@ -1,5 +1,5 @@
 #![allow(dead_code, unreachable_pub)] // Each test binary uses its part.
-//! Tables of every shape and random histories over them.
+//! Generates tables of every key shape and random change histories for them.
 
 use std::sync::Arc;
 
@@ -115,9 +115,9 @@ pub(crate) const WORDS: &[&str] = &[
     "a", "A", "a ", "ä", "b", "B\u{1}", "ab", "AB", "一", "㊀", "e", "é",
 ];
 
-/// What is to happen to a table, before it is known which rows there are.
+/// A change of a table, generated before its rows are known.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Intent {
+pub(crate) enum PlannedChange {
     Insert {
         a: i64,
         b: u8,
@@ -137,18 +137,18 @@ pub(crate) enum Intent {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Entry {
-    Commit(Vec<(u8, Intent)>),
-    Abort(Vec<(u8, Intent)>),
+    Commit(Vec<(u8, PlannedChange)>),
+    Abort(Vec<(u8, PlannedChange)>),
     Heartbeat,
 }
 
-pub(crate) fn intent() -> impl Strategy<Value = Intent> {
+pub(crate) fn intent() -> impl Strategy<Value = PlannedChange> {
     let (a, b, c) = (0i64..6, any::<u8>(), 0i64..3);
     prop_oneof![
-        3 => (a.clone(), b, c.clone()).prop_map(|(a, b, c)| Intent::Insert { a, b, c }),
+        3 => (a.clone(), b, c.clone()).prop_map(|(a, b, c)| PlannedChange::Insert { a, b, c }),
         3 => (any::<u16>(), a, b, c, any::<bool>())
-            .prop_map(|(row, a, b, c, keep_keys)| Intent::Update { row, a, b, c, keep_keys }),
-        2 => any::<u16>().prop_map(|row| Intent::Delete { row }),
+            .prop_map(|(row, a, b, c, keep_keys)| PlannedChange::Update { row, a, b, c, keep_keys }),
+        2 => any::<u16>().prop_map(|row| PlannedChange::Delete { row }),
     ]
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn row(schema: &TableSchema, a: i64, b: u8, c: i64) -> Row {
 pub(crate) fn changes(
     source: &MemorySource,
     tables: &[Arc<TableSchema>],
-    intents: &[(u8, Intent)],
+    intents: &[(u8, PlannedChange)],
 ) -> Vec<RowChange> {
     let mut result = Vec::new();
     let mut touched: Vec<(u32, Row)> = Vec::new();
@@ -186,8 +186,8 @@ pub(crate) fn changes(
         let pick =
             |row: u16| (!existing.is_empty()).then(|| existing[usize::from(row) % existing.len()].clone());
         let (before, after) = match *intent {
-            Intent::Insert { a, b, c } => (None, Some(row(schema, a, b, c))),
-            Intent::Update {
+            PlannedChange::Insert { a, b, c } => (None, Some(row(schema, a, b, c))),
+            PlannedChange::Update {
                 row: r,
                 a,
                 b,
@@ -201,7 +201,7 @@ pub(crate) fn changes(
                 Some(old) => (Some(old), Some(row(schema, a, b, c))),
                 None => continue,
             },
-            Intent::Delete { row } => match pick(row) {
+            PlannedChange::Delete { row } => match pick(row) {
                 Some(old) => (Some(old), None),
                 None => continue,
             },

@@ -1,4 +1,4 @@
-//! Tables that refer to each other, and histories that a source which checks that would accept.
+//! Generates tables with foreign keys, and change histories that satisfy them.
 
 use std::sync::Arc;
 

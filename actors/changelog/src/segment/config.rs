@@ -16,8 +16,8 @@ pub struct LogConfig {
     pub write_buffer: usize,
     /// How much a reader reads at a time, and holds in advance.
     pub read_ahead: usize,
-    /// Zeros that are written behind a commit of at most a sixteenth of this which makes the file longer, so that the next
-    /// ones do not.
+    /// Zeros that are written after a commit of at most a sixteenth of this which makes the file longer, so that the
+    /// next ones do not.
     pub fill_ahead: usize,
     /// Appending stops when the file system has less than this free.
     pub reserve_bytes: u64,
@@ -48,7 +48,7 @@ impl fmt::Debug for LogId {
     }
 }
 
-/// What a log is created with. An existing log must have the same id; its own start position is kept.
+/// The id and start position of a new log. An existing log must have the same id; its own start position is kept.
 #[derive(Clone, Debug)]
 pub struct LogOrigin {
     /// The log's identity.

@@ -8,11 +8,11 @@ use crate::{ChangeLogError, LogSeq, Result};
 
 use super::disk::LogDirectory;
 
-const NAME: &str = "consumers.json";
+const FILE_NAME: &str = "consumers.json";
 
 /// Reads the remembered marks. They may be older than what a consumer last said, never newer.
 pub(crate) fn load(disk: &LogDirectory) -> Result<BTreeMap<String, LogSeq>> {
-    let path = disk.dir().join(NAME);
+    let path = disk.dir().join(FILE_NAME);
     let bytes = match fs::read(&path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
@@ -28,7 +28,7 @@ pub(crate) fn load(disk: &LogDirectory) -> Result<BTreeMap<String, LogSeq>> {
 
 /// Keeps the marks; durable when this returns.
 pub(crate) fn save(disk: &LogDirectory, consumers: &BTreeMap<String, LogSeq>) -> Result<()> {
-    let io = |error| ChangeLogError::io(disk.dir().join(NAME), error);
+    let io = |error| ChangeLogError::io(disk.dir().join(FILE_NAME), error);
     let bytes = serde_json::to_vec_pretty(consumers).map_err(|error| io(error.into()))?;
-    disk.replace(NAME, &bytes).map_err(io)
+    disk.replace(FILE_NAME, &bytes).map_err(io)
 }

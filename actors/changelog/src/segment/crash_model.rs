@@ -1,4 +1,5 @@
-//! A power cut at every moment: what was synced is there, of the rest any sectors may be.
+//! Tests recovery from a simulated power cut after every file operation: synced data survives, and any subset of the
+//! other sectors.
 #![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
@@ -19,9 +20,9 @@ use super::disk::LogDirectory;
 use super::header::segment_name;
 use super::open::open;
 
-/// A change of the log's directory, or the moment at which a commit was acknowledged.
+/// A change of the log's directory, or the point at which a commit was acknowledged.
 #[derive(Clone, Debug)]
-pub(crate) enum Op {
+pub(crate) enum FileOperation {
     Create { first: LogSeq, bytes: Vec<u8> },
     Write { first: LogSeq, at: u64, bytes: Vec<u8> },
     Sync { first: LogSeq },
@@ -32,27 +33,27 @@ pub(crate) enum Op {
 
 /// Everything that happened to a directory, in order.
 #[derive(Debug, Default)]
-pub(crate) struct Journal(Mutex<Vec<Op>>);
+pub(crate) struct OperationJournal(Mutex<Vec<FileOperation>>);
 
-impl Journal {
-    pub(crate) fn push(&self, op: Op) {
+impl OperationJournal {
+    pub(crate) fn push(&self, op: FileOperation) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(op);
     }
 
-    fn ops(&self) -> Vec<Op> {
+    fn ops(&self) -> Vec<FileOperation> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-const SECTOR: usize = 512;
+const SECTOR_BYTES: usize = 512;
 
 #[derive(Default)]
-struct Image {
+struct FileImage {
     durable: Vec<u8>,
     pending: Vec<(usize, Vec<u8>)>,
 }
 
-impl Image {
+impl FileImage {
     fn put(bytes: &mut Vec<u8>, at: usize, piece: &[u8]) {
         bytes.resize(bytes.len().max(at + piece.len()), 0);
         bytes[at..at + piece.len()].copy_from_slice(piece);
@@ -64,13 +65,13 @@ impl Image {
         }
     }
 
-    /// What a disk may hold that kept each unsynced sector as `keep` says.
+    /// A possible disk content after a power cut, in which `keep` selects the unsynced sectors that survive.
     fn after_power_cut(&self, mut keep: impl FnMut() -> bool) -> Vec<u8> {
         let mut bytes = self.durable.clone();
         for (at, piece) in &self.pending {
             let mut from = 0;
             while from < piece.len() {
-                let to = (from + SECTOR - (at + from) % SECTOR).min(piece.len());
+                let to = (from + SECTOR_BYTES - (at + from) % SECTOR_BYTES).min(piece.len());
                 if keep() {
                     Self::put(&mut bytes, at + from, &piece[from..to]);
                 }
@@ -86,7 +87,7 @@ fn config(dir: &Path) -> LogConfig {
         segment_bytes: 9_000,
         write_buffer: 1_500,
         read_ahead: 4_000,
-        // Behind some commits and not behind others.
+        // After some commits only.
         fill_ahead: 32_000,
         reserve_bytes: 0,
         ..LogConfig::new(dir)
@@ -101,9 +102,9 @@ fn origin() -> LogOrigin {
 }
 
 /// Appends, commits, gives up and retains; returns what happened, and the acknowledged payload ids by number.
-async fn workload(rng: &mut TestRng) -> (Vec<Op>, BTreeMap<LogSeq, u64>) {
+async fn workload(rng: &mut TestRng) -> (Vec<FileOperation>, BTreeMap<LogSeq, u64>) {
     let folder = tempfile::tempdir().unwrap();
-    let journal = Arc::new(Journal::default());
+    let journal = Arc::new(OperationJournal::default());
     let mut disk = LogDirectory::new(folder.path().to_owned());
     disk.journal = Some(journal.clone());
     let (log, _) = SegmentLog::open_on(config(folder.path()), origin(), disk)
@@ -132,7 +133,7 @@ async fn workload(rng: &mut TestRng) -> (Vec<Op>, BTreeMap<LogSeq, u64>) {
             7..=9 => {
                 let last = writer.commit().await.unwrap();
                 acknowledged.extend(staged.drain(..));
-                journal.push(Op::Acknowledged(last));
+                journal.push(FileOperation::Acknowledged(last));
             }
             10 => {
                 drop(writer);
@@ -151,43 +152,43 @@ async fn workload(rng: &mut TestRng) -> (Vec<Op>, BTreeMap<LogSeq, u64>) {
     (journal.ops(), acknowledged)
 }
 
-/// What the disk holds if the power is cut after the first `count` operations.
-fn images(ops: &[Op]) -> (BTreeMap<LogSeq, Image>, LogSeq) {
-    let (mut files, mut acknowledged) = (BTreeMap::<LogSeq, Image>::new(), LogSeq::NONE);
+/// The files on disk if the power is cut after the first `count` operations.
+fn images(ops: &[FileOperation]) -> (BTreeMap<LogSeq, FileImage>, LogSeq) {
+    let (mut files, mut acknowledged) = (BTreeMap::<LogSeq, FileImage>::new(), LogSeq::NONE);
     for op in ops {
         match op {
-            Op::Create { first, bytes } => {
+            FileOperation::Create { first, bytes } => {
                 files.insert(
                     *first,
-                    Image {
+                    FileImage {
                         durable: bytes.clone(),
                         pending: Vec::new(),
                     },
                 );
             }
-            Op::Write { first, at, bytes } => {
+            FileOperation::Write { first, at, bytes } => {
                 files
                     .get_mut(first)
                     .unwrap()
                     .pending
                     .push((*at as usize, bytes.clone()));
             }
-            Op::Sync { first } => files.get_mut(first).unwrap().sync(),
-            Op::Truncate { first, len } => {
+            FileOperation::Sync { first } => files.get_mut(first).unwrap().sync(),
+            FileOperation::Truncate { first, len } => {
                 let file = files.get_mut(first).unwrap();
                 file.sync();
                 file.durable.truncate(*len as usize);
             }
-            Op::Remove { first } => {
+            FileOperation::Remove { first } => {
                 files.remove(first);
             }
-            Op::Acknowledged(last) => acknowledged = *last,
+            FileOperation::Acknowledged(last) => acknowledged = *last,
         }
     }
     (files, acknowledged)
 }
 
-fn recover(files: &BTreeMap<LogSeq, Image>, mut keep: impl FnMut() -> bool) -> Vec<LogRecord> {
+fn recover(files: &BTreeMap<LogSeq, FileImage>, mut keep: impl FnMut() -> bool) -> Vec<LogRecord> {
     let folder = tempfile::tempdir().unwrap();
     for (first, image) in files {
         fs::write(
@@ -220,7 +221,7 @@ fn id_of(record: &LogRecord) -> Option<u64> {
 async fn a_power_cut_at_any_moment_loses_nothing_acknowledged() {
     let mut rng = TestRng::from_seed(RngAlgorithm::ChaCha, &[42; 32]);
     let (ops, acknowledged_ids) = workload(&mut rng).await;
-    let are_zeros = |op: &&Op| matches!(op, Op::Write { bytes, .. } if bytes.iter().all(|byte| *byte == 0));
+    let are_zeros = |op: &&FileOperation| matches!(op, FileOperation::Write { bytes, .. } if bytes.iter().all(|byte| *byte == 0));
     assert!(
         ops.iter().filter(are_zeros).count() >= 3,
         "the workload fills nothing ahead"

@@ -9,26 +9,26 @@ use bytes::Bytes;
 use crate::{ChangeLogError, EncodedPosition, LogRecord, LogSeq, Result};
 
 use super::engine::{ReadableSegment, SegmentEngine};
-use super::frame::{FrameHead, HEAD, checksum};
+use super::frame::{FrameHead, HEAD_BYTES, checksum};
 
 /// Bytes up to which a cursor is near the end.
-const NEAR: u64 = 32 << 10;
+const NEAR_END_BYTES: u64 = 32 << 10;
 
 /// A read position in the durable part of the log. Blocking; modifies nothing but itself.
 #[derive(Debug)]
 pub(crate) struct SegmentCursor {
     next: LogSeq,
-    open: Option<Open>,
+    open: Option<OpenSegment>,
     /// How many records to make room for.
     usual: usize,
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenSegment {
     file: File,
     segment: ReadableSegment,
     offset: u64,
-    /// The number of the frame at `offset`; behind `next` while a reader that began in the middle skips.
+    /// The number of the frame at `offset`; less than `next` while a reader that began in the middle skips.
     seq: LogSeq,
 }
 
@@ -56,7 +56,7 @@ impl SegmentCursor {
         let (Some(open), Some(last)) = (&self.open, state.segments.back()) else {
             return false;
         };
-        open.segment.first == last.first() && last.len.saturating_sub(open.offset) <= NEAR
+        open.segment.first == last.first() && last.len.saturating_sub(open.offset) <= NEAR_END_BYTES
     }
 
     /// Reads on. Nothing comes back at the durable end, and where `amount` says so.
@@ -71,9 +71,9 @@ impl SegmentCursor {
                     open.segment = segment;
                     open
                 }
-                open => open.insert(Open::new(segment)?),
+                open => open.insert(OpenSegment::new(segment)?),
             };
-            let buffer = engine.config.read_ahead.max(HEAD) as u64;
+            let buffer = engine.config.read_ahead.max(HEAD_BYTES) as u64;
             let next = open.read(engine.seed, buffer, amount, self.next, &mut records)?;
             if next == self.next && amount == ReadLimit::Buffer && records.is_empty() {
                 break;
@@ -86,7 +86,7 @@ impl SegmentCursor {
     }
 }
 
-impl Open {
+impl OpenSegment {
     fn new(segment: ReadableSegment) -> Result<Self> {
         let file = File::open(&segment.path).map_err(|error| ChangeLogError::io(&segment.path, error))?;
         let (offset, seq) = (segment.header_len, segment.first);
@@ -141,7 +141,7 @@ impl Open {
 
     /// The head at a place in the buffer, checked against what must be there; `None` when it is cut off.
     fn head(&self, bytes: &Bytes, at: usize) -> Result<Option<FrameHead>> {
-        let Some(bytes) = bytes.get(at..).filter(|bytes| bytes.len() >= HEAD) else {
+        let Some(bytes) = bytes.get(at..).filter(|bytes| bytes.len() >= HEAD_BYTES) else {
             return Ok(None);
         };
         let head = FrameHead::decode(bytes).map_err(|reason| self.damaged(reason))?;
@@ -158,10 +158,10 @@ impl Open {
         if checksum(seed, bytes.get(frame.start + 4..frame.end).unwrap_or_default()) != head.crc {
             return Err(self.damaged("the record does not pass its check"));
         }
-        let behind_head = frame.start + HEAD;
-        let body = behind_head + head.position_len as usize;
+        let head_end = frame.start + HEAD_BYTES;
+        let body = head_end + head.position_len as usize;
         let position =
-            (head.position_len > 0).then(|| EncodedPosition::from_bytes(bytes.slice(behind_head..body)));
+            (head.position_len > 0).then(|| EncodedPosition::from_bytes(bytes.slice(head_end..body)));
         Ok(LogRecord {
             seq: head.seq,
             flags: head.flags,

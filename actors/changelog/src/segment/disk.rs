@@ -14,7 +14,7 @@ use super::header::segment_name;
 pub(crate) struct LogDirectory {
     dir: PathBuf,
     #[cfg(test)]
-    pub(crate) journal: Option<std::sync::Arc<super::crash_model::Journal>>,
+    pub(crate) journal: Option<std::sync::Arc<super::crash_model::OperationJournal>>,
 }
 
 impl LogDirectory {
@@ -38,7 +38,7 @@ impl LogDirectory {
     pub(crate) fn create(&self, first: LogSeq, header: &[u8]) -> io::Result<File> {
         self.replace(&segment_name(first), header)?;
         #[cfg(test)]
-        self.note(|| super::crash_model::Op::Create {
+        self.note(|| super::crash_model::FileOperation::Create {
             first,
             bytes: header.to_vec(),
         });
@@ -66,7 +66,7 @@ impl LogDirectory {
         let _ = first;
         file.write_all_at(bytes, at)?;
         #[cfg(test)]
-        self.note(|| super::crash_model::Op::Write {
+        self.note(|| super::crash_model::FileOperation::Write {
             first,
             at,
             bytes: bytes.to_vec(),
@@ -78,17 +78,17 @@ impl LogDirectory {
         let _ = first;
         file.sync_data()?;
         #[cfg(test)]
-        self.note(|| super::crash_model::Op::Sync { first });
+        self.note(|| super::crash_model::FileOperation::Sync { first });
         Ok(())
     }
 
-    /// Cuts a segment; durable when this returns, so that no old frame can come back behind a new one.
+    /// Cuts a segment; durable when this returns, so that no old frame can come back after a new one.
     pub(crate) fn truncate(&self, first: LogSeq, file: &File, len: u64) -> io::Result<()> {
         let _ = first;
         file.set_len(len)?;
         file.sync_all()?;
         #[cfg(test)]
-        self.note(|| super::crash_model::Op::Truncate { first, len });
+        self.note(|| super::crash_model::FileOperation::Truncate { first, len });
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl LogDirectory {
             _ => self.sync_dir()?,
         }
         #[cfg(test)]
-        self.note(|| super::crash_model::Op::Remove { first });
+        self.note(|| super::crash_model::FileOperation::Remove { first });
         Ok(())
     }
 
@@ -120,7 +120,7 @@ impl LogDirectory {
     }
 
     #[cfg(test)]
-    fn note(&self, op: impl FnOnce() -> super::crash_model::Op) {
+    fn note(&self, op: impl FnOnce() -> super::crash_model::FileOperation) {
         if let Some(journal) = &self.journal {
             journal.push(op());
         }

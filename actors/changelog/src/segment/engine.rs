@@ -108,7 +108,7 @@ impl SegmentEngine {
     }
 
     /// Begins a change of consumers or segments; refused when the log is closed. Blocking.
-    pub(crate) fn keep_house(&self) -> Result<MutexGuard<'_, ()>> {
+    pub(crate) fn lock_housekeeping(&self) -> Result<MutexGuard<'_, ()>> {
         let guard = self.housekeeping.lock().unwrap_or_else(PoisonError::into_inner);
         self.check_open()?;
         Ok(guard)

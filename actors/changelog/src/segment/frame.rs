@@ -18,7 +18,7 @@ use super::config::LogId;
 /// 38 u16 zero
 /// ```
 /// All little-endian. Position and payload follow.
-pub(crate) const HEAD: usize = 40;
+pub(crate) const HEAD_BYTES: usize = 40;
 
 /// The checksum seed of a log.
 pub(crate) fn seed(log_id: LogId) -> u32 {
@@ -77,8 +77,8 @@ impl FrameHead {
     }
 
     /// Writes the head; the checksum is computed here over head, position and payload.
-    pub(crate) fn encode(&self, seed: u32, position: &[u8], payload: &[u8]) -> [u8; HEAD] {
-        let mut head = [0u8; HEAD];
+    pub(crate) fn encode(&self, seed: u32, position: &[u8], payload: &[u8]) -> [u8; HEAD_BYTES] {
+        let mut head = [0u8; HEAD_BYTES];
         head[4..8].copy_from_slice(&self.body_len.to_le_bytes());
         head[8..16].copy_from_slice(&self.seq.0.to_le_bytes());
         head[16..24].copy_from_slice(&self.durable.0.to_le_bytes());
@@ -95,7 +95,7 @@ impl FrameHead {
 
     /// Bytes of the whole frame.
     pub(crate) fn frame_len(&self) -> u64 {
-        HEAD as u64 + u64::from(self.body_len)
+        HEAD_BYTES as u64 + u64::from(self.body_len)
     }
 }
 

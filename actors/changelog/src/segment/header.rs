@@ -16,7 +16,7 @@ use super::frame::array;
 const MAGIC: [u8; 8] = *b"omsclog\n";
 const VERSION: u16 = 1;
 /// Bytes before the start position.
-const FIXED: usize = 84;
+const FIXED_BYTES: usize = 84;
 
 /// The header of a segment, which describes the segment and its predecessor.
 ///
@@ -47,12 +47,12 @@ impl SegmentHeader {
     }
 
     pub(crate) fn len(&self) -> u64 {
-        (FIXED + self.start.resume.as_bytes().len() + 8) as u64
+        (FIXED_BYTES + self.start.resume.as_bytes().len() + 8) as u64
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let position = self.start.resume.as_bytes();
-        let mut out = Vec::with_capacity(FIXED + position.len() + 8);
+        let mut out = Vec::with_capacity(FIXED_BYTES + position.len() + 8);
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&VERSION.to_le_bytes());
         out.extend_from_slice(&[0; 2]);
@@ -84,7 +84,7 @@ impl SegmentHeader {
         let io = |source| ChangeLogError::io(path, source);
         let mut bytes = Vec::with_capacity(1024);
         Read::by_ref(file)
-            .take(FIXED as u64)
+            .take(FIXED_BYTES as u64)
             .read_to_end(&mut bytes)
             .map_err(io)?;
         if bytes.get(..8) != Some(&MAGIC[..]) {
@@ -100,11 +100,11 @@ impl SegmentHeader {
             });
         }
         let len = array::<4>(&bytes, 12).map(u32::from_le_bytes).unwrap_or(0) as usize;
-        if !(FIXED + 8..=FIXED + 8 + MAX_POSITION).contains(&len) {
+        if !(FIXED_BYTES + 8..=FIXED_BYTES + 8 + MAX_POSITION).contains(&len) {
             return Err(damaged("the header's length makes no sense"));
         }
         Read::by_ref(file)
-            .take((len - FIXED) as u64)
+            .take((len - FIXED_BYTES) as u64)
             .read_to_end(&mut bytes)
             .map_err(io)?;
         if bytes.len() != len
@@ -118,8 +118,8 @@ impl SegmentHeader {
     fn parse(bytes: &[u8]) -> Option<Self> {
         let number = |at| array::<8>(bytes, at).map(u64::from_le_bytes);
         let position_len = array::<4>(bytes, 76).map(u32::from_le_bytes)? as usize;
-        let position = bytes.get(FIXED..FIXED.checked_add(position_len)?)?;
-        if bytes.len() != FIXED + position_len + 8 {
+        let position = bytes.get(FIXED_BYTES..FIXED_BYTES.checked_add(position_len)?)?;
+        if bytes.len() != FIXED_BYTES + position_len + 8 {
             return None;
         }
         let open_txn = Some(LogSeq(number(44)?)).filter(|seq| *seq != LogSeq::NONE);
@@ -129,7 +129,7 @@ impl SegmentHeader {
                 last: LogSeq(number(36)?.checked_sub(1)?),
                 open_txn,
                 resume: EncodedPosition::from_bytes(Bytes::copy_from_slice(position)),
-                resume_seq: LogSeq(number(FIXED + position_len)?),
+                resume_seq: LogSeq(number(FIXED_BYTES + position_len)?),
                 last_time_us: number(52)? as i64,
             },
             prev_first: LogSeq(number(60)?),

@@ -21,7 +21,7 @@ pub(crate) enum PositionMatch {
 
 /// Finds the record to read after a position. Blocking; the caller holds a pin on the log's start.
 pub(crate) fn find(engine: &SegmentEngine, wanted: &Position, matching: PositionMatch) -> Result<LogSeq> {
-    let (seq, border) = find_border(engine, wanted, matching)?;
+    let (seq, border) = find_boundary(engine, wanted, matching)?;
     if wanted.contradicts(&border) {
         return Err(ChangeLogError::PositionDiverged {
             position: Box::new(wanted.clone()),
@@ -31,9 +31,13 @@ pub(crate) fn find(engine: &SegmentEngine, wanted: &Position, matching: Position
 }
 
 /// The number of the record after a transaction border, and the border's position.
-type Border = (LogSeq, Position);
+type TransactionBoundary = (LogSeq, Position);
 
-fn find_border(engine: &SegmentEngine, wanted: &Position, matching: PositionMatch) -> Result<Border> {
+fn find_boundary(
+    engine: &SegmentEngine,
+    wanted: &Position,
+    matching: PositionMatch,
+) -> Result<TransactionBoundary> {
     let (segments, newest, newest_seq) = {
         let state = engine.state();
         let segments: Vec<_> = state
@@ -74,8 +78,8 @@ fn find_border(engine: &SegmentEngine, wanted: &Position, matching: PositionMatc
         let at_start = wanted.partial_cmp(&start);
         match at_start {
             Some(Ordering::Equal) => return Ok((start_seq.next(), start)),
-            // A position before this segment's start is not in it. Where positions do not compare, only
-            // looking tells.
+            // A position before this segment's start is not in it. Where positions do not compare, the
+            // segment must be scanned.
             Some(Ordering::Less) => continue,
             _ => {}
         }
@@ -87,9 +91,9 @@ fn find_border(engine: &SegmentEngine, wanted: &Position, matching: PositionMatc
                 _ => {}
             }
         }
-        // Where positions do not compare, nothing says that the border at the start lies before.
-        let behind = (at_start == Some(Ordering::Greater)).then(|| (start_seq.next().max(first), start));
-        if let Some(border) = find_in(engine, segment, behind, wanted, matching)? {
+        // Where positions do not compare, the boundary at the start is not known to precede the position.
+        let preceding = (at_start == Some(Ordering::Greater)).then(|| (start_seq.next().max(first), start));
+        if let Some(border) = find_in_segment(engine, segment, preceding, wanted, matching)? {
             return Ok(border);
         }
     }
@@ -99,14 +103,14 @@ fn find_border(engine: &SegmentEngine, wanted: &Position, matching: PositionMatc
     })
 }
 
-/// `behind` is the last border before the segment, when that lies before the position.
-fn find_in(
+/// Scans one segment. `preceding` is the last boundary before the segment, if it precedes the position.
+fn find_in_segment(
     engine: &SegmentEngine,
     segment: &ReadableSegment,
-    mut behind: Option<Border>,
+    mut preceding: Option<TransactionBoundary>,
     wanted: &Position,
     matching: PositionMatch,
-) -> Result<Option<Border>> {
+) -> Result<Option<TransactionBoundary>> {
     let io = |error| ChangeLogError::io(&segment.path, error);
     let file = File::open(&segment.path).map_err(io)?;
     let mut scanner = FrameScanner::new(&file, engine.seed, segment.header_len, segment.len).map_err(io)?;
@@ -134,10 +138,10 @@ fn find_in(
         };
         match wanted.partial_cmp(&found) {
             Some(Ordering::Equal) => return Ok(Some((expected, found))),
-            Some(Ordering::Less) => return Ok(behind.filter(|_| matching == PositionMatch::Between)),
-            Some(Ordering::Greater) => behind = Some((expected, found)),
+            Some(Ordering::Less) => return Ok(preceding.filter(|_| matching == PositionMatch::Between)),
+            Some(Ordering::Greater) => preceding = Some((expected, found)),
             // The log has taken another way than the position's: a promoted replica lacks some of its transactions.
-            None => behind = None,
+            None => preceding = None,
         }
     }
 }

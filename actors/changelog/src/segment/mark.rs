@@ -10,8 +10,8 @@ use crate::LogSeq;
 use super::config::LogId;
 use super::frame::array;
 
-const NAME: &str = "acknowledged";
-const LEN: usize = 28;
+const FILE_NAME: &str = "acknowledged";
+const FILE_BYTES: usize = 28;
 
 /// A file next to the segments that identifies the last acknowledged record: log id, number, checksum.
 ///
@@ -32,10 +32,12 @@ impl CommitMarkFile {
             .write(true)
             .create(true)
             .truncate(false)
-            .open(dir.join(NAME))?;
-        let mut bytes = Vec::with_capacity(LEN);
-        Read::by_ref(&mut file).take(LEN as u64).read_to_end(&mut bytes)?;
-        let number = (bytes.len() == LEN && bytes.get(..16) == Some(&log_id.0[..]))
+            .open(dir.join(FILE_NAME))?;
+        let mut bytes = Vec::with_capacity(FILE_BYTES);
+        Read::by_ref(&mut file)
+            .take(FILE_BYTES as u64)
+            .read_to_end(&mut bytes)?;
+        let number = (bytes.len() == FILE_BYTES && bytes.get(..16) == Some(&log_id.0[..]))
             .then(|| array::<8>(&bytes, 16).map(|n| LogSeq(u64::from_le_bytes(n))))
             .flatten()
             .filter(|_| {
@@ -46,7 +48,7 @@ impl CommitMarkFile {
     }
 
     pub(crate) fn set(&self, acknowledged: LogSeq) -> io::Result<()> {
-        let mut bytes = [0u8; LEN];
+        let mut bytes = [0u8; FILE_BYTES];
         bytes[..16].copy_from_slice(&self.log_id.0);
         bytes[16..24].copy_from_slice(&acknowledged.0.to_le_bytes());
         let crc = crc32fast::hash(&bytes[..24]);

@@ -24,6 +24,6 @@ mod tail;
 mod writer;
 
 pub use config::{LogConfig, LogId, LogOrigin};
-pub(crate) use frame::HEAD as FRAME_HEAD;
+pub(crate) use frame::HEAD_BYTES as FRAME_HEAD;
 pub use open::RecoveryReport;
 pub use segment_log::SegmentLog;

@@ -14,7 +14,7 @@ use super::config::{LogConfig, LogId, LogOrigin};
 use super::consumers;
 use super::disk::LogDirectory;
 use super::engine::{DurableState, SegmentEngine, SegmentInfo};
-use super::frame::{FrameHead, HEAD, seed};
+use super::frame::{FrameHead, HEAD_BYTES, seed};
 use super::header::{SegmentHeader, name_to_seq};
 use super::mark::CommitMarkFile;
 use super::scan::{FrameScanner, ScanError, find_proof, is_zeros};
@@ -248,8 +248,8 @@ fn describe(
         }
     }
     let len = file.metadata().map_err(io)?.len();
-    let mut head = Vec::with_capacity(HEAD);
-    Read::take(&file, HEAD as u64)
+    let mut head = Vec::with_capacity(HEAD_BYTES);
+    Read::take(&file, HEAD_BYTES as u64)
         .read_to_end(&mut head)
         .map_err(io)?;
     let first_time_us = FrameHead::decode(&head).ok().map(|head| head.source_time_us);

@@ -61,7 +61,7 @@ fn removable(state: &DurableState, now_us: i64, policy: RetentionPolicy) -> usiz
             break;
         }
         bytes -= segment.len;
-        // The log must go on beginning at a transaction border.
+        // The log must still begin at a transaction boundary.
         if start.open_txn.is_none() {
             count = index + 1;
         }

@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use crate::{EncodedPosition, LogSeq};
 
-use super::frame::{FrameHead, HEAD};
+use super::frame::{FrameHead, HEAD_BYTES};
 
-const BUFFER: usize = 1 << 20;
+const BUFFER_BYTES: usize = 1 << 20;
 
 /// Walks the frames of a segment with bounded memory, checking each, without keeping payloads.
 pub(crate) struct FrameScanner<'a> {
@@ -57,10 +57,10 @@ impl<'a> FrameScanner<'a> {
         if left == 0 {
             return Ok(None);
         }
-        if left < HEAD as u64 {
+        if left < HEAD_BYTES as u64 {
             return Err(ScanError::Bad("the record's head is incomplete"));
         }
-        let mut bytes = [0u8; HEAD];
+        let mut bytes = [0u8; HEAD_BYTES];
         self.input.read_exact(&mut bytes).map_err(ScanError::Io)?;
         let head = FrameHead::decode(&bytes).map_err(ScanError::Bad)?;
         if head.frame_len() > left {
@@ -93,7 +93,7 @@ impl<'a> FrameScanner<'a> {
 }
 
 fn buffer_for(from: u64, end: u64) -> usize {
-    usize::try_from(end.saturating_sub(from)).map_or(BUFFER, |len| len.min(BUFFER))
+    usize::try_from(end.saturating_sub(from)).map_or(BUFFER_BYTES, |len| len.min(BUFFER_BYTES))
 }
 
 /// Whether there is nothing but zeros between two offsets.
@@ -110,8 +110,8 @@ pub(crate) fn is_zeros(file: &File, mut from: u64, end: u64) -> io::Result<bool>
     Ok(true)
 }
 
-/// Looks behind a bad frame for proof that it had been durable: a sound later frame that was written when
-/// `missing` or a later record was known to be durable. Returns the offset of the proof.
+/// Searches after a bad frame for proof that it had been durable: a sound later frame that was written when `missing`
+/// or a later record was known to be durable. Returns the offset of the proof.
 pub(crate) fn find_proof(
     file: &File,
     seed: u32,
@@ -121,13 +121,13 @@ pub(crate) fn find_proof(
 ) -> io::Result<Option<u64>> {
     let mut window = vec![0u8; buffer_for(from, end)];
     let mut start = from;
-    while end.saturating_sub(start) >= HEAD as u64 {
+    while end.saturating_sub(start) >= HEAD_BYTES as u64 {
         let len = buffer_for(start, end);
         let Some(window) = window.get_mut(..len) else {
             break;
         };
         file.read_exact_at(window, start)?;
-        for (at, bytes) in window.windows(HEAD).enumerate() {
+        for (at, bytes) in window.windows(HEAD_BYTES).enumerate() {
             let offset = start + at as u64;
             let Ok(head) = FrameHead::decode(bytes) else {
                 continue;
@@ -138,7 +138,7 @@ pub(crate) fn find_proof(
                 return Ok(Some(offset));
             }
         }
-        start += (len - HEAD + 1) as u64;
+        start += (len - HEAD_BYTES + 1) as u64;
     }
     Ok(None)
 }

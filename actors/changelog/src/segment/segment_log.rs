@@ -65,25 +65,27 @@ impl SegmentLog {
     }
 
     /// Changes the remembered consumers on disk and, if that worked, in memory.
-    async fn remember(&self, change: Consumer) -> Result<bool> {
+    async fn remember(&self, change: ConsumerChange) -> Result<bool> {
         let engine = self.engine.clone();
         blocking(move || {
-            let _alone = engine.keep_house()?;
+            let _alone = engine.lock_housekeeping()?;
             let mut consumers = engine.state().pins.consumers.clone();
             let known = match &change {
-                Consumer::Add(name, mark) => {
+                ConsumerChange::Add(name, mark) => {
                     let mut state = engine.state();
                     state.check_inside(*mark)?;
                     // It is safe from here on, whatever happens while the list is being written.
                     state.pins.consumers.insert(name.clone(), *mark);
                     consumers.insert(name.clone(), *mark).is_some()
                 }
-                Consumer::Remove(name) => consumers.remove(name).is_some(),
+                ConsumerChange::Remove(name) => consumers.remove(name).is_some(),
             };
             let saved = consumers::save(&engine.disk, &consumers);
             match (change, &saved) {
-                (Consumer::Add(name, _), Err(_)) if !known => engine.state().pins.consumers.remove(&name),
-                (Consumer::Remove(name), Ok(())) => engine.state().pins.consumers.remove(&name),
+                (ConsumerChange::Add(name, _), Err(_)) if !known => {
+                    engine.state().pins.consumers.remove(&name)
+                }
+                (ConsumerChange::Remove(name), Ok(())) => engine.state().pins.consumers.remove(&name),
                 _ => None,
             };
             saved.map(|()| known)
@@ -92,7 +94,7 @@ impl SegmentLog {
     }
 }
 
-enum Consumer {
+enum ConsumerChange {
     Add(String, LogSeq),
     Remove(String),
 }
@@ -160,7 +162,7 @@ impl ChangeLog for SegmentLog {
                 return Ok(());
             }
         }
-        self.remember(Consumer::Add(consumer.to_owned(), needs_from))
+        self.remember(ConsumerChange::Add(consumer.to_owned(), needs_from))
             .await
             .map(drop)
     }
@@ -171,14 +173,14 @@ impl ChangeLog for SegmentLog {
 
     async fn remove_consumer(&self, consumer: &str) -> Result<bool> {
         self.engine.check_open()?;
-        self.remember(Consumer::Remove(consumer.to_owned())).await
+        self.remember(ConsumerChange::Remove(consumer.to_owned())).await
     }
 
     async fn retain(&self, now_us: i64, policy: RetentionPolicy) -> Result<RetentionOutcome> {
         self.engine.check_open()?;
         let engine = self.engine.clone();
         blocking(move || {
-            let _alone = engine.keep_house()?;
+            let _alone = engine.lock_housekeeping()?;
             let retained = retain(&engine, now_us, policy)?;
             let consumers = engine.state().pins.consumers.clone();
             if let Err(error) = consumers::save(&engine.disk, &consumers) {
@@ -193,7 +195,7 @@ impl ChangeLog for SegmentLog {
     async fn reclaim(&self, applied: BTreeMap<String, Position>) -> Result<RetentionOutcome> {
         let engine = self.engine.clone();
         blocking(move || {
-            let _alone = engine.keep_house()?;
+            let _alone = engine.lock_housekeeping()?;
             reclaim(&engine, &applied)
         })
         .await

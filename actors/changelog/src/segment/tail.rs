@@ -12,13 +12,13 @@ use crate::{ChangeLogError, EncodedPosition, LogSeq, NewRecord, RecordFlags, Res
 
 use super::disk::is_full;
 use super::engine::{SegmentEngine, SegmentInfo};
-use super::frame::{FrameHead, HEAD};
+use super::frame::{FrameHead, HEAD_BYTES};
 use super::header::SegmentHeader;
 
 /// Payloads from this size on are written from where they are, without a copy.
-const DIRECT: usize = 64 << 10;
+const MIN_DIRECT_WRITE_BYTES: usize = 64 << 10;
 /// Smaller ones are gathered up to this size.
-const GATHER: usize = 256 << 10;
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// A record whose order and position were checked.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ impl StagedRecord {
     }
 
     pub(crate) fn frame_len(&self) -> usize {
-        HEAD + self.position().len() + self.payload.len()
+        HEAD_BYTES + self.position().len() + self.payload.len()
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct LogTail {
     generation: u64,
 }
 
-struct Failed {
+struct WriteFailure {
     path: PathBuf,
     source: io::Error,
 }
@@ -110,7 +110,7 @@ impl LogTail {
         self.generation += 1;
         // Zeros that stay are cut off when the log is opened.
         if !self.dirty
-            && let Err(Failed { path, source }) = self.cut_zeros(engine)
+            && let Err(WriteFailure { path, source }) = self.cut_zeros(engine)
         {
             tracing::debug!(file = %path.display(), "zeros stay at the end: {source}");
         }
@@ -125,7 +125,7 @@ impl LogTail {
     ) -> Result<()> {
         self.check(engine, generation)?;
         let written = self.write_all(engine, records);
-        self.conclude(engine, written)
+        self.roll_back_on_failure(engine, written)
     }
 
     /// Writes records, makes all that is written durable and shows it to the readers.
@@ -140,7 +140,7 @@ impl LogTail {
             self.fill_ahead(engine);
             self.sync(engine)
         });
-        self.conclude(engine, synced)?;
+        self.roll_back_on_failure(engine, synced)?;
         self.publish(engine);
         Ok(())
     }
@@ -153,7 +153,7 @@ impl LogTail {
         }
         self.dirty = true;
         let rotated = self.rotate(engine);
-        self.conclude(engine, rotated)?;
+        self.roll_back_on_failure(engine, rotated)?;
         self.publish(engine);
         Ok(())
     }
@@ -165,7 +165,7 @@ impl LogTail {
         self.ensure_clean(engine)
     }
 
-    fn write_all(&mut self, engine: &SegmentEngine, records: &[StagedRecord]) -> Result<(), Failed> {
+    fn write_all(&mut self, engine: &SegmentEngine, records: &[StagedRecord]) -> Result<(), WriteFailure> {
         // Until this ends well, so that not even a panic leaves half a batch behind.
         self.dirty = true;
         self.gather.clear();
@@ -181,7 +181,7 @@ impl LogTail {
         engine: &SegmentEngine,
         durable: LogSeq,
         record: &StagedRecord,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), WriteFailure> {
         let (len, begun) = self
             .current()
             .map_or((0, false), |now| (now.len, now.len > now.header.len()));
@@ -220,19 +220,19 @@ impl LogTail {
         if let Some(now) = self.segments.last_mut() {
             now.first_time_us.get_or_insert(record.source_time_us);
         }
-        if record.payload.len() >= DIRECT {
+        if record.payload.len() >= MIN_DIRECT_WRITE_BYTES {
             self.flush(engine)?;
             self.put(engine, &record.payload)?;
         } else {
             self.gather.extend_from_slice(&record.payload);
-            if self.gather.len() >= GATHER {
+            if self.gather.len() >= WRITE_BUFFER_BYTES {
                 self.flush(engine)?;
             }
         }
         Ok(())
     }
 
-    fn flush(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
+    fn flush(&mut self, engine: &SegmentEngine) -> Result<(), WriteFailure> {
         let gather = std::mem::take(&mut self.gather);
         let written = if gather.is_empty() {
             Ok(())
@@ -244,7 +244,7 @@ impl LogTail {
         written
     }
 
-    fn put(&mut self, engine: &SegmentEngine, bytes: &[u8]) -> Result<(), Failed> {
+    fn put(&mut self, engine: &SegmentEngine, bytes: &[u8]) -> Result<(), WriteFailure> {
         let Some(now) = self.segments.last_mut() else {
             return Ok(());
         };
@@ -257,7 +257,7 @@ impl LogTail {
     }
 
     /// The sync of a file that grew waits for the file system's journal, too, which is most of what a small commit takes.
-    /// Behind a large one zeros would only double what is written.
+    /// After a large commit, zeros would only double the bytes written.
     fn fill_ahead(&mut self, engine: &SegmentEngine) {
         let config = &engine.config;
         let Some(now) = self.segments.last() else { return };
@@ -274,7 +274,7 @@ impl LogTail {
     }
 
     /// Makes the last segment end with its last record.
-    fn cut_zeros(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
+    fn cut_zeros(&mut self, engine: &SegmentEngine) -> Result<(), WriteFailure> {
         let filled = std::mem::take(&mut self.filled);
         let Some(now) = self.current().filter(|now| now.len < filled) else {
             return Ok(());
@@ -286,7 +286,7 @@ impl LogTail {
     }
 
     /// Begins a new segment. The finished one is durable first, and so is its length: only the last can ever be torn.
-    fn rotate(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
+    fn rotate(&mut self, engine: &SegmentEngine) -> Result<(), WriteFailure> {
         self.cut_zeros(engine)?;
         self.sync(engine)?;
         let Some(finished) = self.current() else {
@@ -312,7 +312,7 @@ impl LogTail {
         Ok(())
     }
 
-    fn sync(&mut self, engine: &SegmentEngine) -> Result<(), Failed> {
+    fn sync(&mut self, engine: &SegmentEngine) -> Result<(), WriteFailure> {
         self.unsynced = 0;
         let Some(now) = self.current() else { return Ok(()) };
         engine
@@ -342,8 +342,12 @@ impl LogTail {
     }
 
     /// Turns a failure into the caller's error and cuts back what was written.
-    fn conclude(&mut self, engine: &SegmentEngine, result: Result<(), Failed>) -> Result<()> {
-        let Err(Failed { path, source }) = result else {
+    fn roll_back_on_failure(
+        &mut self,
+        engine: &SegmentEngine,
+        result: Result<(), WriteFailure>,
+    ) -> Result<()> {
+        let Err(WriteFailure { path, source }) = result else {
             self.dirty = false;
             return Ok(());
         };
@@ -399,11 +403,11 @@ impl LogTail {
         self.segments.last()
     }
 
-    fn failed(&self, engine: &SegmentEngine, source: io::Error) -> Failed {
+    fn failed(&self, engine: &SegmentEngine, source: io::Error) -> WriteFailure {
         let path = self.current().map_or_else(
             || engine.disk.dir().to_owned(),
             |now| engine.disk.path(now.first()),
         );
-        Failed { path, source }
+        WriteFailure { path, source }
     }
 }

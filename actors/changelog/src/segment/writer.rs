@@ -11,13 +11,13 @@ use crate::position::MAX_POSITION;
 use crate::{ChangeLogError, EncodedPosition, LogSeq, LogWriter, MAX_PAYLOAD, NewRecord, Result};
 
 use super::engine::{SegmentEngine, blocking, interrupted};
-use super::frame::HEAD;
+use super::frame::HEAD_BYTES;
 use super::tail::StagedRecord;
 
 /// Gives the right to write back when dropped.
-struct Taken(Arc<SegmentEngine>);
+struct WriterGuard(Arc<SegmentEngine>);
 
-impl Drop for Taken {
+impl Drop for WriterGuard {
     fn drop(&mut self) {
         self.0.writer_taken.store(false, Ordering::Release);
     }
@@ -35,7 +35,7 @@ pub(crate) struct SegmentWriter {
     running: Option<JoinHandle<Result<()>>>,
     /// How much may be appended before free space is looked at again.
     allowance: u64,
-    _taken: Taken,
+    _taken: WriterGuard,
 }
 
 impl SegmentWriter {
@@ -44,7 +44,7 @@ impl SegmentWriter {
         if engine.writer_taken.swap(true, Ordering::AcqRel) {
             return Err(ChangeLogError::WriterTaken);
         }
-        let taken = Taken(engine.clone());
+        let taken = WriterGuard(engine.clone());
         let shared = engine.clone();
         let (generation, chain) = blocking(move || shared.tail().take_over(&shared)).await?;
         let mut writer = Self {
@@ -59,7 +59,7 @@ impl SegmentWriter {
         };
         if writer.chain.open_txn.is_some() {
             // Even out of the reserve: the segment cannot be reclaimed before its transaction has an end.
-            writer.allowance = HEAD as u64;
+            writer.allowance = HEAD_BYTES as u64;
             let time = writer.chain.last_time_us;
             writer.append(vec![NewRecord::abort(time)]).await?;
             writer.commit().await?;

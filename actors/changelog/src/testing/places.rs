@@ -1,4 +1,4 @@
-//! Places in the log: where to resume, and where a position or number lies.
+//! Contract tests for resume positions, and for seeking by position or sequence number.
 
 use super::*;
 
@@ -28,7 +28,7 @@ pub async fn resume_position_follows(subject: &dyn ChangeLogFixture) {
     assert_eq!(resume(), position(9));
 }
 
-/// Every position in the log leads exactly behind the record that carries it; any other is an error.
+/// Every position in the log leads exactly after the record that carries it; any other is an error.
 pub async fn positions_are_found_or_refused(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");
@@ -86,7 +86,7 @@ pub async fn positions_are_found_or_refused(subject: &dyn ChangeLogFixture) {
     );
 }
 
-/// A border of the source that another log noted leads to the transaction that ends behind it.
+/// A border of the source that another log noted leads to the transaction that ends after it.
 pub async fn positions_between_are_found(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut writer = log.writer().await.expect("a writer");

@@ -1,4 +1,4 @@
-//! What is removed, and what must stay.
+//! Contract tests for retention: which records are removed and which must stay.
 
 use super::*;
 

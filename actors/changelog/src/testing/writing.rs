@@ -1,4 +1,4 @@
-//! What a writer may do, and what readers see of it.
+//! Contract tests for appends and commits, and their visibility to readers.
 
 use super::*;
 
@@ -55,7 +55,7 @@ pub async fn order_and_content(subject: &dyn ChangeLogFixture) {
     }
 }
 
-/// What was not committed is neither seen by a reader nor there for the next writer.
+/// Uncommitted records are invisible to readers and to the next writer.
 pub async fn uncommitted_is_invisible(subject: &dyn ChangeLogFixture) {
     let log = subject.fresh().await;
     let mut reader = log.open_reader(ReadFrom::Start).await.expect("a reader");
@@ -233,7 +233,7 @@ pub async fn close_ends_everything(subject: &dyn ChangeLogFixture) {
     let mut waiting = log.open_reader(ReadFrom::Start).await.expect("a reader");
     let last = singles(&mut *writer, 1..3, 20).await;
     read_to(&mut *waiting, last).await;
-    let mut behind = log.open_reader(ReadFrom::Start).await.expect("a reader");
+    let mut lagging = log.open_reader(ReadFrom::Start).await.expect("a reader");
     let waiting = tokio::spawn(async move { waiting.next_batch(1).await });
     tokio::task::yield_now().await;
     log.close().await.expect("closed");
@@ -242,8 +242,8 @@ pub async fn close_ends_everything(subject: &dyn ChangeLogFixture) {
         waiting.await.expect("the reader"),
         Err(ChangeLogError::Closed)
     ));
-    assert_eq!(read_to(&mut *behind, last).await.len(), 2);
-    assert!(matches!(behind.next_batch(1).await, Err(ChangeLogError::Closed)));
+    assert_eq!(read_to(&mut *lagging, last).await.len(), 2);
+    assert!(matches!(lagging.next_batch(1).await, Err(ChangeLogError::Closed)));
     assert!(matches!(
         writer.append(Vec::new()).await,
         Err(ChangeLogError::Closed)

@@ -1,4 +1,4 @@
-//! Schemas of Kafka Connect, and how they are written.
+//! The model of Kafka Connect schemas, and its serialization as JSON and Avro.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::json;
 pub(crate) struct Schema {
     pub(crate) kind: SchemaKind,
     optional: bool,
-    /// What the values mean, and the version of that meaning.
+    /// The logical type's name and version.
     name: Option<(String, Option<u32>)>,
     doc: Option<&'static str>,
     parameters: Vec<(&'static str, String)>,
@@ -306,11 +306,11 @@ impl SchemaKind {
     }
 }
 
-/// The meaning of exact numbers, and the parameter that holds their digits behind the point.
+/// The meaning of exact numbers, and the parameter that holds their digits after the point.
 pub(crate) const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 pub(crate) const SCALE: &str = "scale";
 
-/// A name as Avro allows it: letters, digits and `_`, no digit in front.
+/// A name as Avro allows it: letters, digits and `_`, no leading digit.
 pub(crate) fn avro_name(name: &str) -> String {
     let mut out = String::with_capacity(name.len() + 1);
     if name.starts_with(|c: char| c.is_ascii_digit()) || name.is_empty() {

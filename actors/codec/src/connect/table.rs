@@ -1,4 +1,4 @@
-//! The schemas of a table's messages.
+//! Builds the Kafka Connect schemas of a table's message keys and values.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl MessageSchemas {
         }
     }
 
-    /// What keys of a table are made of. `server` is what Debezium calls the topic prefix.
+    /// The schema of a table's message keys. `server` is what Debezium calls the topic prefix.
     pub(crate) fn key_of<'a>(
         server: &str,
         table: &TableName,
@@ -51,7 +51,7 @@ impl MessageSchemas {
         Schema::named(SchemaKind::Struct(fields(columns)), name, None)
     }
 
-    /// What contents of a table's messages are made of, by the connector of this name.
+    /// The schema of a table's message values, for the connector of this name.
     pub(crate) fn value_of<'a>(
         (server, connector): (&str, &str),
         table: &TableName,
@@ -144,7 +144,7 @@ fn fields<'a>(columns: impl Iterator<Item = &'a Column>) -> Vec<(String, Schema)
         .collect()
 }
 
-/// What Debezium makes of a column by itself: exact numbers, times as fine as the column's.
+/// Debezium's default schema for a column: exact numbers, times as fine as the column's.
 pub(crate) fn column_schema(ty: &ColumnType) -> Schema {
     let of = Schema::new;
     let meaning = |kind, name: &str| Schema::named(kind, name, Some(1));

@@ -1,4 +1,4 @@
-//! Writing values of Kafka Connect.
+//! Writes Kafka Connect values as JSON or Avro.
 
 use crate::{
     CodecError, Encoding, binary, json,
@@ -152,7 +152,7 @@ impl<'a> ValueWriter<'a> {
         }
     }
 
-    /// Text that `write` appends, escaped if it is told so.
+    /// Writes the text that `write` appends. Its argument says whether to escape.
     pub(crate) fn text_by(
         &mut self,
         write: impl FnOnce(bool, &mut Vec<u8>) -> Result<(), CodecError>,
@@ -163,7 +163,7 @@ impl<'a> ValueWriter<'a> {
             self.out.push(b'"');
             return Ok(());
         }
-        // The length stands in front, and is known behind.
+        // The length precedes the text, but is known only after it is written.
         let start = self.out.len();
         write(false, self.out)?;
         let end = self.out.len();

@@ -3,7 +3,7 @@
 use oms_core::{CivilDate, CivilDateTime, ColumnDefault, ColumnType, Duration, Value};
 
 use super::{mysql::MysqlForm, spelling::as_in_ddl, times::write_instant};
-use crate::{TablePlan, connect::ValueWriter, table_plan::ColumnPlan, temporal::Fraction};
+use crate::{TablePlan, connect::ValueWriter, table_plan::ColumnPlan, temporal::FractionStyle};
 
 /// Writes a column's default. `None` if its schema has none.
 pub(crate) fn write_default(
@@ -60,7 +60,7 @@ pub(crate) fn write_default(
         ColumnType::DateTime { .. } => Value::DateTime(date_time(number)?),
         ColumnType::Timestamp { .. } => match date_time(number)?.to_epoch_micros() {
             None | Some(0) if column.column.nullable => return None,
-            None | Some(0) => return write_instant(0, Fraction::Trimmed, writer),
+            None | Some(0) => return write_instant(0, FractionStyle::Trimmed, writer),
             Some(micros) => Value::Timestamp(micros),
         },
         ColumnType::Time { .. } => Value::Time(time(number)?),

@@ -1,4 +1,4 @@
-//! The members of the envelope that follow the row images.
+//! Writes the members of Debezium's envelope that follow the row images: `source`, `op`, timestamps and `transaction`.
 
 use std::borrow::Cow;
 
@@ -13,14 +13,14 @@ use crate::{
 /// The members that `source` has in all connectors.
 const COMMON_MEMBERS: usize = 9;
 
-/// What Debezium's `source` and `transaction` say of a change.
+/// The change metadata in Debezium's `source` and `transaction` members.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SourceMetadata<'a> {
     /// When it happened, in microseconds since the epoch.
     pub time_us: i64,
     /// Of a snapshot row: its place in the snapshot.
     pub snapshot: SnapshotMarker,
-    /// Its log event, where the source tells it.
+    /// Its log event, where the source reports it.
     pub event: Option<&'a EventCoordinates>,
     /// The GTID of its transaction.
     pub gtid: Option<&'a str>,
@@ -76,14 +76,14 @@ impl SnapshotMarker {
 }
 
 impl<'a> SourceMetadata<'a> {
-    /// The caller's, or else what the other metadata tell.
-    fn of(moment: &ChangeMetadata<'a>) -> Self {
-        moment.source.unwrap_or_else(|| Self {
-            time_us: moment.event_seconds.saturating_mul(1_000_000),
-            gtid: moment.transaction,
-            file: moment.file.unwrap_or_default(),
-            offset: moment.offset,
-            row: moment.ordinal.saturating_sub(1),
+    /// Returns the caller's source metadata, or else derives it from the other metadata.
+    fn from_metadata(metadata: &ChangeMetadata<'a>) -> Self {
+        metadata.source.unwrap_or_else(|| Self {
+            time_us: metadata.event_seconds.saturating_mul(1_000_000),
+            gtid: metadata.transaction,
+            file: metadata.file.unwrap_or_default(),
+            offset: metadata.offset,
+            row: metadata.ordinal.saturating_sub(1),
             ..Self::default()
         })
     }
@@ -119,7 +119,7 @@ pub(crate) fn write_after_rows(
     images: &RowImages<'_>,
     writer: &mut ValueWriter<'_>,
 ) {
-    let source = SourceMetadata::of(input.moment);
+    let source = SourceMetadata::from_metadata(input.metadata);
     write_source(input.settings, images, &source, writer);
     writer.field(b"\"transaction\":");
     match source.order {
@@ -138,7 +138,7 @@ pub(crate) fn write_after_rows(
         }
     }
     text(b"\"op\":", operation(input.change), writer);
-    upstream::times(input.moment.processed_ms, writer);
+    upstream::times(input.metadata.processed_ms, writer);
 }
 
 fn operation(change: &Change<'_>) -> &'static str {
@@ -165,8 +165,8 @@ pub(super) fn member<'a>(
     path: &str,
 ) -> Option<MemberValue<'a>> {
     use MemberValue::{Integer, Null, Text};
-    let (settings, name, now_ms) = (input.settings, images.table.name(), input.moment.processed_ms);
-    let source = SourceMetadata::of(input.moment);
+    let (settings, name, now_ms) = (input.settings, images.table.name(), input.metadata.processed_ms);
+    let source = SourceMetadata::from_metadata(input.metadata);
     let (event, order) = (source.event, source.order);
     let origin = event.and_then(|event| event.origin.as_ref());
     let text = |value: &'a str| Text(Cow::Borrowed(value));

@@ -43,7 +43,7 @@ pub enum DeleteMode {
 }
 
 impl FlatSettings {
-    /// The field that tells a deleted row from others.
+    /// The field that marks a deleted row.
     pub const DELETED_FIELD: &'static str = "__deleted";
 
     /// Whether rows have [`Self::DELETED_FIELD`].
@@ -231,14 +231,14 @@ fn null_value(schemas: Option<&MessageSchemas>, out: &mut Vec<u8>) {
 
 impl Encoder {
     /// The value of each of [`FlatSettings::headers`] for a change; `None` for a member that is null or missing.
-    pub fn added_headers(&self, change: &Change<'_>, moment: &ChangeMetadata<'_>) -> Vec<Option<String>> {
+    pub fn added_headers(&self, change: &Change<'_>, metadata: &ChangeMetadata<'_>) -> Vec<Option<String>> {
         let settings = self.settings();
-        let (Some(flat), Some(images)) = (settings.flat(), RowImages::of(change)) else {
+        let (Some(flat), Some(images)) = (settings.flat(), RowImages::from_change(change)) else {
             return Vec::new();
         };
         let input = EnvelopeInput {
             settings,
-            moment,
+            metadata,
             change,
         };
         let text = |added: &AddedMember| match envelope::member(&input, &images, &added.path)? {

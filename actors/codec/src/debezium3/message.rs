@@ -1,4 +1,4 @@
-//! Keys and values of change events, and their schemas.
+//! Encodes the keys and values of Debezium 3 change events, and builds their schemas.
 
 use oms_core::{Key, Row, TableName, TableSchema};
 
@@ -14,13 +14,16 @@ use crate::{
 };
 
 /// Kafka's limit on the length of a topic's name.
-const LONGEST_TOPIC: usize = 249;
+const MAX_TOPIC_LENGTH: usize = 249;
 
 /// Debezium's topic for a name: `_` for each UTF-16 unit that Kafka does not allow, and at most 249 characters.
 pub fn sanitized_topic(name: &str) -> String {
     let allowed = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let sanitized = |unit: u16| char::from_u32(unit.into()).filter(allowed).unwrap_or('_');
-    name.encode_utf16().map(sanitized).take(LONGEST_TOPIC).collect()
+    name.encode_utf16()
+        .map(sanitized)
+        .take(MAX_TOPIC_LENGTH)
+        .collect()
 }
 
 /// The start of the names of a table's schemas.
@@ -87,7 +90,7 @@ pub(crate) fn schemas(plan: &TablePlan, settings: &MessageSettings) -> MessageSc
 
 /// Appends the value of a change event.
 pub(crate) fn value(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
-    let Some(images) = RowImages::of(input.change) else {
+    let Some(images) = RowImages::from_change(input.change) else {
         return Ok(EncodeOutcome::Nothing);
     };
     if let Some(flat) = input.settings.flat() {

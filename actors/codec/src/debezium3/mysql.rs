@@ -1,4 +1,4 @@
-//! Schemas and values of the MySQL and MariaDB connectors.
+//! Column schemas and value encodings of Debezium's MySQL and MariaDB connectors.
 
 use oms_core::{CivilDateTime, Column, ColumnType, Value};
 
@@ -13,7 +13,7 @@ use crate::{
     connect::{Schema, SchemaKind, ValueWriter, column_schema},
     number::FloatValue,
     table_plan::ColumnPlan,
-    temporal::Fraction,
+    temporal::FractionStyle,
     value::{declared_fraction, no_such_member, present},
 };
 
@@ -131,10 +131,10 @@ impl MysqlForm {
                 Some(())
             }
             (Self::Fixed, Value::Timestamp(micros)) if writer.in_snapshot => {
-                write_instant(micros, Fraction::Trimmed, writer)
+                write_instant(micros, FractionStyle::Trimmed, writer)
             }
             (Self::Fixed, Value::Timestamp(micros)) => {
-                write_instant(micros, Fraction::Digits(declared_fraction(column)), writer)
+                write_instant(micros, FractionStyle::Digits(declared_fraction(column)), writer)
             }
             _ => return present(plan, column, value, writer),
         };

@@ -1,4 +1,4 @@
-//! The spellings of text in which Debezium's libraries differ from the source.
+//! Reformats text values that Debezium's libraries print differently from the source.
 
 use std::io::Write as _;
 

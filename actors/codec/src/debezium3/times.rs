@@ -5,7 +5,7 @@ use oms_core::{CivilDateTime, Duration};
 use super::TimeMode;
 use crate::{
     connect::{Schema, SchemaKind, ValueWriter},
-    temporal::{self, Fraction},
+    temporal::{self, FractionStyle},
 };
 
 const DAY_MICROS: i64 = 86_400_000_000;
@@ -94,7 +94,7 @@ impl TimeUnit {
             Self::Nanos => writer.integer(micros.checked_mul(1_000)?),
             Self::Iso => {
                 let of_day = Duration(micros.rem_euclid(DAY_MICROS));
-                in_utc(writer, |out| temporal::time(of_day, Fraction::Trimmed, out))?;
+                in_utc(writer, |out| temporal::time(of_day, FractionStyle::Trimmed, out))?;
             }
         }
         Some(())
@@ -108,7 +108,7 @@ impl TimeUnit {
             Self::Micros => writer.integer(micros),
             // Debezium's numbers wrap outside the years 1678 to 2262.
             Self::Nanos => writer.integer(micros.wrapping_mul(1_000)),
-            Self::Iso => write_instant(micros, Fraction::Trimmed, writer)?,
+            Self::Iso => write_instant(micros, FractionStyle::Trimmed, writer)?,
         }
         Some(())
     }
@@ -120,21 +120,25 @@ fn write_in_header(micros: i64, writer: &mut ValueWriter<'_>) -> Option<()> {
     if micros < DAY_MICROS {
         temporal::time(
             Duration(micros.rem_euclid(DAY_MICROS)),
-            Fraction::Digits(3),
+            FractionStyle::Digits(3),
             writer.out,
         );
     } else if micros.div_euclid(1_000) % (DAY_MICROS / 1_000) == 0 {
         temporal::date(at.date, writer.out);
         return Some(());
     } else {
-        temporal::date_time(at, b'T', Fraction::Digits(3), writer.out);
+        temporal::date_time(at, b'T', FractionStyle::Digits(3), writer.out);
     }
     writer.out.push(b'Z');
     Some(())
 }
 
 /// Writes microseconds since 1970 as ISO 8601 text in UTC.
-pub(crate) fn write_instant(micros: i64, fraction: Fraction, writer: &mut ValueWriter<'_>) -> Option<()> {
+pub(crate) fn write_instant(
+    micros: i64,
+    fraction: FractionStyle,
+    writer: &mut ValueWriter<'_>,
+) -> Option<()> {
     let at = CivilDateTime::from_epoch_micros(micros)?;
     in_utc(writer, |out| temporal::date_time(at, b'T', fraction, out))
 }

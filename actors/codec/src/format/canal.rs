@@ -1,4 +1,4 @@
-//! Canal's flat message, in OMS's variant.
+//! Encodes Canal's flat messages, in OMS's variant.
 
 use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms};
 use crate::{
@@ -9,19 +9,19 @@ use crate::{
 pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let EnvelopeInput {
         settings,
-        moment,
+        metadata,
         change,
     } = input;
-    if let Some(images) = RowImages::of(change) {
+    if let Some(images) = RowImages::from_change(change) {
         let table = images.table;
-        let manner = images.manner(ValueStyle::Sheet, settings);
+        let options = images.value_options(ValueStyle::Sheet, settings);
         json::raw("{\"database\":", out);
         out.extend_from_slice(&table.text.database);
         json::raw(",\"sqlType\":", out);
         out.extend_from_slice(&table.text.sql_types);
         json::raw(",\"data\":[", out);
         if let Some(latest) = images.latest() {
-            row(table, latest, manner, out)?;
+            row(table, latest, options, out)?;
         }
         json::raw("],\"pkNames\":", out);
         out.extend_from_slice(&table.text.key_names);
@@ -35,7 +35,7 @@ pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
                         && !before.get(index).is_absent()
                         && !after.get(index).is_absent()
                 };
-                open_some(table, before, manner, |c| changed(c.index), out)?;
+                open_some(table, before, options, |c| changed(c.index), out)?;
                 json::raw("}]", out);
             }
             _ => json::raw("null", out),
@@ -54,9 +54,9 @@ pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
         json::raw("\",\"table\":", out);
         out.extend_from_slice(&table.text.table);
         json::raw(",\"es\":", out);
-        as_ms(moment.event_seconds, out);
+        as_ms(metadata.event_seconds, out);
         json::raw(",\"isDdl\":false,\"ts\":", out);
-        number::signed(moment.processed_ms, out);
+        number::signed(metadata.processed_ms, out);
         json::raw(",\"sql\":\"\"}", out);
         return Ok(EncodeOutcome::Message);
     }
@@ -65,9 +65,9 @@ pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
             "{\"table\":null,\"database\":null,\"type\":\"MHEARTBEAT\",\"ts\":",
             out,
         );
-        number::signed(moment.processed_ms, out);
+        number::signed(metadata.processed_ms, out);
         json::raw(",\"es\":", out);
-        as_ms(moment.event_seconds, out);
+        as_ms(metadata.event_seconds, out);
         json::raw(
             ",\"isDdl\":false,\"sql\":\"\",\"data\":null,\"old\":null,\"pkNames\":null,\"mysqlType\":null,\"sqlType\":null}",
             out,
@@ -84,9 +84,9 @@ pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
     json::raw(",\"table\":", out);
     json::optional(ddl.table, out);
     json::raw(",\"es\":", out);
-    as_ms(moment.event_seconds, out);
+    as_ms(metadata.event_seconds, out);
     json::raw(",\"isDdl\":true,\"ts\":", out);
-    number::signed(moment.processed_ms, out);
+    number::signed(metadata.processed_ms, out);
     json::raw(",\"sql\":", out);
     json::string(ddl.text(), out);
     out.push(b'}');

@@ -1,4 +1,4 @@
-//! DataWorks 2.0.
+//! Encodes messages in the format DataWorks 2.0.
 
 use oms_core::Row;
 
@@ -11,7 +11,7 @@ use crate::{
 pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let EnvelopeInput {
         settings,
-        moment,
+        metadata,
         change,
     } = input;
     if let Change::Ddl(ddl) = change
@@ -22,7 +22,7 @@ pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelop
     json::raw("{\"version\":\"2.0\",\"schema\":{\"source\":{\"dbType\":", out);
     json::string(settings.db_type.lower(), out);
     json::raw(",\"dbVersion\":null,\"dbName\":", out);
-    let images = RowImages::of(change);
+    let images = RowImages::from_change(change);
     match (&images, change) {
         (Some(images), _) => out.extend_from_slice(&images.table.text.database),
         (None, Change::Ddl(ddl)) => json::string(ddl.database, out),
@@ -40,11 +40,11 @@ pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelop
         out.extend_from_slice(&table.text.typed_columns);
         json::raw(",\"pk\":", out);
         out.extend_from_slice(&table.text.key_names);
-        let manner = images.manner(ValueStyle::Plain, settings);
+        let options = images.value_options(ValueStyle::Plain, settings);
         json::raw("},\"payload\":{\"before\":", out);
-        image(images, images.before, manner, out)?;
+        image(images, images.before, options, out)?;
         json::raw(",\"after\":", out);
-        image(images, images.after, manner, out)?;
+        image(images, images.after, options, out)?;
     } else {
         json::raw(
             "null,\"pk\":null},\"payload\":{\"before\":null,\"after\":null",
@@ -64,11 +64,11 @@ pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelop
         out,
     );
     json::raw("\",\"timestamp\":{\"eventTime\":", out);
-    as_ms(moment.event_seconds, out);
+    as_ms(metadata.event_seconds, out);
     json::raw(",\"systemTime\":", out);
-    number::signed(moment.processed_ms, out);
+    number::signed(metadata.processed_ms, out);
     json::raw(",\"checkpointTime\":", out);
-    number::signed(moment.checkpoint_seconds, out);
+    number::signed(metadata.checkpoint_seconds, out);
     json::raw("},\"ddl\":", out);
     if let Change::Ddl(ddl) = change {
         json::raw("{\"text\":", out);
@@ -84,7 +84,7 @@ pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelop
         _ => settings.dataworks_sequence,
     };
     if numbered {
-        scn(moment, out);
+        scn(metadata, out);
     } else {
         json::raw("\"null\"", out);
     }
@@ -103,13 +103,13 @@ pub(crate) fn dataworks(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelop
 fn image(
     images: &RowImages<'_>,
     image: Option<&Row>,
-    manner: ValueOptions,
+    options: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     match image {
         Some(image) => {
             json::raw("{\"data\":", out);
-            row(images.table, image, manner, out)?;
+            row(images.table, image, options, out)?;
             out.push(b'}');
         }
         None => json::raw("null", out),

@@ -1,4 +1,4 @@
-//! Debezium, DebeziumFlatten and DebeziumSmt, in OMS's variant.
+//! Encodes messages in the formats Debezium, DebeziumFlatten and DebeziumSmt, in OMS's variant.
 
 use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms};
 use crate::{
@@ -6,17 +6,17 @@ use crate::{
     value::{ValueStyle, open_row, row},
 };
 
-/// What OMS calls the version in heartbeats.
+/// The version that OMS writes in heartbeats.
 const HEARTBEAT_VERSION: &str = "2.0.1.Final";
 
 pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let EnvelopeInput {
         settings,
-        moment,
+        metadata,
         change,
     } = input;
     let format = settings.format;
-    let Some(images) = RowImages::of(change) else {
+    let Some(images) = RowImages::from_change(change) else {
         if matches!(change, Change::Ddl(_)) {
             return Ok(EncodeOutcome::Nothing);
         }
@@ -29,11 +29,11 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
         json::raw("\",\"connector\":", out);
         json::string(settings.db_type.upper(), out);
         json::raw(",\"name\":\"OMS\",\"ts_ms\":", out);
-        as_ms(moment.event_seconds, out);
+        as_ms(metadata.event_seconds, out);
         json::raw(",\"pos\":", out);
-        number::signed(moment.event_seconds, out);
+        number::signed(metadata.event_seconds, out);
         json::raw("},\"op\":\"HEARTBEAT\",\"ts_ms\":", out);
-        number::signed(moment.processed_ms, out);
+        number::signed(metadata.processed_ms, out);
         json::raw(",\"before\":{},\"after\":{}}", out);
         if wrapped {
             out.push(b'}');
@@ -41,11 +41,11 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
         return Ok(EncodeOutcome::Message);
     };
     let table = images.table;
-    let manner = images.manner(ValueStyle::Debezium, settings);
+    let options = images.value_options(ValueStyle::Debezium, settings);
     if format == Format::DebeziumSmt {
         let deleted = images.after.is_none();
         if let Some(latest) = images.latest()
-            && open_row(table, latest, manner, out)?
+            && open_row(table, latest, options, out)?
         {
             out.push(b',');
         }
@@ -78,14 +78,14 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
     out.push(b'"');
     if let Some(before) = images.before {
         json::raw(",\"before\":", out);
-        row(table, before, manner, out)?;
+        row(table, before, options, out)?;
     }
     json::raw(",\"source\":{\"connector\":", out);
     json::string(settings.db_type.upper(), out);
     let (offset, seconds) = if images.full {
         (0, 0)
     } else {
-        (moment.offset, moment.event_seconds)
+        (metadata.offset, metadata.event_seconds)
     };
     json::raw(",\"pos\":\"", out);
     number::unsigned(offset, out);
@@ -100,10 +100,10 @@ pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> Envelope
     out.push(b'}');
     if let Some(after) = images.after {
         json::raw(",\"after\":", out);
-        row(table, after, manner, out)?;
+        row(table, after, options, out)?;
     }
     json::raw(",\"ts_ms\":", out);
-    number::signed(moment.processed_ms, out);
+    number::signed(metadata.processed_ms, out);
     json::raw(if flat { "}" } else { "}}" }, out);
     Ok(EncodeOutcome::Message)
 }

@@ -1,4 +1,4 @@
-//! Default and DefaultExtendColumnType.
+//! Encodes messages in OMS's formats Default and DefaultExtendColumnType.
 
 use oms_core::Row;
 
@@ -11,47 +11,47 @@ use crate::{
 pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let EnvelopeInput {
         settings,
-        moment,
+        metadata,
         change,
     } = input;
     let typed = settings.format == Format::DefaultWithSchema;
     let db_type = settings.db_type.upper();
-    let sequence = |out: &mut Vec<u8>| match moment.sequence {
+    let sequence = |out: &mut Vec<u8>| match metadata.sequence {
         Some(sequence) => number::unsigned(sequence.get(), out),
         None => json::raw("null", out),
     };
-    if let Some(images) = RowImages::of(change) {
+    if let Some(images) = RowImages::from_change(change) {
         let table = images.table;
-        let manner = images.manner(ValueStyle::Sheet, settings);
+        let options = images.value_options(ValueStyle::Sheet, settings);
         json::raw("{\"prevStruct\":", out);
         // Under PostgreSQL's default replica identity an update logs only the old key, and `null` would pass for an old value.
         let unchanged = match (settings.db_type, images.after) {
             (DbType::Postgresql, Some(_)) => Unchanged::Omit,
-            _ => manner.unchanged,
+            _ => options.unchanged,
         };
         image(
             &images,
             images.before,
-            ValueOptions { unchanged, ..manner },
+            ValueOptions { unchanged, ..options },
             typed,
             out,
         )?;
         json::raw(",\"postStruct\":", out);
-        image(&images, images.after, manner, typed, out)?;
+        image(&images, images.after, options, typed, out)?;
         json::raw(",\"allMetaData\":{\"checkpoint\":", out);
         if images.full {
             out.push(b'"');
             scan_place(&images, out)?;
             out.push(b'"');
         } else {
-            seconds_text(moment.checkpoint_seconds, out);
+            seconds_text(metadata.checkpoint_seconds, out);
         }
         json::raw(",\"record_primary_key\":", out);
         out.extend_from_slice(&table.text.key_joined);
         json::raw(",\"record_primary_value\":\"", out);
         images.key_joined(out)?;
         json::raw("\",\"source_identity\":", out);
-        json::optional(moment.stream, out);
+        json::optional(metadata.stream, out);
         json::raw(",\"dbType\":", out);
         json::string(db_type, out);
         if !images.full {
@@ -64,13 +64,13 @@ pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
         out.extend_from_slice(&table.text.tenant_database);
         if !images.full {
             json::raw(",\"timestamp\":", out);
-            seconds_text(moment.event_seconds, out);
+            seconds_text(metadata.event_seconds, out);
             json::raw(",\"uniqueId\":", out);
-            json::optional(moment.unique_id, out);
+            json::optional(metadata.unique_id, out);
             json::raw(",\"transId\":", out);
-            json::optional(moment.transaction, out);
+            json::optional(metadata.transaction, out);
             json::raw(",\"clusterId\":", out);
-            json::optional(moment.cluster, out);
+            json::optional(metadata.cluster, out);
             json::raw(",\"ddlType\":null", out);
         }
         json::raw("},\"recordType\":\"", out);
@@ -91,20 +91,20 @@ pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
             "{\"prevStruct\":null,\"postStruct\":null,\"allMetaData\":{\"checkpoint\":",
             out,
         );
-        seconds_text(moment.checkpoint_seconds, out);
+        seconds_text(metadata.checkpoint_seconds, out);
         json::raw(",\"dbType\":", out);
         json::string(db_type, out);
         json::raw(",\"storeDataSequence\":", out);
         sequence(out);
         json::raw(",\"db\":null,\"timestamp\":", out);
-        seconds_text(moment.event_seconds, out);
+        seconds_text(metadata.event_seconds, out);
         json::raw(",\"uniqueId\":null,\"transId\":null,\"clusterId\":", out);
-        json::optional(moment.cluster, out);
+        json::optional(metadata.cluster, out);
         json::raw(
             ",\"ddlType\":null,\"record_primary_key\":null,\"source_identity\":",
             out,
         );
-        json::optional(moment.stream, out);
+        json::optional(metadata.stream, out);
         json::raw(
             ",\"record_primary_value\":null,\"table_name\":null},\"recordType\":\"HEARTBEAT\"}",
             out,
@@ -117,7 +117,7 @@ pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
         json::raw(",\"__light_type\":{\"ddl\":{\"schemaType\":\"VAR_STRING\"}}", out);
     }
     json::raw("},\"allMetaData\":{\"checkpoint\":", out);
-    seconds_text(moment.checkpoint_seconds, out);
+    seconds_text(metadata.checkpoint_seconds, out);
     json::raw(",\"dbType\":", out);
     json::string(db_type, out);
     json::raw(",\"storeDataSequence\":", out);
@@ -125,13 +125,13 @@ pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
     json::raw(",\"db\":", out);
     json::string(ddl.database, out);
     json::raw(",\"timestamp\":", out);
-    seconds_text(moment.event_seconds, out);
+    seconds_text(metadata.event_seconds, out);
     json::raw(",\"uniqueId\":", out);
-    json::optional(moment.unique_id, out);
+    json::optional(metadata.unique_id, out);
     json::raw(",\"ddlType\":", out);
     json::string(ddl.kind.default_name(), out);
     json::raw(",\"record_primary_key\":null,\"source_identity\":", out);
-    json::optional(moment.stream, out);
+    json::optional(metadata.stream, out);
     json::raw(",\"record_primary_value\":null,\"table_name\":", out);
     json::optional(ddl.table, out);
     json::raw("},\"recordType\":\"DDL\"}", out);
@@ -141,7 +141,7 @@ pub(crate) fn default(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
 fn image(
     images: &RowImages<'_>,
     row: Option<&Row>,
-    manner: ValueOptions,
+    options: ValueOptions,
     typed: bool,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
@@ -149,7 +149,7 @@ fn image(
         json::raw("null", out);
         return Ok(());
     };
-    let any = open_row(images.table, row, manner, out)?;
+    let any = open_row(images.table, row, options, out)?;
     if typed {
         if any {
             out.push(b',');

@@ -1,4 +1,4 @@
-//! Maxwell, in OMS's variant.
+//! Encodes messages in the format Maxwell, in OMS's variant.
 
 use super::{EnvelopeInput, EnvelopeResult, RowImages, as_ms, optional_row, seconds_text};
 use crate::{
@@ -12,10 +12,10 @@ const FULL_SECONDS: i64 = 1_600_000_000;
 pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
     let EnvelopeInput {
         settings,
-        moment,
+        metadata,
         change,
     } = input;
-    let images = RowImages::of(change);
+    let images = RowImages::from_change(change);
     json::raw("{\"database\":", out);
     match (&images, change) {
         (Some(images), _) => {
@@ -46,25 +46,25 @@ pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
     match change {
         Change::Full { .. } => number::signed(FULL_SECONDS, out),
         // Unlike everywhere else, in milliseconds.
-        Change::Heartbeat => as_ms(moment.event_seconds, out),
-        _ => number::signed(moment.event_seconds, out),
+        Change::Heartbeat => as_ms(metadata.event_seconds, out),
+        _ => number::signed(metadata.event_seconds, out),
     }
     json::raw(",\"xid\":", out);
     let named = !matches!(change, Change::Full { .. } | Change::Heartbeat);
-    json::optional(moment.transaction.filter(|_| named), out);
+    json::optional(metadata.transaction.filter(|_| named), out);
     json::raw(",\"commit\":true,\"position\":", out);
-    seconds_text(moment.checkpoint_seconds, out);
+    seconds_text(metadata.checkpoint_seconds, out);
     json::raw(",\"primary_key\":", out);
     match &images {
         Some(images) => {
             key_values(images, out)?;
             json::raw(",\"primary_key_columns\":", out);
             out.extend_from_slice(&images.table.text.key_names);
-            let manner = images.manner(ValueStyle::Maxwell, settings);
+            let options = images.value_options(ValueStyle::Maxwell, settings);
             json::raw(",\"data\":", out);
-            optional_row(images.table, images.latest(), manner, out)?;
+            optional_row(images.table, images.latest(), options, out)?;
             json::raw(",\"old\":", out);
-            optional_row(images.table, images.after.and(images.before), manner, out)?;
+            optional_row(images.table, images.after.and(images.before), options, out)?;
         }
         None => json::raw(
             "null,\"primary_key_columns\":null,\"data\":null,\"old\":null",
@@ -84,7 +84,7 @@ pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
     }
     if settings.message_ids || matches!(change, Change::Heartbeat) {
         json::raw(",\"uuid\":\"", out);
-        uuid(moment.message_id, out);
+        uuid(metadata.message_id, out);
         out.push(b'"');
     }
     if let Some(mesh) = &settings.mesh {

@@ -25,7 +25,7 @@ pub(crate) use shareplex::shareplex;
 /// The arguments of every envelope writer.
 pub(crate) struct EnvelopeInput<'a> {
     pub(crate) settings: &'a MessageSettings,
-    pub(crate) moment: &'a ChangeMetadata<'a>,
+    pub(crate) metadata: &'a ChangeMetadata<'a>,
     pub(crate) change: &'a Change<'a>,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct RowImages<'a> {
 
 impl<'a> RowImages<'a> {
     /// The images of a change; `None` for what is not of a row.
-    pub(crate) fn of(change: &Change<'a>) -> Option<Self> {
+    pub(crate) fn from_change(change: &Change<'a>) -> Option<Self> {
         let (table, before, after, full) = match *change {
             Change::Full { table, row } => (table, None, Some(row), true),
             Change::Insert { table, after } => (table, None, Some(after), false),
@@ -62,7 +62,7 @@ impl<'a> RowImages<'a> {
     }
 
     /// How its values are written.
-    pub(crate) fn manner(&self, style: ValueStyle, settings: &MessageSettings) -> ValueOptions {
+    pub(crate) fn value_options(&self, style: ValueStyle, settings: &MessageSettings) -> ValueOptions {
         ValueOptions {
             style,
             full: self.full,
@@ -104,9 +104,9 @@ pub(crate) fn as_ms(seconds: i64, out: &mut Vec<u8>) {
 }
 
 /// The sequence as text; the word `null` in quotes where there is none.
-pub(crate) fn scn(moment: &ChangeMetadata<'_>, out: &mut Vec<u8>) {
+pub(crate) fn scn(metadata: &ChangeMetadata<'_>, out: &mut Vec<u8>) {
     out.push(b'"');
-    match moment.sequence {
+    match metadata.sequence {
         Some(sequence) => number::unsigned(sequence.get(), out),
         None => json::raw("null", out),
     }
@@ -124,11 +124,11 @@ pub(crate) fn zoned(seconds: i64, settings: &MessageSettings, out: &mut Vec<u8>)
 pub(crate) fn optional_row(
     table: &TablePlan,
     row: Option<&Row>,
-    manner: ValueOptions,
+    options: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     match row {
-        Some(row) => crate::value::row(table, row, manner, out),
+        Some(row) => crate::value::row(table, row, options, out),
         None => {
             json::raw("null", out);
             Ok(())

@@ -1,4 +1,4 @@
-//! The elements of arrays.
+//! Splits PostgreSQL array literals into their elements.
 
 use std::borrow::Cow;
 
@@ -12,13 +12,13 @@ pub(crate) fn elements(text: &str) -> Option<Vec<Option<Cow<'_, str>>>> {
             return Some(found);
         }
         if let Some(quoted) = rest.strip_prefix('"') {
-            let (element, behind) = super::unquoted(quoted)?;
+            let (element, tail) = super::unquoted(quoted)?;
             found.push(Some(Cow::Owned(element)));
-            rest = behind;
+            rest = tail;
         } else {
-            let (element, behind) = rest.split_at_checked(rest.find([',', '}'])?)?;
+            let (element, tail) = rest.split_at_checked(rest.find([',', '}'])?)?;
             found.push((element != "NULL").then_some(Cow::Borrowed(element)));
-            rest = behind;
+            rest = tail;
         }
     }
 }

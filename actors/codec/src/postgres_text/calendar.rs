@@ -2,7 +2,7 @@
 
 use oms_core::Duration;
 
-use crate::temporal::{self, Fraction};
+use crate::temporal::{self, FractionStyle};
 
 pub(crate) const DAY_MICROS: i64 = 86_400_000_000;
 /// Days in 400 years.
@@ -76,7 +76,7 @@ fn clock(text: &str) -> Option<i64> {
     Some(micros)
 }
 
-/// Microseconds of the one to six digits behind a point.
+/// Microseconds of the one to six digits after a point.
 pub(super) fn fraction_micros(digits: &str) -> Option<i64> {
     let missing = 6u32.checked_sub(u32::try_from(digits.len()).ok()?)?;
     Some(i64::from(digits.parse::<u32>().ok()?) * 10i64.pow(missing))
@@ -109,7 +109,7 @@ pub(crate) fn write_date(days: i64, out: &mut Vec<u8>) {
 }
 
 /// Appends microseconds since 1970 as an ISO 8601 date and time, without a zone.
-pub(crate) fn write_date_time(micros: i128, fraction: Fraction, out: &mut Vec<u8>) {
+pub(crate) fn write_date_time(micros: i128, fraction: FractionStyle, out: &mut Vec<u8>) {
     let day = i128::from(DAY_MICROS);
     write_date(saturated(micros.div_euclid(day)), out);
     out.push(b'T');

@@ -2,7 +2,7 @@
 
 use crate::{connect::ValueWriter, number::FloatValue};
 
-/// The flag of extended WKB for an SRID behind the type.
+/// The flag of extended WKB for an SRID after the type.
 const HAS_SRID: u32 = 0x2000_0000;
 
 /// Writes `(x,y)`.

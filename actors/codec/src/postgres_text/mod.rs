@@ -19,7 +19,7 @@ pub(crate) fn from_hex(digits: &str) -> Option<Vec<u8>> {
     pairs.iter().map(byte).collect()
 }
 
-/// A string up to its closing quote, without its backslashes, and the text behind that quote.
+/// A string up to its closing quote, without its backslashes, and the text after that quote.
 fn unquoted(text: &str) -> Option<(String, &str)> {
     let (mut string, mut rest) = (String::new(), text.chars());
     loop {

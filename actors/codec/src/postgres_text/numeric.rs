@@ -1,4 +1,4 @@
-//! Exact numbers of any length.
+//! Rescales and trims PostgreSQL `numeric` and `money` values as text, at any length.
 
 use std::borrow::Cow;
 
@@ -11,7 +11,7 @@ pub(crate) fn is_finite(text: &str) -> bool {
     !whole.is_empty() && whole.bytes().chain(fraction.bytes()).all(|b| b.is_ascii_digit())
 }
 
-/// The digits behind the point.
+/// The digits after the point.
 pub(crate) fn scale(text: &str) -> usize {
     text.split_once('.').map_or(0, |(_, fraction)| fraction.len())
 }
@@ -24,7 +24,7 @@ pub(crate) fn trimmed(text: &str) -> &str {
     }
 }
 
-/// A finite number with so many digits behind its point, rounded half away from zero.
+/// A finite number with so many digits after its point, rounded half away from zero.
 pub(crate) fn rescaled(text: &str, wanted: usize) -> Cow<'_, str> {
     if scale(text) == wanted {
         return Cow::Borrowed(text);

@@ -5,9 +5,9 @@ use oms_core::{CivilDateTime, ColumnType, Value};
 use super::{characters, declared_fraction, no_such_member};
 use crate::{
     CodecError, TablePlan, json,
-    number::{self, FloatValue, Notation},
+    number::{self, DecimalNotation, FloatValue},
     table_plan::ColumnPlan,
-    temporal::{self, Fraction},
+    temporal::{self, FractionStyle},
 };
 
 /// Appends a value as a JSON string, or `null`. Members of ENUM and SET are numbers, as in the source's log, and bytes are
@@ -24,7 +24,7 @@ pub(crate) fn canal(
         return Ok(());
     }
     out.push(b'"');
-    let fraction = Fraction::Digits(declared_fraction(column));
+    let fraction = FractionStyle::Digits(declared_fraction(column));
     let finite = match value {
         Value::Float(v) => number::shortest(FloatValue::Single(v), out),
         Value::Double(v) => number::shortest(FloatValue::Double(v), out),
@@ -38,7 +38,7 @@ pub(crate) fn canal(
         Value::UInt(v) | Value::Bit(v) | Value::Set(v) => number::unsigned(v, out),
         Value::Enum(v) => number::unsigned(u64::from(v), out),
         Value::Year(v) => temporal::padded(u64::from(v), 4, out),
-        Value::Decimal(v) => number::decimal(v, Notation::Plain, out),
+        Value::Decimal(v) => number::decimal(v, DecimalNotation::Plain, out),
         Value::Text(bytes) => characters(plan, column, bytes, true, out)?,
         Value::Json(text) => json::escape(&oms_core::json::unmarked(text), out),
         Value::Bytes(bytes) | Value::Geometry(bytes) => {

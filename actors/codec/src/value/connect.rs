@@ -12,7 +12,7 @@ use crate::{
     json,
     number::FloatValue,
     table_plan::ColumnPlan,
-    temporal::{self, Fraction},
+    temporal::{self, FractionStyle},
 };
 
 /// Writes a value. What the calendar does not have is missing where that may be, else the beginning of 1970.
@@ -92,7 +92,7 @@ pub(crate) fn present(
         }
         Value::Timestamp(micros) => {
             let at = CivilDateTime::from_epoch_micros(micros).ok_or_else(|| no_such_member(plan, column))?;
-            let fraction = Fraction::Digits(declared_fraction(column));
+            let fraction = FractionStyle::Digits(declared_fraction(column));
             value_writer.text_by(|_, out| {
                 temporal::date_time(at, b'T', fraction, out);
                 out.push(b'Z');

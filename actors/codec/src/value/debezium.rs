@@ -1,4 +1,4 @@
-//! Values of the Debezium family.
+//! Encodes column values for OMS's variants of the Debezium formats.
 
 use oms_core::{CivilDateTime, ColumnType, Value};
 
@@ -7,9 +7,9 @@ use super::{
 };
 use crate::{
     CodecError, TablePlan, binary, json,
-    number::{self, FloatValue, Notation},
+    number::{self, DecimalNotation, FloatValue},
     table_plan::ColumnPlan,
-    temporal::{self, Fraction},
+    temporal::{self, FractionStyle},
 };
 
 /// Appends a value as JSON.
@@ -47,7 +47,7 @@ pub(crate) fn debezium(
         Value::Year(v) => number::unsigned(u64::from(v), out),
         Value::Float(v) => finite(number::shortest(FloatValue::Single(v), out))?,
         Value::Double(v) => finite(number::shortest(FloatValue::Double(v), out))?,
-        Value::Decimal(v) => quoted(out, |out| number::decimal(v, Notation::Java, out)),
+        Value::Decimal(v) => quoted(out, |out| number::decimal(v, DecimalNotation::Java, out)),
         Value::Date(date) => match temporal::epoch_days(date) {
             Some(days) => number::signed(days, out),
             None => quoted(out, |out| temporal::date(date, out)),
@@ -56,14 +56,14 @@ pub(crate) fn debezium(
         Value::DateTime(at) => match at.to_epoch_micros().filter(|_| at.date.exists()) {
             Some(micros) => number::signed(micros.div_euclid(1_000), out),
             None => quoted(out, |out| {
-                temporal::date_time(at, b' ', Fraction::Digits(declared_fraction(column)), out);
+                temporal::date_time(at, b' ', FractionStyle::Digits(declared_fraction(column)), out);
             }),
         },
         Value::Timestamp(0) => json::raw("\"0000-00-00 00:00:00\"", out),
         Value::Timestamp(micros) => {
             let at = CivilDateTime::from_epoch_micros(micros).ok_or_else(|| no_such_member(plan, column))?;
             quoted(out, |out| {
-                temporal::date_time(at, b'T', Fraction::Trimmed, out);
+                temporal::date_time(at, b'T', FractionStyle::Trimmed, out);
                 out.push(b'Z');
             });
         }

@@ -5,9 +5,9 @@ use oms_core::{CivilDateTime, Value};
 use super::{characters, declared_fraction, enum_member, no_such_member, set_members, well_known};
 use crate::{
     CodecError, TablePlan, binary, json,
-    number::{self, FloatValue, Notation},
+    number::{self, DecimalNotation, FloatValue},
     table_plan::ColumnPlan,
-    temporal::{self, Fraction},
+    temporal::{self, FractionStyle},
     wkt,
 };
 
@@ -21,13 +21,13 @@ pub(crate) fn maxwell(
     let value = super::finite_or_name(value);
     let broken = || no_such_member(plan, column);
     let sure = |done: bool| if done { Ok(()) } else { Err(broken()) };
-    let fraction = Fraction::Digits(declared_fraction(column));
+    let fraction = FractionStyle::Digits(declared_fraction(column));
     match value {
         Value::Null | Value::Absent | Value::Enum(0) => json::raw("null", out),
         Value::Int(v) => number::signed(v, out),
         Value::UInt(v) | Value::Bit(v) => number::unsigned(v, out),
         Value::Year(v) => number::unsigned(u64::from(v), out),
-        Value::Decimal(v) => number::decimal(v, Notation::Java, out),
+        Value::Decimal(v) => number::decimal(v, DecimalNotation::Java, out),
         Value::Float(v) => sure(number::shortest(FloatValue::Single(v), out))?,
         Value::Double(v) => sure(number::shortest(FloatValue::Double(v), out))?,
         Value::Enum(v) => json::string(enum_member(plan, column, v)?, out),

@@ -1,4 +1,4 @@
-//! Values as text and as JSON.
+//! Encodes column values as text and as JSON, in each format's style.
 
 mod canal;
 mod connect;
@@ -50,7 +50,7 @@ pub(crate) fn write(
     plan: &TablePlan,
     column: &ColumnPlan,
     value: Value<'_>,
-    manner: ValueOptions,
+    options: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
     // Most values are of these kinds, which all styles write alike.
@@ -67,9 +67,9 @@ pub(crate) fn write(
         }
         _ => {}
     }
-    match manner.style {
-        ValueStyle::Debezium => debezium(plan, column, value, manner.full, out),
-        _ => sheet(plan, column, value, ValueForm::Json(manner), out),
+    match options.style {
+        ValueStyle::Debezium => debezium(plan, column, value, options.full, out),
+        _ => sheet(plan, column, value, ValueForm::Json(options), out),
     }
 }
 
@@ -77,17 +77,17 @@ pub(crate) fn write(
 pub(crate) fn open_row(
     plan: &TablePlan,
     row: &Row,
-    manner: ValueOptions,
+    options: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<bool, CodecError> {
-    open_some(plan, row, manner, |_| true, out)
+    open_some(plan, row, options, |_| true, out)
 }
 
 /// [`open_row`], of the columns that `wanted` wants.
 pub(crate) fn open_some(
     plan: &TablePlan,
     row: &Row,
-    manner: ValueOptions,
+    options: ValueOptions,
     wanted: impl Fn(&ColumnPlan) -> bool,
     out: &mut Vec<u8>,
 ) -> Result<bool, CodecError> {
@@ -98,7 +98,7 @@ pub(crate) fn open_some(
             continue;
         }
         let value = row.get(column.index);
-        if value.is_absent() && manner.unchanged == Unchanged::Omit {
+        if value.is_absent() && options.unchanged == Unchanged::Omit {
             continue;
         }
         if any {
@@ -106,7 +106,7 @@ pub(crate) fn open_some(
         }
         any = true;
         out.extend_from_slice(&column.label);
-        write(plan, column, value, manner, out)?;
+        write(plan, column, value, options, out)?;
     }
     Ok(any)
 }
@@ -115,10 +115,10 @@ pub(crate) fn open_some(
 pub(crate) fn row(
     plan: &TablePlan,
     row: &Row,
-    manner: ValueOptions,
+    options: ValueOptions,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
-    open_row(plan, row, manner, out)?;
+    open_row(plan, row, options, out)?;
     out.push(b'}');
     Ok(())
 }

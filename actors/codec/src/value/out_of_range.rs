@@ -1,4 +1,4 @@
-//! Makes a value fit its Kafka Connect schema, in the dialects `oms` and `upstream`, when its column's type lacks it.
+//! Fits a value that lies outside its column's type to its Kafka Connect schema, in the dialects `oms` and `upstream`.
 //!
 //! PostgreSQL's `infinity`, dates BC, NaN and long numbers reach the encoder as the server's text.
 

@@ -1,4 +1,4 @@
-//! Values of Default, Canal, DataWorks, SharePlex and Maxwell, and of message keys.
+//! Encodes column values for the formats Default, Canal, DataWorks, SharePlex and Maxwell, and for message keys.
 
 use oms_core::{CivilDateTime, Value};
 
@@ -8,9 +8,9 @@ use super::{
 };
 use crate::{
     CodecError, TablePlan, binary, json,
-    number::{self, DOUBLE_DIGITS, FLOAT_DIGITS, Notation},
+    number::{self, DOUBLE_DIGITS, DecimalNotation, FLOAT_DIGITS},
     table_plan::ColumnPlan,
-    temporal::{self, Fraction},
+    temporal::{self, FractionStyle},
 };
 
 /// The output form of a value: JSON, raw text or escaped text.
@@ -23,7 +23,7 @@ pub(crate) enum ValueForm {
         /// Whether bit fields keep their leading zero bytes.
         full: bool,
     },
-    /// The same text, escaped for the inside of a JSON string.
+    /// The text of `Text`, escaped for the inside of a JSON string.
     Escaped {
         /// As in `Text`.
         full: bool,
@@ -40,14 +40,14 @@ pub(crate) fn sheet(
 ) -> Result<(), CodecError> {
     let value = super::finite_or_name(value);
     let (style, full, quoted, escaped) = match form {
-        ValueForm::Json(manner) => (manner.style, manner.full, true, true),
+        ValueForm::Json(options) => (options.style, options.full, true, true),
         ValueForm::Text { full } => (ValueStyle::Sheet, full, false, false),
         ValueForm::Escaped { full } => (ValueStyle::Sheet, full, false, true),
     };
     let notation = if style == ValueStyle::Plain {
-        Notation::Plain
+        DecimalNotation::Plain
     } else {
-        Notation::Java
+        DecimalNotation::Java
     };
     let finite = |ok: bool| {
         if ok {
@@ -115,20 +115,20 @@ pub(crate) fn sheet(
             binary::base64(binary::bit_bytes(&bits.to_be_bytes(), declared, full), out);
         }
         Value::Date(date) => temporal::date(date, out),
-        Value::Time(span) => temporal::time(span, Fraction::Trimmed, out),
+        Value::Time(span) => temporal::time(span, FractionStyle::Trimmed, out),
         Value::DateTime(at) => {
             let fraction = match style {
                 // What the calendar does not have is written as the source has it.
-                _ if !at.date.exists() => Fraction::Digits(declared_fraction(column)),
-                ValueStyle::Maxwell => Fraction::Digits(6),
-                _ => Fraction::Trimmed,
+                _ if !at.date.exists() => FractionStyle::Digits(declared_fraction(column)),
+                ValueStyle::Maxwell => FractionStyle::Digits(6),
+                _ => FractionStyle::Trimmed,
             };
             temporal::date_time(at, b' ', fraction, out);
         }
         Value::Timestamp(0) => json::raw("0000-00-00 00:00:00", out),
         Value::Timestamp(micros) if style == ValueStyle::Maxwell => {
             let at = CivilDateTime::from_epoch_micros(micros).ok_or_else(|| no_such_member(plan, column))?;
-            temporal::date_time(at, b' ', Fraction::Digits(6), out);
+            temporal::date_time(at, b' ', FractionStyle::Digits(6), out);
         }
         Value::Timestamp(micros) => temporal::unix_seconds(micros, out),
         // Written above.

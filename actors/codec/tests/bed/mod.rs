@@ -1,4 +1,4 @@
-//! Tables and rows that the golden messages are about.
+//! The fixture tables and rows of the golden messages.
 
 #![allow(dead_code, reason = "each test uses its part")]
 
@@ -88,7 +88,7 @@ pub(crate) fn item(columns: &[&str], key: &[&str]) -> Arc<TableSchema> {
     table("order_item", &columns, key)
 }
 
-pub(crate) fn moment_of(date: (u16, u8, u8), time: (u8, u8, u8), micros: u32) -> CivilDateTime {
+pub(crate) fn date_time(date: (u16, u8, u8), time: (u8, u8, u8), micros: u32) -> CivilDateTime {
     CivilDateTime {
         date: CivilDate {
             year: date.0,
@@ -103,7 +103,7 @@ pub(crate) fn moment_of(date: (u16, u8, u8), time: (u8, u8, u8), micros: u32) ->
 }
 
 pub(crate) fn due() -> Value<'static> {
-    Value::DateTime(moment_of((2024, 3, 5), (10, 20, 30), 500_000))
+    Value::DateTime(date_time((2024, 3, 5), (10, 20, 30), 500_000))
 }
 
 pub(crate) const PAID_AT: Value<'static> = Value::Timestamp(1_709_605_230_125_000);
@@ -246,7 +246,7 @@ pub(crate) fn extreme() -> [Value<'static>; 30] {
         Value::Set(0),
         Value::Date(CivilDate::default()),
         Value::Time(Duration(-3_020_399_000_000)),
-        Value::DateTime(moment_of((2024, 2, 30), (0, 0, 0), 0)),
+        Value::DateTime(date_time((2024, 2, 30), (0, 0, 0), 0)),
         Value::Timestamp(0),
         Value::Json("null"),
         Value::Geometry(POINT),

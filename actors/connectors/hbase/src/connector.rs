@@ -36,7 +36,7 @@ impl Connector for HbaseConnector {
     }
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
-        let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         if !credentials.password.expose().is_empty() {
             return invalid("password: hbase is told only the user's name");
         }

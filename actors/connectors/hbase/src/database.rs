@@ -43,7 +43,7 @@ impl Database for HbaseDatabase {
     fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
         Some(Arc::new(HbaseRoute {
             source: source.downcast::<Self>()?.0.clone(),
-            destination: MysqlFamilyDestination::of(destination)?,
+            destination: MysqlFamilyDestination::from_data_source(destination)?,
         }))
     }
 }

@@ -6,17 +6,17 @@ use oms_mysql::connection::{Endpoint, Side, connect};
 
 const SIDE: PrecheckSide = PrecheckSide::Destination;
 /// The longest name of a database or table, in characters.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_CHARS: usize = 64;
 
 /// Fails for destination names that are too long, as `namespace:table$family` easily is.
 pub(crate) fn long_names(tables: &[(TableName, TableName)]) -> Option<PrecheckItem> {
-    let is_long = |name: &str| name.chars().count() > LONGEST_NAME;
+    let is_long = |name: &str| name.chars().count() > MAX_NAME_CHARS;
     let long = tables
         .iter()
         .filter(|(_, to)| is_long(&to.database) || is_long(&to.table));
     let long: Vec<String> = long.map(|(_, to)| to.to_string()).collect();
-    let words = format!(
-        "names are longer than {LONGEST_NAME} characters: {}",
+    let message = format!(
+        "names are longer than {MAX_NAME_CHARS} characters: {}",
         listed(&long)
     );
     (!long.is_empty()).then(|| PrecheckItem {
@@ -24,7 +24,7 @@ pub(crate) fn long_names(tables: &[(TableName, TableName)]) -> Option<PrecheckIt
         action:
             "Give them shorter names with `rename_to` in the spec. OBKV's clients must then use those names."
                 .to_owned(),
-        ..PrecheckItem::passed("RDB_TABLE_EXIST", SIDE, words)
+        ..PrecheckItem::passed("RDB_TABLE_EXIST", SIDE, message)
     })
 }
 
@@ -44,11 +44,11 @@ pub(crate) async fn expiry(endpoint: &Endpoint) -> Option<PrecheckItem> {
 }
 
 fn expiry_with(enable_kv_ttl: &str) -> Option<PrecheckItem> {
-    let words = "families have a TTL, but OBKV deletes no expired cells while enable_kv_ttl is off";
+    let message = "families have a TTL, but OBKV deletes no expired cells while enable_kv_ttl is off";
     enable_kv_ttl.eq_ignore_ascii_case("false").then(|| PrecheckItem {
         status: PrecheckStatus::Warning,
         action: "ALTER SYSTEM SET enable_kv_ttl = true".to_owned(),
-        ..PrecheckItem::passed("HBASE_FAMILY_OPTIONS", SIDE, words)
+        ..PrecheckItem::passed("HBASE_FAMILY_OPTIONS", SIDE, message)
     })
 }
 

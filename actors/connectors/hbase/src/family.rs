@@ -17,7 +17,7 @@ pub(crate) const LENGTHS: [u32; 3] = [1024, 256, 1 << 20];
 /// A column family with the settings that matter here.
 #[derive(Clone, Debug)]
 pub(crate) struct Family {
-    /// As OBKV names it: `table$family` in the database `default`, `namespace:table$family` in the others.
+    /// The table's name in OBKV: `table$family` in the database `default`, `namespace:table$family` in the others.
     pub(crate) name: TableName,
     /// Its table, as HBase's log and `hbase:meta` name it.
     pub(crate) table: String,

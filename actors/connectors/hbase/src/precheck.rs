@@ -51,16 +51,16 @@ pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<Pre
     items.push(readable(&cluster, &families).await);
     if plan.steps.incr {
         // From 2.0 on replication cannot be turned off.
-        if status.major() < 2 {
+        if status.major_version() < 2 {
             items.push(replication(&cluster).await);
         }
-        items.extend([scope(&families), unlogged(&families)]);
+        items.extend([scope(&families), check_wal_durability(&families)]);
     }
     (items, families)
 }
 
 /// An item that has failed for what was found, not for an error.
-fn unmet(key: &'static str, found: String, action: &str) -> PrecheckItem {
+fn failed_item(key: &'static str, found: String, action: &str) -> PrecheckItem {
     PrecheckItem {
         status: PrecheckStatus::Failed,
         action: action.to_owned(),
@@ -70,10 +70,11 @@ fn unmet(key: &'static str, found: String, action: &str) -> PrecheckItem {
 
 fn version(status: &ClusterStatus) -> PrecheckItem {
     let version = &status.version.text;
-    if matches!(status.major(), 1 | 2) && !version.starts_with("1.0") && !version.starts_with("1.1.") {
+    if matches!(status.major_version(), 1 | 2) && !version.starts_with("1.0") && !version.starts_with("1.1.")
+    {
         return PrecheckItem::passed("DB_VERSION", SIDE, format!("HBase {version}"));
     }
-    unmet(
+    failed_item(
         "DB_VERSION",
         format!("HBase {version} is not supported"),
         "Migrate from HBase 1.2 to 2.6.",
@@ -109,7 +110,7 @@ async fn replication(cluster: &Cluster) -> PrecheckItem {
         Ok(Some(_)) => PrecheckItem::passed(KEY, SIDE, "HBase replicates"),
         Ok(None) => {
             let found = "ZooKeeper has no znode for replication peers".to_owned();
-            unmet(KEY, found, "Set hbase.replication to true, and restart HBase.")
+            failed_item(KEY, found, "Set hbase.replication to true, and restart HBase.")
         }
         Err(failure) => {
             PrecheckItem::failed(KEY, SIDE, &failure, "Let omsnode read and write HBase's znodes.")
@@ -133,11 +134,11 @@ fn scope(families: &[Family]) -> PrecheckItem {
     };
     let commands: Vec<String> = lacking.iter().map(alter).collect();
     let found = format!("no edits are replicated of {}", listed(&names));
-    unmet(KEY, found, &format!("In HBase's shell: {}", listed(&commands)))
+    failed_item(KEY, found, &format!("In HBase's shell: {}", listed(&commands)))
 }
 
-/// What passes by the log is never sent.
-fn unlogged(families: &[Family]) -> PrecheckItem {
+/// Checks for families that bypass the WAL, whose edits are never replicated.
+fn check_wal_durability(families: &[Family]) -> PrecheckItem {
     const KEY: &str = "HBASE_FAMILY_OPTIONS";
     let tables: BTreeSet<String> = families
         .iter()
@@ -156,7 +157,7 @@ fn unlogged(families: &[Family]) -> PrecheckItem {
             )
         };
     }
-    let words = format!("DURABILITY is SKIP_WAL for {}", listed(&Vec::from_iter(tables)));
+    let message = format!("DURABILITY is SKIP_WAL for {}", listed(&Vec::from_iter(tables)));
     let action = "In HBase's shell: alter 'TABLE', DURABILITY => 'SYNC_WAL'";
-    unmet(KEY, words, action).skippable()
+    failed_item(KEY, message, action).skippable()
 }

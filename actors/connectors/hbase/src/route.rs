@@ -1,4 +1,4 @@
-//! The route to the MySQL family.
+//! Prechecks, schema migration and switchover from HBase to the MySQL family.
 
 use std::sync::Arc;
 

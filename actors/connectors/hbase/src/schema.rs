@@ -22,7 +22,7 @@ use crate::{
     source::max_versions,
 };
 
-/// As OMS has it. All tables of a table group must have the same.
+/// The number that OMS uses. All tables of a table group must have the same number.
 const PARTITIONS: u32 = 64;
 const SYNTAX_ERROR: u16 = 1064;
 
@@ -108,7 +108,7 @@ async fn has_obkv(destination: &MysqlFamilyDestination) -> Result<bool, Failure>
     if ServerInfo::probe(&mut conn, Side::Destination).await?.flavor != connection::Flavor::OceanBase {
         return Ok(false);
     }
-    // The statement is wrong at its end, so never executed; where the parser stops tells whether it knows the option.
+    // The statement is wrong at its end, so never executed; where the parser stops shows whether it knows the option.
     let known = match conn
         .query_drop("CREATE TABLE d.t (k int) TABLEGROUP=g KV_ATTRIBUTES='{}' PARTITION BY omsnode")
         .await

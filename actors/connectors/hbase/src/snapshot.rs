@@ -1,4 +1,4 @@
-//! Reading the cells of a family as rows.
+//! HBase's snapshot reader: reads the cells of a column family as rows.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -8,8 +8,8 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkRange, Failure, KeyOrder, Position, Row, RowBatch, SnapshotReader, TableName, TableRead,
-    TableSchema, Value, codes,
+    ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
+    SnapshotReader, TableName, TableRead, TableSchema, Value, codes,
 };
 
 use crate::{
@@ -22,12 +22,13 @@ pub(crate) struct CellReader {
     cluster: Arc<Cluster>,
     max_versions: u32,
     families: HashMap<TableName, Family>,
-    reading: Option<Reading>,
+    reading: Option<ActiveRead>,
     /// Cells that were read and not given yet.
     waiting: VecDeque<Cell>,
 }
 
-enum Reading {
+/// The scan or the gets in progress.
+enum ActiveRead {
     Range(Box<RangeScan>),
     /// Gets have whole rows; these are wanted.
     Keys(Box<MultiGetReader>, BTreeSet<CellKey>),
@@ -65,9 +66,9 @@ impl CellReader {
         ))
     }
 
-    async fn start(&mut self, reading: Reading) {
+    async fn start(&mut self, reading: ActiveRead) {
         self.waiting.clear();
-        if let Some(Reading::Range(before)) = self.reading.replace(reading) {
+        if let Some(ActiveRead::Range(before)) = self.reading.replace(reading) {
             before.close().await;
         }
     }
@@ -75,8 +76,8 @@ impl CellReader {
     async fn next_cell(&mut self) -> Result<Option<Cell>, Failure> {
         while self.waiting.is_empty() {
             let read = match &mut self.reading {
-                Some(Reading::Range(scan)) => scan.next().await?,
-                Some(Reading::Keys(gets, wanted)) => {
+                Some(ActiveRead::Range(scan)) => scan.next().await?,
+                Some(ActiveRead::Keys(gets, wanted)) => {
                     let cell = gets.next().await?;
                     cell.map(|cell| Vec::from_iter(wanted.contains(&cell.key).then_some(cell)))
                 }
@@ -93,8 +94,8 @@ impl CellReader {
 impl SnapshotReader for CellReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         // It is asked for integer keys, and of readers that estimate rows.
-        let words = format!("the last key of {} is found only by a scan", table.name);
-        Err(Failure::new(codes::api::INTERNAL, words))
+        let message = format!("the last key of {} is found only by a scan", table.name);
+        Err(Failure::new(codes::api::INTERNAL, message))
     }
 
     async fn chunk_end(
@@ -126,7 +127,7 @@ impl SnapshotReader for CellReader {
         _: KeyOrder,
     ) -> Result<(), Failure> {
         let scan = self.scan(&table, range).await?;
-        self.start(Reading::Range(Box::new(scan))).await;
+        self.start(ActiveRead::Range(Box::new(scan))).await;
         Ok(())
     }
 
@@ -140,7 +141,7 @@ impl SnapshotReader for CellReader {
         }
         let family = self.family(&table).await?;
         let gets = MultiGetReader::new(self.cluster.clone(), &family, self.max_versions, &rows);
-        self.start(Reading::Keys(Box::new(gets), wanted)).await;
+        self.start(ActiveRead::Keys(Box::new(gets), wanted)).await;
         Ok(())
     }
 
@@ -196,5 +197,17 @@ impl SnapshotReader for CellReader {
             count += cells.len() as u64;
         }
         Ok(count)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        None
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        None
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        None
     }
 }

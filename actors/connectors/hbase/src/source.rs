@@ -1,12 +1,12 @@
-//! A cluster as the source of one project.
+//! Implements `Source` for an HBase cluster and one project.
 
 use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
 use oms_connector::SourceOptions;
 use oms_core::{
-    Capture, CapturedTables, Failure, LogDecoder, PeerPosition, Position, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, codes,
+    Capture, CapturedTables, Failure, LogDecoder, LogSlot, PeerPosition, Position, SnapshotReader, Source,
+    SourceExtensions, TableMap, TableName, TableSchema, codes,
 };
 use oms_proto::v1::HbaseOptions;
 
@@ -14,7 +14,7 @@ use crate::{
     capture::PeerCapture,
     cluster::{Cluster, Endpoint},
     family::Family,
-    peer::{Peer, request_barrier},
+    peer::{ReplicationPeer, request_barrier},
     record::Decoder,
     snapshot::CellReader,
 };
@@ -40,14 +40,14 @@ impl HbaseSource {
         }
     }
 
-    fn peer(&self) -> Result<Peer, Failure> {
+    fn peer(&self) -> Result<ReplicationPeer, Failure> {
         let project = self.options.project.as_ref();
         let project = project
             .ok_or_else(|| Failure::new(codes::api::INTERNAL, "only a project has a replication peer"))?;
-        Ok(Peer::new(self.cluster.clone(), project))
+        Ok(ReplicationPeer::new(self.cluster.clone(), project))
     }
 
-    fn captured(&self) -> Result<&[TableName], Failure> {
+    fn captured_tables(&self) -> Result<&[TableName], Failure> {
         match &self.options.tables {
             CapturedTables::These(tables) => Ok(tables),
             CapturedTables::Selected { .. } => Err(Failure::new(
@@ -76,23 +76,6 @@ impl Source for HbaseSource {
             .iter()
             .map(Family::schema)
             .collect())
-    }
-
-    async fn prepare(&self) -> Result<(), Failure> {
-        self.peer()?.register(self.captured()?).await
-    }
-
-    async fn release(&self) -> Result<(), Failure> {
-        self.peer()?.remove().await
-    }
-
-    fn keeps(&self) -> Option<String> {
-        let peer = self.peer().ok()?;
-        Some(format!(
-            "HBase's replication peer {0}, which holds back its logs (`remove_peer '{0}'`), with the znode {1}",
-            peer.id,
-            peer.home()
-        ))
     }
 
     async fn current_position(&self) -> Result<Position, Failure> {
@@ -128,8 +111,8 @@ impl Source for HbaseSource {
     }
 
     async fn open_capture(&self, _: &Position) -> Result<Box<dyn Capture>, Failure> {
-        // HBase goes on with what was not answered, which is all that may not be applied.
-        let families = self.cluster.families(self.captured()?).await?;
+        // HBase resends the unacknowledged edits, which are all that may not be applied.
+        let families = self.cluster.families(self.captured_tables()?).await?;
         Ok(Box::new(
             Box::pin(PeerCapture::open(self.peer()?, families, &self.options.hbase)).await?,
         ))
@@ -144,5 +127,36 @@ impl Source for HbaseSource {
             self.cluster.clone(),
             max_versions(&self.options.hbase),
         )))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            slot: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl LogSlot for HbaseSource {
+    async fn prepare(&self) -> Result<(), Failure> {
+        self.peer()?.register(self.captured_tables()?).await
+    }
+
+    async fn release(&self) -> Result<(), Failure> {
+        self.peer()?.remove().await
+    }
+
+    fn keeps(&self) -> Option<String> {
+        let peer = self.peer().ok()?;
+        Some(format!(
+            "HBase's replication peer {0}, which holds back its logs (`remove_peer '{0}'`), with the znode {1}",
+            peer.id,
+            peer.cluster_znode()
+        ))
+    }
+
+    async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
+        Ok(None)
     }
 }

@@ -12,15 +12,15 @@ pub struct KafkaSettings {
     pub bootstrap: String,
     /// Encryption; `None`: none.
     pub tls: Option<Tls>,
-    /// Who we are; `None`: nobody asks.
+    /// SASL credentials; `None`: no SASL login.
     pub sasl: Option<Sasl>,
-    /// Who we are by a token, instead of `sasl`.
+    /// OAuth credentials, instead of `sasl`.
     pub oauth: Option<OAuth>,
-    /// Who we are by a certificate; needs `tls`.
+    /// The client certificate; needs `tls`.
     pub certificate: Option<ClientCertificate>,
     /// Certificates of authorities, as PEM, that are trusted beside the system's at token endpoints and schema registries.
     pub https_ca_pem: Option<String>,
-    /// Who we are at a schema registry.
+    /// Credentials for a schema registry.
     pub registry_login: Option<RegistryLogin>,
     /// How producers compress.
     pub compression: MessageCompression,
@@ -30,7 +30,7 @@ pub struct KafkaSettings {
     pub transaction_timeout_ms: u32,
 }
 
-/// Encryption.
+/// TLS settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
     /// Certificates of the authorities to trust, as PEM; `None`: the system's.
@@ -46,7 +46,7 @@ pub struct Tls {
 pub struct OAuth {
     /// The endpoint.
     pub token_url: String,
-    /// What is asked for; empty: what the client gets by default.
+    /// The requested scope; empty: the client's default.
     pub scope: String,
     /// The client.
     pub client_id: String,
@@ -83,10 +83,10 @@ pub enum OldBrokers {
     V0_10,
 }
 
-/// Who we are.
+/// SASL credentials.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Sasl {
-    /// How the password is shown.
+    /// The SASL mechanism.
     pub mechanism: Mechanism,
     /// The account.
     pub user: String,
@@ -101,10 +101,10 @@ impl fmt::Debug for Sasl {
     }
 }
 
-/// How the password is shown.
+/// The SASL mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
-    /// As it is.
+    /// The password in plain text.
     Plain,
     /// By a challenge. Needs the feature `tls`, whose library computes it.
     ScramSha256,

@@ -1,4 +1,4 @@
-//! Exactly once, fenced and in order, on real brokers.
+//! Tests exactly-once delivery, fencing and ordering on real brokers.
 #![cfg(feature = "client")]
 
 use std::{
@@ -185,7 +185,7 @@ pub(crate) async fn written_exactly_once(kafka: &KafkaCluster) {
     .await
     .unwrap_err();
     assert!(!failure.is_fenced(), "{failure}");
-    // The owner claims again under its epoch, and goes on.
+    // The owner claims again under its epoch, and continues.
     let third = sink.claim(token(2), 1).await.unwrap();
     assert_eq!((third.number().0, applied(&third)), (2, Some(40)));
     write(&mut third.producer(LaneId(0)).unwrap(), "orders", 41..=50).await;
@@ -224,7 +224,7 @@ async fn errors_say_what_is_wrong() {
         value: Some(Bytes::from(vec![b'x'; 4 << 20])),
         ..message("orders", 1)
     };
-    // The topic says how large a message may be, so that is told when it was asked.
+    // The topic says how large a message may be, so that is reported when it was asked.
     let failure = async {
         producer.write(vec![large; 2]).await?;
         producer.commit(&state(1)).await
@@ -378,7 +378,7 @@ async fn order_and_content_survive_the_loss_of_brokers() {
     let mut lost = 0;
     while next <= 600 {
         assert!(Instant::now() < end, "no progress at {next}");
-        // Any error: claim again, as a component does, and go on behind what is committed.
+        // Any error: claim again, as a component does, and resume after what is committed.
         let done: Result<(), oms_core::Failure> = async {
             let claim = sink.claim(token(epoch), 1).await?;
             next = applied(&claim).unwrap_or(0) + 1;

@@ -1,4 +1,4 @@
-//! What each release of Kafka is given: transactions or a journal, topics, compression.
+//! Tests the delivery mode, topic creation and compression on each release of Kafka.
 #![cfg(feature = "measure")]
 
 use std::{

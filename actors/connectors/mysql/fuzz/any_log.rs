@@ -16,8 +16,8 @@ const DEFINITIONS: [&[u8]; 3] = [
 /// Magic number of a file, and where the size stands in an event's header.
 const FIRST_EVENT: usize = 4;
 const SIZE_AT: usize = 9;
-const HEADER: usize = 19;
-const CHECKSUM: usize = 4;
+const HEADER_BYTES: usize = 19;
+const CHECKSUM_BYTES: usize = 4;
 
 /// The tables that logs are decoded for.
 pub(crate) struct AnyLog {
@@ -69,11 +69,11 @@ fn fit_checksums(file: &mut [u8]) {
     let mut rest = file.get_mut(FIRST_EVENT..).unwrap_or_default();
     while let Some(size) = rest.get(SIZE_AT..).and_then(|r| r.first_chunk::<4>()) {
         let size = u32::from_le_bytes(*size) as usize;
-        if size < HEADER + CHECKSUM || size > rest.len() {
+        if size < HEADER_BYTES + CHECKSUM_BYTES || size > rest.len() {
             return;
         }
         let (event, later) = rest.split_at_mut(size);
-        let (content, checksum) = event.split_at_mut(size - CHECKSUM);
+        let (content, checksum) = event.split_at_mut(size - CHECKSUM_BYTES);
         checksum.copy_from_slice(&crc32fast::hash(content).to_le_bytes());
         rest = later;
     }

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Strings of one query.
-const BATCH: usize = 256;
+const STRINGS_PER_QUERY: usize = 256;
 
 /// The [`Collator`] of a MySQL or MariaDB source. Connects when it is first asked.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl Collator for MysqlCollator {
             None => connect(&self.endpoint, Side::Source).await?,
         };
         let mut keys = Vec::with_capacity(strings.len());
-        for batch in strings.chunks(BATCH) {
+        for batch in strings.chunks(STRINGS_PER_QUERY) {
             let asked = async {
                 let row: Result<Option<mysql_async::Row>, _> =
                     conn.query_first(query(collation, batch)).await;

@@ -12,14 +12,15 @@ use std::{
 use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_core::{
-    BackfillValues, Capture, Failure, GtidState, LogDecoder, LogRetention, Position, SnapshotReader, Source,
-    TableMap, TableName, TableSchema, codes,
+    BackfillValues, Capture, Failure, GtidState, LogDecoder, LogRetention, NamedPositions, Position,
+    RetentionReport, SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,
+    codes,
 };
 
 use crate::{
     binlog::{self, BinlogCapture, BinlogDecoder, CaptureOptions},
     catalog::Catalog,
-    connection::{Endpoint, ServerInfo, Side, connect, unless_lost},
+    connection::{ConnectionLease, Endpoint, IdleSlot, ServerInfo, Side, connect, unless_lost},
     precheck::check_filters,
     replicas::{GtidHistory, Standby, StandbyReader},
     snapshot::MysqlSnapshotReader,
@@ -27,26 +28,27 @@ use crate::{
 
 /// Reads from MySQL or MariaDB. Cloning is cheap and gives the same source.
 ///
-/// Every call opens a connection of its own and closes it; captures and readers keep theirs.
+/// Reads of the log's end share a connection. Every other call opens its own and closes it; captures and readers keep theirs.
 #[derive(Clone, Debug)]
 pub struct MysqlSource {
-    inner: Arc<Inner>,
+    inner: Arc<SourceState>,
     may_lock: bool,
     standby: Option<Arc<Standby>>,
     /// Where capture began.
     start: Option<Position>,
-    /// Those whose changes are needed.
+    /// The databases whose changes are needed.
     databases: Arc<[String]>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct SourceState {
     endpoint: Endpoint,
     capture: CaptureOptions,
     /// Snapshot readers opened so far.
     readers: AtomicU32,
     /// No managed service decides how long the log is kept.
     unmanaged: AtomicBool,
+    idle: IdleSlot<(Conn, ServerInfo)>,
 }
 
 impl MysqlSource {
@@ -55,11 +57,12 @@ impl MysqlSource {
     /// take. Nothing is opened yet.
     pub fn new(endpoint: Endpoint, capture: CaptureOptions) -> Self {
         Self {
-            inner: Arc::new(Inner {
+            inner: Arc::new(SourceState {
                 endpoint,
                 capture,
                 readers: AtomicU32::new(0),
                 unmanaged: AtomicBool::new(false),
+                idle: IdleSlot::new(),
             }),
             may_lock: false,
             standby: None,
@@ -68,7 +71,7 @@ impl MysqlSource {
         }
     }
 
-    /// The same source, whose readers lock tables without transactions for a consistent read instead of refusing it.
+    /// Makes readers lock tables without transactions for a consistent read instead of refusing it.
     #[must_use]
     pub fn locking_tables(self) -> Self {
         Self {
@@ -77,7 +80,7 @@ impl MysqlSource {
         }
     }
 
-    /// The same source, whose readers read a standby where its lag does no harm. Positions, definitions and the log stay the
+    /// Makes readers use a standby where its lag does no harm. Positions, definitions and the log stay the
     /// primary's.
     #[must_use]
     pub fn reading_standby(self, standby: Endpoint) -> Self {
@@ -88,13 +91,13 @@ impl MysqlSource {
         }
     }
 
-    /// The same source, which opens no reader at a promoted replica that has not reached the start of capture.
+    /// Refuses to open a reader at a promoted replica that has not reached the start of capture.
     #[must_use]
     pub fn captured_from(self, start: Option<Position>) -> Self {
         Self { start, ..self }
     }
 
-    /// The same source, which refuses to go on at another server whose log leaves out one of these databases.
+    /// Refuses to continue at another server whose log leaves out one of these databases.
     #[must_use]
     pub fn capturing(self, databases: &[&str]) -> Self {
         let databases = databases.iter().map(|name| (*name).to_owned()).collect();
@@ -106,22 +109,22 @@ impl MysqlSource {
             return Ok(());
         };
         let (mut conn, info) = self.open().await?;
-        // Without GTIDs it cannot be told, and capture stops.
+        // Without GTIDs it cannot be determined, and capture stops.
         if info.server != start.server && start.gtid != GtidState::None {
             let lacking = GtidHistory::wait_for(&mut conn, info.flavor, &start.gtid, Duration::ZERO);
-            if let Some(lacking) = self.asked(lacking).await? {
-                let words = format!(
+            if let Some(lacking) = self.unless_server_lost(lacking).await? {
+                let message = format!(
                     "server {} lacks {lacking}, after which capture began",
                     info.server
                 );
-                return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+                return Err(Failure::new(codes::src::SERVER_CHANGED, message));
             }
         }
         close(conn).await;
         Ok(())
     }
 
-    /// The same source under another number in the server's list of log readers.
+    /// A copy of the source with another server id as a log reader.
     fn for_reader(&self) -> Self {
         let mut capture = self.inner.capture.clone();
         let reader = self.inner.readers.fetch_add(1, Ordering::Relaxed);
@@ -140,7 +143,7 @@ impl MysqlSource {
     /// and a Store that begins elsewhere would wait with it.
     fn for_capture(&self) -> CaptureOptions {
         let mut capture = self.inner.capture.clone();
-        // Each has random keys of its own: also two nodes that begin in the same moment differ.
+        // Each has random keys of its own: also two nodes that start at the same time differ.
         let random = RandomState::new().hash_one(capture.server_id) as u32;
         capture.server_id = match capture.server_id {
             // Not set; refused where it is used.
@@ -155,7 +158,7 @@ impl MysqlSource {
         &self.inner.endpoint
     }
 
-    /// What the server is, asked now.
+    /// Queries the server's flavor and version.
     pub async fn info(&self) -> Result<ServerInfo, Failure> {
         let (conn, info) = self.open().await?;
         close(conn).await;
@@ -163,18 +166,31 @@ impl MysqlSource {
     }
 
     /// The answer to a question, unless the server is lost meanwhile.
-    async fn asked<T>(&self, question: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    async fn unless_server_lost<T>(
+        &self,
+        question: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<T, Failure> {
         unless_lost(&self.inner.endpoint, Side::Source, question).await
     }
 
     async fn open(&self) -> Result<(Conn, ServerInfo), Failure> {
         let mut conn = connect(&self.inner.endpoint, Side::Source).await?;
-        let info = self.asked(ServerInfo::probe(&mut conn, Side::Source)).await?;
+        let info = self
+            .unless_server_lost(ServerInfo::probe(&mut conn, Side::Source))
+            .await?;
         Ok((conn, info))
+    }
+
+    /// The idle connection, or else a new one.
+    async fn lease(&self) -> Result<ConnectionLease<(Conn, ServerInfo)>, Failure> {
+        if let Some(lease) = self.inner.idle.take().await {
+            return Ok(lease);
+        }
+        Ok(ConnectionLease::new(Box::pin(self.open()).await?))
     }
 }
 
-/// What was asked is known already: a connection that breaks while it is closed changes nothing.
+/// Closes a connection. Errors are ignored, because the results have been read.
 async fn close(conn: Conn) {
     if let Err(e) = conn.disconnect().await {
         tracing::debug!(error = %e, "closing a connection");
@@ -186,9 +202,10 @@ impl Source for MysqlSource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
         let (mut conn, info) = self.open().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
-        let mut tables = self.asked(catalog.load_tables(names)).await?;
-        if !self.asked(catalog.logs_cascades()).await? {
-            self.asked(catalog.load_cascades(&mut tables)).await?;
+        let mut tables = self.unless_server_lost(catalog.load_tables(names)).await?;
+        if !self.unless_server_lost(catalog.logs_cascades()).await? {
+            self.unless_server_lost(catalog.load_cascades(&mut tables))
+                .await?;
         }
         close(conn).await;
         Ok(tables)
@@ -198,7 +215,7 @@ impl Source for MysqlSource {
         let (mut conn, info) = self.open().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
         let values = self
-            .asked(catalog.backfill_values(tables, std::convert::identity))
+            .unless_server_lost(catalog.backfill_values(tables, std::convert::identity))
             .await?;
         close(conn).await;
         Ok(values)
@@ -207,59 +224,47 @@ impl Source for MysqlSource {
     async fn logs_cascades(&self) -> Result<bool, Failure> {
         let (mut conn, info) = self.open().await?;
         let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
-        let logs = self.asked(catalog.logs_cascades()).await?;
+        let logs = self.unless_server_lost(catalog.logs_cascades()).await?;
         close(conn).await;
         Ok(logs)
     }
 
     async fn current_position(&self) -> Result<Position, Failure> {
-        let (mut conn, info) = self.open().await?;
-        let position = self.asked(binlog::current_position(&mut conn, &info)).await?;
-        close(conn).await;
+        let mut lease = self.lease().await?;
+        let (conn, info) = &mut lease.connection;
+        let position = self
+            .unless_server_lost(binlog::current_position(conn, info))
+            .await?;
+        self.inner.idle.keep(lease);
         Ok(position)
     }
 
     async fn log_end(&self) -> Result<Position, Failure> {
-        let (mut conn, info) = self.open().await?;
-        let position = self.asked(binlog::log_end(&mut conn, &info)).await?;
-        close(conn).await;
+        let mut lease = self.lease().await?;
+        let (conn, info) = &mut lease.connection;
+        let position = self.unless_server_lost(binlog::log_end(conn, info)).await?;
+        self.inner.idle.keep(lease);
         Ok(position)
     }
 
     async fn start_position(&self) -> Result<Position, Failure> {
         let (mut conn, info) = self.open().await?;
-        let position = self.asked(binlog::start_position(&mut conn, &info)).await?;
+        let position = self
+            .unless_server_lost(binlog::start_position(&mut conn, &info))
+            .await?;
         close(conn).await;
-        self.asked(binlog::with_proof(self.endpoint(), info.flavor, position))
-            .await
-    }
-
-    async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
-        let position = binlog::position_at(&self.inner.endpoint, &self.for_capture(), time_us).await?;
-        let flavor = self.info().await?.flavor;
-        self.asked(binlog::with_proof(self.endpoint(), flavor, position))
-            .await
-    }
-
-    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
-        let position = Box::pin(binlog::position_named(
-            &self.inner.endpoint,
-            &self.for_capture(),
-            text,
-        ))
-        .await?;
-        let flavor = self.info().await?.flavor;
-        self.asked(binlog::with_proof(self.endpoint(), flavor, position))
+        self.unless_server_lost(binlog::with_proof(self.endpoint(), info.flavor, position))
             .await
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
-        self.asked(binlog::check_position(&mut conn, &info, position))
+        self.unless_server_lost(binlog::check_position(&mut conn, &info, position))
             .await?;
         if matches!(position, Position::Binlog(p) if p.server != info.server) {
             let databases: Vec<&str> = self.databases.iter().map(String::as_str).collect();
-            self.asked(check_filters(&mut conn, &info, &databases)).await?;
+            self.unless_server_lost(check_filters(&mut conn, &info, &databases))
+                .await?;
         }
         close(conn).await;
         Ok(())
@@ -270,7 +275,7 @@ impl Source for MysqlSource {
             return Ok(());
         };
         let (mut conn, info) = self.open().await?;
-        self.asked(Box::pin(binlog::check_continuity(
+        self.unless_server_lost(Box::pin(binlog::check_continuity(
             self.endpoint(),
             &mut conn,
             &info,
@@ -279,15 +284,6 @@ impl Source for MysqlSource {
         .await?;
         close(conn).await;
         Ok(())
-    }
-
-    async fn log_retention(&self) -> Result<LogRetention, Failure> {
-        let (mut conn, _) = self.open().await?;
-        let age = self
-            .asked(binlog::expiry(&mut conn, &self.inner.unmanaged))
-            .await?;
-        close(conn).await;
-        Ok(LogRetention { age, bytes: None })
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
@@ -317,5 +313,55 @@ impl Source for MysqlSource {
         };
         let standby = MysqlSnapshotReader::of_standby(standby).await?;
         Ok(Box::new(StandbyReader::new(standby, reader)))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            time_search: Some(self),
+            named_positions: Some(self),
+            retention: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl TimeSearch for MysqlSource {
+    async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
+        let position = binlog::position_at(&self.inner.endpoint, &self.for_capture(), time_us).await?;
+        let flavor = self.info().await?.flavor;
+        self.unless_server_lost(binlog::with_proof(self.endpoint(), flavor, position))
+            .await
+    }
+}
+
+#[async_trait]
+impl NamedPositions for MysqlSource {
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let position = Box::pin(binlog::position_named(
+            &self.inner.endpoint,
+            &self.for_capture(),
+            text,
+        ))
+        .await?;
+        let flavor = self.info().await?.flavor;
+        self.unless_server_lost(binlog::with_proof(self.endpoint(), flavor, position))
+            .await
+    }
+}
+
+#[async_trait]
+impl RetentionReport for MysqlSource {
+    async fn kept_for(&self, _: &Position) -> Result<Option<std::time::Duration>, Failure> {
+        Ok(None)
+    }
+
+    async fn log_retention(&self) -> Result<LogRetention, Failure> {
+        let (mut conn, _) = self.open().await?;
+        let age = self
+            .unless_server_lost(binlog::expiry(&mut conn, &self.inner.unmanaged))
+            .await?;
+        close(conn).await;
+        Ok(LogRetention { age, bytes: None })
     }
 }

@@ -1,9 +1,9 @@
-//! Logs that real servers wrote, kept as files: what they decode to, and that damage to them is
+//! Tests with binary log files from real servers: what they decode to, and that damage to them is
 //! noticed and never worse.
 
 use std::{collections::VecDeque, fmt::Write, fs, path::PathBuf, sync::Arc};
 
-use super::binlog_bed::Bed;
+use super::binlog_bed::BinlogFixture;
 use bytes::{Bytes, BytesMut};
 use oms_core::{
     BinlogPosition, CapturedRecord, ContinuityProof, GtidState, LogDecoder, LogEvent, Position, RecordFlags,
@@ -29,10 +29,10 @@ fn tables(name: &str) -> Arc<TableMap> {
     Arc::new(TableMap::new(tables.into_iter().map(Arc::new).collect()))
 }
 
-/// Makes a fixture anew: the log of a server with one table of many types, its changes, and what
+/// Regenerates a fixture: the log of a server with one table of many types, its changes, and what
 /// the server can be told to compress.
 async fn write_fixture(kind: ServerKind, name: &str) {
-    let mut bed = Bed::start(kind, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(kind, ServerOptions::source()).await;
     let json = if kind == ServerKind::Mysql97 {
         ", j JSON"
     } else {
@@ -181,7 +181,7 @@ fn every_flipped_byte_is_noticed_by_the_checksum() {
     for name in NAMES {
         let whole = log(name);
         let tables = tables(name);
-        // Behind the magic and the header of the first event, whose flags may be anything.
+        // After the magic and the header of the first event, whose flags may be anything.
         for at in (23..whole.len()).step_by(7) {
             let mut bytes = BytesMut::from(&whole[..]);
             bytes[at] ^= 0x10;

@@ -1,4 +1,4 @@
-//! The fuzz target's entry point on seeded damage of kept logs: a moment of what
+//! Runs the fuzz target on fixture logs with seeded damage: a short version of what
 //! `node/docs/design/fuzzing.md` describes.
 
 #[path = "../fuzz/any_log.rs"]

@@ -1,17 +1,17 @@
-//! Only committed rows come, where they were committed: XA transactions, savepoints, tables without transactions.
+//! Tests that only committed rows are captured, at their commit position: XA transactions, savepoints, tables without transactions.
 
 use std::sync::Arc;
 
 use oms_core::{Capture as _, LogEvent, Position, TableMap, Value, codes};
 use oms_testbed::{Client, ServerKind, ServerOptions};
 
-use crate::binlog_bed::Bed;
+use crate::binlog_bed::BinlogFixture;
 
 /// 20 MB of rows with ids from 1000 on: more than a capture keeps in memory.
-const LARGE: &str = "INSERT INTO t SELECT 1000 + n, REPEAT('x', 1000000) FROM twenty";
+const LARGE_INSERT: &str = "INSERT INTO t SELECT 1000 + n, REPEAT('x', 1000000) FROM twenty";
 
 /// The ids that each committed transaction inserted, of those that inserted any.
-async fn inserted(bed: &Bed, tables: &Arc<TableMap>, from: &Position) -> Vec<Vec<i64>> {
+async fn inserted(bed: &BinlogFixture, tables: &Arc<TableMap>, from: &Position) -> Vec<Vec<i64>> {
     // A transaction that was rolled back ends in no position.
     let mut client = bed.server.client().await.unwrap();
     client.query_drop("UPDATE d.other SET a = a + 1").await.unwrap();
@@ -32,7 +32,7 @@ async fn inserted(bed: &Bed, tables: &Arc<TableMap>, from: &Position) -> Vec<Vec
 }
 
 /// Runs statements in a session of their own; a number stands for inserting it into `t`.
-async fn session(bed: &Bed, statements: &str) -> Client {
+async fn session(bed: &BinlogFixture, statements: &str) -> Client {
     let mut client = bed.server.client().await.unwrap();
     client.query_drop("USE d").await.unwrap();
     for statement in statements.split("; ") {
@@ -45,7 +45,7 @@ async fn session(bed: &Bed, statements: &str) -> Client {
     client
 }
 
-async fn prepare(bed: &Bed, xid: &str, statements: &str) -> Client {
+async fn prepare(bed: &BinlogFixture, xid: &str, statements: &str) -> Client {
     session(
         bed,
         &format!("XA START {xid}; {statements}; XA END {xid}; XA PREPARE {xid}"),
@@ -53,13 +53,13 @@ async fn prepare(bed: &Bed, xid: &str, statements: &str) -> Client {
     .await
 }
 
-async fn xa_transactions(bed: &mut Bed, tables: &Arc<TableMap>) {
+async fn xa_transactions(bed: &mut BinlogFixture, tables: &Arc<TableMap>) {
     let start = bed.position().await;
     let mut a = prepare(bed, "'a'", "1; 2").await;
     let mut b = prepare(bed, "'a', 'branch', 7", "3").await;
     session(bed, "4; FLUSH BINARY LOGS").await;
     let mut c = prepare(bed, "'c'", "5").await;
-    let mut large = prepare(bed, "'large'", LARGE).await;
+    let mut large = prepare(bed, "'large'", LARGE_INSERT).await;
     let between = bed.position().await;
     c.query_drop("XA COMMIT 'c'").await.unwrap();
     b.query_drop("XA ROLLBACK 'a', 'branch', 7").await.unwrap();
@@ -82,7 +82,7 @@ async fn xa_transactions(bed: &mut Bed, tables: &Arc<TableMap>) {
     bed.run(&["TRUNCATE t"]).await;
 }
 
-async fn savepoints(bed: &mut Bed, tables: &Arc<TableMap>) {
+async fn savepoints(bed: &mut BinlogFixture, tables: &Arc<TableMap>) {
     // Servers log a rollback only if the transaction has done something that cannot be rolled back.
     let start = bed.position().await;
     for statements in [
@@ -91,7 +91,7 @@ async fn savepoints(bed: &mut Bed, tables: &Arc<TableMap>) {
         "BEGIN; SAVEPOINT a; 8; INSERT INTO m VALUES (-2); ROLLBACK TO a; 9; COMMIT",
         "BEGIN; 10; SAVEPOINT a; 11; INSERT INTO m VALUES (-3); ROLLBACK",
         &format!(
-            "BEGIN; 12; SAVEPOINT a; 13; SAVEPOINT b; INSERT INTO m VALUES (-4); {LARGE}; ROLLBACK TO b; 14; COMMIT"
+            "BEGIN; 12; SAVEPOINT a; 13; SAVEPOINT b; INSERT INTO m VALUES (-4); {LARGE_INSERT}; ROLLBACK TO b; 14; COMMIT"
         ),
         "XA START 'x'; 15; SAVEPOINT a; INSERT INTO m VALUES (-5); 16; ROLLBACK TO a; 17; XA END 'x'; XA PREPARE 'x'; \
          XA COMMIT 'x'",
@@ -117,7 +117,7 @@ async fn savepoints(bed: &mut Bed, tables: &Arc<TableMap>) {
     assert_eq!(inserted(bed, tables, &start).await, expected);
 }
 
-async fn a_purged_prepare_is_named(bed: &mut Bed) {
+async fn a_purged_prepare_is_named(bed: &mut BinlogFixture) {
     let mut gone = prepare(bed, "'gone'", "100").await;
     bed.run(&["FLUSH BINARY LOGS"]).await;
     let from = bed.position().await;
@@ -145,7 +145,7 @@ async fn a_purged_prepare_is_named(bed: &mut Bed) {
     assert!(error.detail().contains("X'676f6e65'"), "{error}");
 }
 
-async fn a_restart_empties_memory_tables(bed: &mut Bed) {
+async fn a_restart_empties_memory_tables(bed: &mut BinlogFixture) {
     bed.run(&[
         "CREATE TABLE h (id INT PRIMARY KEY) ENGINE=MEMORY",
         "INSERT INTO h VALUES (1)",
@@ -172,7 +172,7 @@ async fn a_restart_empties_memory_tables(bed: &mut Bed) {
 async fn only_committed_rows_come(kind: ServerKind, options: ServerOptions) {
     // With GTIDs, MySQL refuses transactions that write MyISAM tables.
     let mixes_engines = kind == ServerKind::MariaDb || !options.gives_gtids();
-    let mut bed = Bed::start(kind, options).await;
+    let mut bed = BinlogFixture::start(kind, options).await;
     let twenty: Vec<String> = (0..20).map(|n| format!("({n})")).collect();
     bed.run(&[
         "CREATE TABLE t (id INT PRIMARY KEY, b MEDIUMTEXT)",

@@ -1,15 +1,15 @@
-//! Starting again at every border between transactions.
+//! Tests restarting capture at every transaction boundary.
 
 use std::sync::Arc;
 
-use super::binlog_bed::{Bed, Content, apply, assert_equal, decode};
+use super::binlog_bed::{BinlogFixture, RowCounts, apply, assert_equal, decode};
 use oms_core::{CapturedRecord, GtidState, LogEvent, Position, RecordFlags, TableMap, codes};
 use oms_mysql::binlog::check_position;
 use oms_mysql::connection::{ServerInfo, Side, connect};
 use oms_testbed::{ServerKind, ServerOptions};
 
 /// Transactions of all shapes over two log files, of a project table and of others.
-async fn write(bed: &mut Bed) {
+async fn write(bed: &mut BinlogFixture) {
     bed.run(&[
         "INSERT INTO t VALUES (1, 'one')",
         "BEGIN",
@@ -55,7 +55,7 @@ fn shape(records: &[CapturedRecord]) -> Vec<(u8, Vec<u8>)> {
 }
 
 async fn restarts_at_every_border(kind: ServerKind, options: ServerOptions, has_gtid: bool) {
-    let mut bed = Bed::start(kind, options).await;
+    let mut bed = BinlogFixture::start(kind, options).await;
     bed.run(&[
         "CREATE TABLE t (a INT PRIMARY KEY, b TEXT)",
         "CREATE TABLE other (a INT PRIMARY KEY)",
@@ -70,7 +70,7 @@ async fn restarts_at_every_border(kind: ServerKind, options: ServerOptions, has_
     let Position::Binlog(p) = &start else { panic!() };
     assert_eq!(p.gtid != GtidState::None, has_gtid);
 
-    let mut logged = Content::new();
+    let mut logged = RowCounts::new();
     apply(&mut logged, &decode(&tables, &start, &all).unwrap());
     assert_equal(&tables, &logged, &bed.content(&tables).await);
 
@@ -102,7 +102,7 @@ async fn restarts_at_every_border(kind: ServerKind, options: ServerOptions, has_
 }
 
 async fn what_cannot_be_reached_is_named(
-    bed: &mut Bed,
+    bed: &mut BinlogFixture,
     tables: &Arc<TableMap>,
     start: &Position,
     end: &Position,

@@ -1,16 +1,16 @@
-//! A capture over a link of 5 Mbit/s.
+//! Tests capture over a link of 5 Mbit/s.
 
 use std::time::{Duration, Instant};
 
 use oms_core::{Capture as _, codes};
 use oms_testbed::{ServerKind, ServerOptions, SlowLink};
 
-use super::binlog_bed::Bed;
+use super::binlog_bed::BinlogFixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_may_take_any_time_to_arrive_but_silence_ends_the_capture() {
     const SIZE: usize = 5_000_000;
-    let mut bed = Bed::start(ServerKind::MariaDb, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(ServerKind::MariaDb, ServerOptions::source()).await;
     bed.run(&["CREATE TABLE t (a INT PRIMARY KEY, b LONGBLOB)"]).await;
     let start = bed.position().await;
     bed.run(&[&format!("INSERT INTO t VALUES (1, REPEAT('x', {SIZE}))")])

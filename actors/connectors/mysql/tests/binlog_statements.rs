@@ -1,14 +1,14 @@
-//! Statements that are logged as text stop a project if they may write it, through whatever, and only then.
+//! Tests that a statement logged as text stops a project exactly if it may write the project's tables, directly or indirectly.
 
 use std::sync::Arc;
 
 use oms_core::{Capture as _, Failure, TableMap, codes};
 use oms_testbed::{ServerKind, ServerOptions};
 
-use crate::binlog_bed::{Bed, decode};
+use crate::binlog_bed::{BinlogFixture, decode};
 
 /// Why a project stops at statements that a session logs as text, if it does.
-async fn stop(bed: &Bed, tables: &Arc<TableMap>, statements: &str) -> Option<String> {
+async fn stop(bed: &BinlogFixture, tables: &Arc<TableMap>, statements: &str) -> Option<String> {
     let from = bed.position().await;
     let mut client = bed.server.client().await.unwrap();
     let all = ["USE d", "SET binlog_format = STATEMENT"]
@@ -34,7 +34,7 @@ async fn stop(bed: &Bed, tables: &Arc<TableMap>, statements: &str) -> Option<Str
 }
 
 /// Statements, and what the stop names.
-const JUDGED: [(&str, Option<&str>); 10] = [
+const STATEMENT_CASES: [(&str, Option<&str>); 10] = [
     ("INSERT INTO o.plain SELECT MAX(v) FROM t", None),
     (
         "UPDATE o.plain p JOIN t ON t.id = 1 SET p.a = p.a + o.reads_only()",
@@ -62,11 +62,11 @@ const JUDGED: [(&str, Option<&str>); 10] = [
     ("UPDATE o.plain p, t SET t.v = t.v + 1", Some("writes `d`.`t`")),
 ];
 
-async fn assert_judged(bed: &Bed, tables: &Arc<TableMap>) {
-    for (statement, named) in JUDGED {
+async fn assert_judged(bed: &BinlogFixture, tables: &Arc<TableMap>) {
+    for (statement, named) in STATEMENT_CASES {
         let stopped = stop(bed, tables, statement).await;
         let as_expected = match (&stopped, named) {
-            (Some(words), Some(named)) => words.contains(named),
+            (Some(message), Some(named)) => message.contains(named),
             (stopped, named) => stopped.is_none() && named.is_none(),
         };
         assert!(as_expected, "{statement}: {stopped:?}");
@@ -74,7 +74,7 @@ async fn assert_judged(bed: &Bed, tables: &Arc<TableMap>) {
 }
 
 async fn statements_are_judged_by_what_they_write(kind: ServerKind) {
-    let mut bed = Bed::start(kind, ServerOptions::source().gtid(false)).await;
+    let mut bed = BinlogFixture::start(kind, ServerOptions::source().gtid(false)).await;
     bed.run(&[
         "CREATE TABLE t (id INT PRIMARY KEY, v INT)",
         "INSERT INTO t VALUES (1, 1)",
@@ -110,8 +110,8 @@ async fn statements_are_judged_by_what_they_write(kind: ServerKind) {
         "INSERT INTO o.log VALUES (2)",
         "INSERT INTO o.plain SELECT v FROM t",
     ] {
-        let words = stop(&bed, &tables, statement).await.unwrap();
-        assert!(words.contains("GRANT SELECT, TRIGGER ON `o`.*"), "{words}");
+        let message = stop(&bed, &tables, statement).await.unwrap();
+        assert!(message.contains("GRANT SELECT, TRIGGER ON `o`.*"), "{message}");
     }
     let checksum =
         "REPLACE INTO o.sums SELECT 'd', 't', CONV(BIT_XOR(CRC32(v)), 10, 16) FROM t FORCE INDEX (`PRIMARY`)";

@@ -1,12 +1,12 @@
-//! Every type at its limits, by the log and by queries: equal bytes.
+//! Tests that the log and queries yield equal bytes for every type at its limits.
 
-use super::binlog_bed::{Bed, Content, apply, as_printed, assert_equal};
+use super::binlog_bed::{BinlogFixture, RowCounts, apply, as_printed, assert_equal};
 use oms_testbed::{Corpus, ServerKind, ServerOptions};
 
-/// Follows the corpus from its first row, and the content that the log tells must be the content
+/// Follows the corpus from its first row, and the content that the log yields must be the content
 /// that queries read, byte by byte.
 async fn corpus_is_equal(kind: ServerKind, options: ServerOptions) {
-    let mut bed = Bed::start(kind, options).await;
+    let mut bed = BinlogFixture::start(kind, options).await;
     let corpus = Corpus::new(kind, "corpus");
     bed.client.run_all(&corpus.create).await.unwrap();
     // The cascades of foreign keys are in the log from MySQL 9.6 on only.
@@ -22,7 +22,7 @@ async fn corpus_is_equal(kind: ServerKind, options: ServerOptions) {
     bed.client.run_all(&corpus.mutate).await.unwrap();
     let end = bed.position().await;
     let events = bed.events(&tables, &start, &end).await;
-    let mut logged = Content::new();
+    let mut logged = RowCounts::new();
     apply(&mut logged, &events);
     let queried = bed.content(&tables).await;
     assert!(queried.len() > 50, "the corpus is empty");

@@ -1,6 +1,6 @@
-//! What servers can be set to log, and what clients can make them log.
+//! Tests capture under the logging settings of servers and sessions.
 
-use super::binlog_bed::{Bed, Content, apply, as_printed, assert_equal, decode};
+use super::binlog_bed::{BinlogFixture, RowCounts, apply, as_printed, assert_equal, decode};
 use oms_core::{
     Capture, DecodeProgress, GtidState, LogDecoder, LogEvent, Position, RecordFlags, RowChange, Value, codes,
 };
@@ -21,7 +21,7 @@ fn changes(events: &[LogEvent]) -> Vec<&RowChange> {
 }
 
 async fn partial_images_leave_columns_absent(kind: ServerKind) {
-    let mut bed = Bed::start(kind, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(kind, ServerOptions::source()).await;
     bed.run(&["CREATE TABLE t (a INT, k INT PRIMARY KEY, b TEXT, c VARCHAR(5)) CHARSET latin1"])
         .await;
     let tables = bed.tables("d", &["t"]).await;
@@ -100,7 +100,7 @@ const DOCUMENTS: &[&str] = &[
 
 #[tokio::test]
 async fn json_is_printed_as_the_server_prints_it() {
-    let mut bed = Bed::start(ServerKind::Mysql97, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(ServerKind::Mysql97, ServerOptions::source()).await;
     bed.run(&["CREATE TABLE t (k INT PRIMARY KEY AUTO_INCREMENT, j JSON)"])
         .await;
     let tables = bed.tables("d", &["t"]).await;
@@ -110,7 +110,7 @@ async fn json_is_printed_as_the_server_prints_it() {
             .await;
     }
     let end = bed.position().await;
-    let mut logged = Content::new();
+    let mut logged = RowCounts::new();
     apply(&mut logged, &bed.events(&tables, &start, &end).await);
     assert_eq!(logged.len(), DOCUMENTS.len());
     assert_equal(&tables, &as_printed(logged), &bed.content(&tables).await);
@@ -119,7 +119,7 @@ async fn json_is_printed_as_the_server_prints_it() {
 #[tokio::test]
 async fn partial_json_updates_are_applied_to_the_value_before() {
     let options = ServerOptions::source().set("binlog_row_value_options", "PARTIAL_JSON");
-    let mut bed = Bed::start(ServerKind::Mysql97, options).await;
+    let mut bed = BinlogFixture::start(ServerKind::Mysql97, options).await;
     bed.run(&["CREATE TABLE t (k INT PRIMARY KEY, a JSON, n INT, b JSON, c JSON)"])
         .await;
     let tables = bed.tables("d", &["t"]).await;
@@ -145,7 +145,7 @@ async fn partial_json_updates_are_applied_to_the_value_before() {
     let records = bed.records(&start, &end).await;
     let partial = records.iter().filter(|r| r.payload.get(4) == Some(&39)).count();
     assert!(partial >= 6, "only {partial} partial updates were logged");
-    let mut logged = Content::new();
+    let mut logged = RowCounts::new();
     apply(&mut logged, &decode(&tables, &start, &records).unwrap());
     assert_equal(&tables, &as_printed(logged), &bed.content(&tables).await);
 
@@ -164,7 +164,7 @@ async fn partial_json_updates_are_applied_to_the_value_before() {
 #[tokio::test]
 async fn a_compressed_transaction_is_decoded_in_parts() {
     let options = ServerOptions::source().set("binlog_transaction_compression", "ON");
-    let mut bed = Bed::start(ServerKind::Mysql97, options).await;
+    let mut bed = BinlogFixture::start(ServerKind::Mysql97, options).await;
     bed.run(&[
         "CREATE TABLE t (a INT PRIMARY KEY AUTO_INCREMENT, b VARCHAR(50))",
         "CREATE TABLE other (a INT)",
@@ -217,7 +217,7 @@ async fn values_of_many_packets(kind: ServerKind) {
         ServerKind::Mysql57 => options.set("innodb_log_file_size", "734003200"),
         _ => options,
     };
-    let mut bed = Bed::start(kind, options).await;
+    let mut bed = BinlogFixture::start(kind, options).await;
     bed.run(&["CREATE TABLE t (a INT PRIMARY KEY, b LONGBLOB)"]).await;
     let tables = bed.tables("d", &["t"]).await;
     let start = bed.position().await;
@@ -228,7 +228,7 @@ async fn values_of_many_packets(kind: ServerKind) {
         .collect();
     bed.client.run_all(&statements).await.unwrap();
     let end = bed.position().await;
-    let mut logged = Content::new();
+    let mut logged = RowCounts::new();
     apply(&mut logged, &bed.events(&tables, &start, &end).await);
     assert_eq!(logged.len(), 3);
     assert!(logged == bed.content(&tables).await, "large values differ");
@@ -251,7 +251,7 @@ async fn large_values_mysql97() {
 
 #[tokio::test]
 async fn an_idle_source_beats_and_a_dead_one_is_noticed() {
-    let mut bed = Bed::start(ServerKind::MariaDb, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(ServerKind::MariaDb, ServerOptions::source()).await;
     bed.run(&["CREATE TABLE t (a INT PRIMARY KEY)"]).await;
     let start = bed.position().await;
     let mut capture = bed.capture(&start).await.unwrap();
@@ -277,7 +277,7 @@ async fn an_idle_source_beats_and_a_dead_one_is_noticed() {
 #[tokio::test]
 async fn logins_of_all_kinds() {
     for kind in [ServerKind::MariaDb, ServerKind::Mysql57, ServerKind::Mysql97] {
-        let mut bed = Bed::start(kind, ServerOptions::source()).await;
+        let mut bed = BinlogFixture::start(kind, ServerOptions::source()).await;
         let start = bed.position().await;
         let accounts: &[(&str, &str)] = match kind {
             ServerKind::Mysql97 => &[("sha2", "IDENTIFIED WITH caching_sha2_password BY 'secret'")],
@@ -314,7 +314,7 @@ async fn logins_of_all_kinds() {
 
 #[tokio::test]
 async fn tagged_transactions_are_counted() {
-    let mut bed = Bed::start(ServerKind::Mysql97, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(ServerKind::Mysql97, ServerOptions::source()).await;
     bed.run(&["CREATE TABLE t (a INT PRIMARY KEY)"]).await;
     let tables = bed.tables("d", &["t"]).await;
     let start = bed.position().await;
@@ -344,7 +344,7 @@ async fn tagged_transactions_are_counted() {
 
 #[tokio::test]
 async fn hidden_columns_are_left_out() {
-    let mut bed = Bed::start(ServerKind::MariaDb, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(ServerKind::MariaDb, ServerOptions::source()).await;
     bed.run(&["CREATE TABLE t (a INT PRIMARY KEY, b TEXT, c TEXT, UNIQUE (b), UNIQUE (c, b), h INT INVISIBLE DEFAULT 5)"])
         .await;
     let tables = bed.tables("d", &["t"]).await;
@@ -355,11 +355,11 @@ async fn hidden_columns_are_left_out() {
     ])
     .await;
     let end = bed.position().await;
-    let mut logged = Content::new();
+    let mut logged = RowCounts::new();
     apply(&mut logged, &bed.events(&tables, &start, &end).await);
     assert_equal(&tables, &logged, &bed.content(&tables).await);
 
-    let mut bed = Bed::start(ServerKind::Mysql97, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(ServerKind::Mysql97, ServerOptions::source()).await;
     bed.run(&[
         "SET sql_generate_invisible_primary_key = ON",
         "CREATE TABLE t (a INT, b TEXT, h INT INVISIBLE DEFAULT 5, j JSON, KEY k ((a * 2)), \
@@ -407,7 +407,7 @@ async fn hidden_columns_are_left_out() {
 #[tokio::test]
 async fn prepared_transactions_give_rows_only_if_they_are_committed() {
     for kind in [ServerKind::MariaDb, ServerKind::Mysql97] {
-        let mut bed = Bed::start(kind, ServerOptions::source()).await;
+        let mut bed = BinlogFixture::start(kind, ServerOptions::source()).await;
         bed.run(&[
             "CREATE TABLE t (a INT PRIMARY KEY)",
             "CREATE TABLE other (a INT PRIMARY KEY)",
@@ -429,7 +429,7 @@ async fn prepared_transactions_give_rows_only_if_they_are_committed() {
         ])
         .await;
         let end = bed.position().await;
-        let mut logged = Content::new();
+        let mut logged = RowCounts::new();
         apply(&mut logged, &bed.events(&tables, &start, &end).await);
         assert_equal(&tables, &logged, &bed.content(&tables).await);
         bed.run(&[

@@ -1,4 +1,4 @@
-//! Definitions as real servers give them.
+//! Tests reading table definitions from real servers.
 
 use oms_core::{ColumnType, GeneratedKind, TableName, codes};
 use oms_mysql::{

@@ -1,4 +1,4 @@
-//! The packed character set tables are what the servers say.
+//! Tests the packed character set tables against the servers' conversions.
 //!
 //! With `OMSNODE_WRITE_CHARSET_TABLES=FILE` the uncompressed tables are written there instead, to be
 //! compressed with `zstd -19` into `src/sink/charset/tables.bin`.

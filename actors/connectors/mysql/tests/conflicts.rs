@@ -1,13 +1,13 @@
-//! Rows that were changed at both ends, on the servers of this family.
+//! Tests conflict resolution on the servers of the MySQL family.
 
 use std::sync::Arc;
 
-use super::{conflict_cases, sink_bed::Bed};
+use super::{conflict_cases, sink_bed::MysqlSinkFixture};
 use oms_mysql::sink::MysqlSink;
 use oms_testbed::ServerKind;
 
 async fn all(kind: ServerKind) {
-    let bed = Bed::start(kind, |endpoint| Arc::new(MysqlSink::new(endpoint))).await;
+    let bed = MysqlSinkFixture::start(kind, |endpoint| Arc::new(MysqlSink::new(endpoint))).await;
     conflict_cases::all(&bed).await;
     bed.finish().await;
 }

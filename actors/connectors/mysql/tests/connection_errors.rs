@@ -1,4 +1,4 @@
-//! Every way in which a connection can fail has its code.
+//! Tests the error code of each kind of connection failure.
 
 use std::time::Duration;
 

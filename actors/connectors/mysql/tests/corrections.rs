@@ -1,4 +1,4 @@
-//! The compare-and-set by which anti-entropy corrects a site.
+//! Tests the compare-and-set writes by which anti-entropy corrects a site.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use oms_core::{
 use oms_mysql::sink::MysqlSink;
 use oms_testbed::ServerKind;
 
-use super::{sink_bed::Bed, values};
+use super::{sink_bed::MysqlSinkFixture, values};
 
 /// 2020-01-01T00:00:00Z, which ON UPDATE must not replace.
 const STAMP: i64 = 1_577_836_800_000_000;
@@ -50,7 +50,7 @@ fn blocked(outcome: ReplacementOutcome) -> (usize, String) {
     (replacement, String::from_utf8(id.to_vec()).unwrap())
 }
 
-async fn assert_rows(bed: &Bed, name: &TableName, expected: &[&Row]) {
+async fn assert_rows(bed: &MysqlSinkFixture, name: &TableName, expected: &[&Row]) {
     let found = bed.rows(name).await;
     assert_eq!(found.len(), expected.len());
     for (number, row) in expected.iter().enumerate() {
@@ -60,7 +60,8 @@ async fn assert_rows(bed: &Bed, name: &TableName, expected: &[&Row]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb() {
-    let bed = Bed::start(ServerKind::MariaDb, |endpoint| Arc::new(MysqlSink::new(endpoint))).await;
+    let bed =
+        MysqlSinkFixture::start(ServerKind::MariaDb, |endpoint| Arc::new(MysqlSink::new(endpoint))).await;
     let [name, notes] = ["accounts", "notes"].map(|table| TableName::new("sink_contract", table));
     let text = "VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci NOT NULL";
     for statement in [

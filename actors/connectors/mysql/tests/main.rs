@@ -28,6 +28,7 @@ mod precheck_items;
 mod row_filters;
 mod sink_blocks;
 mod sink_contract;
+mod sink_round_trips;
 mod sink_texts;
 mod sink_values;
 mod snapshot_chunks;
@@ -39,4 +40,4 @@ mod start_position;
 mod start_time;
 mod tls_verify;
 
-use sink_bed::Bed;
+use sink_bed::MysqlSinkFixture;

@@ -1,8 +1,8 @@
-//! What the other direction of a link writes is left out of the log, all of it and nothing else.
+//! Tests loop prevention: capture leaves out exactly the writes of a link's opposite direction.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::binlog_bed::Bed;
+use super::binlog_bed::BinlogFixture;
 use oms_core::{
     AppliedSet, ApplyMode, CapturedRecord, ChunkRange, ChunkReceipt, Claim, ClaimToken, ContinuityProof,
     DecodeProgress, Epoch, ExistingRows, Failure, LaneId, LaneState, LogDecoder as _, LogEvent, Position,
@@ -49,7 +49,7 @@ fn delete(table: u32, id: i64) -> RowOp {
     }
 }
 
-async fn claim(bed: &Bed, project: &str) -> Arc<dyn Claim> {
+async fn claim(bed: &BinlogFixture, project: &str) -> Arc<dyn Claim> {
     let sink = MysqlSink::new(Endpoint {
         user: bed.server.user().to_owned(),
         ..bed.endpoint.clone()
@@ -74,7 +74,7 @@ async fn claim(bed: &Bed, project: &str) -> Arc<dyn Claim> {
 }
 
 /// Writes in every way that a sink has; gives how many transactions changed tables.
-async fn write_in_every_way(bed: &Bed, project: &str, first: i64) -> u64 {
+async fn write_in_every_way(bed: &BinlogFixture, project: &str, first: i64) -> u64 {
     let claim = claim(bed, project).await;
     claim.initialize(&state(0)).await.unwrap();
     // In one packet with the fence, by itself, and rolled back.
@@ -163,7 +163,7 @@ fn commits(events: &[LogEvent]) -> usize {
 }
 
 async fn only_the_other_direction_is_left_out(kind: ServerKind) {
-    let mut bed = Bed::start(kind, ServerOptions::source().gtid(true)).await;
+    let mut bed = BinlogFixture::start(kind, ServerOptions::source().gtid(true)).await;
     let columns =
         "id BIGINT NOT NULL, u INT NULL, t VARCHAR(40) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci NULL";
     bed.run(&[
@@ -219,7 +219,7 @@ async fn only_the_other_direction_is_left_out(kind: ServerKind) {
 }
 
 /// Marks that a sink would not write so: with partial images, in compressed transactions, and too late.
-async fn marks_by_hand(bed: &mut Bed, kind: ServerKind, tables: &Arc<TableMap>) {
+async fn marks_by_hand(bed: &mut BinlogFixture, kind: ServerKind, tables: &Arc<TableMap>) {
     let mark = format!(
         "UPDATE omsnode_meta.fence_v1 SET turn = turn + 1 WHERE component = '{FAMILY}r1.incr-sync' AND lane = 0"
     );

@@ -221,7 +221,7 @@ async fn the_retention_of_a_managed_service_counts() {
     client.run_all(&setup).await.unwrap();
     let root = endpoint(&server, "root");
     let source = oms_mysql::MysqlSource::new(root.clone(), Default::default());
-    for (hours, status, words, kept) in [
+    for (hours, status, phrase, kept) in [
         ("NULL", PrecheckStatus::Warning, "is not set", 0),
         ("'2'", PrecheckStatus::Warning, "is only 2", 2),
         ("'72'", PrecheckStatus::Passed, "kept for 3.0 days", 72),
@@ -233,8 +233,8 @@ async fn the_retention_of_a_managed_service_counts() {
         client.query_drop(&procedure).await.unwrap();
         let items = run(&root, &root, &plan(&[("a", "a")], &[])).await;
         let item = items.iter().find(|item| item.key == "DB_INCR_LOG").unwrap();
-        assert!(item.status == status && item.message.contains(words), "{item:?}");
-        let retention = oms_core::Source::log_retention(&source).await.unwrap();
+        assert!(item.status == status && item.message.contains(phrase), "{item:?}");
+        let retention = oms_core::RetentionReport::log_retention(&source).await.unwrap();
         assert_eq!(retention.age.map(|age| age.as_secs()), Some(kept * 3_600));
     }
 }

@@ -10,7 +10,7 @@ use oms_testbed::{ServerKind, ServerOptions};
 use oms_transform::{Condition, TableTransform, TableTransforms, TransformedSource};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
-use super::binlog_bed::{Bed, Content, apply};
+use super::binlog_bed::{BinlogFixture, RowCounts, apply};
 
 /// Decoders by the names of their character sets: finding one takes a while.
 struct Decoders(BTreeMap<&'static str, Decoder>);
@@ -43,7 +43,7 @@ const DATES: [&str; 6] = [
 ];
 
 /// A condition in our language, the same as the server would have to put it, and whether all of it can be pushed down.
-struct Random {
+struct RandomCondition {
     ours: String,
     servers: String,
     exact: bool,
@@ -65,9 +65,9 @@ fn integer(rng: &mut StdRng) -> String {
     rng.random_range(-20..20).to_string()
 }
 
-fn atom(rng: &mut StdRng) -> Random {
+fn atom(rng: &mut StdRng) -> RandomCondition {
     let comparison = *["=", "<>", "<", "<=", ">", ">="].choose(rng).unwrap();
-    let two_valued = |ours: String, exact: bool| Random {
+    let two_valued = |ours: String, exact: bool| RandomCondition {
         servers: format!("IFNULL({ours}, FALSE)"),
         ours,
         exact,
@@ -110,7 +110,7 @@ fn atom(rng: &mut StdRng) -> Random {
             let text = *TEXTS.choose(rng).unwrap();
             // By code points, without trailing spaces.
             let bytes = |t: &str| format!("CAST(RTRIM(CONVERT({t} USING utf8mb4)) AS BINARY)");
-            Random {
+            RandomCondition {
                 ours: format!("{column} {comparison} '{text}'"),
                 servers: format!(
                     "IFNULL({} {comparison} {}, FALSE)",
@@ -123,13 +123,13 @@ fn atom(rng: &mut StdRng) -> Random {
     }
 }
 
-fn condition(rng: &mut StdRng, depth: u32) -> Random {
+fn condition(rng: &mut StdRng, depth: u32) -> RandomCondition {
     if depth == 0 || rng.random_bool(0.2) {
         return atom(rng);
     }
     let left = condition(rng, depth - 1);
     match rng.random_range(0..8) {
-        0 | 1 => Random {
+        0 | 1 => RandomCondition {
             ours: format!("NOT ({})", left.ours),
             servers: format!("NOT ({})", left.servers),
             exact: left.exact,
@@ -141,7 +141,7 @@ fn condition(rng: &mut StdRng, depth: u32) -> Random {
                 3..5 => "OR",
                 _ => "AND",
             };
-            Random {
+            RandomCondition {
                 ours: format!("({}) {word} ({})", left.ours, right.ours),
                 servers: format!("({}) {word} ({})", left.servers, right.servers),
                 exact: left.exact && right.exact && word != "XOR",
@@ -181,7 +181,7 @@ fn values(rng: &mut StdRng) -> String {
 }
 
 async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: usize) {
-    let mut bed = Bed::start(kind, ServerOptions::source()).await;
+    let mut bed = BinlogFixture::start(kind, ServerOptions::source()).await;
     let mut rng = StdRng::seed_from_u64(seed);
     bed.run(&[
         "CREATE TABLE t (id INT PRIMARY KEY, i INT, u BIGINT UNSIGNED, d DATE, dt DATETIME(3), \
@@ -219,7 +219,7 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
     for number in 0..conditions {
         let depth = rng.random_range(0..4);
         let random = condition(&mut rng, depth);
-        let words = format!("condition {number}: {}", random.ours);
+        let case_name = format!("condition {number}: {}", random.ours);
         let shape = TableTransform {
             filter: Some(random.ours.clone()),
             ..TableTransform::default()
@@ -232,7 +232,7 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
 
         // The snapshot, as a whole and as a chunk, with what is pushed down.
         let mut reader = seen.open_snapshot().await.unwrap();
-        let mut read = [Content::new(), Content::new()];
+        let mut read = [RowCounts::new(), RowCounts::new()];
         for (whole, content) in read.iter_mut().enumerate() {
             if whole == 0 {
                 reader.read_all(table.clone()).await.unwrap();
@@ -250,7 +250,7 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
             }
         }
         let [whole, chunk] = read;
-        assert!(whole == chunk, "{words}");
+        assert!(whole == chunk, "{case_name}");
 
         // The log from the beginning.
         let mut decoder = seen.decoder(tables.clone(), &start).unwrap();
@@ -258,11 +258,11 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
         for record in &records {
             decoder.decode(record, &mut events).unwrap();
         }
-        let mut logged = Content::new();
+        let mut logged = RowCounts::new();
         apply(&mut logged, &events);
         assert!(
             logged == whole,
-            "{words}: {} rows by log, {} by snapshot",
+            "{case_name}: {} rows by log, {} by snapshot",
             logged.len(),
             whole.len()
         );
@@ -273,18 +273,18 @@ async fn snapshot_log_and_server_agree(kind: ServerKind, seed: u64, conditions: 
         assert_eq!(
             bed.client.query_count(&sql).await.unwrap(),
             rows,
-            "{words}: {sql}"
+            "{case_name}: {sql}"
         );
         let filter = Condition::new(&random.ours, plain.get(0).unwrap(), texts.clone()).unwrap();
         let asked = filter.push_down();
-        assert!(asked.is_some() || !random.exact, "{words} is not pushed down");
+        assert!(asked.is_some() || !random.exact, "{case_name} is not pushed down");
         if let Some(asked) = asked {
             pushed += 1;
             let sql = format!("SELECT COUNT(*) FROM d.t WHERE {}", sql_condition(&asked));
             let count = bed.client.query_count(&sql).await.unwrap();
             assert!(
                 count >= rows && (count == rows || !random.exact),
-                "{words}: {count} for {rows}: {sql}"
+                "{case_name}: {count} for {rows}: {sql}"
             );
         }
         found += rows;

@@ -1,4 +1,4 @@
-//! Transactions that MariaDB takes as one statement: committed as a whole, or as if never tried.
+//! Tests transactions that are sent to MariaDB as one compound statement: they commit whole or have no effect.
 
 use std::{
     io,
@@ -19,21 +19,21 @@ use tokio::{
 };
 
 use super::{
-    sink_bed::{Bed, endpoint},
+    sink_bed::{MysqlSinkFixture, endpoint},
     values::{self, change},
 };
 
-/// A lane that writes to a table with a key, and somebody else at the same server.
-struct Lane {
-    bed: Bed,
+/// An applier that writes to a table with a key, and a second session at the same server.
+struct ApplierFixture {
+    bed: MysqlSinkFixture,
     table: TableName,
     claim: Arc<dyn Claim>,
     applier: Box<dyn Applier>,
     other: Client,
 }
 
-async fn bed() -> Bed {
-    Bed::start(ServerKind::MariaDb, |at| Arc::new(MysqlSink::new(at))).await
+async fn bed() -> MysqlSinkFixture {
+    MysqlSinkFixture::start(ServerKind::MariaDb, |at| Arc::new(MysqlSink::new(at))).await
 }
 
 fn state(applied: u64) -> LaneState {
@@ -57,9 +57,9 @@ fn update(id: i64) -> RowOp {
     change(Some(&row(id, "a")), Some(&row(id, "b")))
 }
 
-impl Lane {
-    /// Behind transaction 1, which has inserted row 1 at once.
-    async fn start(bed: Bed) -> Self {
+impl ApplierFixture {
+    /// Starts after transaction 1, which has inserted row 1 at once.
+    async fn start(bed: MysqlSinkFixture) -> Self {
         let (table, claim) = values::narrow(&bed, TableShape::Keyed).await;
         let mut applier = claim.applier(LaneId(0)).await.unwrap();
         assert!(applier.try_at_once(&[insert(1)], &state(1)).await.unwrap());
@@ -84,8 +84,8 @@ impl Lane {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_steps_would_refuse_leaves_nothing() {
-    let mut lane = Lane::start(bed().await).await;
-    // Behind our back, so that only the server knows: it cuts blanks with a mere note.
+    let mut lane = ApplierFixture::start(bed().await).await;
+    // Altered without the sink's knowledge: it cuts blanks with a mere note.
     let shorter = format!("ALTER TABLE {} MODIFY t VARCHAR(2)", lane.table);
     lane.other.query_drop(&shorter).await.unwrap();
     let cut = change(Some(&row(1, "a")), Some(&row(1, "ab ")));
@@ -108,7 +108,7 @@ async fn what_steps_would_refuse_leaves_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_steps_wait_for_locks() {
-    let mut lane = Lane::start(bed().await).await;
+    let mut lane = ApplierFixture::start(bed().await).await;
     let (row_lock, table_lock) = (
         format!("BEGIN;SELECT * FROM {} FOR UPDATE", lane.table),
         format!("LOCK TABLES {} READ", lane.table),
@@ -137,7 +137,7 @@ async fn only_steps_wait_for_locks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_former_owner_writes_nothing() {
-    let mut lane = Lane::start(bed().await).await;
+    let mut lane = ApplierFixture::start(bed().await).await;
     let mut second = lane.claim.applier(LaneId(0)).await.unwrap();
     for (ousting, applier) in [
         (
@@ -196,7 +196,7 @@ async fn an_error_behind_the_commit_is_not_taken_for_a_refusal() {
         port,
         ..endpoint(&bed.server)
     }));
-    let mut lane = Lane::start(bed).await;
+    let mut lane = ApplierFixture::start(bed).await;
     let tried = lane.applier.try_at_once(&[insert(7777)], &state(2)).await;
     assert_eq!(tried.unwrap_err().code(), codes::apply::COMMIT_UNKNOWN);
     let mut rows = [row(1, "a"), row(7777, "a")];
@@ -243,7 +243,7 @@ async fn values_arrive_as_in_steps() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_commit_fences_every_writer_of_the_claim() {
-    let mut lane = Lane::start(bed().await).await;
+    let mut lane = ApplierFixture::start(bed().await).await;
     let mut idle = lane.claim.chunk_writer().await.unwrap();
     assert!(lane.applier.try_at_once(&[insert(2)], &state(2)).await.unwrap());
     // No restore is faster than this.

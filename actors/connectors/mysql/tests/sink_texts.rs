@@ -1,8 +1,8 @@
-//! Values of every type, written to real servers as texts or in bulk where that is exact.
+//! Tests values of every type, written to real servers by LOAD DATA or in bulk where that is exact.
 
 use std::sync::Arc;
 
-use super::{sink_bed::Bed, values};
+use super::{sink_bed::MysqlSinkFixture, values};
 use oms_core::{Row, RowBuilder, Sink, TableName, TablePair, Value, codes, testing::sink::SinkFixture};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
 use oms_testbed::ServerKind;
@@ -12,13 +12,13 @@ fn mysql(endpoint: Endpoint) -> Arc<dyn Sink> {
     Arc::new(MysqlSink::new(endpoint))
 }
 
-/// Tells that a text was loaded.
-const LOADED: &str = "Com_load";
-/// Tells that a statement was prepared, to insert rows in bulk.
+/// The status counter that shows that a text was loaded.
+const LOAD_COUNTER: &str = "Com_load";
+/// The status counter that shows that a statement was prepared, to insert rows in bulk.
 const IN_BULK: &str = "Com_stmt_prepare";
 
 /// How often the server has done this.
-async fn times(bed: &Bed, done: &str) -> u64 {
+async fn times(bed: &MysqlSinkFixture, done: &str) -> u64 {
     let mut client = bed.server.client().await.expect("connect");
     let status = client
         .query_strings(&format!("SHOW GLOBAL STATUS LIKE '{done}'"))
@@ -38,7 +38,7 @@ fn row(id: i64, value: Value<'_>) -> Row {
 
 /// Each type in a table of its own, so that one that is not loaded does not keep the others from it. Says how many
 /// tables were written in this way.
-async fn each_type(bed: &Bed, samples: &[Sample], way: &str) -> usize {
+async fn each_type(bed: &MysqlSinkFixture, samples: &[Sample], way: &str) -> usize {
     let name = TableName::new("sink_contract", "one");
     let mut loaded = 0;
     for sample in samples {
@@ -63,7 +63,7 @@ async fn each_type(bed: &Bed, samples: &[Sample], way: &str) -> usize {
 }
 
 /// Rows that are there already are replaced, as by statements.
-async fn rows_that_are_there(bed: &Bed) {
+async fn rows_that_are_there(bed: &MysqlSinkFixture) {
     let name = TableName::new("sink_contract", "one");
     bed.execute(&format!("DROP TABLE IF EXISTS {name}")).await;
     bed.execute(&format!(
@@ -90,7 +90,7 @@ async fn rows_that_are_there(bed: &Bed) {
 }
 
 /// A number that the destination's column does not hold is refused, and the rows beside it are not written either.
-async fn a_number_that_does_not_fit(bed: &Bed) {
+async fn a_number_that_does_not_fit(bed: &MysqlSinkFixture) {
     let name = TableName::new("sink_contract", "one");
     let mut schemas = Vec::new();
     for ty in ["BIGINT", "TINYINT UNSIGNED"] {
@@ -115,7 +115,7 @@ async fn a_number_that_does_not_fit(bed: &Bed) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb() {
-    let bed = Bed::start(ServerKind::MariaDb, mysql).await;
+    let bed = MysqlSinkFixture::start(ServerKind::MariaDb, mysql).await;
     let mut samples = common();
     samples.push(sample("INET6", [Value::Text(b"2001:db8::ff00:42:8329")]));
     samples.push(sample("JSON", [Value::Text(b"{\"b\":1.0,  \"a\":[2.50]}")]));
@@ -126,7 +126,7 @@ async fn mariadb() {
         samples.len()
     );
     // What is not UTF-8 would be converted as a parameter.
-    assert!(each_type(&bed, &charsets(), LOADED).await > 0);
+    assert!(each_type(&bed, &charsets(), LOAD_COUNTER).await > 0);
     // Many servers take no files.
     bed.execute("SET GLOBAL local_infile = OFF").await;
     assert_eq!(each_type(&bed, &samples, IN_BULK).await, in_bulk);
@@ -137,7 +137,7 @@ async fn mariadb() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_97() {
-    let bed = Bed::start(ServerKind::Mysql97, mysql).await;
+    let bed = MysqlSinkFixture::start(ServerKind::Mysql97, mysql).await;
     let mut client = bed.server.client().await.expect("connect");
     client
         .query_drop("SET GLOBAL local_infile = 1")
@@ -147,7 +147,7 @@ async fn mysql_97() {
     samples.extend(charsets());
     samples.extend(negative_zero());
     samples.push(values::json());
-    let loaded = each_type(&bed, &samples, LOADED).await;
+    let loaded = each_type(&bed, &samples, LOAD_COUNTER).await;
     assert!(
         loaded >= samples.len() * 2 / 3,
         "{loaded} of {} types",
@@ -160,11 +160,11 @@ async fn mysql_97() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_57() {
-    let bed = Bed::start(ServerKind::Mysql57, mysql).await;
+    let bed = MysqlSinkFixture::start(ServerKind::Mysql57, mysql).await;
     let mut samples = common();
     samples.extend(charsets());
     samples.extend(negative_zero());
-    let loaded = each_type(&bed, &samples, LOADED).await;
+    let loaded = each_type(&bed, &samples, LOAD_COUNTER).await;
     assert!(
         loaded >= samples.len() * 2 / 3,
         "{loaded} of {} types",

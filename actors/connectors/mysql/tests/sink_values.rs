@@ -1,8 +1,8 @@
-//! Values of every type through the sink into real servers.
+//! Tests that the sink writes values of every type to real servers exactly.
 
 use std::sync::Arc;
 
-use super::{sink_bed::Bed, values};
+use super::{sink_bed::MysqlSinkFixture, values};
 use oms_core::{ColumnType, Row, RowBuilder, Sink, Value, codes};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
 use oms_testbed::ServerKind;
@@ -17,7 +17,7 @@ fn mysql(endpoint: Endpoint) -> Arc<dyn Sink> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb() {
-    let bed = Bed::start(ServerKind::MariaDb, mysql).await;
+    let bed = MysqlSinkFixture::start(ServerKind::MariaDb, mysql).await;
     let mut samples = common();
     samples.extend(charsets());
     samples.push(sample(
@@ -41,7 +41,7 @@ async fn mariadb() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_97() {
-    let bed = Bed::start(ServerKind::Mysql97, mysql).await;
+    let bed = MysqlSinkFixture::start(ServerKind::Mysql97, mysql).await;
     let mut samples = common();
     samples.extend(charsets());
     samples.extend(negative_zero());
@@ -56,7 +56,7 @@ async fn mysql_97() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_57() {
-    let bed = Bed::start(ServerKind::Mysql57, mysql).await;
+    let bed = MysqlSinkFixture::start(ServerKind::Mysql57, mysql).await;
     let mut samples = common();
     samples.extend(charsets());
     samples.extend(negative_zero());
@@ -69,7 +69,7 @@ async fn mysql_57() {
 }
 
 /// Values that the destination's type would change are refused, by the client or by the server.
-async fn nothing_is_altered(bed: &Bed) {
+async fn nothing_is_altered(bed: &MysqlSinkFixture) {
     let text = |charset: &str| ColumnType::VarChar {
         length: 40,
         charset: charset.into(),

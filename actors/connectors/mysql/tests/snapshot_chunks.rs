@@ -1,4 +1,4 @@
-//! Chunks, keys and whole tables of the corpus give the same rows on every server.
+//! Tests that reads by chunk, by key and of whole tables give the same rows on every server.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -199,8 +199,8 @@ async fn uneven_numbers(
 }
 
 /// Rows of each of the tables, and wanted in a chunk.
-const MANY: u64 = 10_000;
-const WANTED: u64 = 400;
+const TABLE_ROWS: u64 = 10_000;
+const CHUNK_ROWS: u64 = 400;
 
 /// Index entries and rows that the server has read since it was started.
 async fn entries_read(client: &mut Client) -> u64 {
@@ -230,7 +230,7 @@ async fn keys_of_any_kind(
         format!(
             "{}{}",
             ["Zoo", "apfel", "Apfel", "b", "B-", "_", "~x"][(n % 7) as usize],
-            n * 7_919 % MANY
+            n * 7_919 % TABLE_ROWS
         )
     };
     let hash = |n: u64| n.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -288,7 +288,7 @@ async fn keys_of_any_kind(
             ])
             .await
             .unwrap();
-        let all: Vec<u64> = (0..MANY).collect();
+        let all: Vec<u64> = (0..TABLE_ROWS).collect();
         for some in all.chunks(1_000) {
             let rows: Vec<String> = some.iter().map(|n| format!("({},{n})", of(*n))).collect();
             let sql = format!("INSERT INTO corpus.keys_{name} VALUES {}", rows.join(","));
@@ -307,12 +307,15 @@ async fn keys_of_any_kind(
         let before = entries_read(client).await;
         let asking = before - asking;
         loop {
-            let through = ends.next(reader, &table, after.as_ref(), WANTED).await.unwrap();
+            let through = ends
+                .next(reader, &table, after.as_ref(), CHUNK_ROWS)
+                .await
+                .unwrap();
             let range = ChunkRange {
                 after,
                 through: through.clone(),
             };
-            ends.saw(&range, WANTED);
+            ends.saw(&range, CHUNK_ROWS);
             ranges.push(range);
             match through {
                 Some(end) => after = Some(end),
@@ -335,9 +338,12 @@ async fn keys_of_any_kind(
                 assert!(seen.insert(n), "{kind} {name}: row {n} is in two chunks");
             }
         }
-        assert_eq!(seen.len() as u64, MANY, "{kind} {name}");
+        assert_eq!(seen.len() as u64, TABLE_ROWS, "{kind} {name}");
         assert!(sizes.len() <= 120, "{kind} {name}: {sizes:?}");
-        assert!(sizes.iter().all(|n| *n <= 5 * WANTED), "{kind} {name}: {sizes:?}");
+        assert!(
+            sizes.iter().all(|n| *n <= 5 * CHUNK_ROWS),
+            "{kind} {name}: {sizes:?}"
+        );
         if kind != ServerKind::SeekDb {
             // Up to 24 looks, each of up to two dives that read an entry; nothing is read up to anywhere.
             let most = (24 * 2 + 2) * sizes.len() as u64;

@@ -1,4 +1,4 @@
-//! Consistent snapshots: what is in one is exactly what the log holds up to its position.
+//! Tests that a consistent snapshot holds exactly the changes that are logged up to its position.
 
 #![allow(clippy::print_stdout)]
 
@@ -76,26 +76,26 @@ async fn by_log(source: &MysqlSource, tables: &Arc<TableMap>, from: &Position, t
 
 /// How the table is written to while snapshots are taken.
 #[derive(Clone, Copy, PartialEq)]
-enum Writers {
+enum WritePattern {
     /// In bursts with rests between them, while another table is written to all the time.
     Bursts,
     /// By several connections, all the time.
     Constant,
-    /// The same in XA transactions.
+    /// Writes in XA transactions.
     Xa,
 }
 
-async fn write(mut client: Client, writer: usize, writers: Writers, stop: Arc<AtomicBool>) -> u64 {
+async fn write(mut client: Client, writer: usize, writers: WritePattern, stop: Arc<AtomicBool>) -> u64 {
     let mut n = 0u64;
     while !stop.load(Ordering::Relaxed) {
         n += 1;
-        if writers == Writers::Bursts && writer > 0 {
+        if writers == WritePattern::Bursts && writer > 0 {
             let insert = "INSERT INTO d.other (b) VALUES (1)";
             client.query_drop(insert).await.unwrap();
             continue;
         }
         let insert = format!("INSERT INTO d.k VALUES ({}, 'x'), (1, 'same')", n % 50);
-        if writers == Writers::Xa {
+        if writers == WritePattern::Xa {
             let [start, end, prepare, commit] =
                 ["START", "END", "PREPARE", "COMMIT"].map(|verb| format!("XA {verb} '{writer}-{n}'"));
             client
@@ -115,7 +115,7 @@ async fn write(mut client: Client, writer: usize, writers: Writers, stop: Arc<At
                 other => other.unwrap(),
             }
         }
-        if writers == Writers::Bursts && n.is_multiple_of(40) {
+        if writers == WritePattern::Bursts && n.is_multiple_of(40) {
             // A rest, not a wait: the load is meant to come in bursts.
             tokio::time::sleep(Duration::from_millis(700)).await;
         }
@@ -123,7 +123,7 @@ async fn write(mut client: Client, writer: usize, writers: Writers, stop: Arc<At
     n
 }
 
-async fn snapshot_equals_log(kind: ServerKind, options: ServerOptions, writers: Writers) {
+async fn snapshot_equals_log(kind: ServerKind, options: ServerOptions, writers: WritePattern) {
     let server = Server::start(kind, options).await.unwrap();
     let mut client = server.client().await.unwrap();
     let setup = [
@@ -153,9 +153,9 @@ async fn snapshot_equals_log(kind: ServerKind, options: ServerOptions, writers: 
     }
     let begun = Instant::now();
     let snapshots = match writers {
-        Writers::Bursts => 4,
-        Writers::Xa if kind == ServerKind::MariaDb => 40,
-        Writers::Constant | Writers::Xa => 12,
+        WritePattern::Bursts => 4,
+        WritePattern::Xa if kind == ServerKind::MariaDb => 40,
+        WritePattern::Constant | WritePattern::Xa => 12,
     };
     for _ in 0..snapshots {
         let mut reader = source.open_snapshot().await.unwrap();
@@ -194,29 +194,29 @@ async fn snapshot_equals_log(kind: ServerKind, options: ServerOptions, writers: 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mariadb_equal_its_log() {
     let options = ServerOptions::source();
-    snapshot_equals_log(ServerKind::MariaDb, options, Writers::Bursts).await;
+    snapshot_equals_log(ServerKind::MariaDb, options, WritePattern::Bursts).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mariadb_under_xa_transactions_equal_its_log() {
-    snapshot_equals_log(ServerKind::MariaDb, ServerOptions::source(), Writers::Xa).await;
+    snapshot_equals_log(ServerKind::MariaDb, ServerOptions::source(), WritePattern::Xa).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_97_under_xa_transactions_equal_its_log() {
-    snapshot_equals_log(ServerKind::Mysql97, ServerOptions::source(), Writers::Xa).await;
+    snapshot_equals_log(ServerKind::Mysql97, ServerOptions::source(), WritePattern::Xa).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_97_equal_its_log() {
     let options = ServerOptions::source();
-    snapshot_equals_log(ServerKind::Mysql97, options, Writers::Bursts).await;
+    snapshot_equals_log(ServerKind::Mysql97, options, WritePattern::Bursts).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_97_under_constant_writes_equal_its_log() {
     let options = ServerOptions::source();
-    snapshot_equals_log(ServerKind::Mysql97, options, Writers::Constant).await;
+    snapshot_equals_log(ServerKind::Mysql97, options, WritePattern::Constant).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -224,37 +224,37 @@ async fn snapshots_of_mysql_97_with_commits_in_any_order_equal_its_log() {
     let options = ServerOptions::source()
         .durable(true)
         .set("binlog_order_commits", "OFF");
-    snapshot_equals_log(ServerKind::Mysql97, options, Writers::Constant).await;
+    snapshot_equals_log(ServerKind::Mysql97, options, WritePattern::Constant).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_97_without_gtid_under_constant_writes_equal_its_log() {
     let options = ServerOptions::source().gtid(false);
-    snapshot_equals_log(ServerKind::Mysql97, options, Writers::Constant).await;
+    snapshot_equals_log(ServerKind::Mysql97, options, WritePattern::Constant).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_57_with_gtid_equal_its_log() {
     let options = ServerOptions::source();
-    snapshot_equals_log(ServerKind::Mysql57, options, Writers::Bursts).await;
+    snapshot_equals_log(ServerKind::Mysql57, options, WritePattern::Bursts).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_57_under_constant_writes_equal_its_log() {
     let options = ServerOptions::source();
-    snapshot_equals_log(ServerKind::Mysql57, options, Writers::Constant).await;
+    snapshot_equals_log(ServerKind::Mysql57, options, WritePattern::Constant).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_57_that_syncs_under_constant_writes_equal_its_log() {
     let options = ServerOptions::source().durable(true);
-    snapshot_equals_log(ServerKind::Mysql57, options, Writers::Constant).await;
+    snapshot_equals_log(ServerKind::Mysql57, options, WritePattern::Constant).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_of_mysql_57_without_gtid_under_constant_writes_equal_its_log() {
     let options = ServerOptions::source().gtid(false);
-    snapshot_equals_log(ServerKind::Mysql57, options, Writers::Constant).await;
+    snapshot_equals_log(ServerKind::Mysql57, options, WritePattern::Constant).await;
 }
 
 /// The engine's status is not used then, but the list of its transactions.
@@ -263,7 +263,7 @@ async fn snapshots_of_mysql_57_whose_status_prints_locks_equal_its_log() {
     let options = ServerOptions::source()
         .gtid(false)
         .set("innodb_status_output_locks", "ON");
-    snapshot_equals_log(ServerKind::Mysql57, options, Writers::Bursts).await;
+    snapshot_equals_log(ServerKind::Mysql57, options, WritePattern::Bursts).await;
 }
 
 #[tokio::test]

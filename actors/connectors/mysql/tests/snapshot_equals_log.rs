@@ -1,4 +1,4 @@
-//! Every type of the corpus is built byte-equal by queries and from the log.
+//! Tests that snapshot queries and the binary log yield byte-equal rows for every type of the corpus.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Values at their limits, read from real servers, against what the rows must hold.
+//! Tests reading values at their limits from real servers.
 
 use std::sync::Arc;
 
@@ -128,7 +128,7 @@ async fn values_are_exact(kind: ServerKind) {
     } else {
         "é".as_bytes()
     };
-    // Only MariaDB has a fraction behind the last second of TIME.
+    // Only MariaDB has a fraction after the last second of TIME.
     let longest = if kind == ServerKind::MariaDb {
         3_020_399_999_999
     } else {

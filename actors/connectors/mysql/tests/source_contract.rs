@@ -1,4 +1,4 @@
-//! The contract of sources on real servers.
+//! Runs the source contract tests on real servers.
 
 use std::{
     sync::Arc,
@@ -21,14 +21,14 @@ use oms_mysql::{
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 use tokio::sync::Mutex;
 
-struct Bed {
+struct MysqlSourceFixture {
     // Closed before the server ends: fields drop in this order.
     client: Mutex<Client>,
     source: Arc<dyn Source>,
     server: Server,
 }
 
-impl Bed {
+impl MysqlSourceFixture {
     async fn start(kind: ServerKind, options: ServerOptions) -> Self {
         let server = Server::start(kind, options).await.expect("start the server");
         let mut client = server.client().await.expect("connect");
@@ -116,7 +116,7 @@ fn statement(change: &SourceChange) -> String {
 }
 
 #[async_trait]
-impl SourceFixture for Bed {
+impl SourceFixture for MysqlSourceFixture {
     fn source(&self) -> Arc<dyn Source> {
         self.source.clone()
     }
@@ -175,12 +175,12 @@ impl SourceFixture for Bed {
 }
 
 async fn hold(kind: ServerKind, options: ServerOptions) {
-    hold_with(Bed::start(kind, options).await).await;
+    hold_with(MysqlSourceFixture::start(kind, options).await).await;
 }
 
 /// The server ends with the bed. It is not asked to stop: MySQL 5.6 may wait a minute for readers of its
 /// log that it has not noticed to be gone.
-async fn hold_with(bed: Bed) {
+async fn hold_with(bed: MysqlSourceFixture) {
     source::run_all(&bed).await;
 }
 
@@ -201,7 +201,7 @@ async fn mysql_57_with_gtid() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_57_without_gtid() {
-    let bed = Bed::start(ServerKind::Mysql57, ServerOptions::source().gtid(false)).await;
+    let bed = MysqlSourceFixture::start(ServerKind::Mysql57, ServerOptions::source().gtid(false)).await;
     // Without GTIDs the position of a snapshot is found by looking at the transactions of the engine.
     bed.grant("PROCESS").await;
     hold_with(bed).await;

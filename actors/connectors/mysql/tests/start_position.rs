@@ -1,4 +1,4 @@
-//! Where capture begins while transactions are being committed.
+//! Tests the start position of capture while transactions are being committed.
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +16,7 @@ use oms_mysql::{
 };
 use oms_testbed::{Server, ServerKind, ServerOptions};
 
-/// Under constant writes, everything that a capture from a start position delivers is behind that position; and
+/// Under constant writes, everything that a capture from a start position delivers is after that position; and
 /// everything that was committed before it was asked for is not delivered.
 async fn everything_captured_is_behind_the_start(kind: ServerKind) {
     let server = Server::start(kind, ServerOptions::source().gtid(true))

@@ -1,8 +1,8 @@
-//! From a time to the position in the log from which on nothing of that time or later is missing.
+//! Tests the search of a log position by timestamp: no transaction of that time or later may be missed.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use oms_core::{Position, RecordFlags, Source as _, codes};
+use oms_core::{Position, RecordFlags, Source as _, TimeSearch as _, codes};
 use oms_mysql::{
     MysqlSource,
     binlog::CaptureOptions,
@@ -48,7 +48,7 @@ async fn dates(source: &MysqlSource, from: &Position) -> Vec<i64> {
 }
 
 /// Servers that date transactions with the beginning of a statement: files of the log are begun by long statements, and a long
-/// one stands behind short ones.
+/// one stands after short ones.
 async fn by_statements(kind: ServerKind, gtid: bool) {
     let server = Server::start(kind, ServerOptions::source().gtid(gtid))
         .await
@@ -129,7 +129,7 @@ async fn mysql57_without_gtid_is_searched_by_statements() {
     by_statements(ServerKind::Mysql57, false).await;
 }
 
-/// MySQL from 8.0 on tells when a transaction was committed, to the microsecond.
+/// MySQL from 8.0 on logs when a transaction was committed, to the microsecond.
 #[tokio::test]
 async fn mysql_is_searched_by_commits() {
     let server = Server::start(ServerKind::Mysql97, ServerOptions::source().gtid(true))

@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Command};
 
-use super::binlog_bed::Bed;
+use super::binlog_bed::BinlogFixture;
 use oms_core::{ErrorCode, codes};
 use oms_mysql::{
     binlog::{BinlogCapture, CaptureOptions},
@@ -60,7 +60,7 @@ fn with_certificate(folder: &Path, name: &str) -> ServerOptions {
 }
 
 /// The answer of both kinds of connection, which must agree: queries of either side, and the log.
-async fn answer(bed: &Bed, endpoint: &Endpoint) -> Result<(), ErrorCode> {
+async fn answer(bed: &BinlogFixture, endpoint: &Endpoint) -> Result<(), ErrorCode> {
     let position = bed.position().await;
     let as_source = connect(endpoint, Side::Source).await.map(drop);
     let as_destination = connect(endpoint, Side::Destination).await.map(drop);
@@ -92,7 +92,7 @@ async fn certificates_and_host_names_are_checked() {
     let stranger = authority(folder, "stranger");
     signed(folder, "known", "right", "DNS:localhost,IP:127.0.0.1");
     signed(folder, "known", "elsewhere", "DNS:db.example.com");
-    let mut bed = Bed::start(ServerKind::MariaDb, with_certificate(folder, "right")).await;
+    let mut bed = BinlogFixture::start(ServerKind::MariaDb, with_certificate(folder, "right")).await;
     let at = |host: &str, ca: &str| Endpoint {
         host: host.to_owned(),
         tls: TlsMode::Verify,

@@ -16,7 +16,7 @@ use oms_mysql::{
 };
 use oms_oceanbase::OceanBaseSink;
 
-const CHUNK: u64 = 10_000;
+const CHUNK_ROWS: u64 = 10_000;
 
 fn row(id: u64, pad: &str) -> Result<Row, Box<dyn Error + Send + Sync>> {
     let k = (id.wrapping_mul(2_654_435_761) % 1_000_000) as i64;
@@ -93,8 +93,8 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
             let mut target = claim.chunk_writer().await?;
             let mut bytes = 0u64;
             let mut number = writer;
-            while number * CHUNK < rows {
-                let batch = (number * CHUNK..((number + 1) * CHUNK).min(rows))
+            while number * CHUNK_ROWS < rows {
+                let batch = (number * CHUNK_ROWS..((number + 1) * CHUNK_ROWS).min(rows))
                     .map(|id| row(id, &pad))
                     .collect::<Result<Vec<Row>, _>>()?;
                 target.begin(0, ExistingRows::Replace).await?;

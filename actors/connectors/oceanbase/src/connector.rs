@@ -26,7 +26,7 @@ use crate::{
     other_writers, precheck, tenant,
 };
 
-const POLLED: ConnectorDescriptor = ConnectorDescriptor {
+const POLLING_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
     feature_level: Feature::Base.level(),
     capabilities: Capabilities {
@@ -42,7 +42,7 @@ const POLLED: ConnectorDescriptor = ConnectorDescriptor {
     },
 };
 
-const LOGGED: ConnectorDescriptor = ConnectorDescriptor {
+const BINLOG_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Oceanbase,
     feature_level: Feature::CaptureMethod.level(),
     capabilities: Capabilities {
@@ -63,13 +63,13 @@ pub struct OceanBaseConnector;
 
 impl Connector for OceanBaseConnector {
     fn descriptor(&self) -> &ConnectorDescriptor {
-        &POLLED
+        &POLLING_DESCRIPTOR
     }
 
     fn descriptor_with(&self, capture: CaptureMethod) -> Option<&ConnectorDescriptor> {
         Some(match capture {
-            CaptureMethod::Unspecified | CaptureMethod::Polling => &POLLED,
-            CaptureMethod::Binlog => &LOGGED,
+            CaptureMethod::Unspecified | CaptureMethod::Polling => &POLLING_DESCRIPTOR,
+            CaptureMethod::Binlog => &BINLOG_DESCRIPTOR,
         })
     }
 
@@ -78,7 +78,7 @@ impl Connector for OceanBaseConnector {
     }
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
-        let member = Tenant {
+        let member = TenantMember {
             has_service: connection.capture() == CaptureMethod::Binlog,
         };
         open(Arc::new(member), connection, &credentials.password)
@@ -90,14 +90,18 @@ impl Connector for OceanBaseConnector {
 }
 
 /// A tenant, with the way in which its data source captures.
-struct Tenant {
+struct TenantMember {
     has_service: bool,
 }
 
 #[async_trait]
-impl MysqlFamilyMember for Tenant {
+impl MysqlFamilyMember for TenantMember {
     fn descriptor(&self) -> &ConnectorDescriptor {
-        if self.has_service { &LOGGED } else { &POLLED }
+        if self.has_service {
+            &BINLOG_DESCRIPTOR
+        } else {
+            &POLLING_DESCRIPTOR
+        }
     }
 
     fn flavor(&self) -> Flavor {
@@ -107,9 +111,10 @@ impl MysqlFamilyMember for Tenant {
     async fn best_capture(&self, endpoint: &Endpoint) -> Result<CaptureMethod, Failure> {
         let (mut conn, info) = tenant::open(endpoint).await?;
         if self.has_service {
-            service::converted(&mut conn, &info).await?;
+            service::converted_position(&mut conn, &info).await?;
         }
-        let is_usable = service::answers(&mut conn).await? && missing_privileges(&mut conn).await?.is_empty();
+        let is_usable =
+            service::has_tenant_log(&mut conn).await? && missing_privileges(&mut conn).await?.is_empty();
         tenant::close(conn).await;
         Ok(match is_usable {
             true => CaptureMethod::Binlog,
@@ -156,9 +161,11 @@ impl MysqlFamilyMember for Tenant {
         tables: &[TableName],
         since: &Position,
     ) -> Result<Option<ForeignWrites>, Failure> {
-        Box::pin(other_writers::written(endpoint, project, tables, since))
-            .await
-            .map(Some)
+        Box::pin(other_writers::find_foreign_writes(
+            endpoint, project, tables, since,
+        ))
+        .await
+        .map(Some)
     }
 
     fn sink(&self, endpoint: Endpoint, settings: SinkSettings) -> Arc<dyn Sink> {

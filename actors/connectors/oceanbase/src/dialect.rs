@@ -47,7 +47,7 @@ impl Dialect for OceanBaseDialect {
     fn session(&self, _server: &SessionFacts) -> Vec<String> {
         vec![
             // With REPEATABLE READ an UPDATE that meets a row changed since the transaction's snapshot
-            // fails with 6235; with READ COMMITTED it waits and reads the row anew, as the fence needs.
+            // fails with 6235; with READ COMMITTED it waits and reads the row again, as the fence needs.
             "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED".to_owned(),
             // Microseconds. The default of 10 s for a query ends large statements while the server
             // throttles writes. 20 s between two statements, in any transaction.
@@ -59,7 +59,7 @@ impl Dialect for OceanBaseDialect {
     }
 
     fn lock_wait(&self, seconds: u32) -> String {
-        // The server may go on with a transaction whose client was killed while it waited for a lock. It is
+        // The server may continue a transaction whose client was killed while it waited for a lock. It is
         // the server that has to end it then, or nobody gets these locks for a day.
         let micros = u64::from(seconds) * 1_000_000;
         format!(
@@ -106,6 +106,16 @@ impl Dialect for OceanBaseDialect {
         let power = rows.next_power_of_two();
         let between = power / 4 * 3;
         Some(if rows <= between { between } else { power })
+    }
+
+    fn index_join_hint(&self) -> &'static str {
+        // A hash join reads the whole table, and its plan stays cached while the table grows.
+        "/*+ OPT_PARAM('hash_join_enabled','false') OPT_PARAM('optimizer_sortmerge_join_enabled','false') */ "
+    }
+
+    fn takes_large_batches(&self, server: &ServerInfo) -> bool {
+        // seekdb may keep the locks of a large transaction for ever if it is killed.
+        !server.version.to_ascii_lowercase().contains("seekdb")
     }
 
     fn statements_per_packet(&self) -> usize {

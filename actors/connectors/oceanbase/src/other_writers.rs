@@ -1,4 +1,4 @@
-//! Finds the tables that others than omsnode have written, at a tenant without a log.
+//! Finds the tables that clients other than omsnode have written, at a tenant without a change log.
 //!
 //! Every transaction of a sink changes the fence table, so a commit is omsnode's exactly if a row of the fence has its SCN. Unlike the
 //! journal of bidirectional replication, this asks nothing of the writer.
@@ -18,18 +18,18 @@ use oms_mysql::{
 
 use crate::{
     scn,
-    source::{HIDDEN, WHOLE_WITH_HIDDEN, quoted, redefined_by_others},
+    source::{FULL_SCAN_WITH_HIDDEN_KEY, HIDDEN_KEY, quoted, redefined_by_others},
     tenant,
 };
 
 /// Deleted rows whose keys are listed at a time.
-const MOST_TRACED: usize = 500;
+const MAX_TRACED_ROWS: usize = 500;
 /// The time in which the deletes of a table or partition must be traced. A commit takes about 35 point queries.
 const TRACE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Who has changed some rows.
+/// The origin of some row changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Writer {
+enum ChangeOrigin {
     /// omsnode, or nobody.
     Own,
     Other,
@@ -57,7 +57,7 @@ impl KeyColumn {
     }
 }
 
-fn joined(key: &[KeyColumn], term: fn(&KeyColumn) -> String, separator: &str) -> String {
+fn join_terms(key: &[KeyColumn], term: fn(&KeyColumn) -> String, separator: &str) -> String {
     key.iter().map(term).collect::<Vec<_>>().join(separator)
 }
 
@@ -66,22 +66,22 @@ fn text(row: &Row, at: usize) -> Option<String> {
 }
 
 /// As [`oms_connector::SourceDatabase::written_by_others`].
-pub(crate) async fn written(
+pub(crate) async fn find_foreign_writes(
     endpoint: &Endpoint,
     project: &ProjectId,
     tables: &[TableName],
     since: &Position,
 ) -> Result<ForeignWrites, Failure> {
-    let since = scn::of(since)?;
+    let since = scn::from_position(since)?;
     let (mut conn, info) = tenant::open(endpoint).await?;
-    scn::is_of(since, &info)?;
+    scn::check_same_server(since, &info)?;
     let (from, to) = (since.scn, scn::current(&mut conn).await?.max(since.scn));
     let mut search = WriterSearch {
         conn,
         family: project.family().to_owned(),
         own: HashMap::new(),
     };
-    // It fails if that SCN is too old, which a table would not tell from its having been renamed.
+    // It fails if that SCN is too old, which a table could not distinguish from its having been renamed.
     search.has_own_commit(from.saturating_sub(1), from).await?;
     // DDL has dropped, renamed or rewritten the table, and with it the SCNs of its rows.
     let rewritten = [
@@ -92,10 +92,10 @@ pub(crate) async fn written(
     let (mut written, mut untraced) = (Vec::new(), Vec::new());
     for table in tables {
         match Box::pin(search.writer(table, from, to)).await {
-            Ok(Writer::Other) => written.push(table.clone()),
-            Ok(Writer::Unknown) => untraced.push(table.clone()),
+            Ok(ChangeOrigin::Other) => written.push(table.clone()),
+            Ok(ChangeOrigin::Unknown) => untraced.push(table.clone()),
             Err(failure) if !rewritten.contains(&failure.code()) => return Err(failure),
-            Ok(Writer::Own) | Err(_) => {}
+            Ok(ChangeOrigin::Own) | Err(_) => {}
         }
     }
     let lower_case = info.lower_case_table_names == 1;
@@ -143,17 +143,18 @@ struct WriterSearch {
 impl WriterSearch {
     async fn numbers(&mut self, query: String, at: u64) -> Result<Vec<u64>, Failure> {
         let found = self.conn.query(query).await;
-        found.map_err(|e| scn::explained(failure(e, Side::Source), at))
+        found.map_err(|e| scn::explain_refusal(failure(e, Side::Source), at))
     }
 
     async fn rows(&mut self, query: String, at: u64) -> Result<Vec<Row>, Failure> {
         let found = self.conn.query(query).await;
-        found.map_err(|e| scn::explained(failure(e, Side::Source), at))
+        found.map_err(|e| scn::explain_refusal(failure(e, Side::Source), at))
     }
 
     /// `table` is a quoted name, perhaps with a PARTITION clause. `filter` is empty, or a WHERE clause on the rows `n`.
     async fn count(&mut self, table: &str, filter: &str, at: u64) -> Result<u64, Failure> {
-        let query = format!("SELECT {WHOLE_WITH_HIDDEN}COUNT(*) FROM {table} AS OF SNAPSHOT {at} n {filter}");
+        let query =
+            format!("SELECT {FULL_SCAN_WITH_HIDDEN_KEY}COUNT(*) FROM {table} AS OF SNAPSHOT {at} n {filter}");
         Ok(self.numbers(query, at).await?.into_iter().sum())
     }
 
@@ -171,7 +172,7 @@ impl WriterSearch {
         }
     }
 
-    async fn writer(&mut self, table: &TableName, from: u64, to: u64) -> Result<Writer, Failure> {
+    async fn writer(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
         // A snapshot query cannot select `ora_rowscn`.
         let query = format!(
             "SELECT /*+ FULL(n) */ DISTINCT n.ora_rowscn FROM {table} n WHERE n.ora_rowscn > {from} AND n.ora_rowscn <= {to}"
@@ -183,7 +184,7 @@ impl WriterSearch {
             };
             self.own.insert(commit, is_own);
             if !is_own && self.is_changed_at(&table.to_string(), commit).await? {
-                return Ok(Writer::Other);
+                return Ok(ChangeOrigin::Other);
             }
         }
         Box::pin(self.deleter(table, from, to)).await
@@ -202,17 +203,17 @@ impl WriterSearch {
         Ok(!self.numbers(query, before).await?.is_empty())
     }
 
-    /// Who has deleted rows. A deleted row leaves no SCN, so its commit is searched by counting rows.
-    async fn deleter(&mut self, table: &TableName, from: u64, to: u64) -> Result<Writer, Failure> {
+    /// Finds the origin of deletes. A deleted row leaves no SCN, so its commit is searched by counting rows.
+    async fn deleter(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
         let (whole, untouched) = (table.to_string(), format!("WHERE n.ora_rowscn <= {from}"));
         let rows = self.count(&whole, "", from).await?;
         if self.count(&whole, &untouched, to).await? == rows {
-            return Ok(Writer::Own);
+            return Ok(ChangeOrigin::Own);
         }
         let mut key = self.primary_key(table, to).await?;
         let mut parts = Vec::new();
         if key.is_empty() {
-            key.push(KeyColumn::new(HIDDEN, ""));
+            key.push(KeyColumn::new(HIDDEN_KEY, ""));
             // Each partition numbers its rows by itself.
             parts = self.partitions(table, to).await?;
         }
@@ -221,11 +222,11 @@ impl WriterSearch {
         }
         for part in parts {
             match Box::pin(self.trace_deletes(&part, &key, (from, to))).await? {
-                Writer::Own => {}
+                ChangeOrigin::Own => {}
                 found => return Ok(found),
             }
         }
-        Ok(Writer::Own)
+        Ok(ChangeOrigin::Own)
     }
 
     async fn primary_key(&mut self, table: &TableName, at: u64) -> Result<Vec<KeyColumn>, Failure> {
@@ -257,7 +258,7 @@ impl WriterSearch {
             .collect())
     }
 
-    /// Up to [`MOST_TRACED`] of the keys that the table has at `from` and lacks at `to`, as SQL.
+    /// Up to [`MAX_TRACED_ROWS`] of the keys that the table has at `from` and lacks at `to`, as SQL.
     async fn deleted_keys(
         &mut self,
         table: &str,
@@ -265,11 +266,11 @@ impl WriterSearch {
         (from, to): (u64, u64),
     ) -> Result<Vec<String>, Failure> {
         let query = format!(
-            "SELECT {WHOLE_WITH_HIDDEN}{} FROM {table} AS OF SNAPSHOT {from} o LEFT JOIN {table} AS OF SNAPSHOT {to} n ON {} \
-             WHERE {} LIMIT {MOST_TRACED}",
-            joined(key, |c| format!("o.{}{}", c.quoted, c.conversion), ", "),
-            joined(key, |c| format!("n.{0} = o.{0}", c.quoted), " AND "),
-            joined(key, |c| format!("n.{} IS NULL", c.quoted), " AND "),
+            "SELECT {FULL_SCAN_WITH_HIDDEN_KEY}{} FROM {table} AS OF SNAPSHOT {from} o LEFT JOIN {table} AS OF SNAPSHOT {to} n ON {} \
+             WHERE {} LIMIT {MAX_TRACED_ROWS}",
+            join_terms(key, |c| format!("o.{}{}", c.quoted, c.conversion), ", "),
+            join_terms(key, |c| format!("n.{0} = o.{0}", c.quoted), " AND "),
+            join_terms(key, |c| format!("n.{} IS NULL", c.quoted), " AND "),
         );
         Ok(self.rows(query, from).await?.iter().map(tuple).collect())
     }
@@ -281,15 +282,15 @@ impl WriterSearch {
         table: &str,
         key: &[KeyColumn],
         interval: (u64, u64),
-    ) -> Result<Writer, Failure> {
-        let columns = joined(key, |c| format!("n.{}{}", c.quoted, c.conversion), ", ");
+    ) -> Result<ChangeOrigin, Failure> {
+        let columns = join_terms(key, |c| format!("n.{}{}", c.quoted, c.conversion), ", ");
         let (mut intervals, mut deadline) = (vec![interval], None);
         while let Some((mut from, end)) = intervals.pop() {
             let deleted = self.deleted_keys(table, key, (from, end)).await?;
             // From here on, so that a large table without deletes is not late.
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + TRACE_LIMIT);
             if Instant::now() >= deadline {
-                return Ok(Writer::Unknown);
+                return Ok(ChangeOrigin::Unknown);
             }
             if deleted.is_empty() {
                 continue;
@@ -298,21 +299,21 @@ impl WriterSearch {
             let remaining = self.count(table, &filter, end).await?;
             let mut present = self.count(table, &filter, from).await?;
             if present < remaining + deleted.len() as u64 {
-                return Ok(Writer::Unknown);
+                return Ok(ChangeOrigin::Unknown);
             }
             // Keys beyond the list went with the commits that are found, or between them.
-            let has_more = deleted.len() >= MOST_TRACED;
+            let has_more = deleted.len() >= MAX_TRACED_ROWS;
             while present > remaining {
                 if Instant::now() >= deadline {
-                    return Ok(Writer::Unknown);
+                    return Ok(ChangeOrigin::Unknown);
                 }
                 let (before, commit) = self.bisect(table, &filter, present, (from, end)).await?;
                 let after = self.count(table, &filter, commit).await?;
                 if !self.has_own_commit(before, commit).await? {
                     // A partition that is dropped meanwhile leaves the earlier snapshots too, so the earlier count comes last.
                     return Ok(match self.count(table, &filter, before).await? > after {
-                        true => Writer::Other,
-                        false => Writer::Unknown,
+                        true => ChangeOrigin::Other,
+                        false => ChangeOrigin::Unknown,
                     });
                 }
                 if has_more && from < before {
@@ -324,7 +325,7 @@ impl WriterSearch {
                 intervals.push((from, end));
             }
         }
-        Ok(Writer::Own)
+        Ok(ChangeOrigin::Own)
     }
 
     /// Narrows the interval to one SCN at which fewer rows than `present` pass the filter. One in which omsnode has not committed

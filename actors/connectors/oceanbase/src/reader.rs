@@ -4,10 +4,11 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkRange, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch, RowCondition,
-    RowDigest, ScnPosition, SnapshotReader, TableName, TableRead, TableSchema, codes,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyEstimator, KeyOrder, Position,
+    RangeReader, Row, RowBatch, RowCondition, RowDigest, ScnPosition, SnapshotReader, TableName, TableRead,
+    TableSchema, codes,
 };
-use oms_mysql::snapshot::MysqlSnapshotReader;
+use oms_mysql::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
 use tokio::sync::Semaphore;
 
 use crate::scn;
@@ -25,9 +26,9 @@ pub(crate) trait SnapshotProvider: Send + Sync + std::fmt::Debug {
 pub(crate) struct OceanBaseReader {
     inner: MysqlSnapshotReader,
     snapshots: Box<dyn SnapshotProvider>,
-    /// The moment that is read whenever no other is.
+    /// The SCN that is read unless another is set.
     always: Option<ScnPosition>,
-    /// Tables that were added to the project after that moment. The log lacks their changes right after it.
+    /// Tables that were added to the project after that SCN. The log lacks their changes right after it.
     added: BTreeSet<TableName>,
     scn: Option<u64>,
 }
@@ -46,65 +47,58 @@ impl OceanBaseReader {
             added,
             scn: None,
         };
-        reader.see_again();
+        reader.reset_scn();
         reader
     }
 
-    fn see(&mut self, scn: Option<u64>) {
+    fn set_scn(&mut self, scn: Option<u64>) {
         self.scn = scn;
         self.inner.read_as_of(scn);
     }
 
-    fn see_again(&mut self) {
+    fn reset_scn(&mut self) {
         let scn = self.always.as_ref().map(|moment| moment.scn);
-        self.see(scn);
+        self.set_scn(scn);
     }
 
     /// Refuses a table whose rows the log could not bring up to date.
     fn check_captured(&self, table: &TableName) -> Result<(), Failure> {
         match &self.always {
             Some(at) if self.added.contains(table) => {
-                let words = format!("{table} was added to the project after {at}");
-                Err(Failure::new(codes::src::REDEFINED, words))
+                let message = format!("{table} was added to the project after {at}");
+                Err(Failure::new(codes::src::REDEFINED, message))
             }
             _ => Ok(()),
         }
     }
 
-    fn explained<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
+    /// Reads as of a handle's SCN, until the consistent read ends.
+    fn join(&mut self, table: &TableName, handle: &Row) -> Result<RowIdSnapshot, Failure> {
+        self.check_captured(table)?;
+        let snapshot = RowIdSnapshot::from_handle(handle)?;
+        if let Some(at) = self.always.as_ref().filter(|at| at.scn != snapshot.as_of) {
+            let message = format!("the copy of {table} was not begun at {at}");
+            return Err(Failure::new(codes::src::REDEFINED, message));
+        }
+        self.set_scn(Some(snapshot.as_of));
+        Ok(snapshot)
+    }
+
+    fn explain_failure<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
         result.map_err(|failed| match self.scn {
-            Some(scn) => scn::explained(failed, scn),
+            Some(scn) => scn::explain_refusal(failed, scn),
             None => failed,
         })
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl SnapshotReader for OceanBaseReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         self.check_captured(&table.name)?;
         let found = self.inner.key_span(table).await;
-        self.explained(found)
-    }
-
-    async fn estimate_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-    ) -> Result<Option<u64>, Failure> {
-        let found = self.inner.estimate_rows(table, range).await;
-        self.explained(found)
-    }
-
-    async fn key_near(
-        &mut self,
-        table: &TableSchema,
-        after: &Row,
-        before: &Row,
-        guess: &Row,
-    ) -> Result<Option<Row>, Failure> {
-        let found = self.inner.key_near(table, after, before, guess).await;
-        self.explained(found)
+        self.explain_failure(found)
     }
 
     async fn chunk_end(
@@ -114,7 +108,7 @@ impl SnapshotReader for OceanBaseReader {
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
         let found = self.inner.chunk_end(table, after, rows).await;
-        self.explained(found)
+        self.explain_failure(found)
     }
 
     async fn read_chunk(
@@ -125,13 +119,101 @@ impl SnapshotReader for OceanBaseReader {
     ) -> Result<(), Failure> {
         self.check_captured(&table.name)?;
         let begun = self.inner.read_chunk(table, range, order).await;
-        self.explained(begun)
+        self.explain_failure(begun)
     }
 
     fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
         self.inner.restrict(table, condition);
     }
 
+    async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
+        self.check_captured(&table.name)?;
+        let begun = self.inner.read_keys(table, keys).await;
+        self.explain_failure(begun)
+    }
+
+    fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
+        self.inner.share_room(room, permits);
+    }
+
+    fn mark_json_types(&mut self) {
+        self.inner.mark_json_types();
+    }
+
+    async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
+        // Nothing of an earlier read is wanted in it.
+        self.inner.end_consistent().await?;
+        if let Some(always) = &self.always {
+            return Ok(Position::from(always.clone()));
+        }
+        let (position, scn) = self.snapshots.take().await?;
+        self.set_scn(scn);
+        Ok(position)
+    }
+
+    async fn end_consistent(&mut self) -> Result<(), Failure> {
+        self.reset_scn();
+        self.inner.end_consistent().await
+    }
+
+    async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
+        self.check_captured(&table.name)?;
+        let begun = self.inner.read_all(table).await;
+        self.explain_failure(begun)
+    }
+
+    async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
+        let batch = self.inner.next_batch(max_bytes).await;
+        self.explain_failure(batch)
+    }
+
+    async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
+        let counted = self.inner.count(table).await;
+        self.explain_failure(counted)
+    }
+
+    fn has_expired(&self, table: &TableSchema, key: &Row) -> bool {
+        self.inner.has_expired(table, key)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        Some(self)
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        Some(self)
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl KeyEstimator for OceanBaseReader {
+    async fn estimate_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+    ) -> Result<Option<u64>, Failure> {
+        let found = self.inner.estimate_rows(table, range).await;
+        self.explain_failure(found)
+    }
+
+    async fn key_near(
+        &mut self,
+        table: &TableSchema,
+        after: &Row,
+        before: &Row,
+        guess: &Row,
+    ) -> Result<Option<Row>, Failure> {
+        let found = self.inner.key_near(table, after, before, guess).await;
+        self.explain_failure(found)
+    }
+}
+
+#[async_trait]
+impl ChunkDigester for OceanBaseReader {
     async fn digest_chunk(
         &mut self,
         table: &TableSchema,
@@ -169,50 +251,40 @@ impl SnapshotReader for OceanBaseReader {
             Some(_) => Ok(None),
         }
     }
+}
 
-    async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
+#[async_trait]
+impl RangeReader for OceanBaseReader {
+    fn has_durable_handles(&mut self) -> bool {
+        true
+    }
+
+    async fn share_snapshot(&mut self, table: &TableSchema, rows: u64) -> Result<Option<Row>, Failure> {
         self.check_captured(&table.name)?;
-        let begun = self.inner.read_keys(table, keys).await;
-        self.explained(begun)
+        let handle = self.inner.share_row_ids(table, rows).await;
+        self.explain_failure(handle)
     }
 
-    fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
-        self.inner.share_room(room, permits);
+    async fn range_end(
+        &mut self,
+        table: &TableSchema,
+        handle: &Row,
+        after: Option<&Row>,
+        rows: u64,
+    ) -> Result<Option<Row>, Failure> {
+        let snapshot = self.join(&table.name, handle)?;
+        let end = self.inner.row_id_end(&table.name, &snapshot, after, rows).await;
+        self.explain_failure(end)
     }
 
-    fn mark_json_types(&mut self) {
-        self.inner.mark_json_types();
-    }
-
-    async fn begin_consistent(&mut self, _: &[TableName]) -> Result<Position, Failure> {
-        // Nothing of an earlier read is wanted in it.
-        self.inner.end_consistent().await?;
-        if let Some(always) = &self.always {
-            return Ok(Position::from(always.clone()));
-        }
-        let (position, scn) = self.snapshots.take().await?;
-        self.see(scn);
-        Ok(position)
-    }
-
-    async fn end_consistent(&mut self) -> Result<(), Failure> {
-        self.see_again();
-        self.inner.end_consistent().await
-    }
-
-    async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
-        self.check_captured(&table.name)?;
-        let begun = self.inner.read_all(table).await;
-        self.explained(begun)
-    }
-
-    async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
-        let batch = self.inner.next_batch(max_bytes).await;
-        self.explained(batch)
-    }
-
-    async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
-        let counted = self.inner.count(table).await;
-        self.explained(counted)
+    async fn read_range(
+        &mut self,
+        table: Arc<TableSchema>,
+        handle: &Row,
+        range: &ChunkRange,
+    ) -> Result<(), Failure> {
+        let snapshot = self.join(&table.name, handle)?;
+        let begun = self.inner.read_row_ids(table, &snapshot, range).await;
+        self.explain_failure(begun)
     }
 }

@@ -4,8 +4,8 @@ use mysql_async::{Conn, Error, Row, prelude::Queryable as _};
 use oms_core::{Failure, Position, ScnPosition, TableName, codes};
 use oms_mysql::connection::{ServerInfo, Side, failure};
 
-/// The moment of a position.
-pub(crate) fn of(position: &Position) -> Result<&ScnPosition, Failure> {
+/// The SCN of a position.
+pub(crate) fn from_position(position: &Position) -> Result<&ScnPosition, Failure> {
     match position {
         Position::Scn(moment) => Ok(moment),
         _ => Err(Failure::new(
@@ -15,23 +15,23 @@ pub(crate) fn of(position: &Position) -> Result<&ScnPosition, Failure> {
     }
 }
 
-/// Refuses a moment of another server.
-pub(crate) fn is_of(moment: &ScnPosition, info: &ServerInfo) -> Result<(), Failure> {
+/// Refuses an SCN of another server.
+pub(crate) fn check_same_server(moment: &ScnPosition, info: &ServerInfo) -> Result<(), Failure> {
     if moment.server == info.server {
         return Ok(());
     }
-    let words = format!(
+    let message = format!(
         "{moment} belongs to {}, and {} answers",
         moment.server, info.server
     );
-    Err(Failure::new(codes::src::SERVER_CHANGED, words))
+    Err(Failure::new(codes::src::SERVER_CHANGED, message))
 }
 
-/// A moment such that every transaction that commits from now on gets a greater number, and every one that committed
+/// An SCN such that every transaction that commits from now on gets a greater number, and every one that committed
 /// before does not.
 ///
 /// # Errors
-/// `OMS-SRC-0006` when the release tells none.
+/// `OMS-SRC-0006` when the release reports none.
 pub(crate) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
     // No release documents the function. The view is documented from 4.2 on, and needs SELECT ON oceanbase.*.
     const QUERIES: [&str; 2] = [
@@ -47,8 +47,8 @@ pub(crate) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
             Err(e) => return Err(failure(e, Side::Source).context("the present SCN")),
         }
     }
-    let words = "neither current_scn() nor oceanbase.V$OB_TIMESTAMP_SERVICE tells the present SCN";
-    Err(Failure::new(codes::src::LOG_DISABLED, words))
+    let message = "neither current_scn() nor oceanbase.V$OB_TIMESTAMP_SERVICE tells the present SCN";
+    Err(Failure::new(codes::src::LOG_DISABLED, message))
 }
 
 /// `undo_retention` in seconds; `None`: it is not shown.
@@ -58,7 +58,7 @@ pub(crate) async fn undo_retention(conn: &mut Conn) -> Result<Option<u64>, Failu
         Err(Error::Server(_)) => return Ok(None),
         Err(e) => return Err(failure(e, Side::Source).context("undo_retention")),
     };
-    // The columns before and behind it differ between releases.
+    // The columns before and after it differ between releases.
     let at = |row: &Row| {
         let columns = row.columns_ref();
         columns
@@ -69,22 +69,22 @@ pub(crate) async fn undo_retention(conn: &mut Conn) -> Result<Option<u64>, Failu
 }
 
 /// Tries to read a table as it was.
-pub(crate) async fn is_kept(conn: &mut Conn, table: &TableName, scn: u64) -> Result<(), Failure> {
+pub(crate) async fn check_retained(conn: &mut Conn, table: &TableName, scn: u64) -> Result<(), Failure> {
     // Of the table itself: an index may be younger.
     let query = format!("SELECT /*+ FULL(n) */ 1 FROM {table} AS OF SNAPSHOT {scn} n LIMIT 1");
     conn.query_drop(query)
         .await
-        .map_err(|e| explained(failure(e, Side::Source).context(table), scn))
+        .map_err(|e| explain_refusal(failure(e, Side::Source).context(table), scn))
 }
 
-/// Says what the server's refusal to show rows of a moment means.
+/// Explains the server's refusal to read rows at an SCN.
 ///
-/// OceanBase gives 4344 and 4138 for a moment that is not kept any more, 1210 for one that it cannot read, and 1412 for a
-/// table whose storage is younger than the moment. A table that was renamed has 4344 for what was before, also when it has
+/// OceanBase gives 4344 and 4138 for an SCN that is not kept any more, 1210 for one that it cannot read, and 1412 for a
+/// table whose storage is younger than the SCN. A table that was renamed has 4344 for what was before, also when it has
 /// its old name again. Only columns are asked for that were there: one that is not known (1054) was dropped or renamed meanwhile.
 ///
 /// 4725 stays transient: a tablet is also missing while it moves to another server. If DDL removed it, the next attempt shows that.
-pub(crate) fn explained(refused: Failure, scn: u64) -> Failure {
+pub(crate) fn explain_refusal(refused: Failure, scn: u64) -> Failure {
     if refused.code() != codes::src::STATEMENT_FAILED {
         return refused;
     }
@@ -112,7 +112,7 @@ mod tests {
     fn refusals_to_show_a_moment_are_told_apart() {
         let code = |text: &str| {
             let refused = Failure::new(codes::src::STATEMENT_FAILED, text.to_owned());
-            explained(refused.context("`d`.`t`"), 7).code()
+            explain_refusal(refused.context("`d`.`t`"), 7).code()
         };
         assert_eq!(
             code("error 4344 (HY000): invalid timestamp"),
@@ -129,8 +129,8 @@ mod tests {
             message: "tablet does not exist".to_owned(),
             state: "HY000".to_owned(),
         });
-        assert!(explained(failure(moving, Side::Source), 7).is_transient());
+        assert!(explain_refusal(failure(moving, Side::Source), 7).is_transient());
         let lost = Failure::new(codes::src::UNREACHABLE, "error 4344 (HY000)");
-        assert_eq!(explained(lost, 7).code(), codes::src::UNREACHABLE);
+        assert_eq!(explain_refusal(lost, 7).code(), codes::src::UNREACHABLE);
     }
 }

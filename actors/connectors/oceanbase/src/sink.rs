@@ -33,7 +33,7 @@ impl OceanBaseSink {
         }
     }
 
-    /// The same, which notes what it writes, so that rounds of an [`crate::OceanBaseSource`] that reads the tenant can leave it out.
+    /// Journals the sink's writes, so that polling cycles of an [`crate::OceanBaseSource`] that reads the tenant can leave them out.
     #[must_use]
     pub fn journaling(self) -> Self {
         Self {
@@ -41,7 +41,7 @@ impl OceanBaseSink {
         }
     }
 
-    /// The same, whose lanes add an index to a table without a key before they update or delete its rows, if so wanted.
+    /// Sets whether apply workers add an index to a table without a key before they update or delete its rows.
     #[must_use]
     pub fn with_lookup_indexes(self, wanted: bool) -> Self {
         Self {
@@ -49,7 +49,7 @@ impl OceanBaseSink {
         }
     }
 
-    /// The same, whose safe mode stops at another row with the same unique value instead of deleting it, if so wanted.
+    /// Sets whether safe mode stops at another row with the same unique value instead of deleting it.
     #[must_use]
     pub fn protecting_other_rows(self, wanted: bool) -> Self {
         Self {
@@ -57,7 +57,7 @@ impl OceanBaseSink {
         }
     }
 
-    /// The same, whose actions of foreign keys find their rows by the source's collations.
+    /// Makes referential actions find their rows by the source's collations.
     #[must_use]
     pub fn with_collator(self, collator: Option<Arc<dyn oms_core::Collator>>) -> Self {
         Self {
@@ -93,6 +93,15 @@ impl Sink for OceanBaseSink {
         self.inner.claim(token, options).await
     }
 
+    async fn adopt_claim(
+        &self,
+        token: ClaimToken,
+        number: oms_core::ClaimNumber,
+        options: SinkOptions,
+    ) -> Result<Arc<dyn Claim>, Failure> {
+        self.inner.adopt_claim(token, number, options).await
+    }
+
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure> {
         self.inner.applied(component).await
     }
@@ -111,6 +120,10 @@ impl Sink for OceanBaseSink {
 
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         self.inner.pressure_gauge()
+    }
+
+    async fn direct_load_obstacle(&self) -> Result<Option<String>, Failure> {
+        self.inner.direct_load_obstacle().await
     }
 
     async fn drop_lookup_indexes(&self, tables: &[TableName]) -> Result<usize, Failure> {

@@ -11,11 +11,11 @@ pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Fail
     if info.flavor == Flavor::OceanBase {
         return Ok((conn, info));
     }
-    let words = format!("{} ({}) answers, not OceanBase", info.flavor.name(), info.version);
-    Err(Failure::new(codes::src::SERVER_CHANGED, words))
+    let message = format!("{} ({}) answers, not OceanBase", info.flavor.name(), info.version);
+    Err(Failure::new(codes::src::SERVER_CHANGED, message))
 }
 
-/// What was asked is known already: a connection that breaks while it is closed changes nothing.
+/// Closes a connection. Errors are ignored, because the results have been read.
 pub(crate) async fn close(conn: Conn) {
     if let Err(e) = conn.disconnect().await {
         tracing::debug!(error = %e, "closing a connection");

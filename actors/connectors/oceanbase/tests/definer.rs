@@ -1,4 +1,4 @@
-//! A statement of a former owner whose session lives is waited for, although OceanBase gives no lock for that.
+//! Tests that DDL waits for the running statement of a former owner, although OceanBase has no lock for that.
 
 use std::{sync::Arc, time::Duration};
 

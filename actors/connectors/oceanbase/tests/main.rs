@@ -4,10 +4,12 @@
 #[path = "../../mysql/tests/sink_bed/conflicts.rs"]
 mod conflict_cases;
 mod definer;
+mod direct_load;
 mod memstore;
 mod moments;
 mod other_writers;
 mod rounds;
+mod row_id_ranges;
 #[path = "../../mysql/tests/sink_bed/mod.rs"]
 mod sink_bed;
 mod sink_contract;
@@ -16,4 +18,4 @@ mod transaction_bound;
 #[path = "../../mysql/tests/sink_bed/values.rs"]
 mod values;
 
-use sink_bed::Bed;
+use sink_bed::MysqlSinkFixture;

@@ -1,4 +1,4 @@
-//! The memstore as the gauge reads it.
+//! Tests the measurement of memstore usage.
 
 use oms_testbed::{Server, ServerKind, ServerOptions};
 

@@ -1,4 +1,4 @@
-//! One delete of another writer is found among those of omsnode, whatever the table's key.
+//! Tests that one delete by another client is found among those of omsnode, whatever the table's key.
 
 use oms_connector::{Connector as _, Credentials};
 use oms_core::{CapturedTables, ProjectId, Secret, Source as _, TableName};
@@ -49,6 +49,7 @@ async fn a_delete_of_others_is_found_among_own_ones() {
     client.query_drop(fewer).await.unwrap();
     let tables = TABLES.map(|(name, ..)| TableName::new("d", name));
     let source = OceanBaseSource::new(endpoint(&server), CapturedTables::these(tables.clone()));
+    Box::pin(crate::row_id_ranges::check(&source, &mut client)).await;
     let connection = Connection {
         host: server.host().to_owned(),
         port: server.port().into(),

@@ -1,4 +1,4 @@
-//! The contract of sinks on a real OceanBase kernel.
+//! Runs the sink contract tests on a real OceanBase kernel.
 
 use crate::sink_bed;
 
@@ -8,7 +8,7 @@ use oms_core::{Sink, codes, testing::sink};
 use oms_mysql::{connection::Endpoint, sink::MysqlSink};
 use oms_oceanbase::OceanBaseSink;
 use oms_testbed::ServerKind;
-use sink_bed::Bed;
+use sink_bed::MysqlSinkFixture;
 
 fn oceanbase(endpoint: Endpoint) -> Arc<dyn Sink> {
     Arc::new(OceanBaseSink::new(endpoint))
@@ -16,14 +16,14 @@ fn oceanbase(endpoint: Endpoint) -> Arc<dyn Sink> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_frozen_owner() {
-    let bed = Bed::start(ServerKind::SeekDb, oceanbase).await;
+    let bed = MysqlSinkFixture::start(ServerKind::SeekDb, oceanbase).await;
     sink::a_claim_ends_what_stands_still_anywhere(&bed).await;
     bed.finish().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seekdb() {
-    let bed = Bed::start(ServerKind::SeekDb, oceanbase).await;
+    let bed = MysqlSinkFixture::start(ServerKind::SeekDb, oceanbase).await;
     sink::run_all(&bed).await;
     // The wrong kind of data source is named instead of being written to with the wrong dialect.
     let wrong = MysqlSink::new(sink_bed::endpoint(&bed.server));

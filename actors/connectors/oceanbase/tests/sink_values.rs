@@ -1,4 +1,4 @@
-//! Values of every type through the sink into a real OceanBase kernel.
+//! Tests that the sink writes values of every type to a real OceanBase kernel exactly.
 
 use crate::conflict_cases;
 use crate::sink_bed;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use oms_core::{ColumnType, Row, RowBuilder, Value, codes};
 use oms_oceanbase::OceanBaseSink;
 use oms_testbed::ServerKind;
-use sink_bed::Bed;
+use sink_bed::MysqlSinkFixture;
 use values::{
     changes_together_are_exact, charsets, common, json, large_values, late_owners_write_nothing,
     negative_zero, round_trip,
@@ -17,7 +17,7 @@ use values::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seekdb() {
-    let bed = Bed::start(ServerKind::SeekDb, |endpoint| {
+    let bed = MysqlSinkFixture::start(ServerKind::SeekDb, |endpoint| {
         Arc::new(OceanBaseSink::new(endpoint))
     })
     .await;
@@ -36,8 +36,10 @@ async fn seekdb() {
 #[tokio::test(flavor = "multi_thread")]
 async fn conflicts_are_decided() {
     for kind in [ServerKind::SeekDb, ServerKind::SeekDb12] {
-        let bed = Bed::start(kind, |endpoint| Arc::new(OceanBaseSink::new(endpoint))).await;
+        let bed = MysqlSinkFixture::start(kind, |endpoint| Arc::new(OceanBaseSink::new(endpoint))).await;
         conflict_cases::all(&bed).await;
+        // Shares these servers.
+        Box::pin(crate::direct_load::is_used_where_it_exists(&bed, kind)).await;
         bed.finish().await;
     }
 }
@@ -47,7 +49,7 @@ fn one(value: Value<'_>) -> Row {
 }
 
 /// The server knows only utf8mb4: everything else is converted on the way, or refused.
-async fn foreign_charsets(bed: &Bed) {
+async fn foreign_charsets(bed: &MysqlSinkFixture) {
     for column in charsets() {
         let charset = column.ty.rsplit(' ').next().unwrap_or_default().to_owned();
         for value in column.values {

@@ -1,4 +1,4 @@
-//! How long transactions may take at OceanBase, and what that is good for.
+//! Tests the time limit of transactions at OceanBase.
 #![allow(clippy::print_stdout, reason = "tests")]
 
 use crate::sink_bed;
@@ -22,7 +22,7 @@ use oms_mysql::{
 };
 use oms_oceanbase::OceanBaseDialect;
 use oms_testbed::ServerKind;
-use sink_bed::{Bed, ProxyFreezer, endpoint};
+use sink_bed::{MysqlSinkFixture, ProxyFreezer, endpoint};
 
 const ORDINARY: Duration = Duration::from_secs(6);
 
@@ -60,7 +60,7 @@ fn insert(id: i64) -> RowOp {
     }
 }
 
-async fn applier(bed: &Bed, sink: &dyn Sink, name: &str) -> Box<dyn Applier> {
+async fn applier(bed: &MysqlSinkFixture, sink: &dyn Sink, name: &str) -> Box<dyn Applier> {
     let table = TableName::new("sink_contract", name);
     bed.create_table(&table, TableShape::Keyed).await;
     let loaded = sink.load_tables(std::slice::from_ref(&table)).await.unwrap();
@@ -92,7 +92,7 @@ async fn write_slowly(applier: &mut dyn Applier, first: i64) -> Result<(), oms_c
     Ok(())
 }
 
-async fn a_streamed_transaction_may_take_longer(bed: &Bed) {
+async fn a_streamed_transaction_may_take_longer(bed: &MysqlSinkFixture) {
     let sink = bounded(endpoint(&bed.server));
     let mut slow = applier(bed, &*sink, "slow").await;
     slow.begin().await.unwrap();
@@ -111,7 +111,7 @@ async fn a_streamed_transaction_may_take_longer(bed: &Bed) {
 }
 
 /// Nobody ends the session of the frozen process here; its lock goes when the bound is reached.
-async fn the_bound_frees_what_an_abandoned_transaction_holds(bed: &Bed) {
+async fn the_bound_frees_what_an_abandoned_transaction_holds(bed: &MysqlSinkFixture) {
     let at = endpoint(&bed.server);
     let through = |port| bounded(Endpoint { port, ..at.clone() });
     let freezer = ProxyFreezer::start(bed.server.port(), through).await;
@@ -144,7 +144,7 @@ async fn the_bound_frees_what_an_abandoned_transaction_holds(bed: &Bed) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_are_bounded() {
-    let bed = Bed::start(ServerKind::SeekDb, bounded).await;
+    let bed = MysqlSinkFixture::start(ServerKind::SeekDb, bounded).await;
     a_streamed_transaction_may_take_longer(&bed).await;
     the_bound_frees_what_an_abandoned_transaction_holds(&bed).await;
     bed.finish().await;

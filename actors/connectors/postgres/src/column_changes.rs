@@ -34,7 +34,7 @@ impl ProjectColumns {
             .as_ref()
             .and_then(|project| project.id.parse::<ProjectId>().ok());
         let id = id.ok_or_else(|| Failure::new(codes::api::INTERNAL, "the project's record has no id"))?;
-        Ok(Slot::of(&id))
+        Ok(Slot::for_project(&id))
     }
 }
 

@@ -102,7 +102,7 @@ impl Database for PostgresDatabase {
     }
 
     fn route(&self, source: &DataSource, destination: &DataSource) -> Option<Arc<dyn Route>> {
-        if let Some(family) = MysqlFamilyDestination::of(source) {
+        if let Some(family) = MysqlFamilyDestination::from_data_source(source) {
             return Some(Arc::new(FromMysqlFamily {
                 source: source.clone(),
                 family,
@@ -111,7 +111,7 @@ impl Database for PostgresDatabase {
         }
         Some(Arc::new(ToMysqlFamily {
             source: source.downcast::<Self>()?.clone(),
-            destination: MysqlFamilyDestination::of(destination)?,
+            destination: MysqlFamilyDestination::from_data_source(destination)?,
         }))
     }
 }

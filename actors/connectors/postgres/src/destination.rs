@@ -44,7 +44,7 @@ impl DestinationDatabase for PostgresDatabase {
 /// The route from the MySQL family to PostgreSQL. The destination tables must already exist.
 pub(crate) struct FromMysqlFamily {
     pub(crate) source: DataSource,
-    /// The same server, for its counters.
+    /// The source server, for its counters, views and conversion triggers.
     pub(crate) family: MysqlFamilyDestination,
     pub(crate) destination: PostgresDatabase,
 }

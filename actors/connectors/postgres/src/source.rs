@@ -12,8 +12,9 @@ use std::{
 use async_trait::async_trait;
 use oms_connector::SourceOptions;
 use oms_core::{
-    BackfillValues, Capture, Failure, LogDecoder, LogRetention, LsnPosition, Position, SnapshotReader,
-    Source, TableMap, TableName, TableSchema, codes,
+    BackfillValues, Capture, DecoderStates, Failure, LogDecoder, LogRetention, LogSlot, LsnPosition,
+    NamedPositions, Position, RetentionReport, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
+    TableSchema, codes,
 };
 use parking_lot::Mutex;
 
@@ -34,7 +35,7 @@ pub(crate) struct PostgresSource {
     options: SourceOptions,
     /// Whether this is the Store's source. Others read from a copy of the slot, and leave the Store alone.
     is_prepared: AtomicBool,
-    /// What a [`TableSchema`] does not say of the tables that were loaded: decoders need it.
+    /// The metadata of loaded tables that decoders need beyond a [`TableSchema`].
     loaded: Mutex<BTreeMap<TableName, Arc<DecodedTable>>>,
     /// The LSN before the last load.
     loaded_at: AtomicU64,
@@ -66,7 +67,7 @@ impl PostgresSource {
     fn slot(&self) -> Result<Slot, Failure> {
         let project = self.options.project.as_ref();
         project
-            .map(Slot::of)
+            .map(Slot::for_project)
             .ok_or_else(|| Failure::new(codes::api::INTERNAL, "only a project has a replication slot"))
     }
 }
@@ -85,7 +86,7 @@ impl Source for PostgresSource {
             _ => BTreeMap::new(),
         };
         let decoded = tables.iter().map(|table| {
-            let decoded = DecodedTable::of(table, read_at, former.get(&table.relation.oid));
+            let decoded = DecodedTable::from_table(table, read_at, former.get(&table.relation.oid));
             (table.name().clone(), Arc::new(decoded))
         });
         self.loaded.lock().extend(decoded);
@@ -102,39 +103,6 @@ impl Source for PostgresSource {
         Ok(tables.flat_map(|table| table.backfill_values()).collect())
     }
 
-    fn decoder_state(&self, table: &TableName) -> Option<String> {
-        serde_json::to_string(self.loaded.lock().get(table)?).ok()
-    }
-
-    fn restore_decoder_state(&self, table: &TableName, state: &str) {
-        let mut loaded = self.loaded.lock();
-        match serde_json::from_str(state) {
-            Ok(decoded) => loaded.insert(table.clone(), decoded),
-            Err(_) => loaded.remove(table),
-        };
-    }
-
-    async fn prepare(&self) -> Result<(), Failure> {
-        let session = self.session().await?;
-        self.slot()?.create(&session, &self.options).await?;
-        // Before the start position is taken, so that every later write of the other direction is marked.
-        if let Some(project) = &self.options.project {
-            publish_marker(&session, project).await?;
-        }
-        self.is_prepared.store(true, Ordering::Relaxed);
-        Ok(())
-    }
-
-    async fn release(&self) -> Result<(), Failure> {
-        self.slot()?.remove(&self.session().await?).await
-    }
-
-    fn keeps(&self) -> Option<String> {
-        self.slot()
-            .ok()
-            .map(|slot| slot.describe(&self.endpoint.database))
-    }
-
     async fn current_position(&self) -> Result<Position, Failure> {
         Ok(wal::reachable_end(&self.session().await?).await?.position.into())
     }
@@ -144,17 +112,6 @@ impl Source for PostgresSource {
         let start = wal::reachable_end(&session).await?.position;
         wal::wait_for_open_transactions(&session).await?;
         Ok(start.into())
-    }
-
-    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
-        let (existing, session) = (ExistingSlot::parse(text)?, self.session().await?);
-        let tables = &self.options.tables;
-        let lsn = match self.is_prepared.load(Ordering::Relaxed) {
-            true => Box::pin(self.slot()?.adopt(&session, &existing, tables)).await?,
-            false => Box::pin(existing.check(&session, tables)).await?.0,
-        };
-        let end = wal::inserted(&session).await?.position;
-        Ok(LsnPosition { lsn, ..end }.into())
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
@@ -171,21 +128,6 @@ impl Source for PostgresSource {
             Position::Lsn(at) if **at > end => Err(wal::diverged(**at, &format!("it now ends at {end}"))),
             _ => Ok(()),
         }
-    }
-
-    async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
-        let state = self.slot()?.state(&self.session().await?).await?;
-        Ok(state.map(|state| state.retained_bytes))
-    }
-
-    async fn log_retention(&self) -> Result<LogRetention, Failure> {
-        let query =
-            "SELECT coalesce((SELECT setting FROM pg_settings WHERE name = 'max_slot_wal_keep_size'), '')";
-        let [megabytes] = self.session().await?.texts(query).await?;
-        Ok(LogRetention {
-            age: None,
-            bytes: megabytes.parse::<u64>().ok().map(|megabytes| megabytes << 20),
-        })
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
@@ -227,5 +169,89 @@ impl Source for PostgresSource {
         Ok(Box::new(
             PostgresSnapshotReader::open(&self.endpoint, Side::Source, self.slot().ok()).await?,
         ))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            slot: Some(self),
+            named_positions: Some(self),
+            retention: Some(self),
+            decoder_states: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl LogSlot for PostgresSource {
+    async fn prepare(&self) -> Result<(), Failure> {
+        let session = self.session().await?;
+        self.slot()?.create(&session, &self.options).await?;
+        // Before the start position is taken, so that every later write of the other direction is marked.
+        if let Some(project) = &self.options.project {
+            publish_marker(&session, project).await?;
+        }
+        self.is_prepared.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
+    async fn release(&self) -> Result<(), Failure> {
+        self.slot()?.remove(&self.session().await?).await
+    }
+
+    fn keeps(&self) -> Option<String> {
+        self.slot()
+            .ok()
+            .map(|slot| slot.describe(&self.endpoint.database))
+    }
+
+    async fn retained_bytes(&self) -> Result<Option<u64>, Failure> {
+        let state = self.slot()?.state(&self.session().await?).await?;
+        Ok(state.map(|state| state.retained_bytes))
+    }
+}
+
+#[async_trait]
+impl NamedPositions for PostgresSource {
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let (existing, session) = (ExistingSlot::parse(text)?, self.session().await?);
+        let tables = &self.options.tables;
+        let lsn = match self.is_prepared.load(Ordering::Relaxed) {
+            true => Box::pin(self.slot()?.adopt(&session, &existing, tables)).await?,
+            false => Box::pin(existing.check(&session, tables)).await?.0,
+        };
+        let end = wal::inserted(&session).await?.position;
+        Ok(LsnPosition { lsn, ..end }.into())
+    }
+}
+
+#[async_trait]
+impl RetentionReport for PostgresSource {
+    async fn kept_for(&self, _: &Position) -> Result<Option<std::time::Duration>, Failure> {
+        Ok(None)
+    }
+
+    async fn log_retention(&self) -> Result<LogRetention, Failure> {
+        let query =
+            "SELECT coalesce((SELECT setting FROM pg_settings WHERE name = 'max_slot_wal_keep_size'), '')";
+        let [megabytes] = self.session().await?.texts(query).await?;
+        Ok(LogRetention {
+            age: None,
+            bytes: megabytes.parse::<u64>().ok().map(|megabytes| megabytes << 20),
+        })
+    }
+}
+
+impl DecoderStates for PostgresSource {
+    fn decoder_state(&self, table: &TableName) -> Option<String> {
+        serde_json::to_string(self.loaded.lock().get(table)?).ok()
+    }
+
+    fn restore_decoder_state(&self, table: &TableName, state: &str) {
+        let mut loaded = self.loaded.lock();
+        match serde_json::from_str(state) {
+            Ok(decoded) => loaded.insert(table.clone(), decoded),
+            Err(_) => loaded.remove(table),
+        };
     }
 }

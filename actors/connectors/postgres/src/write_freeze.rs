@@ -9,8 +9,8 @@ use oms_proto::v1::SourceWrites;
 
 use crate::{connection::Session, database::PostgresDatabase, sql};
 
-/// Looks at the sessions that were told to end, and the pause between two.
-const ENDING: (u32, Duration) = (300, Duration::from_millis(100));
+/// The number of polls for terminated sessions, and the pause between two.
+const TERMINATION_POLL_SCHEDULE: (u32, Duration) = (300, Duration::from_millis(100));
 
 fn refused(failure: Failure, advice: &str) -> Failure {
     match failure.is_transient() {
@@ -56,7 +56,7 @@ impl PostgresDatabase {
             .await
             .map_err(|failure| refused(failure, &advice))?;
         let mut left = Vec::new();
-        for _ in 0..ENDING.0 {
+        for _ in 0..TERMINATION_POLL_SCHEDULE.0 {
             left = session
                 .rows(
                     "SELECT pid::text FROM pg_stat_activity WHERE pid = ANY ($1::int4[])",
@@ -66,7 +66,7 @@ impl PostgresDatabase {
             if left.is_empty() {
                 return Ok(());
             }
-            tokio::time::sleep(ENDING.1).await;
+            tokio::time::sleep(TERMINATION_POLL_SCHEDULE.1).await;
         }
         let left: Vec<String> = left
             .iter()

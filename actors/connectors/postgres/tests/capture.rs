@@ -1,4 +1,4 @@
-//! What is particular to a slot: parts of transactions, second readers, and loop prevention.
+//! Tests capture from a slot: parts of transactions, second readers, and loop prevention.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ fn table() -> TableName {
     TableName::new("public", "t")
 }
 
-/// The events up to the present end in words, each with the position behind it if it has one.
+/// The events up to the present end as text, each with the position after it if it has one.
 async fn events(source: &dyn Source, from: &Position) -> Vec<(String, Option<Position>)> {
     let end = source.current_position().await.unwrap();
     let tables = source
@@ -43,7 +43,7 @@ async fn events(source: &dyn Source, from: &Position) -> Vec<(String, Option<Pos
     events.into_iter().filter_map(word).collect()
 }
 
-fn words(events: &[(String, Option<Position>)]) -> String {
+fn summarize(events: &[(String, Option<Position>)]) -> String {
     events
         .iter()
         .map(|(word, _)| word.as_str())
@@ -72,7 +72,7 @@ async fn a_capture_resumes_between_the_parts_of_a_transaction() {
     sql.execute("INSERT INTO t VALUES (3); TRUNCATE t").await.unwrap();
     let all = events(&*store, &start).await;
     assert_eq!(
-        words(&all),
+        summarize(&all),
         "1 commit truncate truncate 2 commit 3 commit truncate"
     );
     for (at, (_, position)) in all.iter().enumerate() {
@@ -127,7 +127,7 @@ async fn the_writes_of_the_other_direction_are_left_out() {
             .unwrap();
     }
     assert_eq!(
-        words(&events(&*store, &start).await),
+        summarize(&events(&*store, &start).await),
         "commit commit 2 commit 20 commit"
     );
     assert_eq!(filter.transactions(), 2);
@@ -158,7 +158,7 @@ async fn a_large_row_arrives_over_a_slow_link() {
     let mut connection = server.connection();
     connection.port = link.port().into();
     let far = crate::source(&connection, server.password(), options());
-    assert_eq!(words(&events(&*far, &start).await), "1 2 commit");
+    assert_eq!(summarize(&events(&*far, &start).await), "1 2 commit");
 }
 
 /// The precheck may be long ago.

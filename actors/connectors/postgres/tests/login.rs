@@ -1,4 +1,4 @@
-//! Passwords and TLS, on the connections for queries and for replication.
+//! Tests password authentication and TLS, on query and replication connections.
 
 use oms_core::{ErrorCode, codes::src};
 use oms_proto::v1::{Connection, TlsMode};

@@ -4,6 +4,7 @@
 mod capture;
 mod login;
 mod net_changes;
+mod page_ranges;
 mod plain_copy;
 mod side_effects;
 mod sink_contract;

@@ -1,4 +1,4 @@
-//! Net changes are applied under constraints that their source lacks, and rows without a key are found by one scan.
+//! Tests that net changes apply under constraints that their source lacks, and that keyless rows are found by one scan.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A capture neither acknowledges the application's commits nor blocks its change of a key.
+//! Tests that a capture neither acknowledges the application's commits nor blocks its change of a key.
 
 use oms_connector::{AccountRole, Connector as _, GrantRequest};
 use oms_core::{Capture, Position, TableName};

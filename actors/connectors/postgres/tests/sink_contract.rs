@@ -1,4 +1,4 @@
-//! The contract of a sink.
+//! Runs the sink contract tests on PostgreSQL.
 
 use std::sync::{
     Arc,
@@ -23,9 +23,9 @@ use tokio::{
     sync::Notify,
 };
 
-struct Bed(Postgres);
+struct PostgresSinkFixture(Postgres);
 
-impl Bed {
+impl PostgresSinkFixture {
     async fn start(release: u32) -> Self {
         let server = Postgres::start(release, &[]).await.unwrap();
         server
@@ -51,7 +51,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SinkFixture for Bed {
+impl SinkFixture for PostgresSinkFixture {
     fn sink(&self) -> Arc<dyn Sink> {
         self.sink_at(self.0.port())
     }
@@ -92,7 +92,7 @@ impl SinkFixture for Bed {
 
     async fn freezer(&self) -> Box<dyn FreezableClient> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let gate = Arc::new(Gate {
+        let gate = Arc::new(RequestGate {
             left: u64::MAX.into(),
             stands: Notify::new(),
         });
@@ -103,17 +103,17 @@ impl SinkFixture for Bed {
                 tokio::spawn(forward(client, port, shared.clone()));
             }
         });
-        Box::new(Proxy { sink, gate })
+        Box::new(FreezingProxy { sink, gate })
     }
 }
 
 /// How many requests may still pass.
-struct Gate {
+struct RequestGate {
     left: AtomicU64,
     stands: Notify,
 }
 
-async fn forward(mut client: TcpStream, port: u16, gate: Arc<Gate>) -> std::io::Result<()> {
+async fn forward(mut client: TcpStream, port: u16, gate: Arc<RequestGate>) -> std::io::Result<()> {
     let mut server = TcpStream::connect(("127.0.0.1", port)).await?;
     let ((mut requests, mut to_client), (mut answers, mut to_server)) = (client.split(), server.split());
     let asking = async {
@@ -137,13 +137,13 @@ async fn forward(mut client: TcpStream, port: u16, gate: Arc<Gate>) -> std::io::
     }
 }
 
-struct Proxy {
+struct FreezingProxy {
     sink: Arc<dyn Sink>,
-    gate: Arc<Gate>,
+    gate: Arc<RequestGate>,
 }
 
 #[async_trait]
-impl FreezableClient for Proxy {
+impl FreezableClient for FreezingProxy {
     fn sink(&self) -> Arc<dyn Sink> {
         self.sink.clone()
     }
@@ -159,15 +159,15 @@ impl FreezableClient for Proxy {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_usual_release_keeps_the_contract() {
-    sink::run_without_ddl(&Bed::start(Postgres::USUAL).await).await;
+    sink::run_without_ddl(&PostgresSinkFixture::start(Postgres::USUAL).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn release_10_keeps_the_contract() {
-    sink::run_without_ddl(&Bed::start(10).await).await;
+    sink::run_without_ddl(&PostgresSinkFixture::start(10).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_claim_ends_what_stands_still_anywhere() {
-    sink::a_claim_ends_what_stands_still_anywhere(&Bed::start(Postgres::USUAL).await).await;
+    sink::a_claim_ends_what_stands_still_anywhere(&PostgresSinkFixture::start(Postgres::USUAL).await).await;
 }

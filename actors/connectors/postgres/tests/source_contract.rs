@@ -1,4 +1,4 @@
-//! The contract of sources.
+//! Runs the source contract tests on PostgreSQL.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use oms_core::{
 use oms_testbed::{Postgres, PostgresClient};
 use parking_lot::Mutex;
 
-struct Bed {
+struct PostgresSourceFixture {
     server: Postgres,
     sql: PostgresClient,
     tables: Mutex<Vec<TableName>>,
@@ -49,7 +49,7 @@ fn statement(change: &SourceChange) -> String {
     }
 }
 
-impl Bed {
+impl PostgresSourceFixture {
     /// A publication's tables are fixed, so each new table gets a new one, with a new slot.
     async fn publish(&self) {
         let options = crate::options("p_contract", self.tables.lock().clone());
@@ -71,7 +71,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SourceFixture for Bed {
+impl SourceFixture for PostgresSourceFixture {
     fn source(&self) -> Arc<dyn Source> {
         self.source.lock().clone().unwrap()
     }
@@ -105,7 +105,7 @@ async fn keeps_the_contract(release: u32) {
     let server = Postgres::start(release, &[]).await.unwrap();
     let sql = server.client().await.unwrap();
     sql.execute("CREATE SCHEMA source_contract").await.unwrap();
-    run_all(&Bed {
+    run_all(&PostgresSourceFixture {
         server,
         sql,
         tables: Mutex::default(),

@@ -32,7 +32,7 @@ impl RocketmqClaim {
 
 impl MessageClaim for RocketmqClaim {
     fn number(&self) -> ClaimNumber {
-        self.post.by().number
+        self.post.claim_stamp().number
     }
 
     fn checkpoint(&self) -> Option<ApplyCheckpoint> {

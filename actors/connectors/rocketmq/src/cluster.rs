@@ -11,25 +11,25 @@ use serde::Deserialize;
 
 use crate::{
     RocketmqSettings,
-    failure::{done, refused},
-    message::{OutgoingMessage, StoredMessage, batch, stored},
+    failure::{refused, require_success},
+    message::{OutgoingMessage, StoredMessage, batch, parse_stored},
     remoting::{ConnectionPool, Request, Response, code, standard_json},
     route::{BrokerGroup, Queue, Route},
 };
 
 /// How long an answer to a question may take.
-const CALL_BOUND: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long is tried again what a broker refused because it had too much to do, and how often.
-const BUSY_BOUND: Duration = Duration::from_secs(10);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 /// Readers and writers.
-const PERMISSIONS: u32 = 6;
+const READ_WRITE_PERMISSION: u32 = 6;
 /// A group that every broker knows.
-const READERS: &str = "TOOLS_CONSUMER";
+const CONSUMER_GROUP: &str = "TOOLS_CONSUMER";
 /// The request says itself what it wants to read.
-const SUBSCRIBES: u32 = 4;
+const SUBSCRIPTION_FLAG: u32 = 4;
 /// Messages asked for at a time. Brokers give fewer.
-const MANY: u32 = 1_000;
+const MESSAGES_PER_PULL: u32 = 1_000;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -63,9 +63,9 @@ impl Cluster {
         let doing = "looking at the cluster";
         let answer = self
             .network
-            .ask_name_server(Request::new(code::GET_CLUSTER), CALL_BOUND)
+            .ask_name_server(Request::new(code::GET_CLUSTER), CALL_TIMEOUT)
             .await?;
-        let info: ClusterInfo = read_json(doing, &done(doing, answer)?)?;
+        let info: ClusterInfo = read_json(doing, &require_success(doing, answer)?)?;
         let masters: BTreeMap<_, _> = info
             .broker_addr_table
             .values()
@@ -93,7 +93,12 @@ impl Cluster {
     }
 
     /// Asks the master of a broker's name.
-    async fn ask(&self, broker: &str, request: Request, bound: Duration) -> Result<Response, Failure> {
+    async fn call_master(
+        &self,
+        broker: &str,
+        request: Request,
+        bound: Duration,
+    ) -> Result<Response, Failure> {
         let address = self.address(broker).await?;
         let answer = self.network.call(&address, request, bound).await;
         // Another may have become the master.
@@ -109,11 +114,11 @@ impl Cluster {
         let request = Request::new(code::GET_ROUTE)
             .with("topic", topic)
             .with("acceptStandardJsonOnly", true);
-        let answer = self.network.ask_name_server(request, CALL_BOUND).await?;
+        let answer = self.network.ask_name_server(request, CALL_TIMEOUT).await?;
         if answer.code == code::TOPIC_MISSING {
             return Ok(None);
         }
-        read_json(&doing, &done(&doing, answer)?).map(Some)
+        read_json(&doing, &require_success(&doing, answer)?).map(Some)
     }
 
     /// Creates a topic on one broker.
@@ -124,11 +129,11 @@ impl Cluster {
             .with("defaultTopic", "TBW102")
             .with("readQueueNums", queues)
             .with("writeQueueNums", queues)
-            .with("perm", PERMISSIONS)
+            .with("perm", READ_WRITE_PERMISSION)
             .with("topicFilterType", "SINGLE_TAG")
             .with("topicSysFlag", 0)
             .with("order", false);
-        done(&doing, self.ask(broker, request, CALL_BOUND).await?)?;
+        require_success(&doing, self.call_master(broker, request, CALL_TIMEOUT).await?)?;
         Ok(())
     }
 
@@ -137,14 +142,14 @@ impl Cluster {
         let doing = format!("removing topic `{topic}`");
         for broker in self.masters().await?.keys() {
             let request = Request::new(code::DELETE_TOPIC_IN_BROKER).with("topic", topic);
-            let answer = self.ask(broker, request, CALL_BOUND).await?;
+            let answer = self.call_master(broker, request, CALL_TIMEOUT).await?;
             if answer.code != code::TOPIC_MISSING {
-                done(&doing, answer)?;
+                require_success(&doing, answer)?;
             }
         }
         for server in self.network.name_servers() {
             let request = Request::new(code::DELETE_TOPIC_IN_NAME_SERVER).with("topic", topic);
-            done(&doing, self.network.call(server, request, CALL_BOUND).await?)?;
+            require_success(&doing, self.network.call(server, request, CALL_TIMEOUT).await?)?;
         }
         Ok(())
     }
@@ -185,10 +190,10 @@ impl Cluster {
             .with("k", false)
             .with("m", number == code::SEND_BATCH_MESSAGE)
             .body(body);
-        let end = tokio::time::Instant::now() + BUSY_BOUND;
+        let end = tokio::time::Instant::now() + BUSY_TIMEOUT;
         loop {
             let answer = self
-                .ask(&queue.broker, request.clone(), self.send_timeout)
+                .call_master(&queue.broker, request.clone(), self.send_timeout)
                 .await
                 .map_err(|f| f.context(doing()))?;
             // A broker that says so has not taken the messages.
@@ -197,7 +202,7 @@ impl Cluster {
                 tokio::time::sleep(BUSY_PAUSE).await;
                 continue;
             }
-            let answer = done(&doing(), answer)?;
+            let answer = require_success(&doing(), answer)?;
             return answer.number("queueOffset").ok_or_else(|| {
                 Failure::new(
                     codes::message::BROKER_REFUSED,
@@ -215,7 +220,7 @@ impl Cluster {
         ))
     }
 
-    /// The place behind the last message that readers see.
+    /// The offset after the last message that readers see.
     pub(crate) async fn end(&self, topic: &str, queue: &Queue) -> Result<i64, Failure> {
         self.offset(code::GET_MAX_OFFSET, topic, queue).await
     }
@@ -225,7 +230,10 @@ impl Cluster {
         let request = Request::new(number)
             .with("topic", topic)
             .with("queueId", queue.id);
-        let answer = done(&doing, self.ask(&queue.broker, request, CALL_BOUND).await?)?;
+        let answer = require_success(
+            &doing,
+            self.call_master(&queue.broker, request, CALL_TIMEOUT).await?,
+        )?;
         answer.number("offset").ok_or_else(|| {
             Failure::new(
                 codes::message::BROKER_REFUSED,
@@ -234,7 +242,7 @@ impl Cluster {
         })
     }
 
-    /// Some messages of a queue from a place on, and where to go on. `None`: its end is reached.
+    /// Some messages of a queue from an offset on, and the next offset. `None`: its end is reached.
     pub(crate) async fn read(
         &self,
         topic: &str,
@@ -243,34 +251,34 @@ impl Cluster {
     ) -> Result<Option<(Vec<StoredMessage>, i64)>, Failure> {
         let doing = format!("reading topic `{topic}` on broker `{}`", queue.broker);
         let request = Request::new(code::PULL_MESSAGE)
-            .with("consumerGroup", READERS)
+            .with("consumerGroup", CONSUMER_GROUP)
             .with("topic", topic)
             .with("queueId", queue.id)
             .with("queueOffset", from)
-            .with("maxMsgNums", MANY)
-            .with("sysFlag", SUBSCRIBES)
+            .with("maxMsgNums", MESSAGES_PER_PULL)
+            .with("sysFlag", SUBSCRIPTION_FLAG)
             .with("commitOffset", 0)
             .with("suspendTimeoutMillis", 0)
             .with("subscription", "*")
             .with("expressionType", "TAG")
             .with("subVersion", 0);
-        let answer = self.ask(&queue.broker, request, CALL_BOUND).await?;
+        let answer = self.call_master(&queue.broker, request, CALL_TIMEOUT).await?;
         let next = answer.number("nextBeginOffset").unwrap_or(from);
         match answer.code {
             code::SUCCESS => {
-                let found = stored(answer.body).map_err(|what| {
+                let found = parse_stored(answer.body).map_err(|what| {
                     Failure::new(codes::message::BROKER_REFUSED, format!("{doing}: {what}"))
                 })?;
                 Ok(Some((found, next)))
             }
-            // What was there is removed, or was never there: it goes on elsewhere.
+            // The requested messages were removed or never existed: the queue continues at another offset.
             code::PULL_RETRY | code::PULL_OFFSET_MOVED if next > from => Ok(Some((Vec::new(), next))),
             code::PULL_NOT_FOUND | code::PULL_RETRY | code::PULL_OFFSET_MOVED => Ok(None),
             _ => Err(refused(&doing, &answer)),
         }
     }
 
-    /// What a broker says of itself: its version.
+    /// The version that a broker reports.
     pub(crate) async fn version(&self, broker: &str) -> Result<Option<String>, Failure> {
         #[derive(Deserialize)]
         struct Table {
@@ -278,7 +286,7 @@ impl Cluster {
         }
         let doing = format!("asking broker `{broker}` for its version");
         let request = Request::new(code::GET_BROKER_RUNTIME_INFO);
-        let answer = done(&doing, self.ask(broker, request, CALL_BOUND).await?)?;
+        let answer = require_success(&doing, self.call_master(broker, request, CALL_TIMEOUT).await?)?;
         let mut told: Table = read_json(&doing, &answer)?;
         Ok(told.table.remove("brokerVersionDesc"))
     }
@@ -287,7 +295,7 @@ impl Cluster {
     pub(crate) async fn largest_message(&self, broker: &str) -> Result<Option<u64>, Failure> {
         let doing = format!("reading the settings of broker `{broker}`");
         let request = Request::new(code::GET_BROKER_CONFIG);
-        let answer = done(&doing, self.ask(broker, request, CALL_BOUND).await?)?;
+        let answer = require_success(&doing, self.call_master(broker, request, CALL_TIMEOUT).await?)?;
         let text = String::from_utf8_lossy(&answer.body);
         Ok(text
             .lines()

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use oms_connector::{Connector, ConnectorDescriptor, Credentials, Database, Queue, server_list};
 use oms_core::{Capabilities, Failure, MessageSection, MessageSink, PrecheckItem, Secret, TableNameMapping};
-use oms_plan::{creates_topics, in_common, resolved_rocketmq};
+use oms_plan::{as_kafka_options, creates_topics, resolved_rocketmq};
 use oms_proto::{
     Feature,
     v1::{Connection, DataSourceKind, ProjectSpec, RocketmqOptions, ServerFacts},
@@ -37,13 +37,13 @@ impl Connector for RocketmqConnector {
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         let password = &credentials.password;
-        Ok(Arc::new(Cluster(settings(connection, password)?)))
+        Ok(Arc::new(RocketmqDatabase(settings(connection, password)?)))
     }
 }
 
-struct Cluster(RocketmqSettings);
+struct RocketmqDatabase(RocketmqSettings);
 
-impl Cluster {
+impl RocketmqDatabase {
     fn client(&self, options: &RocketmqOptions) -> RocketmqSink {
         let options = resolved_rocketmq(options);
         let mut settings = self.0.clone();
@@ -57,7 +57,7 @@ impl Cluster {
 }
 
 #[async_trait]
-impl Database for Cluster {
+impl Database for RocketmqDatabase {
     async fn probe(&self) -> Result<ServerFacts, Failure> {
         let facts = RocketmqSink::new(&self.0).look().await?;
         Ok(ServerFacts {
@@ -76,7 +76,7 @@ impl Database for Cluster {
 }
 
 #[async_trait]
-impl Queue for Cluster {
+impl Queue for RocketmqDatabase {
     fn sink(&self, spec: &ProjectSpec) -> Arc<dyn MessageSink> {
         Arc::new(self.client(&spec.rocketmq.clone().unwrap_or_default()))
     }
@@ -87,7 +87,7 @@ impl Queue for Cluster {
 
     async fn precheck(&self, spec: &ProjectSpec, tables: Vec<TableNameMapping>) -> Vec<PrecheckItem> {
         let options = spec.rocketmq.clone().unwrap_or_default();
-        let creates = creates_topics(spec, &in_common(&options));
+        let creates = creates_topics(spec, &as_kafka_options(&options));
         precheck::items(&self.client(&options), &options, tables, creates).await
     }
 }

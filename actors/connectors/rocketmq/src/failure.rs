@@ -4,7 +4,7 @@ use oms_core::{ErrorCode, Failure, codes};
 
 use crate::remoting::{Response, code};
 
-/// What brokers of both versions say of an account that they do not accept, in lower case.
+/// The messages with which brokers of both versions refuse an account, in lower case.
 const REFUSED_ACCOUNT: [&str; 6] = [
     "signature failed",
     "no accesskey is configured",
@@ -16,7 +16,7 @@ const REFUSED_ACCOUNT: [&str; 6] = [
 
 fn code_of(response: &Response) -> ErrorCode {
     let remark = response.remark.to_lowercase();
-    let says = |words: &str| remark.contains(words);
+    let says = |message: &str| remark.contains(message);
     match response.code {
         code::TOPIC_MISSING => codes::message::TOPIC_MISSING,
         code::MESSAGE_ILLEGAL => codes::message::TOO_LARGE,
@@ -32,22 +32,22 @@ fn code_of(response: &Response) -> ErrorCode {
     }
 }
 
-/// A broker's refusal. Its words are about topics, queues and accounts, never about a message's content.
+/// A broker's refusal. Its remark is about topics, queues and accounts, never about a message's content.
 pub(crate) fn refused(doing: &str, response: &Response) -> Failure {
     // Around the words are names and places of the broker's code.
-    let words = response.remark.lines().next().unwrap_or_default();
-    let words = words
+    let message = response.remark.lines().next().unwrap_or_default();
+    let message = message
         .strip_prefix("org.apache.rocketmq.acl.common.AclException: ")
-        .unwrap_or(words);
-    let words = words.split(", org.apache.rocketmq.").next().unwrap_or_default();
+        .unwrap_or(message);
+    let message = message.split(", org.apache.rocketmq.").next().unwrap_or_default();
     Failure::new(
         code_of(response),
-        format!("{doing}: answer {}: {words}", response.code),
+        format!("{doing}: answer {}: {message}", response.code),
     )
 }
 
-/// The answer, if it says that what was asked was done.
-pub(crate) fn done(doing: &str, response: Response) -> Result<Response, Failure> {
+/// The response, if it reports success.
+pub(crate) fn require_success(doing: &str, response: Response) -> Result<Response, Failure> {
     if response.code == code::SUCCESS {
         Ok(response)
     } else {
@@ -59,12 +59,13 @@ pub(crate) fn done(doing: &str, response: Response) -> Result<Response, Failure>
 mod tests {
     use super::*;
 
-    /// What brokers of 4.9.7 and 5.3.3 answered.
+    /// The responses are those of brokers 4.9.7 and 5.3.3.
     #[test]
     fn refusals_have_public_codes() {
         let place =
             "org.apache.rocketmq.acl.plain.PlainPermissionManager.validate(PlainPermissionManager.java:683)";
-        let thrown = |words: &str| format!("org.apache.rocketmq.acl.common.AclException: {words}, {place}");
+        let thrown =
+            |message: &str| format!("org.apache.rocketmq.acl.common.AclException: {message}, {place}");
         for (code, remark, expected) in [
             (
                 1,

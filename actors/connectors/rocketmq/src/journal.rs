@@ -20,25 +20,25 @@ pub(crate) fn topic_of(component: &ComponentId) -> String {
 
 /// The message queue that stores a journal.
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct QueueJournal {
     cluster: Arc<Cluster>,
     topic: String,
     pub(crate) queue: Queue,
 }
 
-/// The journal of a component and what it says, if there is one. Should it have begun anew at another broker while its own was
+/// The journal of a component and its content, if there is one. Should it have restarted at another broker while its own was
 /// away, the later claim counts.
 pub(crate) async fn find(
     cluster: &Arc<Cluster>,
     component: &ComponentId,
-) -> Result<Option<(Journal, JournalState)>, Failure> {
+) -> Result<Option<(QueueJournal, JournalState)>, Failure> {
     let topic = topic_of(component);
     let Some(route) = cluster.route(&topic).await? else {
         return Ok(None);
     };
-    let mut latest: Option<(Journal, JournalState)> = None;
+    let mut latest: Option<(QueueJournal, JournalState)> = None;
     for queue in route.queues().into_iter().filter(|q| q.id == 0) {
-        let journal = Journal {
+        let journal = QueueJournal {
             cluster: cluster.clone(),
             topic: topic.clone(),
             queue,
@@ -52,7 +52,7 @@ pub(crate) async fn find(
 }
 
 #[async_trait]
-impl Partition for Journal {
+impl Partition for QueueJournal {
     fn topic(&self) -> &str {
         &self.topic
     }

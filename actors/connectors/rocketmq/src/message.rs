@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Between a property's name and its value, and behind the value.
+/// Between a property's name and its value, and after the value.
 const NAME_END: char = '\u{1}';
 const VALUE_END: char = '\u{2}';
 /// Bytes of a key that go into the properties, of which brokers take 32 kB in all.
-const LONGEST_KEY: usize = 2_000;
-/// What a message begins with whose topic's length has two bytes instead of one.
+const MAX_KEY_BYTES: usize = 2_000;
+/// The magic number of a message whose topic length has two bytes instead of one.
 const LONG_TOPIC: i32 = -626_843_477;
-/// Bits that tell that addresses are those of IPv6, and that the content is compressed.
+/// The flags for IPv6 addresses and for compressed content.
 const BORN_V6: i32 = 1 << 4;
 const STORED_V6: i32 = 1 << 5;
 const COMPRESSED: i32 = 1;
@@ -46,7 +46,7 @@ impl Properties {
         let text = String::from_utf8_lossy(key);
         let mut word = String::new();
         for c in text.chars() {
-            if word.len() + c.len_utf8() > LONGEST_KEY {
+            if word.len() + c.len_utf8() > MAX_KEY_BYTES {
                 break;
             }
             word.push(if c.is_whitespace() || c.is_control() {
@@ -106,7 +106,7 @@ pub struct StoredMessage {
 ///
 /// # Errors
 /// In words what is wrong with them.
-pub(crate) fn stored(mut bytes: Bytes) -> Result<Vec<StoredMessage>, String> {
+pub(crate) fn parse_stored(mut bytes: Bytes) -> Result<Vec<StoredMessage>, String> {
     let mut all = Vec::new();
     while bytes.has_remaining() {
         all.push(next(&mut bytes)?);
@@ -214,7 +214,7 @@ mod tests {
         for (text, properties) in [(v4, 6), (v5, 8)] {
             let bytes = Bytes::from(hex::decode(text).unwrap());
             let twice = Bytes::from([&bytes[..], &bytes[..]].concat());
-            let found = stored(twice).unwrap();
+            let found = parse_stored(twice).unwrap();
             assert_eq!(found.len(), 2);
             let message = &found[1];
             assert_eq!(
@@ -225,7 +225,7 @@ mod tests {
             assert_eq!(message.properties["oms-claim"], "1.1");
             assert_eq!(message.properties.len(), properties);
             for end in 1..bytes.len() {
-                assert!(stored(bytes.slice(..end)).is_err(), "{end}");
+                assert!(parse_stored(bytes.slice(..end)).is_err(), "{end}");
             }
         }
     }

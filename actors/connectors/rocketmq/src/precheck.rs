@@ -3,7 +3,7 @@
 use oms_core::{
     Failure, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, TableNameMapping, codes, listed,
 };
-use oms_plan::{in_common, oversized, published_to_rocketmq, topics};
+use oms_plan::{as_kafka_options, oversized, published_to_rocketmq, topics};
 use oms_proto::v1::RocketmqOptions;
 use oms_publish::{OversizePolicy, PublishedTable};
 
@@ -56,7 +56,7 @@ async fn topics_exist(
 ) -> PrecheckItem {
     let key = "MQ_TOPIC_EXIST";
     let (mut missing, mut there) = (Vec::new(), 0);
-    for topic in topics(&in_common(options), tables).into_keys() {
+    for topic in topics(&as_kafka_options(options), tables).into_keys() {
         match sink.partitions(topic).await {
             Ok(None) => missing.push(topic.to_owned()),
             Ok(Some(_)) => there += 1,
@@ -78,15 +78,15 @@ async fn topics_exist(
         );
     }
     if creates {
-        let words = format!("{there} topics exist, {} will be created", missing.len());
-        return PrecheckItem::passed(key, PrecheckSide::Destination, words);
+        let message = format!("{there} topics exist, {} will be created", missing.len());
+        return PrecheckItem::passed(key, PrecheckSide::Destination, message);
     }
     let failure = Failure::new(codes::message::TOPIC_MISSING, listed(&missing));
     let action = "Create the topics, or choose the step `schema` without `rocketmq.existing_topics_only`.";
     PrecheckItem::failed(key, PrecheckSide::Destination, &failure, action)
 }
 
-/// Tells the bound on messages, which rows may exceed that nobody has seen yet.
+/// Reports the limit on message size, which future rows may exceed.
 async fn message_size(sink: &RocketmqSink, options: &RocketmqOptions) -> PrecheckItem {
     let key = "MQ_MESSAGE_SIZE";
     let bytes = match sink.largest_message().await {
@@ -111,7 +111,7 @@ async fn message_size(sink: &RocketmqSink, options: &RocketmqOptions) -> Prechec
             };
         }
     };
-    match oversized(&in_common(options)) {
+    match oversized(&as_kafka_options(options)) {
         OversizePolicy::Whole => PrecheckItem::passed(
             key,
             PrecheckSide::Destination,

@@ -1,4 +1,4 @@
-//! Writing messages under a claim.
+//! The producer of one apply worker: queues messages, and sends them in batches under a claim.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,18 +17,18 @@ use crate::{
 };
 
 /// Bytes of messages that wait in a producer before they are sent.
-const WAITING: usize = 1 << 20;
+const MAX_QUEUED_BYTES: usize = 1 << 20;
 /// Bytes and messages of one request.
-const REQUEST: usize = 512 << 10;
-const MANY: usize = 1_000;
+const MAX_REQUEST_BYTES: usize = 512 << 10;
+const MAX_REQUEST_MESSAGES: usize = 1_000;
 /// Queues that are written to at a time by a producer.
-const QUEUES: usize = 16;
+const MAX_CONCURRENT_QUEUES: usize = 16;
 /// Brokers take no more bytes of properties.
-const PROPERTIES: usize = 32_767;
+const MAX_PROPERTY_BYTES: usize = 32_767;
 
-/// Which component's owner sent a message, and under which claim: `epoch.number`, which rises.
-const WRITER: &str = "oms-writer";
-const CLAIM: &str = "oms-claim";
+/// The properties that name the sending component and its claim: `epoch.number`, which rises.
+const WRITER_PROPERTY: &str = "oms-writer";
+const CLAIM_PROPERTY: &str = "oms-claim";
 
 /// The state that a claim's producers share.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(crate) struct ClaimContext {
 }
 
 impl ClaimContext {
-    pub(crate) fn by(&self) -> ClaimStamp {
+    pub(crate) fn claim_stamp(&self) -> ClaimStamp {
         self.book.by()
     }
 
@@ -54,13 +54,13 @@ impl ClaimContext {
         let mut properties = Properties::default();
         properties.push_key(&message.key);
         properties.push("TAGS", &self.tag);
-        properties.push(WRITER, &self.component.to_string());
-        properties.push(CLAIM, &self.by().to_string());
+        properties.push(WRITER_PROPERTY, &self.component.to_string());
+        properties.push(CLAIM_PROPERTY, &self.claim_stamp().to_string());
         for (name, value) in &message.headers {
             properties.push(name, &String::from_utf8_lossy(value));
         }
         let properties = properties.finish();
-        if properties.len() > PROPERTIES {
+        if properties.len() > MAX_PROPERTY_BYTES {
             let what = format!("a message to topic `{}` has too many properties", message.topic);
             return Err(Failure::new(codes::message::TOO_LARGE, what));
         }
@@ -72,9 +72,9 @@ impl ClaimContext {
         let mut rest = messages;
         while !rest.is_empty() {
             let mut size = 0;
-            let fit = rest.iter().take(MANY).take_while(|m| {
+            let fit = rest.iter().take(MAX_REQUEST_MESSAGES).take_while(|m| {
                 size += size_in_batch(m);
-                size <= REQUEST
+                size <= MAX_REQUEST_BYTES
             });
             let mut count = fit.count().max(1);
             loop {
@@ -93,7 +93,7 @@ impl ClaimContext {
 }
 
 /// Messages by topic and partition, in order.
-type Waiting = BTreeMap<(Arc<str>, u32), Vec<OutgoingMessage>>;
+type QueuedMessages = BTreeMap<(Arc<str>, u32), Vec<OutgoingMessage>>;
 
 /// The producer of one apply worker. Its transactions give no isolation: consumers see messages as soon as they are
 /// sent.
@@ -101,7 +101,7 @@ type Waiting = BTreeMap<(Arc<str>, u32), Vec<OutgoingMessage>>;
 pub(crate) struct LaneProducer {
     post: Arc<ClaimContext>,
     id: LaneId,
-    waiting: Waiting,
+    waiting: QueuedMessages,
     bytes: usize,
     void: bool,
     _lane: Arc<()>,
@@ -112,7 +112,7 @@ impl LaneProducer {
         Self {
             post,
             id,
-            waiting: Waiting::new(),
+            waiting: QueuedMessages::new(),
             bytes: 0,
             void: false,
             _lane: lane,
@@ -139,13 +139,13 @@ impl LaneProducer {
         }
         let post = self.post.clone();
         let under_way = post.under_way.clone().read_owned().await;
-        // Goes on when the component is stopped: what is sent then ends before the next claim begins.
+        // Continues when the component is stopped: what is sent then ends before the next claim begins.
         let sent = tokio::spawn(async move {
             let _under_way = under_way;
             let post = &*post;
             stream::iter(queues)
                 .map(|(topic, queue, messages)| async move { post.send(&topic, &queue, &messages).await })
-                .buffer_unordered(QUEUES)
+                .buffer_unordered(MAX_CONCURRENT_QUEUES)
                 .collect::<Vec<_>>()
                 .await
         });
@@ -161,7 +161,7 @@ impl LaneProducer {
             self.bytes += size_in_batch(&outgoing);
             let place = (message.topic.clone(), message.partition);
             self.waiting.entry(place).or_default().push(outgoing);
-            if self.bytes >= WAITING {
+            if self.bytes >= MAX_QUEUED_BYTES {
                 self.flush().await?;
             }
         }
@@ -173,13 +173,13 @@ impl LaneProducer {
         self.post.book.write(entries).await
     }
 
-    /// After an error the lane is void.
-    fn settle(&mut self, done: Result<(), Failure>) -> Result<(), Failure> {
+    /// After an error the producer is unusable.
+    fn void_on_error(&mut self, done: Result<(), Failure>) -> Result<(), Failure> {
         self.void = done.is_err();
         done
     }
 
-    fn usable(&self) -> Result<(), Failure> {
+    fn check_usable(&self) -> Result<(), Failure> {
         if self.void {
             let what = format!("lane {} was used after an error", self.id.0);
             return Err(Failure::new(codes::apply::INTERNAL, what));
@@ -191,35 +191,35 @@ impl LaneProducer {
 #[async_trait]
 impl MessageProducer for LaneProducer {
     async fn begin(&mut self) -> Result<(), Failure> {
-        self.usable()
+        self.check_usable()
     }
 
     async fn write(&mut self, messages: Vec<Message>) -> Result<(), Failure> {
-        self.usable()?;
+        self.check_usable()?;
         let done = self.write_now(&messages).await;
-        self.settle(done)
+        self.void_on_error(done)
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
-        self.usable()?;
+        self.check_usable()?;
         let entry = lane_entry(self.id, state)?;
         let done = self.end(vec![entry]).await;
-        self.settle(done)
+        self.void_on_error(done)
     }
 
     async fn commit_notes(&mut self, notes: &[(String, Option<Bytes>)]) -> Result<(), Failure> {
-        self.usable()?;
+        self.check_usable()?;
         let entries = notes
             .iter()
             .map(|(n, note)| note_entry(n, note.as_ref()))
             .collect();
         let done = self.end(entries).await;
-        self.settle(done)
+        self.void_on_error(done)
     }
 
-    /// What waits is dropped; what was sent stays with readers.
+    /// Drops queued messages; sent ones stay visible to readers.
     async fn rollback(&mut self) -> Result<(), Failure> {
-        self.usable()?;
+        self.check_usable()?;
         self.waiting.clear();
         self.bytes = 0;
         Ok(())

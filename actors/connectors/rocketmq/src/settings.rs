@@ -7,7 +7,7 @@ use std::{fmt, time::Duration};
 pub struct RocketmqSettings {
     /// `host:port` of each name server.
     pub name_servers: Vec<String>,
-    /// Who we are; `None`: nobody asks.
+    /// The access credentials; `None`: requests are not signed.
     pub account: Option<Account>,
     /// The group that producers name.
     pub producer_group: String,
@@ -17,7 +17,7 @@ pub struct RocketmqSettings {
     pub send_timeout: Duration,
 }
 
-/// Who we are.
+/// The access key and secret key that sign requests.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Account {
     /// The access key: its name.

@@ -1,4 +1,4 @@
-//! A RocketMQ cluster as destination.
+//! The at-least-once message sink for a RocketMQ cluster.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::{
 
 /// How long name servers may take to learn of a new topic, and how often they are asked.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The broker count and version that a cluster reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl RocketmqSink {
         }
     }
 
-    /// Looks at the cluster: how many brokers it has, and whether they accept the account. Connects.
+    /// Probes the cluster: how many brokers it has, and whether they accept the account. Connects.
     ///
     /// # Errors
     /// Those of connecting.
@@ -81,7 +81,7 @@ impl RocketmqSink {
         })
     }
 
-    /// The largest message that all brokers take, in bytes, as they tell. `None`: they do not.
+    /// The largest message that all brokers take, in bytes, as they report. `None`: they do not.
     ///
     /// # Errors
     /// `OMS-DST-0005` when their settings may not be read.
@@ -140,7 +140,7 @@ impl RocketmqSink {
                 let what = format!("topic `{topic}` was created, and is not known yet");
                 return Err(Failure::new(codes::dst::TRANSIENT, what));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

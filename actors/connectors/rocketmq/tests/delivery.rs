@@ -1,4 +1,4 @@
-//! At least once, in order, and kept from former owners, on real brokers.
+//! Tests at-least-once delivery, ordering and fencing on real brokers.
 #![cfg(feature = "audit")]
 
 use std::{
@@ -94,7 +94,7 @@ fn applied(claim: &Arc<dyn MessageClaim>) -> Option<u64> {
     claim.checkpoint().map(|c| c.watermark.applied)
 }
 
-/// All of `1..=last` are there, those of a key in one queue and in order: behind each number of a key follows its next one, or one
+/// All of `1..=last` are there, those of a key in one queue and in order: after each number of a key follows its next one, or one
 /// that was there before, from which on all come again. The last is its latest. Returns how many came again.
 async fn assert_complete(sink: &RocketmqSink, topic: &str, last: u64) -> usize {
     let queues = sink.read(topic).await.expect("the topic is read");
@@ -121,7 +121,7 @@ async fn assert_complete(sink: &RocketmqSink, topic: &str, last: u64) -> usize {
     again
 }
 
-/// The version that the one broker tells: it does so once it has figures of itself, a while after its start.
+/// The version that the one broker reports: it does so once it has figures of itself, a while after its start.
 async fn told_version(sink: &RocketmqSink) -> String {
     let end = Instant::now() + Duration::from_secs(60);
     loop {
@@ -135,7 +135,7 @@ async fn told_version(sink: &RocketmqSink) -> String {
     }
 }
 
-/// What one owner after the other writes, on one release.
+/// Checks the writes of successive owners on one release.
 async fn one_after_the_other(release: RocketmqRelease) {
     let mut cluster = RocketmqCluster::start(release, 1).await.unwrap();
     let sink = RocketmqSink::new(&settings(&cluster));
@@ -233,7 +233,7 @@ async fn one_after_the_other(release: RocketmqRelease) {
     assert_complete(&sink, "orders", 600).await;
     as_its_own_tool_reads(&cluster, 600);
 
-    // What is too large is told, and does not take what is beside it along.
+    // An oversized message is reported, and does not fail the others in its batch.
     let claim = elsewhere.claim(token(epoch), 1).await.unwrap();
     let mut producer = claim.producer(LaneId(0)).unwrap();
     producer.begin().await.unwrap();

@@ -25,8 +25,11 @@ impl Changefeed {
     ///
     /// # Errors
     /// `OMS-API-0001` for settings that are missing or wrong.
-    pub(crate) fn of(connection: &Connection, credentials: &Credentials) -> Result<Option<Self>, Failure> {
-        let invalid = |words: String| Failure::new(codes::api::INVALID_ARGUMENT, words);
+    pub(crate) fn from_connection(
+        connection: &Connection,
+        credentials: &Credentials,
+    ) -> Result<Option<Self>, Failure> {
+        let invalid = |detail: String| Failure::new(codes::api::INVALID_ARGUMENT, detail);
         let (topic, zone) = (&connection.changefeed_topic, &connection.changefeed_time_zone);
         let login = match (&credentials.changefeed, topic.is_empty(), zone.is_empty()) {
             (None, true, true) => return Ok(None),
@@ -34,8 +37,8 @@ impl Changefeed {
             (None, false, false) if !connection.changefeed_kafka.is_empty() => return Ok(None),
             (Some(login), false, false) => login,
             _ => {
-                let words = "a changefeed needs all of --changefeed-kafka, --changefeed-topic and --changefeed-time-zone";
-                return Err(invalid(words.to_owned()));
+                let detail = "a changefeed needs all of --changefeed-kafka, --changefeed-topic and --changefeed-time-zone";
+                return Err(invalid(detail.to_owned()));
             }
         };
         Ok(Some(Self {
@@ -71,12 +74,12 @@ impl Changefeed {
         })
     }
 
-    /// Where each partition is read from to get the changes behind a position. A partition or a topic that the position does not
+    /// Where each partition is read from to get the changes after a position. A partition or a topic that the position does not
     /// know is read from its first message.
     ///
     /// # Errors
     /// `OMS-SRC-0008` when the topic no longer has these messages; as [`Changefeed::watermarks`].
-    pub(crate) async fn offsets_behind(&self, from: &TsoPosition) -> Result<Vec<i64>, Failure> {
+    pub(crate) async fn offsets_after(&self, from: &TsoPosition) -> Result<Vec<i64>, Failure> {
         let (name, watermarks) = (self.topic.name(), self.watermarks().await?);
         let mut offsets = match from.topic == name {
             true => from.offsets.clone(),
@@ -89,10 +92,10 @@ impl Changefeed {
                 Some((low, _)) if offset < low => format!("begins at offset {low}"),
                 _ => "ends earlier: it was created again".to_owned(),
             };
-            let words = format!(
+            let message = format!(
                 "the changes after {from} begin at offset {offset} of partition {partition}, but topic `{name}` {what}"
             );
-            return Err(Failure::new(codes::src::LOG_PURGED, words));
+            return Err(Failure::new(codes::src::LOG_PURGED, message));
         }
         Ok(offsets)
     }
@@ -117,7 +120,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
 }
 
 /// The failure of a data source without a changefeed.
-pub(crate) fn missing() -> Failure {
+pub(crate) fn not_configured() -> Failure {
     Failure::new(
         codes::tidb::NO_CHANGEFEED,
         "the data source names no Kafka data source and topic",

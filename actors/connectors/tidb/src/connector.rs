@@ -53,7 +53,7 @@ impl Connector for TidbConnector {
         let family = ConnectorRegistry(&[&SqlLayer]).open(record, credentials.clone())?;
         let (sql, changefeed) = (
             SqlLayer.open(connection, credentials)?,
-            Changefeed::of(connection, credentials)?,
+            Changefeed::from_connection(connection, credentials)?,
         );
         Ok(Arc::new(TidbDatabase::new(family, sql, changefeed)?))
     }

@@ -8,7 +8,7 @@ use oms_kafka::TopicMessage;
 
 use crate::changefeed::{Changefeed, blocking};
 
-const POLL: Duration = Duration::from_millis(100);
+const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn proof_of(message: TopicMessage<'_>) -> MessageProof {
@@ -45,11 +45,11 @@ pub(crate) async fn check(changefeed: &Changefeed, at: &TsoPosition) -> Result<(
         _ => false,
     };
     holds.then_some(()).ok_or_else(|| {
-        let words = format!(
+        let message = format!(
             "topic `{}` was read up to {at}, but no longer has the message at offset {offset} of partition {partition}: it was created again or truncated",
             at.topic
         );
-        Failure::new(codes::src::LOG_DIVERGED, words)
+        Failure::new(codes::src::LOG_DIVERGED, message)
     })
 }
 
@@ -65,15 +65,15 @@ pub(crate) async fn read<T: Send + 'static>(
         let (reader, begun) = (topic.reader()?, Instant::now());
         reader.start_one(partition, offset)?;
         while begun.elapsed() < TIMEOUT {
-            if let Some(seen) = reader.poll(POLL, see)? {
+            if let Some(seen) = reader.poll(POLL_TIMEOUT, see)? {
                 return Ok(seen);
             }
         }
-        let words = format!(
+        let message = format!(
             "offset {offset} of partition {partition} of topic `{}` was not sent",
             topic.name()
         );
-        Err(Failure::new(codes::src::UNREACHABLE, words))
+        Err(Failure::new(codes::src::UNREACHABLE, message))
     })
     .await
 }

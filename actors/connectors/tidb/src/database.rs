@@ -39,7 +39,7 @@ impl TidbDatabase {
         sql: Arc<dyn Database>,
         changefeed: Option<Changefeed>,
     ) -> Result<Self, Failure> {
-        let member = MysqlFamilyDestination::of(&family)
+        let member = MysqlFamilyDestination::from_data_source(&family)
             .ok_or_else(|| Failure::new(codes::api::INTERNAL, "TiDB is no member of the MySQL family"))?;
         Ok(Self {
             endpoint: member.endpoint().clone(),
@@ -88,7 +88,7 @@ impl Database for TidbDatabase {
             family: tidb.sql.route(&tidb.family, destination)?,
             source: tidb.endpoint.clone(),
             changefeed: tidb.changefeed.clone(),
-            destination: MysqlFamilyDestination::of(destination)?,
+            destination: MysqlFamilyDestination::from_data_source(destination)?,
         }))
     }
 }
@@ -131,8 +131,8 @@ impl SourceDatabase for TidbDatabase {
     }
 
     async fn loop_test(&self, _: ClaimToken, side: PrecheckSide, _: &[TableName]) -> PrecheckItem {
-        let words = "the other direction has stopped before changes come back, so none can go in a loop";
-        PrecheckItem::passed("LOOP_TEST", side, words)
+        let message = "the other direction has stopped before changes come back, so none can go in a loop";
+        PrecheckItem::passed("LOOP_TEST", side, message)
     }
 
     async fn prepared_transactions(&self) -> Result<PreparedTransactions, Failure> {
@@ -146,8 +146,8 @@ impl SourceDatabase for TidbDatabase {
         tables: &[TableName],
         since: &Position,
     ) -> Result<Option<ForeignWrites>, Failure> {
-        let changefeed = self.changefeed.as_ref().ok_or_else(changefeed::missing)?;
-        let found = other_writers::written(&self.endpoint, changefeed, project, tables, since);
+        let changefeed = self.changefeed.as_ref().ok_or_else(changefeed::not_configured)?;
+        let found = other_writers::find_foreign_writes(&self.endpoint, changefeed, project, tables, since);
         Box::pin(found).await.map(Some)
     }
 

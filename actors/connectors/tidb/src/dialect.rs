@@ -20,12 +20,12 @@ impl Dialect for TidbDialect {
         if server.flavor == Flavor::TiDb {
             return Ok(());
         }
-        let words = format!(
+        let message = format!(
             "the data source is registered as TiDB, but the server is {} ({})",
             server.flavor.name(),
             server.version
         );
-        Err(Failure::new(codes::dst::STATEMENT_FAILED, words))
+        Err(Failure::new(codes::dst::STATEMENT_FAILED, message))
     }
 
     fn session(&self, _: &SessionFacts) -> Vec<String> {

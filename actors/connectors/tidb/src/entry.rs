@@ -8,10 +8,10 @@
 use bytes::BufMut as _;
 use oms_core::{Failure, TableName, codes};
 
-use crate::message::{Image, RowEvent};
+use crate::message::{RowEvent, RowImage};
 
 /// The length of a NULL.
-const NULL: u32 = u32::MAX;
+const NULL_LENGTH: u32 = u32::MAX;
 
 /// The kind of an entry. The numbers are persisted, and define the order within a transaction: keys are freed before
 /// any is reused.
@@ -31,7 +31,7 @@ pub(crate) enum EntryKind {
 }
 
 impl EntryKind {
-    pub(crate) fn of(entry: &[u8]) -> Option<Self> {
+    pub(crate) fn from_entry(entry: &[u8]) -> Option<Self> {
         use EntryKind::*;
         let kinds = [Foreign, Delete, MoveOut, Update, MoveIn, Insert, Ddl];
         kinds.get(usize::from(*entry.first()?)).copied()
@@ -72,13 +72,13 @@ fn head(kind: EntryKind, table: &TableName) -> Vec<u8> {
     entry
 }
 
-fn image(image: &Image) -> Vec<u8> {
+fn image(image: &RowImage) -> Vec<u8> {
     let mut out = Vec::new();
     for (name, value) in image {
         put(&mut out, name.as_bytes());
         match value {
             Some(value) => put(&mut out, value),
-            None => out.put_u32(NULL),
+            None => out.put_u32(NULL_LENGTH),
         }
     }
     out
@@ -86,7 +86,7 @@ fn image(image: &Image) -> Vec<u8> {
 
 /// Appends a field. Neither Kafka nor TiDB has messages or rows of gigabytes.
 pub(crate) fn put(out: &mut Vec<u8>, field: &[u8]) {
-    out.put_u32(u32::try_from(field.len()).unwrap_or(NULL - 1));
+    out.put_u32(u32::try_from(field.len()).unwrap_or(NULL_LENGTH - 1));
     out.extend_from_slice(field);
 }
 
@@ -104,7 +104,7 @@ impl<'e> FieldReader<'e> {
         let (length, rest) = self.0.split_first_chunk().ok_or_else(damaged)?;
         self.0 = rest;
         let length = u32::from_be_bytes(*length);
-        if length == NULL {
+        if length == NULL_LENGTH {
             return Ok(None);
         }
         let (field, rest) = rest.split_at_checked(length as usize).ok_or_else(damaged)?;

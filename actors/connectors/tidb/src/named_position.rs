@@ -18,8 +18,8 @@ pub(crate) async fn find(changefeed: &Changefeed, text: &str, now: u64) -> Resul
         .ok()
         .filter(|at| (1..=now).contains(at));
     let at = at.ok_or_else(|| {
-        let words = format!("start_position: {text:?} is no TSO up to the present one, {now}");
-        Failure::new(codes::api::INVALID_ARGUMENT, words)
+        let detail = format!("start_position: {text:?} is no TSO up to the present one, {now}");
+        Failure::new(codes::api::INVALID_ARGUMENT, detail)
     })?;
     let (topic, watermarks) = (changefeed.topic.name(), changefeed.watermarks().await?);
     for (partition, (low, high)) in watermarks.iter().enumerate().filter(|(_, (low, _))| *low > 0) {
@@ -28,10 +28,10 @@ pub(crate) async fn find(changefeed: &Changefeed, text: &str, now: u64) -> Resul
             false => None,
         };
         if written_ms.is_none_or(|ms| ms.saturating_add(CLOCK_SKEW_MS) > tso::micros(at) / 1_000) {
-            let words = format!(
+            let detail = format!(
                 "partition {partition} of topic `{topic}` no longer has the messages from before TSO {at}"
             );
-            return Err(Failure::new(codes::src::LOG_PURGED, words));
+            return Err(Failure::new(codes::src::LOG_PURGED, detail));
         }
     }
     Ok(TsoPosition {

@@ -1,4 +1,4 @@
-//! Finds the tables that others than omsnode have written, in the changefeed.
+//! Finds in the changefeed the tables that clients other than omsnode have written.
 //!
 //! Every transaction of a sink changes the fence table, so a commit is omsnode's exactly if a row of the fence has its TSO. The
 //! changefeed shows that, unless its filter leaves the fence out. Then TiDB is asked for the fence before and after the commit.
@@ -24,19 +24,19 @@ use crate::{
 };
 
 /// Commits without a marker that wait for a sign that the changefeed has markers.
-const MOST_UNMARKED: usize = 1_000;
+const MAX_UNMARKED_COMMITS: usize = 1_000;
 /// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
-const MISSING: [u16; 2] = [1049, 1146];
+const NOT_FOUND_ERRORS: [u16; 2] = [1049, 1146];
 
 /// As [`oms_connector::SourceDatabase::written_by_others`].
-pub(crate) async fn written(
+pub(crate) async fn find_foreign_writes(
     endpoint: &Endpoint,
     changefeed: &Changefeed,
     project: &ProjectId,
     tables: &[TableName],
     since: &Position,
 ) -> Result<ForeignWrites, Failure> {
-    let since = tso::of(since)?;
+    let since = tso::from_position(since)?;
     continuity::check(changefeed, since).await?;
     let mut conn = open(endpoint).await?;
     let end = tso::current(&mut conn).await?;
@@ -50,9 +50,9 @@ pub(crate) async fn written(
         let record = capture.next().await?;
         scan.take(&record.payload)?;
         let Some(until) = record.position else { continue };
-        let at = tso::of(&until)?.tso;
+        let at = tso::from_position(&until)?.tso;
         scan.commit(at);
-        if at >= end || scan.unmarked.len() >= MOST_UNMARKED {
+        if at >= end || scan.unmarked.len() >= MAX_UNMARKED_COMMITS {
             for (commit, changed) in std::mem::take(&mut scan.unmarked) {
                 if changed.is_subset(&written) {
                     continue;
@@ -80,7 +80,7 @@ async fn is_own_commit(conn: &mut Conn, family: &str, commit: u64) -> Result<boo
 }
 
 async fn fence_rows(conn: &mut Conn, family: &str, at: u64) -> Result<Vec<Vec<u8>>, Failure> {
-    let failed = |error: Error| tso::explained(failure(error, Side::Source), at);
+    let failed = |error: Error| tso::explain_failure(failure(error, Side::Source), at);
     let set = conn.query_drop(format!("SET @@tidb_snapshot = '{at}'")).await;
     set.map_err(failed)?;
     let query = format!(
@@ -90,7 +90,7 @@ async fn fence_rows(conn: &mut Conn, family: &str, at: u64) -> Result<Vec<Vec<u8
     let rows: Result<Vec<Vec<u8>>, Error> = conn.query(query).await;
     match rows {
         // The fence was created later.
-        Err(Error::Server(refusal)) if MISSING.contains(&refusal.code) => Ok(Vec::new()),
+        Err(Error::Server(refusal)) if NOT_FOUND_ERRORS.contains(&refusal.code) => Ok(Vec::new()),
         rows => rows.map_err(failed),
     }
 }
@@ -170,14 +170,14 @@ mod tests {
     use super::*;
     use crate::{
         entry,
-        message::{Image, RowEvent},
+        message::{RowEvent, RowImage},
     };
 
     fn insert(database: &str, table: &str, component: &str) -> Vec<u8> {
         let row = RowEvent {
             table: TableName::new(database, table),
             before: None,
-            after: Some(Image::from([(
+            after: Some(RowImage::from([(
                 "component".to_owned(),
                 Some(component.as_bytes().to_vec()),
             )])),

@@ -1,13 +1,13 @@
-//! Reading rows at a TSO.
+//! TiDB's snapshot reader: reads current rows, or rows as of a TSO.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkRange, Failure, KeyOrder, Position, Row, RowBatch, RowCondition, SnapshotReader, TableName,
-    TableRead, TableSchema, TsoPosition,
+    ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
+    RowCondition, SnapshotReader, TableName, TableRead, TableSchema, TsoPosition,
 };
-use oms_mysql::snapshot::MysqlSnapshotReader;
+use oms_mysql::snapshot::{MysqlSnapshotReader, RowIdSnapshot};
 use tokio::sync::Semaphore;
 
 use crate::tso;
@@ -60,19 +60,20 @@ impl TidbReader {
         self.at(self.pinned == PinnedReads::All)
     }
 
-    fn explained<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
+    fn explain_failure<T>(&self, result: Result<T, Failure>) -> Result<T, Failure> {
         result.map_err(|failed| match self.seen {
-            Some(tso) => tso::explained(failed, tso),
+            Some(tso) => tso::explain_failure(failed, tso),
             None => failed,
         })
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl SnapshotReader for TidbReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         let found = self.for_chunks().key_span(table).await;
-        self.explained(found)
+        self.explain_failure(found)
     }
 
     async fn chunk_end(
@@ -82,7 +83,7 @@ impl SnapshotReader for TidbReader {
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
         let found = self.for_chunks().chunk_end(table, after, rows).await;
-        self.explained(found)
+        self.explain_failure(found)
     }
 
     async fn read_chunk(
@@ -92,7 +93,7 @@ impl SnapshotReader for TidbReader {
         order: KeyOrder,
     ) -> Result<(), Failure> {
         let begun = self.for_chunks().read_chunk(table, range, order).await;
-        self.explained(begun)
+        self.explain_failure(begun)
     }
 
     fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
@@ -101,7 +102,7 @@ impl SnapshotReader for TidbReader {
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
         let begun = self.for_rows().read_keys(table, keys).await;
-        self.explained(begun)
+        self.explain_failure(begun)
     }
 
     fn share_room(&mut self, room: Arc<Semaphore>, permits: u32) {
@@ -128,16 +129,75 @@ impl SnapshotReader for TidbReader {
 
     async fn read_all(&mut self, table: Arc<TableSchema>) -> Result<TableRead, Failure> {
         let begun = self.for_rows().read_all(table).await;
-        self.explained(begun)
+        self.explain_failure(begun)
     }
 
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
         let batch = self.inner.next_batch(max_bytes).await;
-        self.explained(batch)
+        self.explain_failure(batch)
     }
 
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
         let counted = self.for_rows().count(table).await;
-        self.explained(counted)
+        self.explain_failure(counted)
+    }
+
+    /// Documents stay as TiDB prints them, as they are in its changefeed.
+    fn mark_json_types(&mut self) {}
+
+    fn has_expired(&self, table: &TableSchema, key: &Row) -> bool {
+        self.inner.has_expired(table, key)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        None
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        None
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl RangeReader for TidbReader {
+    fn has_durable_handles(&mut self) -> bool {
+        true
+    }
+
+    async fn share_snapshot(&mut self, table: &TableSchema, rows: u64) -> Result<Option<Row>, Failure> {
+        let handle = self.for_rows().share_row_ids(table, rows).await;
+        self.explain_failure(handle)
+    }
+
+    async fn range_end(
+        &mut self,
+        table: &TableSchema,
+        handle: &Row,
+        after: Option<&Row>,
+        rows: u64,
+    ) -> Result<Option<Row>, Failure> {
+        let snapshot = RowIdSnapshot::from_handle(handle)?;
+        self.consistent = Some(snapshot.as_of);
+        let end = self
+            .for_rows()
+            .row_id_end(&table.name, &snapshot, after, rows)
+            .await;
+        self.explain_failure(end)
+    }
+
+    async fn read_range(
+        &mut self,
+        table: Arc<TableSchema>,
+        handle: &Row,
+        range: &ChunkRange,
+    ) -> Result<(), Failure> {
+        let snapshot = RowIdSnapshot::from_handle(handle)?;
+        self.consistent = Some(snapshot.as_of);
+        let begun = self.for_rows().read_row_ids(table, &snapshot, range).await;
+        self.explain_failure(begun)
     }
 }

@@ -1,4 +1,4 @@
-//! The route from TiDB to the MySQL family.
+//! Prechecks, schema migration and switchover from TiDB to the MySQL family.
 
 use std::sync::Arc;
 

@@ -6,8 +6,9 @@ use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_connector::SourceOptions;
 use oms_core::{
-    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, LogRetention, Position,
-    SnapshotReader, Source, TableMap, TableName, TableSchema, TsoPosition, codes,
+    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, LogRetention,
+    NamedPositions, Position, RetentionReport, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
+    TableSchema, TsoPosition, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -49,7 +50,7 @@ impl TidbSource {
         changefeed: Option<Changefeed>,
         options: SourceOptions,
     ) -> Result<Self, Failure> {
-        let as_of = options.as_of.as_ref().map(tso::of).transpose()?;
+        let as_of = options.as_of.as_ref().map(tso::from_position).transpose()?;
         Ok(Self {
             endpoint,
             changefeed,
@@ -66,7 +67,7 @@ impl TidbSource {
     }
 
     fn changefeed(&self) -> Result<&Changefeed, Failure> {
-        self.changefeed.as_ref().ok_or_else(changefeed::missing)
+        self.changefeed.as_ref().ok_or_else(changefeed::not_configured)
     }
 
     async fn now(&self) -> Result<u64, Failure> {
@@ -84,8 +85,8 @@ pub(crate) async fn open(endpoint: &Endpoint) -> Result<Conn, Failure> {
     if info.flavor == Flavor::TiDb {
         return Ok(conn);
     }
-    let words = format!("{} ({}) answers, not TiDB", info.flavor.name(), info.version);
-    Err(Failure::new(codes::src::SERVER_CHANGED, words))
+    let message = format!("{} ({}) answers, not TiDB", info.flavor.name(), info.version);
+    Err(Failure::new(codes::src::SERVER_CHANGED, message))
 }
 
 #[async_trait]
@@ -106,7 +107,7 @@ impl Source for TidbSource {
 
     async fn current_position(&self) -> Result<Position, Failure> {
         let mut position = TsoPosition::default();
-        // The offsets first: whatever commits after the TSO is written behind them.
+        // The offsets first: whatever commits after the TSO is written after them.
         if let Some(changefeed) = &self.changefeed {
             let watermarks = changefeed.watermarks().await?;
             position.offsets = watermarks.into_iter().map(|(_, end)| end).collect();
@@ -118,19 +119,13 @@ impl Source for TidbSource {
 
     async fn start_position(&self) -> Result<Position, Failure> {
         let proof = ContinuityProof(continuity::newest_message(self.changefeed()?).await?);
-        let now = tso::of(&self.current_position().await?)?.clone();
+        let now = tso::from_position(&self.current_position().await?)?.clone();
         Ok(TsoPosition { proof, ..now }.into())
-    }
-
-    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
-        Ok(named_position::find(self.changefeed()?, text, self.now().await?)
-            .await?
-            .into())
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         self.changefeed()?
-            .offsets_behind(tso::of(position)?)
+            .offsets_after(tso::from_position(position)?)
             .await
             .map(drop)
     }
@@ -142,20 +137,13 @@ impl Source for TidbSource {
         }
     }
 
-    async fn log_retention(&self) -> Result<LogRetention, Failure> {
-        Ok(LogRetention {
-            age: self.changefeed()?.topic.retention().await?,
-            bytes: None,
-        })
-    }
-
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         let capture = TopicCapture::start(
             self.changefeed()?,
             self.endpoint.clone(),
             &self.tables,
             self.spill_dir.clone(),
-            tso::of(from)?.clone(),
+            tso::from_position(from)?.clone(),
         );
         Ok(Box::new(capture.await?))
     }
@@ -172,5 +160,36 @@ impl Source for TidbSource {
         let snapshot = *self.snapshot.get_or_init(|| async { now }).await;
         let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
         Ok(Box::new(TidbReader::new(inner, self.pinned, snapshot)))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            named_positions: Some(self),
+            retention: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl NamedPositions for TidbSource {
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        Ok(named_position::find(self.changefeed()?, text, self.now().await?)
+            .await?
+            .into())
+    }
+}
+
+#[async_trait]
+impl RetentionReport for TidbSource {
+    async fn kept_for(&self, _: &Position) -> Result<Option<std::time::Duration>, Failure> {
+        Ok(None)
+    }
+
+    async fn log_retention(&self) -> Result<LogRetention, Failure> {
+        Ok(LogRetention {
+            age: self.changefeed()?.topic.retention().await?,
+            bytes: None,
+        })
     }
 }

@@ -107,8 +107,8 @@ impl ServerObjects for TidbObjects {
             .raise_counters(&self.scope, ceilings, &mut left)
             .await?;
         if raised > 0 {
-            let words = format!("; {raised} counters were raised above the values of AUTO_RANDOM");
-            report.summary.push_str(&words);
+            let message = format!("; {raised} counters were raised above the values of AUTO_RANDOM");
+            report.summary.push_str(&message);
         }
         report
             .items

@@ -29,7 +29,7 @@ pub(crate) async fn current(conn: &mut Conn) -> Result<u64, Failure> {
 ///
 /// # Errors
 /// `OMS-SRC-0014` when it is of another kind of source.
-pub(crate) fn of(position: &Position) -> Result<&TsoPosition, Failure> {
+pub(crate) fn from_position(position: &Position) -> Result<&TsoPosition, Failure> {
     match position {
         Position::Tso(at) => Ok(at),
         other => Err(Failure::new(
@@ -40,11 +40,11 @@ pub(crate) fn of(position: &Position) -> Result<&TsoPosition, Failure> {
 }
 
 /// Names the failure of a read at this TSO that garbage collection has passed.
-pub(crate) fn explained(failed: Failure, tso: u64) -> Failure {
+pub(crate) fn explain_failure(failed: Failure, tso: u64) -> Failure {
     // 9006 comes from TiKV during a read, 8055 from `SET tidb_snapshot`.
     let is_expired = ["error 9006 (", "error 8055 ("]
         .iter()
-        .any(|words| failed.detail().contains(words));
+        .any(|phrase| failed.detail().contains(phrase));
     match is_expired {
         true => Failure::new(
             codes::tidb::SNAPSHOT_EXPIRED,

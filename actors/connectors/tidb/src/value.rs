@@ -19,8 +19,8 @@ pub(crate) fn push(row: &mut RowBuilder, column: &Column, text: Option<&[u8]>) -
         }
     };
     pushed.ok_or_else(|| {
-        let words = format!("a value of column `{}` is not of the column's type", column.name);
-        Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+        let message = format!("a value of column `{}` is not of the column's type", column.name);
+        Failure::new(codes::schema::DEFINITION_DIFFERS, message)
     })
 }
 

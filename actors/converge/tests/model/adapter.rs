@@ -1,4 +1,4 @@
-//! [`Sites`] over the model. It uses the freedom that the contract leaves, and the world goes on between any two of its steps.
+//! [`Sites`] over the model. It uses the freedom that the contract leaves, and the model advances between any two of its steps.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use oms_converge::{Correction, CorrectionOutcome, LogRead, RowKey, RowVersion, RowWrite, SiteId, Sites};
 use oms_core::{Failure, codes};
 
-use super::{Action, Key, Row, World};
+use super::{Action, Key, Row, TopologyModel};
 
 pub(crate) fn row_key((table, id): Key) -> RowKey {
     RowKey {
@@ -55,8 +55,8 @@ pub(crate) fn decode(barrier: &[u8]) -> Vec<usize> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Adapter {
-    pub(crate) world: World,
+pub(crate) struct ModelSites {
+    pub(crate) world: TopologyModel,
     /// One in so many steps fails. 0: none.
     pub(crate) failure_odds: usize,
     positions: Vec<usize>,
@@ -65,8 +65,8 @@ pub(crate) struct Adapter {
     suspects: Vec<RowKey>,
 }
 
-impl Adapter {
-    pub(crate) fn new(world: World) -> Self {
+impl ModelSites {
+    pub(crate) fn new(world: TopologyModel) -> Self {
         let positions = vec![0; world.sites.len()];
         Self {
             world,
@@ -127,7 +127,7 @@ impl Adapter {
 }
 
 #[async_trait]
-impl Sites for Adapter {
+impl Sites for ModelSites {
     async fn read_logs(&mut self) -> Result<LogRead, Failure> {
         self.step()?;
         self.take_ends()?;

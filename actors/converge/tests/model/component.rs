@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use futures::FutureExt;
-use oms_converge::{AntiEntropy, Checkpoint, CorrectionCause, Limits, RoundReport, SiteId};
+use oms_converge::{AntiEntropy, AntiEntropyLimits, Checkpoint, CorrectionCause, RoundReport, SiteId};
 
-use super::adapter::{Adapter, decode, encode, row_key};
+use super::adapter::{ModelSites, decode, encode, row_key};
 use super::world::Site;
-use super::{Key, World};
+use super::{Key, TopologyModel};
 
 #[derive(Debug)]
-pub(crate) struct Component {
+pub(crate) struct ModelComponent {
     pub(crate) engine: AntiEntropy,
-    pub(crate) adapter: Adapter,
+    pub(crate) adapter: ModelSites,
     /// One for each corrected row and site.
     pub(crate) corrections: Vec<CorrectionCause>,
     pub(crate) undecided: u64,
     /// Whether a table ever needed a scan.
     pub(crate) has_scanned: bool,
-    limits: Limits,
+    limits: AntiEntropyLimits,
     /// As JSON.
     checkpoint: String,
     distrusted: BTreeSet<SiteId>,
@@ -27,13 +27,13 @@ pub(crate) struct Component {
     unscanned: BTreeSet<Key>,
 }
 
-impl Component {
+impl ModelComponent {
     /// Starts on sites that are equal, and runs until it has a checkpoint.
-    pub(crate) fn start(world: World, limits: Limits) -> Self {
+    pub(crate) fn start(world: TopologyModel, limits: AntiEntropyLimits) -> Self {
         let rules = world.tables.iter().map(|table| table.rule).collect();
         let mut component = Self {
             engine: AntiEntropy::new(rules, world.sites.len()).with_limits(limits),
-            adapter: Adapter::new(world),
+            adapter: ModelSites::new(world),
             corrections: Vec::new(),
             undecided: 0,
             has_scanned: false,
@@ -48,7 +48,7 @@ impl Component {
         component
     }
 
-    pub(crate) fn world(&mut self) -> &mut World {
+    pub(crate) fn world(&mut self) -> &mut TopologyModel {
         &mut self.adapter.world
     }
 
@@ -62,7 +62,7 @@ impl Component {
             serde_json::to_string(&edit(serde_json::from_str(&self.checkpoint).unwrap())).unwrap();
     }
 
-    /// Goes on from the last saved checkpoint.
+    /// Resumes from the last saved checkpoint.
     pub(crate) fn restart(&mut self) {
         let checkpoint: Checkpoint = serde_json::from_str(&self.checkpoint).unwrap();
         self.adapter.reopen(checkpoint.barrier.as_deref());

@@ -7,7 +7,7 @@ use oms_converge::TableRule;
 /// A table's index and a row's id.
 pub(crate) type Key = (usize, u16);
 
-/// What a foreign key does when the parent is deleted or changes its key.
+/// A foreign key's referential action when the parent is deleted or changes its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Restrict,

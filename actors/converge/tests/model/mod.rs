@@ -5,9 +5,9 @@ mod component;
 mod database;
 mod world;
 
-pub(crate) use component::Component;
+pub(crate) use component::ModelComponent;
 pub(crate) use database::{Action, Key, Operation, Row, Table};
-pub(crate) use world::{Workload, World};
+pub(crate) use world::{TopologyModel, Workload};
 
 /// SplitMix64, so that a seed names the same history in every build.
 #[derive(Debug)]

@@ -27,7 +27,7 @@ pub(crate) struct Site {
     pub(crate) applied: [usize; MAX_SITES],
 }
 
-/// What applications and links do by themselves.
+/// The background activity of applications and links.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Workload {
     /// The transactions that are still to be tried.
@@ -42,9 +42,9 @@ pub(crate) struct Workload {
     pub(crate) is_disjoint: bool,
 }
 
-/// What happened, as the tests' judge knows it.
+/// The record of events against which the tests check the outcome.
 #[derive(Debug, Default)]
-pub(crate) struct Ledger {
+pub(crate) struct EventLedger {
     /// The sum of all inserted counters and increments.
     pub(crate) counters: BTreeMap<Key, i64>,
     /// Keys whose row was deleted at some site, by anyone.
@@ -67,7 +67,7 @@ pub(crate) struct Ledger {
 }
 
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct TopologyModel {
     pub(crate) random: Random,
     pub(crate) tables: Vec<Table>,
     pub(crate) sites: Vec<Site>,
@@ -75,12 +75,12 @@ pub(crate) struct World {
     /// By source and destination.
     pub(crate) is_cut: [[bool; MAX_SITES]; MAX_SITES],
     pub(crate) workload: Workload,
-    pub(crate) ledger: Ledger,
+    pub(crate) ledger: EventLedger,
     now_us: i64,
     last_tag: u32,
 }
 
-impl World {
+impl TopologyModel {
     pub(crate) fn new(seed: u64, sites: usize, tables: Vec<Table>) -> Self {
         Self {
             random: Random(seed),
@@ -89,9 +89,9 @@ impl World {
             clock_skew_us: [0; MAX_SITES],
             is_cut: Default::default(),
             workload: Workload::default(),
-            ledger: Ledger {
+            ledger: EventLedger {
                 copies: sites,
-                ..Ledger::default()
+                ..EventLedger::default()
             },
             now_us: 1_000_000,
             last_tag: 0,
@@ -232,7 +232,7 @@ impl World {
         }
     }
 
-    /// Lets applications and links go on for a moment.
+    /// Runs applications and links for a few steps.
     pub(crate) fn advance(&mut self) {
         for _ in 0..self.random.below(self.workload.pace + 1) {
             let (source, destination) = (

@@ -32,7 +32,7 @@ pub enum ParentChange<'c> {
 }
 
 impl CascadeEdge {
-    /// What a change of the parent does to the children; `None`: nothing.
+    /// The action on the children for a change of the parent, if any.
     pub fn action(&self, change: ParentChange<'_>) -> Option<CascadeAction> {
         match change {
             ParentChange::Delete => self.on_delete,
@@ -59,7 +59,7 @@ pub struct CascadeGraph {
 }
 
 impl CascadeGraph {
-    /// Of tables in the order of their numbers. A key whose parent or columns are not among them is no part of it: whoever
+    /// Builds the graph of tables, given in the order of their numbers. A key whose parent or columns are not among them is omitted: whoever
     /// chooses the tables has to refuse such keys.
     pub fn of(tables: &[TablePair]) -> Self {
         if tables.iter().all(|pair| pair.source.cascades.is_empty()) {
@@ -111,8 +111,8 @@ impl CascadeGraph {
         self.edges.get(&parent).map_or(&[], Vec::as_slice)
     }
 
-    /// The tables that keys change, in groups: an action that reaches a table goes on to tables of its group only. Each group
-    /// is ascending.
+    /// The tables that keys change, in groups: an action that reaches a table cascades to tables of its group only.
+    /// Each group is ascending.
     pub fn groups(&self) -> Vec<Vec<u32>> {
         let mut neighbours: BTreeMap<u32, BTreeSet<u32>> = BTreeMap::new();
         for edge in self.edges() {

@@ -15,13 +15,13 @@ pub struct Cascade {
     pub parent: TableName,
     /// The parent's columns, in the order of `columns`; none: those of its primary key.
     pub parent_columns: Vec<String>,
-    /// What a deleted parent does to its children; `None`: nothing.
+    /// The ON DELETE action; `None`: the children are not changed.
     pub on_delete: Option<CascadeAction>,
-    /// What a changed key of a parent does to its children; `None`: nothing.
+    /// The ON UPDATE action; `None`: the children are not changed.
     pub on_update: Option<CascadeAction>,
 }
 
-/// What a foreign key does to the children of a row.
+/// The action of a foreign key on the children of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CascadeAction {

@@ -1,24 +1,24 @@
 //! Finds a table's chunk boundaries in ascending key order.
 
 use super::{
-    MOST, READ,
+    DIRECT_READ_KEYS, MAX_OVERSIZE_FACTOR,
     keys::GeneralKeySplitter,
     numbers::{ChunkWidthSearch, IntegerKeyModel, density_of, number, ratio, width_of},
 };
 use crate::{ChunkRange, Failure, Row, SnapshotReader, TableSchema};
 
-/// Empty chunks one after the other, behind which the server is asked where rows go on.
-const EMPTY: u32 = 3;
+/// Consecutive empty chunks after which the server is asked for the next existing key.
+const MAX_EMPTY_CHUNKS: u32 = 3;
 
 /// Finds the upper bounds of a table's chunks in order, so that each chunk has about the requested number of rows.
 ///
 /// For a key of one integer column, the bound is the previous bound plus the width that holds the requested rows at the
 /// density observed so far. A chunk cannot have more rows than key values, so if more than half of the values are in
 /// use, the server is not queried at all. If fewer are, the server's index estimates the rows in a range
-/// ([`SnapshotReader::estimate_rows`]).
+/// ([`crate::KeyEstimator::estimate_rows`]).
 ///
 /// For all other keys, a key is guessed between two known keys. The server returns an existing key near the guess
-/// ([`SnapshotReader::key_near`]), and its index estimates the rows before that key. If the estimate misses the target,
+/// ([`crate::KeyEstimator::key_near`]), and its index estimates the rows before that key. If the estimate misses the target,
 /// the search continues between that key and one of the two.
 ///
 /// If the server gives no estimates or wrong ones, and after several empty chunks of an integer key, keys are scanned
@@ -28,44 +28,44 @@ const EMPTY: u32 = 3;
 /// bound, so every key is in exactly one chunk.
 #[derive(Debug)]
 pub struct ChunkEnds {
-    form: Form,
+    form: BoundaryStrategy,
 }
 
-/// How ends are found.
+/// The method by which chunk boundaries are found.
 #[derive(Debug)]
-enum Form {
+enum BoundaryStrategy {
     Numbers(IntegerKeyModel),
     Keys(GeneralKeySplitter),
-    /// Only by reading keys.
+    /// Scans keys.
     Read,
 }
 
 impl ChunkEnds {
-    /// The ends of a whole table's chunks.
+    /// Creates the boundary finder for a whole table.
     pub fn new(table: &TableSchema) -> Self {
         Self::within(table, None)
     }
 
-    /// The ends of the parts of a range that holds so many rows.
+    /// Creates the boundary finder that subdivides a range of `rows` rows.
     pub fn of_range(table: &TableSchema, range: &ChunkRange, rows: u64) -> Self {
         let mut ends = Self::within(table, range.through.as_ref());
-        if let Form::Numbers(numbers) = &mut ends.form {
-            numbers.saw(range, rows);
+        if let BoundaryStrategy::Numbers(numbers) = &mut ends.form {
+            numbers.record_chunk(range, rows);
         }
         ends
     }
 
     fn within(table: &TableSchema, limit: Option<&Row>) -> Self {
         let form = match (IntegerKeyModel::new(table), GeneralKeySplitter::new(table, limit)) {
-            (Some(numbers), _) => Form::Numbers(numbers),
-            (None, Some(keys)) => Form::Keys(keys),
-            (None, None) => Form::Read,
+            (Some(numbers), _) => BoundaryStrategy::Numbers(numbers),
+            (None, Some(keys)) => BoundaryStrategy::Keys(keys),
+            (None, None) => BoundaryStrategy::Read,
         };
         Self { form }
     }
 
-    /// The end of the chunk of about `rows` rows behind `after`. `None`: it is the last one, open above. An end need not be
-    /// a key that exists.
+    /// The end of the chunk of about `rows` rows after `after`. `None`: it is the last one, open above. An end need not
+    /// be a key that exists.
     pub async fn next(
         &mut self,
         reader: &mut dyn SnapshotReader,
@@ -75,9 +75,9 @@ impl ChunkEnds {
     ) -> Result<Option<Row>, Failure> {
         let rows = rows.max(1);
         let numbers = match &mut self.form {
-            Form::Numbers(numbers) => numbers,
-            Form::Keys(keys) => return keys.next(reader, table, after, rows).await,
-            Form::Read => return reader.chunk_end(table, after, rows).await,
+            BoundaryStrategy::Numbers(numbers) => numbers,
+            BoundaryStrategy::Keys(keys) => return keys.next(reader, table, after, rows).await,
+            BoundaryStrategy::Read => return reader.chunk_end(table, after, rows).await,
         };
         let before = match after {
             None => None,
@@ -87,7 +87,7 @@ impl ChunkEnds {
             },
         };
         numbers.wanted = rows;
-        if numbers.empty >= EMPTY {
+        if numbers.empty >= MAX_EMPTY_CHUNKS {
             numbers.empty = 0;
             return reader.chunk_end(table, after, rows).await;
         }
@@ -116,13 +116,13 @@ impl ChunkEnds {
             let mut search = ChunkWidthSearch::new(width_of(rows, density));
             let mut told = 0;
             let end = loop {
-                let over = search.is_over();
+                let over = search.is_finished();
                 let end = start.saturating_add(search.width).min(greatest);
                 let taken = end - start;
-                if over || taken <= i128::from(rows) * i128::from(MOST) {
+                if over || taken <= i128::from(rows) * i128::from(MAX_OVERSIZE_FACTOR) {
                     break end;
                 }
-                if numbers.reads || rows < READ {
+                if numbers.reads || rows < DIRECT_READ_KEYS {
                     return reader.chunk_end(table, after, rows).await;
                 }
                 let range = ChunkRange {
@@ -134,13 +134,13 @@ impl ChunkEnds {
                 };
                 told = estimate;
                 numbers.density = Some(ratio(estimate.max(1), taken));
-                if search.is_fine(rows, taken, estimate, end == greatest) {
+                if search.accept_estimate(rows, taken, estimate, end == greatest) {
                     break end;
                 }
             };
             // Estimates are no more than half of what the statistics say of the whole table, and those may be old.
             let most = told.saturating_mul(3) >= table.estimated_rows;
-            if let Some(many) = numbers.doubt(rows, end - start, most) {
+            if let Some(many) = numbers.keys_to_disprove(rows, end - start, most) {
                 let key = reader.chunk_end(table, after, many).await?;
                 if key.as_ref().and_then(number).is_some_and(|k| k < end) {
                     numbers.reads = true;
@@ -153,7 +153,7 @@ impl ChunkEnds {
             if fresh {
                 return Ok(None);
             }
-            // Rows may have come behind the greatest key since.
+            // Rows may have been inserted after the greatest key since.
             numbers.span = None;
         }
     }
@@ -161,9 +161,9 @@ impl ChunkEnds {
     /// A chunk turned out to hold so many rows.
     pub fn saw(&mut self, range: &ChunkRange, rows: u64) {
         match &mut self.form {
-            Form::Numbers(numbers) => numbers.saw(range, rows),
-            Form::Keys(keys) => keys.saw(range, rows),
-            Form::Read => {}
+            BoundaryStrategy::Numbers(numbers) => numbers.record_chunk(range, rows),
+            BoundaryStrategy::Keys(keys) => keys.record_chunk(range, rows),
+            BoundaryStrategy::Read => {}
         }
     }
 }
@@ -176,11 +176,11 @@ mod tests {
     use futures::executor::block_on;
     use proptest::prelude::*;
 
-    use super::{super::SLACK, *};
+    use super::{super::ESTIMATE_SLACK_ROWS, *};
     use crate::{Column, ColumnType, Key, KeyOrder, KeyPart, Position, RowBatch, TableName, TableRead};
 
     /// A table of keys, and what was asked.
-    struct Model {
+    struct ModelServer {
         unsigned: bool,
         keys: BTreeSet<i128>,
         /// The estimate of n rows; `None`: the server estimates nothing.
@@ -189,7 +189,7 @@ mod tests {
         walks: usize,
     }
 
-    impl Model {
+    impl ModelServer {
         fn new(unsigned: bool, keys: impl IntoIterator<Item = i128>) -> Self {
             Self {
                 unsigned,
@@ -201,7 +201,7 @@ mod tests {
         }
 
         fn row(&self, n: i128) -> Row {
-            IntegerKeyModel::of(self.unsigned).key(n).unwrap()
+            IntegerKeyModel::with_signedness(self.unsigned).key(n).unwrap()
         }
 
         fn table(&self, estimated_rows: u64) -> TableSchema {
@@ -242,19 +242,10 @@ mod tests {
     }
 
     #[async_trait]
-    impl SnapshotReader for Model {
+    impl SnapshotReader for ModelServer {
         async fn key_span(&mut self, _: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
             let ends = self.keys.first().zip(self.keys.last());
             Ok(ends.map(|(a, b)| (self.row(*a), self.row(*b))))
-        }
-
-        async fn estimate_rows(
-            &mut self,
-            _: &TableSchema,
-            range: &ChunkRange,
-        ) -> Result<Option<u64>, Failure> {
-            self.estimates += 1;
-            Ok(self.estimate.map(|of| of(self.within(range))))
         }
 
         async fn chunk_end(
@@ -265,8 +256,8 @@ mod tests {
         ) -> Result<Option<Row>, Failure> {
             self.walks += 1;
             let after = after.and_then(number);
-            let mut behind = self.keys.iter().filter(|n| after.is_none_or(|a| **n > a));
-            Ok(behind.nth(rows as usize - 1).map(|n| self.row(*n)))
+            let mut remaining = self.keys.iter().filter(|n| after.is_none_or(|a| **n > a));
+            Ok(remaining.nth(rows as usize - 1).map(|n| self.row(*n)))
         }
 
         async fn read_chunk(
@@ -301,10 +292,49 @@ mod tests {
         async fn count(&mut self, _: &TableSchema) -> Result<u64, Failure> {
             Ok(self.keys.len() as u64)
         }
+
+        fn key_estimator(&mut self) -> Option<&mut dyn crate::KeyEstimator> {
+            Some(self)
+        }
+
+        fn digester(&mut self) -> Option<&mut dyn crate::ChunkDigester> {
+            None
+        }
+
+        fn range_reader(&mut self) -> Option<&mut dyn crate::RangeReader> {
+            None
+        }
+    }
+
+    #[async_trait]
+    impl crate::KeyEstimator for ModelServer {
+        async fn estimate_rows(
+            &mut self,
+            _: &TableSchema,
+            range: &ChunkRange,
+        ) -> Result<Option<u64>, Failure> {
+            self.estimates += 1;
+            Ok(self.estimate.map(|of| of(self.within(range))))
+        }
+
+        async fn key_near(
+            &mut self,
+            _: &TableSchema,
+            _: &Row,
+            _: &Row,
+            _: &Row,
+        ) -> Result<Option<Row>, Failure> {
+            Ok(None)
+        }
     }
 
     /// All chunks with their rows; what a chunk held is told `late` chunks after it was planned.
-    fn chunks(model: &mut Model, table: &TableSchema, rows: u64, late: usize) -> Vec<(ChunkRange, u64)> {
+    fn chunks(
+        model: &mut ModelServer,
+        table: &TableSchema,
+        rows: u64,
+        late: usize,
+    ) -> Vec<(ChunkRange, u64)> {
         let mut ends = ChunkEnds::new(table);
         let mut out: Vec<(ChunkRange, u64)> = Vec::new();
         let mut after: Option<Row> = None;
@@ -374,15 +404,15 @@ mod tests {
                 Just(Some((|n| n * 2) as fn(u64) -> u64)), Just(Some((|n| n + 3) as fn(u64) -> u64)), Just(None)],
         ) {
             let all = keys.len() as u64;
-            let mut model = Model::new(unsigned, keys);
+            let mut model = ModelServer::new(unsigned, keys);
             model.estimate = estimate;
             let table = model.table(believed);
             let chunks = chunks(&mut model, &table, rows, late);
             prop_assert!(ascend(&chunks));
             prop_assert_eq!(chunks.iter().map(|(_, n)| n).sum::<u64>(), all);
             let largest = chunks.iter().map(|(_, n)| *n).max().unwrap_or(0);
-            prop_assert!(largest <= 5 * rows + 2 * SLACK, "{} rows where {} were wanted", largest, rows);
-            // Behind each of the few runs and jumps the density has to be found again.
+            prop_assert!(largest <= 5 * rows + 2 * ESTIMATE_SLACK_ROWS, "{} rows where {} were wanted", largest, rows);
+            // After each of the few runs and jumps the density has to be found again.
             let needed = all / rows + 1;
             prop_assert!(chunks.len() as u64 <= 4 * needed + 400, "{} chunks for {} rows, {} each", chunks.len(), all, rows);
         }
@@ -390,7 +420,7 @@ mod tests {
 
     #[test]
     fn nobody_is_asked_where_most_numbers_are_used() {
-        let mut model = Model::new(false, (-5_000..45_000).filter(|n| n % 4 != 0));
+        let mut model = ModelServer::new(false, (-5_000..45_000).filter(|n| n % 4 != 0));
         let table = model.table(37_500);
         let chunks = chunks(&mut model, &table, 1_000, 3);
         assert_eq!((model.estimates, model.walks), (0, 0));
@@ -399,7 +429,7 @@ mod tests {
 
     #[test]
     fn numbers_far_apart_are_found_with_a_few_questions() {
-        let mut model = Model::new(false, (0..40_000).map(|n| n * 7_919_000_003));
+        let mut model = ModelServer::new(false, (0..40_000).map(|n| n * 7_919_000_003));
         let table = model.table(31_000);
         let chunks = chunks(&mut model, &table, 1_000, 3);
         // Until the size of two chunks is known.
@@ -411,7 +441,7 @@ mod tests {
     #[test]
     fn a_gap_costs_few_chunks() {
         let far = i128::from(i64::MAX) - 2_000;
-        let mut model = Model::new(false, (1..=20_000).chain(far..far + 2_000));
+        let mut model = ModelServer::new(false, (1..=20_000).chain(far..far + 2_000));
         let table = model.table(22_000);
         let chunks = chunks(&mut model, &table, 1_000, 3);
         assert!(model.walks <= 4, "{}", model.walks);
@@ -420,7 +450,7 @@ mod tests {
 
     #[test]
     fn estimates_that_are_wrong_cost_few_chunks() {
-        let mut model = Model::new(false, (0..2_000).map(|n| n * (1 << 50)));
+        let mut model = ModelServer::new(false, (0..2_000).map(|n| n * (1 << 50)));
         model.estimate = Some(|_| u64::MAX);
         let table = model.table(2_000);
         let chunks = chunks(&mut model, &table, 100, 2);
@@ -433,7 +463,7 @@ mod tests {
         for few in [0, 1_100] {
             let sparse = (0..few).map(|n| n * 7_000_003);
             let many = (0..15_000).map(|n| (1 << 50) + n * 7_919);
-            let mut model = Model::new(false, sparse.chain(many));
+            let mut model = ModelServer::new(false, sparse.chain(many));
             model.estimate = Some(|n| n.min(1_000));
             let table = model.table(2_000);
             let chunks = chunks(&mut model, &table, 500, 1);
@@ -447,7 +477,7 @@ mod tests {
     fn an_empty_table_and_one_row_are_one_chunk() {
         for unsigned in [false, true] {
             for keys in [vec![], vec![0], vec![7]] {
-                let mut model = Model::new(unsigned, keys.clone());
+                let mut model = ModelServer::new(unsigned, keys.clone());
                 let table = model.table(keys.len() as u64);
                 let held = chunks(&mut model, &table, 10, 0);
                 assert_eq!(held.len(), 1);
@@ -458,7 +488,7 @@ mod tests {
 
     #[test]
     fn rows_that_come_at_the_end_get_chunks_of_their_own() {
-        let mut model = Model::new(false, 0..1_000);
+        let mut model = ModelServer::new(false, 0..1_000);
         let table = model.table(1_000);
         let mut ends = ChunkEnds::new(&table);
         let first = block_on(ends.next(&mut model, &table, None, 600))
@@ -471,7 +501,7 @@ mod tests {
 
     #[test]
     fn a_range_is_divided_where_its_rows_are() {
-        let mut model = Model::new(true, (10_000..20_000).step_by(2).map(i128::from));
+        let mut model = ModelServer::new(true, (10_000..20_000).step_by(2).map(i128::from));
         let table = model.table(1);
         let range = ChunkRange {
             after: Some(model.row(9_999)),

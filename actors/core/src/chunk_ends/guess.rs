@@ -5,14 +5,14 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use super::symbols::KeyAlphabet;
 use crate::{CivilDate, CivilDateTime, Column, ColumnType, Duration, Value};
 
-const DAY: i128 = 86_400_000_000;
+const DAY_MICROS: i128 = 86_400_000_000;
 
-/// What has been learned about the values of one key column, from which guesses are made.
+/// A model of one key column's observed values, from which guesses are made.
 #[derive(Debug)]
 pub(super) struct KeyColumnModel {
     alphabet: KeyAlphabet,
-    kind: Kind,
-    /// Digits behind the point.
+    kind: OpaqueTextKind,
+    /// Digits after the point.
     fraction: usize,
     /// Whether the groups of a UUID seem to be compared from the last to the first.
     turned: Option<bool>,
@@ -20,7 +20,7 @@ pub(super) struct KeyColumnModel {
 
 /// Texts that are not made of characters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum OpaqueTextKind {
     Uuid,
     Address,
     Other,
@@ -49,10 +49,10 @@ impl GuessedValue {
 impl KeyColumnModel {
     pub(super) fn new(column: &Column) -> Self {
         let (kind, fraction) = match column.ty {
-            ColumnType::Uuid => (Kind::Uuid, 0),
-            ColumnType::Inet4 | ColumnType::Inet6 => (Kind::Address, 0),
-            ColumnType::Decimal { scale, .. } => (Kind::Other, usize::from(scale)),
-            _ => (Kind::Other, 0),
+            ColumnType::Uuid => (OpaqueTextKind::Uuid, 0),
+            ColumnType::Inet4 | ColumnType::Inet6 => (OpaqueTextKind::Address, 0),
+            ColumnType::Decimal { scale, .. } => (OpaqueTextKind::Other, usize::from(scale)),
+            _ => (OpaqueTextKind::Other, 0),
         };
         Self {
             alphabet: KeyAlphabet::new(column.ty.charset(), column.ty.collation()),
@@ -72,11 +72,11 @@ impl KeyColumnModel {
 
     /// These are the least and the greatest value.
     pub(super) fn learn_ends(&mut self, least: Value<'_>, greatest: Value<'_>) {
-        if let (Kind::Uuid, Value::Text(a), Value::Text(b)) = (self.kind, least, greatest)
+        if let (OpaqueTextKind::Uuid, Value::Text(a), Value::Text(b)) = (self.kind, least, greatest)
             && let (Some(a), Some(b)) = (uuid(a), uuid(b))
         {
             let width = |a: u128, b: u128| b.saturating_sub(a);
-            self.turned = Some(width(turned(a), turned(b)) > width(a, b));
+            self.turned = Some(width(reverse_uuid_groups(a), reverse_uuid_groups(b)) > width(a, b));
         }
     }
 
@@ -88,8 +88,8 @@ impl KeyColumnModel {
         }
     }
 
-    /// A value that lies behind `low` by that share of the way to `high`, and never behind `high`, as far as the server's order is
-    /// known here. `None`: nothing can be said of such values.
+    /// Interpolates a value at that share of the way from `low` to `high`, never after `high` as far as the server's
+    /// order is known here. `None`: such values cannot be guessed.
     pub(super) fn between(&self, low: Value<'_>, high: Value<'_>, share: f64) -> Option<GuessedValue> {
         let step = |low: i128, high: i128| step(low, high, share);
         let plain = match (low, high) {
@@ -113,7 +113,7 @@ impl KeyColumnModel {
             }
             (Value::Date(a), Value::Date(b)) => Value::Date(date(step(day_number(a), day_number(b)))?),
             (Value::DateTime(a), Value::DateTime(b)) => {
-                Value::DateTime(date_time(step(moment(a), moment(b)))?)
+                Value::DateTime(date_time(step(datetime_number(a), datetime_number(b)))?)
             }
             (Value::Decimal(a), Value::Decimal(b)) => {
                 return self.decimal(a, b, share).map(GuessedValue::Decimal);
@@ -129,15 +129,19 @@ impl KeyColumnModel {
 
     fn text(&self, low: &[u8], high: &[u8], share: f64) -> Option<Vec<u8>> {
         match self.kind {
-            Kind::Uuid => {
+            OpaqueTextKind::Uuid => {
                 let (low, high) = (uuid(low)?, uuid(high)?);
                 let guess = match self.turned {
-                    Some(true) => turned_back(wide_step(turned(low), turned(high), share)),
+                    Some(true) => restore_uuid_groups(wide_step(
+                        reverse_uuid_groups(low),
+                        reverse_uuid_groups(high),
+                        share,
+                    )),
                     _ => wide_step(low, high, share),
                 };
                 Some(uuid_text(guess).into_bytes())
             }
-            Kind::Address => {
+            OpaqueTextKind::Address => {
                 let (low, high) = (std::str::from_utf8(low).ok()?, std::str::from_utf8(high).ok()?);
                 if let (Ok(a), Ok(b)) = (low.parse::<Ipv4Addr>(), high.parse::<Ipv4Addr>()) {
                     let guess = step(u32::from(a).into(), u32::from(b).into(), share);
@@ -148,7 +152,7 @@ impl KeyColumnModel {
                 let address = Ipv6Addr::from(wide_step(a.into(), b.into(), share));
                 Some(address.to_string().into_bytes())
             }
-            Kind::Other => self.alphabet.between(low, high, share),
+            OpaqueTextKind::Other => self.alphabet.between(low, high, share),
         }
     }
 
@@ -162,9 +166,9 @@ impl KeyColumnModel {
             let n = step(a, b, share);
             let sign = if n < 0 { "-" } else { "" };
             let text = format!("{:0>width$}", n.unsigned_abs(), width = self.fraction + 1);
-            let (whole, behind) = text.split_at_checked(text.len().checked_sub(self.fraction)?)?;
-            let point = if behind.is_empty() { "" } else { "." };
-            return Some(format!("{sign}{whole}{point}{behind}"));
+            let (whole, fraction) = text.split_at_checked(text.len().checked_sub(self.fraction)?)?;
+            let point = if fraction.is_empty() { "" } else { "." };
+            return Some(format!("{sign}{whole}{point}{fraction}"));
         }
         let (a, b) = (low.parse::<f64>().ok()?, high.parse::<f64>().ok()?);
         let between = a + (b - a) * share;
@@ -176,7 +180,7 @@ impl KeyColumnModel {
     }
 }
 
-/// A number behind `low`, by that share of the way to `high`; `high` where there is none or the order is another.
+/// A number above `low`, by that share of the way to `high`; `high` where there is none or the order is another.
 fn step(low: i128, high: i128, share: f64) -> i128 {
     let way = high.saturating_sub(low);
     if way <= 0 {
@@ -210,16 +214,16 @@ fn date(number: i128) -> Option<CivilDate> {
     })
 }
 
-fn moment(t: CivilDateTime) -> i128 {
+fn datetime_number(t: CivilDateTime) -> i128 {
     let seconds = (i128::from(t.hour) * 60 + i128::from(t.minute)) * 60 + i128::from(t.second);
-    day_number(t.date) * DAY + seconds * 1_000_000 + i128::from(t.micros)
+    day_number(t.date) * DAY_MICROS + seconds * 1_000_000 + i128::from(t.micros)
 }
 
-fn date_time(moment: i128) -> Option<CivilDateTime> {
-    let of_day = moment.rem_euclid(DAY);
+fn date_time(micros: i128) -> Option<CivilDateTime> {
+    let of_day = micros.rem_euclid(DAY_MICROS);
     let seconds = of_day / 1_000_000;
     Some(CivilDateTime {
-        date: date(moment.div_euclid(DAY))?,
+        date: date(micros.div_euclid(DAY_MICROS))?,
         hour: u8::try_from(seconds / 3_600).ok()?,
         minute: u8::try_from(seconds / 60 % 60).ok()?,
         second: u8::try_from(seconds % 60).ok()?,
@@ -244,7 +248,7 @@ fn uuid_text(n: u128) -> String {
 }
 
 /// The groups of a UUID from the last to the first.
-fn turned(n: u128) -> u128 {
+fn reverse_uuid_groups(n: u128) -> u128 {
     let (a, b, c, d, e) = (
         n >> 96,
         n >> 80 & 0xffff,
@@ -255,7 +259,7 @@ fn turned(n: u128) -> u128 {
     e << 80 | d << 64 | c << 48 | b << 32 | a
 }
 
-fn turned_back(n: u128) -> u128 {
+fn restore_uuid_groups(n: u128) -> u128 {
     let (e, d, c, b, a) = (
         n >> 80,
         n >> 64 & 0xffff,
@@ -331,7 +335,7 @@ mod tests {
     #[test]
     fn uuids_are_turned_where_the_ends_say_so() {
         let n = 0x0011_2233_4455_6677_8899_aabb_ccdd_eeff_u128;
-        assert_eq!(turned_back(turned(n)), n);
+        assert_eq!(restore_uuid_groups(reverse_uuid_groups(n)), n);
         assert_eq!(uuid(uuid_text(n).as_bytes()), Some(n));
         let mut scale = scale(ColumnType::Uuid);
         let (a, b) = (

@@ -1,6 +1,9 @@
 //! Chunk boundaries for arbitrary keys: guesses a key and asks the server for an existing key near it.
 
-use super::{LOOKS, MOST, PROOFS, READ, SLACK, WRONG, guess::KeyColumnModel};
+use super::{
+    CONFIRMATIONS_TO_TRUST, DIRECT_READ_KEYS, DISTRUST_FACTOR, ESTIMATE_SLACK_ROWS, MAX_OVERSIZE_FACTOR,
+    MAX_PROBES, guess::KeyColumnModel,
+};
 use crate::{ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TableSchema, codes};
 
 /// Finds the chunk boundaries of a table whose key is not a single integer column.
@@ -23,7 +26,7 @@ pub(super) struct GeneralKeySplitter {
 }
 
 /// A key that exists, and about how many rows of the chunk lie before it, itself included.
-struct Known {
+struct KnownKey {
     key: Row,
     rows: u64,
 }
@@ -54,7 +57,7 @@ impl GeneralKeySplitter {
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
         self.wanted = rows;
-        if self.reads || rows < READ {
+        if self.reads || rows < DIRECT_READ_KEYS {
             return reader.chunk_end(table, after, rows).await;
         }
         let mut fresh = false;
@@ -63,11 +66,11 @@ impl GeneralKeySplitter {
                 Some(span) => span.clone(),
                 None => {
                     // Who does not estimate may not know the ends either.
-                    let behind = ChunkRange {
+                    let remainder = ChunkRange {
                         after: after.cloned(),
                         through: None,
                     };
-                    if reader.estimate_rows(table, &behind).await?.is_none() {
+                    if reader.estimate_rows(table, &remainder).await?.is_none() {
                         return reader.chunk_end(table, after, rows).await;
                     }
                     let Some((least, greatest)) = reader.key_span(table).await? else {
@@ -79,30 +82,34 @@ impl GeneralKeySplitter {
                 }
             };
             let greatest = self.limit.clone().unwrap_or(greatest);
-            let behind = ChunkRange {
+            let remainder = ChunkRange {
                 after: after.cloned(),
                 through: Some(greatest.clone()),
             };
-            let Some(left) = reader.estimate_rows(table, &behind).await? else {
+            let Some(left) = reader.estimate_rows(table, &remainder).await? else {
                 return reader.chunk_end(table, after, rows).await;
             };
-            if left > rows.saturating_add(rows / 2).saturating_add(SLACK) {
+            if left > rows.saturating_add(rows / 2).saturating_add(ESTIMATE_SLACK_ROWS) {
                 break (least, greatest, left);
             }
             if self.limit.is_some() {
                 return Ok(None);
             }
             if !fresh {
-                // Rows may have come behind the greatest key since.
+                // Rows may have been inserted after the greatest key since.
                 self.span = None;
                 continue;
             }
-            if self.proofs >= PROOFS {
+            if self.proofs >= CONFIRMATIONS_TO_TRUST {
                 return Ok(None);
             }
             // Estimates are no more than half of what the statistics say of the whole table, and those may be old.
             let end = reader
-                .chunk_end(table, after, rows.saturating_mul(MOST) + SLACK)
+                .chunk_end(
+                    table,
+                    after,
+                    rows.saturating_mul(MAX_OVERSIZE_FACTOR) + ESTIMATE_SLACK_ROWS,
+                )
                 .await?;
             self.reads = end.is_some();
             return Ok(end);
@@ -115,7 +122,7 @@ impl GeneralKeySplitter {
             table,
             after,
             &least,
-            Known {
+            KnownKey {
                 key: greatest,
                 rows: left,
             },
@@ -127,22 +134,22 @@ impl GeneralKeySplitter {
         }
     }
 
-    /// A key so that about `rows` rows lie behind `after` and not behind it. `None`: none was found in reasonable time.
+    /// Finds a key that lies about `rows` rows after `after`. `None`: none was found in reasonable time.
     async fn search(
         &mut self,
         reader: &mut dyn SnapshotReader,
         table: &TableSchema,
         after: Option<&Row>,
         least: &Row,
-        mut many: Known,
+        mut many: KnownKey,
         rows: u64,
     ) -> Result<Option<Row>, Failure> {
-        let mut few = Known {
+        let mut few = KnownKey {
             key: after.unwrap_or(least).clone(),
             rows: u64::from(after.is_none()),
         };
         let mut on_one_side = 0i32;
-        for _ in 0..LOOKS {
+        for _ in 0..MAX_PROBES {
             let missing = rows.saturating_sub(few.rows) as f64;
             let share = match many.rows.checked_sub(few.rows) {
                 // Keys are not spread evenly: the guess would stay near one end for long.
@@ -165,11 +172,15 @@ impl GeneralKeySplitter {
             let Some(held) = reader.estimate_rows(table, &range).await? else {
                 return Ok(None);
             };
-            if held > rows.saturating_mul(MOST).saturating_add(SLACK) {
-                many = Known { key, rows: held };
+            if held
+                > rows
+                    .saturating_mul(MAX_OVERSIZE_FACTOR)
+                    .saturating_add(ESTIMATE_SLACK_ROWS)
+            {
+                many = KnownKey { key, rows: held };
                 on_one_side = on_one_side.max(0) + 1;
             } else if held < rows.div_ceil(2) {
-                few = Known { key, rows: held };
+                few = KnownKey { key, rows: held };
                 on_one_side = on_one_side.min(0) - 1;
             } else {
                 return Ok(Some(key));
@@ -214,12 +225,17 @@ impl GeneralKeySplitter {
         self.learn(greatest);
     }
 
-    /// A chunk turned out to hold so many rows.
-    pub(super) fn saw(&mut self, range: &ChunkRange, rows: u64) {
+    /// Records the actual row count of a chunk.
+    pub(super) fn record_chunk(&mut self, range: &ChunkRange, rows: u64) {
         if range.through.is_none() || self.wanted == 0 {
             return;
         }
-        if rows > self.wanted.saturating_mul(WRONG).saturating_add(SLACK) {
+        if rows
+            > self
+                .wanted
+                .saturating_mul(DISTRUST_FACTOR)
+                .saturating_add(ESTIMATE_SLACK_ROWS)
+        {
             self.reads = true;
         } else if rows >= self.wanted / 4 {
             self.proofs = self.proofs.saturating_add(1);

@@ -1,4 +1,4 @@
-//! Chunks of keys against servers with orders of their own and estimates of any kind.
+//! Tests chunk boundaries against model servers with various collations and unreliable row estimates.
 
 use std::{cmp::Ordering, sync::Arc};
 
@@ -18,7 +18,7 @@ fn folded(a: &[u8], b: &[u8]) -> Ordering {
     a.to_ascii_uppercase().cmp(&b.to_ascii_uppercase())
 }
 
-fn from_behind(a: &[u8], b: &[u8]) -> Ordering {
+fn by_suffix(a: &[u8], b: &[u8]) -> Ordering {
     a.iter().rev().cmp(b.iter().rev())
 }
 
@@ -27,17 +27,17 @@ fn descending(a: &[u8], b: &[u8]) -> Ordering {
 }
 
 /// A table with a key of a number and a text, of texts, or of a text alone.
-struct Model {
+struct ModelServer {
     keys: Vec<Row>,
     order: TextOrder,
-    /// What the server says of n rows at its k-th estimate; `None`: nothing.
+    /// The server's k-th estimate for n rows; `None`: it gives no estimates.
     estimate: Option<fn(u64, u64) -> u64>,
     estimates: u64,
     dives: usize,
     reads: usize,
 }
 
-impl Model {
+impl ModelServer {
     fn new(keys: impl IntoIterator<Item = Row>, order: TextOrder) -> Self {
         let mut model = Self {
             keys: keys.into_iter().collect(),
@@ -83,31 +83,9 @@ fn compare(order: TextOrder, a: &Row, b: &Row) -> Ordering {
 }
 
 #[async_trait]
-impl SnapshotReader for Model {
+impl SnapshotReader for ModelServer {
     async fn key_span(&mut self, _: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         Ok(self.keys.first().cloned().zip(self.keys.last().cloned()))
-    }
-
-    async fn estimate_rows(&mut self, _: &TableSchema, range: &ChunkRange) -> Result<Option<u64>, Failure> {
-        self.estimates += 1;
-        let held = self.within(range).count() as u64;
-        Ok(self.estimate.map(|of| of(held, self.estimates)))
-    }
-
-    async fn key_near(
-        &mut self,
-        _: &TableSchema,
-        after: &Row,
-        before: &Row,
-        guess: &Row,
-    ) -> Result<Option<Row>, Failure> {
-        self.dives += 1;
-        let between = |k: &&Row| {
-            self.compare(k, after) == Ordering::Greater && self.compare(k, before) == Ordering::Less
-        };
-        let between: Vec<_> = self.keys.iter().filter(between).collect();
-        let up = between.iter().find(|k| self.compare(k, guess) != Ordering::Less);
-        Ok(up.or(between.last()).map(|k| (*k).clone()))
     }
 
     async fn chunk_end(
@@ -151,6 +129,43 @@ impl SnapshotReader for Model {
 
     async fn count(&mut self, _: &TableSchema) -> Result<u64, Failure> {
         Ok(self.keys.len() as u64)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn crate::KeyEstimator> {
+        Some(self)
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn crate::ChunkDigester> {
+        None
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn crate::RangeReader> {
+        None
+    }
+}
+
+#[async_trait]
+impl crate::KeyEstimator for ModelServer {
+    async fn estimate_rows(&mut self, _: &TableSchema, range: &ChunkRange) -> Result<Option<u64>, Failure> {
+        self.estimates += 1;
+        let held = self.within(range).count() as u64;
+        Ok(self.estimate.map(|of| of(held, self.estimates)))
+    }
+
+    async fn key_near(
+        &mut self,
+        _: &TableSchema,
+        after: &Row,
+        before: &Row,
+        guess: &Row,
+    ) -> Result<Option<Row>, Failure> {
+        self.dives += 1;
+        let between = |k: &&Row| {
+            self.compare(k, after) == Ordering::Greater && self.compare(k, before) == Ordering::Less
+        };
+        let between: Vec<_> = self.keys.iter().filter(between).collect();
+        let up = between.iter().find(|k| self.compare(k, guess) != Ordering::Less);
+        Ok(up.or(between.last()).map(|k| (*k).clone()))
     }
 }
 
@@ -204,10 +219,10 @@ fn row<'v>(values: impl IntoIterator<Item = Value<'v>>) -> Row {
 
 /// All chunks and how many rows they held when they were read, which is right after they were planned. `meanwhile` may change the table.
 fn chunks(
-    model: &mut Model,
+    model: &mut ModelServer,
     table: &TableSchema,
     rows: u64,
-    mut meanwhile: impl FnMut(&mut Model, usize),
+    mut meanwhile: impl FnMut(&mut ModelServer, usize),
 ) -> Vec<(ChunkRange, u64)> {
     let mut ends = ChunkEnds::new(table);
     let mut out: Vec<(ChunkRange, u64)> = Vec::new();
@@ -229,8 +244,8 @@ fn chunks(
     }
 }
 
-/// Each chunk begins where the one before ends, behind where that one began.
-fn ascend(model: &Model, chunks: &[(ChunkRange, u64)]) -> bool {
+/// Whether each chunk begins where the previous one ends, and the bounds ascend.
+fn ascend(model: &ModelServer, chunks: &[(ChunkRange, u64)]) -> bool {
     let ends: Vec<_> = chunks.iter().map(|(r, _)| r.through.as_ref()).collect();
     let starts: Vec<_> = chunks.iter().map(|(r, _)| r.after.as_ref()).collect();
     let (last, before) = ends.split_last().unwrap();
@@ -300,12 +315,12 @@ proptest! {
     #[test]
     fn every_key_is_in_one_chunk(
         (types, keys) in keys(),
-        order in prop::sample::select(vec![folded as TextOrder, from_behind, descending, |a, b| a.cmp(b)]),
+        order in prop::sample::select(vec![folded as TextOrder, by_suffix, descending, |a, b| a.cmp(b)]),
         rows in 1u64..60,
         estimate in estimates(),
         changes in any::<bool>(),
     ) {
-        let mut model = Model::new(keys, order);
+        let mut model = ModelServer::new(keys, order);
         model.estimate = estimate;
         let table = table(&types);
         let (mut late, stays): (Vec<Row>, Vec<Row>) = match changes {
@@ -316,7 +331,7 @@ proptest! {
         let chunks = chunks(&mut model, &table, rows, |model, _| {
             if let Some(new) = late.pop() {
                 let gone = model.keys.clone();
-                *model = Model { estimates: model.estimates, estimate, ..Model::new(gone.into_iter().chain([new]), order) };
+                *model = ModelServer { estimates: model.estimates, estimate, ..ModelServer::new(gone.into_iter().chain([new]), order) };
             }
         });
         prop_assert!(ascend(&model, &chunks));
@@ -334,17 +349,17 @@ proptest! {
     #[test]
     fn chunks_are_of_about_the_size(
         (types, keys) in keys(),
-        order in prop::sample::select(vec![folded as TextOrder, from_behind, descending, |a, b| a.cmp(b)]),
+        order in prop::sample::select(vec![folded as TextOrder, by_suffix, descending, |a, b| a.cmp(b)]),
         rows in 1u64..60,
         estimate in prop::sample::select(vec![(|n, _| n) as fn(u64, u64) -> u64, |n, _| n / 2 + 1, |n, _| n * 2]),
     ) {
-        let mut model = Model::new(keys, order);
+        let mut model = ModelServer::new(keys, order);
         model.estimate = Some(estimate);
         let table = table(&types);
         let all = model.keys.len() as u64;
         let chunks = chunks(&mut model, &table, rows, |_, _| {});
         let largest = chunks.iter().map(|(_, n)| *n).max().unwrap_or(0);
-        prop_assert!(largest <= 5 * rows + 2 * super::SLACK, "{} rows where {} were wanted", largest, rows);
+        prop_assert!(largest <= 5 * rows + 2 * super::ESTIMATE_SLACK_ROWS, "{} rows where {} were wanted", largest, rows);
         let most = 16 * all.div_ceil(rows) + 2;
         prop_assert!(chunks.len() as u64 <= most, "{} chunks for {} rows, {} each", chunks.len(), all, rows);
     }
@@ -365,7 +380,7 @@ fn texts_are_found_with_a_few_dives() {
     ] {
         let texts: Vec<String> = (0..20_000).map(shape).collect();
         let keys = texts.iter().map(|t| row([Value::Text(t.as_bytes())]));
-        let mut model = Model::new(keys, folded);
+        let mut model = ModelServer::new(keys, folded);
         let chunks = chunks(&mut model, &table(&[text_type()]), 1_000, |_, _| {});
         assert!(
             (10..=40).contains(&chunks.len()),
@@ -389,7 +404,7 @@ fn one_leading_value_may_hold_everything() {
     let run = (0..20_000).map(|n| row([Value::Int(7), Value::Text(&name(n))]));
     let others = (0..50).map(|n| row([Value::Int(n * 1_000_003), Value::Text(b"x")]));
     let keys: Vec<Row> = run.chain(others).collect();
-    let mut model = Model::new(keys, folded);
+    let mut model = ModelServer::new(keys, folded);
     let chunks = chunks(
         &mut model,
         &table(&[number_type(), text_type()]),
@@ -404,7 +419,7 @@ fn one_leading_value_may_hold_everything() {
 #[test]
 fn statistics_that_know_of_no_rows_do_not_make_one_chunk_of_a_table() {
     let name = |n: u64| format!("name {n:05}").into_bytes();
-    let mut model = Model::new((0..5_000).map(|n| row([Value::Text(&name(n))])), folded);
+    let mut model = ModelServer::new((0..5_000).map(|n| row([Value::Text(&name(n))])), folded);
     model.estimate = Some(|n, _| n.min(3));
     let chunks = chunks(&mut model, &table(&[text_type()]), 100, |_, _| {});
     assert!((25..=60).contains(&chunks.len()), "{}", chunks.len());

@@ -11,15 +11,15 @@ mod symbols;
 
 pub use ends::ChunkEnds;
 
-/// How often the size of one chunk is looked at again before something else is tried.
-const LOOKS: u32 = 24;
+/// The most size estimates for one chunk before another method is tried.
+const MAX_PROBES: u32 = 24;
 /// Rows by which a server's estimate may be wrong however few there are.
-const SLACK: u64 = 10;
-/// Times as many rows as wanted that a chunk may hold by the server's estimate.
-const MOST: u64 = 2;
-/// Chunks whose size was told to be as estimated, behind which estimates are believed without proof.
-const PROOFS: u32 = 2;
-/// Times as many rows as wanted in one chunk, from which on estimates are not believed any more.
-const WRONG: u64 = 8;
+const ESTIMATE_SLACK_ROWS: u64 = 10;
+/// The factor by which a chunk's estimated rows may exceed the target.
+const MAX_OVERSIZE_FACTOR: u64 = 2;
+/// Chunks whose size matched the estimate, after which estimates are trusted without a check.
+const CONFIRMATIONS_TO_TRUST: u32 = 2;
+/// Estimates are no longer trusted once a chunk exceeds the target by this factor.
+const DISTRUST_FACTOR: u64 = 8;
 /// Fewer keys than these are read at once instead of asking for estimates of them.
-const READ: u64 = 2 * SLACK;
+const DIRECT_READ_KEYS: u64 = 2 * ESTIMATE_SLACK_ROWS;

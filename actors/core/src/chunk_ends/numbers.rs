@@ -1,6 +1,6 @@
 //! Chunk boundaries for a key of one integer column, computed from the key density.
 
-use super::{LOOKS, MOST, PROOFS, SLACK, WRONG};
+use super::{CONFIRMATIONS_TO_TRUST, DISTRUST_FACTOR, ESTIMATE_SLACK_ROWS, MAX_OVERSIZE_FACTOR, MAX_PROBES};
 use crate::{ChunkRange, ColumnType, Failure, Row, RowBuilder, TableSchema, Value};
 
 /// The observed range and density of a key that is one integer column.
@@ -24,10 +24,10 @@ pub(super) struct IntegerKeyModel {
 impl IntegerKeyModel {
     /// The key of such a table; `None`: it is something else.
     pub(super) fn new(table: &TableSchema) -> Option<Self> {
-        key_is_unsigned(table).map(Self::of)
+        key_is_unsigned(table).map(Self::with_signedness)
     }
 
-    pub(super) fn of(unsigned: bool) -> Self {
+    pub(super) fn with_signedness(unsigned: bool) -> Self {
         Self {
             unsigned,
             span: None,
@@ -41,10 +41,13 @@ impl IntegerKeyModel {
 
     /// So many keys have to be there for an estimate that calls so many numbers one chunk to be wrong. `None`: it is
     /// believed. Of an estimate that is near the greatest that the server can give nothing is believed.
-    pub(super) fn doubt(&self, rows: u64, taken: i128, greatest: bool) -> Option<u64> {
-        let told = taken > i128::from(rows) * i128::from(MOST);
-        let proven = self.proofs >= PROOFS && !greatest;
-        (told && !proven).then(|| rows.saturating_mul(2 * MOST).saturating_add(2 * SLACK))
+    pub(super) fn keys_to_disprove(&self, rows: u64, taken: i128, greatest: bool) -> Option<u64> {
+        let told = taken > i128::from(rows) * i128::from(MAX_OVERSIZE_FACTOR);
+        let proven = self.proofs >= CONFIRMATIONS_TO_TRUST && !greatest;
+        (told && !proven).then(|| {
+            rows.saturating_mul(2 * MAX_OVERSIZE_FACTOR)
+                .saturating_add(2 * ESTIMATE_SLACK_ROWS)
+        })
     }
 
     pub(super) fn key(&self, n: i128) -> Result<Row, Failure> {
@@ -57,7 +60,7 @@ impl IntegerKeyModel {
         })
     }
 
-    pub(super) fn saw(&mut self, range: &ChunkRange, rows: u64) {
+    pub(super) fn record_chunk(&mut self, range: &ChunkRange, rows: u64) {
         let least = self.span.map(|(least, _)| least - 1);
         let after = range.after.as_ref().map_or(least, number);
         let (Some(after), Some(through)) = (after, range.through.as_ref().and_then(number)) else {
@@ -67,9 +70,16 @@ impl IntegerKeyModel {
             return;
         }
         self.empty = if rows == 0 { self.empty + 1 } else { 0 };
-        if rows > self.wanted.saturating_mul(WRONG).saturating_add(SLACK) {
+        if rows
+            > self
+                .wanted
+                .saturating_mul(DISTRUST_FACTOR)
+                .saturating_add(ESTIMATE_SLACK_ROWS)
+        {
             self.reads |= self.wanted > 0;
-        } else if rows >= self.wanted / 4 && through - after > i128::from(self.wanted) * i128::from(MOST) {
+        } else if rows >= self.wanted / 4
+            && through - after > i128::from(self.wanted) * i128::from(MAX_OVERSIZE_FACTOR)
+        {
             self.proofs = self.proofs.saturating_add(1);
         }
         let seen = match rows {
@@ -89,7 +99,7 @@ impl IntegerKeyModel {
 /// A search for the width of a key range that holds about the requested number of rows. Pure.
 #[derive(Debug)]
 pub(super) struct ChunkWidthSearch {
-    /// What to look at.
+    /// The width to probe next.
     pub(super) width: i128,
     /// The greatest width that held too few rows, the least that held too many.
     few: Option<i128>,
@@ -107,9 +117,9 @@ impl ChunkWidthSearch {
         }
     }
 
-    /// Whether the width is to be taken as it is.
-    pub(super) fn is_over(&mut self) -> bool {
-        if self.looks < LOOKS {
+    /// Whether the search has ended, so that the current width is final.
+    pub(super) fn is_finished(&mut self) -> bool {
+        if self.looks < MAX_PROBES {
             return false;
         }
         // Too few rows at once is better than too many.
@@ -117,11 +127,11 @@ impl ChunkWidthSearch {
         true
     }
 
-    /// Whether a range of `taken` numbers in which about `estimate` rows lie is what is wanted. If not, another width is.
-    pub(super) fn is_fine(&mut self, rows: u64, taken: i128, estimate: u64, is_all: bool) -> bool {
+    /// Whether a range of `taken` keys with about `estimate` rows is close enough to `rows`. If not, adjusts the width.
+    pub(super) fn accept_estimate(&mut self, rows: u64, taken: i128, estimate: u64, is_all: bool) -> bool {
         self.looks += 1;
         let by_density = (taken as f64 * (rows as f64 / estimate.max(1) as f64)) as i128;
-        if estimate > rows.saturating_mul(MOST) + SLACK {
+        if estimate > rows.saturating_mul(MAX_OVERSIZE_FACTOR) + ESTIMATE_SLACK_ROWS {
             self.many = Some(taken);
             // Faster and faster, for most rows may lie at the very beginning.
             self.width = by_density.min(taken - taken / 8).min(taken >> (self.looks / 2));

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Places of a text at which what stands there is remembered.
-const PLACES: usize = 96;
-/// Symbols of a guess behind those it has in common with both keys.
-const GUESSED: usize = 12;
+const MAX_TRACKED_OFFSETS: usize = 96;
+/// Symbols of a guess after those it has in common with both keys.
+const GUESSED_SYMBOLS: usize = 12;
 
 /// How bytes divide into symbols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum SymbolEncoding {
     /// Byte strings: each byte may be anything.
     Raw,
     /// A byte is a character.
@@ -27,8 +27,8 @@ enum Form {
     },
 }
 
-impl Form {
-    fn of(charset: Option<&str>) -> Self {
+impl SymbolEncoding {
+    fn for_charset(charset: Option<&str>) -> Self {
         let lead = |half_width, triple, quadruple| Self::Lead {
             half_width,
             triple,
@@ -79,9 +79,9 @@ impl Form {
                         _ if quadruple && rest.get(1).is_some_and(u8::is_ascii_digit) => 4,
                         _ => 2,
                     };
-                    let (symbol, behind) = rest.split_at_checked(length)?;
+                    let (symbol, tail) = rest.split_at_checked(length)?;
                     symbols.push(symbol.iter().fold(0, |all, b| all << 8 | u32::from(*b)));
-                    rest = behind;
+                    rest = tail;
                 }
                 Some(symbols)
             }
@@ -124,17 +124,17 @@ impl Form {
 /// The ordering only approximates the server's, and guesses are poor where the two differ.
 #[derive(Debug)]
 pub(super) struct KeyAlphabet {
-    form: Form,
+    form: SymbolEncoding,
     /// Letters of both cases stand in one place.
     fold: bool,
     /// All symbols, by place in the order.
     all: BTreeMap<u32, u32>,
-    places: Vec<Place>,
+    places: Vec<ObservedSymbols>,
 }
 
-/// What was seen at one place of the texts.
+/// The classes of symbols observed at one offset of the texts.
 #[derive(Debug, Default)]
-struct Place {
+struct ObservedSymbols {
     digits: bool,
     letters: bool,
     high: bool,
@@ -146,7 +146,7 @@ impl KeyAlphabet {
         let exact =
             |c: &str| c.ends_with("_bin") || c == "binary" || c.contains("_cs") || c.contains("_as_cs");
         Self {
-            form: Form::of(charset),
+            form: SymbolEncoding::for_charset(charset),
             fold: collation.is_some_and(|c| !exact(c)),
             all: BTreeMap::new(),
             places: Vec::new(),
@@ -165,11 +165,11 @@ impl KeyAlphabet {
         let Some(symbols) = self.form.split(text) else {
             return;
         };
-        for (number, symbol) in symbols.iter().take(PLACES).enumerate() {
+        for (number, symbol) in symbols.iter().take(MAX_TRACKED_OFFSETS).enumerate() {
             let order = self.order(*symbol);
             self.all.entry(order).or_insert(*symbol);
             if self.places.len() <= number {
-                self.places.push(Place::default());
+                self.places.push(ObservedSymbols::default());
             }
             let Some(place) = self.places.get_mut(number) else {
                 continue;
@@ -185,7 +185,7 @@ impl KeyAlphabet {
                 }
                 _ => {
                     place.high = true;
-                    if self.form == Form::Raw {
+                    if self.form == SymbolEncoding::Raw {
                         self.all.extend((0..256).map(|byte| (byte, byte)));
                     }
                 }
@@ -199,7 +199,7 @@ impl KeyAlphabet {
         let may_stand = |order: u32, symbol: u32| {
             let Some(place) = known else { return true };
             match char::from_u32(symbol) {
-                _ if place.high && self.form == Form::Raw => true,
+                _ if place.high && self.form == SymbolEncoding::Raw => true,
                 Some(c) if c.is_ascii_digit() => place.digits,
                 Some(c) if c.is_ascii_alphabetic() => place.letters,
                 Some(c) if c.is_ascii_graphic() || c == ' ' => place.others.contains(&order),
@@ -225,7 +225,9 @@ impl KeyAlphabet {
         let common = pairs
             .take_while(|(a, b)| self.order(**a) == self.order(**b))
             .count();
-        let lists: Vec<_> = (common..common + GUESSED).map(|place| self.at(place)).collect();
+        let lists: Vec<_> = (common..common + GUESSED_SYMBOLS)
+            .map(|place| self.at(place))
+            .collect();
         let from = self.fraction(low.get(common..)?, &lists);
         let to = self.fraction(high.get(common..)?, &lists);
         let mut rest = (from + (to - from) * share).clamp(0.0, 1.0);
@@ -312,13 +314,13 @@ mod tests {
             ("utf32", &[0, 1, 0xf6, 0, 0, 0, 0, b'a']),
             ("utf8mb4", "ä😀".as_bytes()),
         ] {
-            let form = Form::of(Some(charset));
+            let form = SymbolEncoding::for_charset(Some(charset));
             let symbols = form.split(text).unwrap();
             assert_eq!(form.join(&symbols).as_deref(), Some(text), "{charset}");
             assert!(symbols.len() < text.len(), "{charset}");
         }
-        assert_eq!(Form::of(Some("gbk")).split(&[0xb0]), None);
-        assert_eq!(Form::of(Some("utf8")).split(&[0xff]), None);
+        assert_eq!(SymbolEncoding::for_charset(Some("gbk")).split(&[0xb0]), None);
+        assert_eq!(SymbolEncoding::for_charset(Some("utf8")).split(&[0xff]), None);
     }
 
     proptest! {

@@ -2,12 +2,12 @@
 
 use super::{
     sql::DECIMAL_DIGITS,
-    syntax::{Number, Token, Tokens},
+    syntax::{JsonNumber, JsonToken, JsonTokens},
 };
 
 /// Only doubles are printed with an exponent.
 fn is_long(text: &str) -> bool {
-    let Some(number) = Number::parse(text).filter(|number| number.exponent.is_none()) else {
+    let Some(number) = JsonNumber::parse(text).filter(|number| number.exponent.is_none()) else {
         return false;
     };
     let scale = number.fraction.len();
@@ -24,8 +24,8 @@ fn is_long(text: &str) -> bool {
 }
 
 fn long_numbers(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    Tokens::new(text).filter_map(|(at, token)| match token {
-        Token::Number(number) if number.len() > DECIMAL_DIGITS.1 && is_long(number) => Some((at, number)),
+    JsonTokens::new(text).filter_map(|(at, token)| match token {
+        JsonToken::Number(number) if number.len() > DECIMAL_DIGITS.1 && is_long(number) => Some((at, number)),
         _ => None,
     })
 }

@@ -13,7 +13,7 @@ use std::borrow::Cow;
 
 pub use long_numbers::{has_long_number, replace_long_numbers};
 pub use sql::{JsonParseContext, expression};
-use syntax::{Node, NodeContent, Number, Token, Tokens, TypedString};
+use syntax::{JsonNode, JsonNumber, JsonToken, JsonTokens, NodeContent, TypedString};
 
 /// Stands before a value of an SQL type.
 pub const TYPE_MARK: char = '\t';
@@ -56,8 +56,8 @@ pub struct JsonTypeCandidate {
 /// look like times or binary values. Whole numbers of 64 bits count as integers.
 pub fn candidates(text: &str) -> Vec<JsonTypeCandidate> {
     let mut found = Vec::new();
-    if Tokens::new(text).any(|(_, token)| is_decimal(token).is_some())
-        && let Some(root) = Node::parse(text)
+    if JsonTokens::new(text).any(|(_, token)| is_decimal(token).is_some())
+        && let Some(root) = JsonNode::parse(text)
     {
         collect(&root, &mut String::from("$"), true, &mut found);
     }
@@ -65,19 +65,19 @@ pub fn candidates(text: &str) -> Vec<JsonTypeCandidate> {
 }
 
 /// `None`: it is of no SQL type. `Some(false)`: only the server knows.
-fn is_decimal(token: Token<'_>) -> Option<bool> {
+fn is_decimal(token: JsonToken<'_>) -> Option<bool> {
     match token {
-        Token::Number(text) => {
-            let number = Number::parse(text)?;
+        JsonToken::Number(text) => {
+            let number = JsonNumber::parse(text)?;
             let certain = number.is_decimal();
             (certain || number.exponent.is_none() && !number.fraction.is_empty()).then_some(certain)
         }
-        Token::String(text) => TypedString::of(text).map(|_| false),
+        JsonToken::String(text) => TypedString::parse(text).map(|_| false),
         _ => None,
     }
 }
 
-fn collect(node: &Node<'_>, path: &mut String, reachable: bool, found: &mut Vec<JsonTypeCandidate>) {
+fn collect(node: &JsonNode<'_>, path: &mut String, reachable: bool, found: &mut Vec<JsonTypeCandidate>) {
     let length = path.len();
     match &node.content {
         NodeContent::Scalar(token) => {

@@ -2,7 +2,7 @@
 
 use super::{
     TYPE_MARK,
-    syntax::{DOUBLE_DIGITS, Node, NodeContent, Number, Token, Tokens, TypedString},
+    syntax::{DOUBLE_DIGITS, JsonNode, JsonNumber, JsonToken, JsonTokens, NodeContent, TypedString},
 };
 
 /// The largest power of ten that is a double exactly.
@@ -23,11 +23,11 @@ pub struct JsonParseContext {
 /// An expression of type JSON whose value is the document with all its digits and types. `None`: the text itself is exact, which
 /// takes one pass and no allocation to see, or it is no JSON. `quote` makes a string literal.
 pub fn expression(text: &str, parsing: JsonParseContext, quote: &dyn Fn(&str) -> String) -> Option<String> {
-    let writer = Writer { text, parsing, quote };
-    if !Tokens::new(text).any(|(at, token)| writer.scalar(at, token).is_some()) {
+    let writer = ExpressionWriter { text, parsing, quote };
+    if !JsonTokens::new(text).any(|(at, token)| writer.scalar(at, token).is_some()) {
         return None;
     }
-    let root = Node::parse(text)?;
+    let root = JsonNode::parse(text)?;
     let sql = writer.node(&root)?;
     Some(match root.content {
         NodeContent::Scalar(_) => format!("CAST({sql} AS JSON)"),
@@ -35,15 +35,15 @@ pub fn expression(text: &str, parsing: JsonParseContext, quote: &dyn Fn(&str) ->
     })
 }
 
-struct Writer<'w> {
+struct ExpressionWriter<'w> {
     text: &'w str,
     parsing: JsonParseContext,
     quote: &'w dyn Fn(&str) -> String,
 }
 
-impl Writer<'_> {
+impl ExpressionWriter<'_> {
     /// `None`: its text is exact.
-    fn node(&self, node: &Node<'_>) -> Option<String> {
+    fn node(&self, node: &JsonNode<'_>) -> Option<String> {
         match &node.content {
             NodeContent::Scalar(token) => self.scalar(node.span.start, *token),
             NodeContent::Array(items) => Some(format!("JSON_ARRAY({})", self.parts(items.iter())?.join(","))),
@@ -60,10 +60,10 @@ impl Writer<'_> {
     }
 
     /// The expression of each, unless the texts of all are exact.
-    fn parts<'n>(&self, nodes: impl Iterator<Item = &'n Node<'n>>) -> Option<Vec<String>> {
+    fn parts<'n>(&self, nodes: impl Iterator<Item = &'n JsonNode<'n>>) -> Option<Vec<String>> {
         let parts: Vec<_> = nodes.map(|node| (node, self.node(node))).collect();
         parts.iter().find(|(_, sql)| sql.is_some())?;
-        let text = |node: &Node<'_>| self.parsed(self.text.get(node.span.clone()).unwrap_or_default());
+        let text = |node: &JsonNode<'_>| self.parsed(self.text.get(node.span.clone()).unwrap_or_default());
         let each = parts
             .into_iter()
             .map(|(node, sql)| sql.unwrap_or_else(|| text(node)));
@@ -74,13 +74,13 @@ impl Writer<'_> {
         format!("CAST({} AS JSON)", (self.quote)(text))
     }
 
-    fn scalar(&self, at: usize, token: Token<'_>) -> Option<String> {
+    fn scalar(&self, at: usize, token: JsonToken<'_>) -> Option<String> {
         let marked = !self.parsing.plain_text && self.text.get(..at).is_some_and(|t| t.ends_with(TYPE_MARK));
         match token {
-            Token::Number(text) => self.number(&Number::parse(text)?, marked),
-            Token::String(text) if marked => Some(match TypedString::of(text)? {
+            JsonToken::Number(text) => self.number(&JsonNumber::parse(text)?, marked),
+            JsonToken::String(text) if marked => Some(match TypedString::parse(text)? {
                 TypedString::Date(date) => format!("CAST('{date}' AS DATE)"),
-                TypedString::DateTime(moment) => format!("CAST('{moment}' AS DATETIME(6))"),
+                TypedString::DateTime(date_time) => format!("CAST('{date_time}' AS DATETIME(6))"),
                 TypedString::Time(time) => self.if_printed_as(&format!("CAST('{time}' AS TIME(6))"), text),
                 TypedString::Binary(encoded) => {
                     self.if_printed_as(&format!("_binary X'{}'", hexadecimal(encoded)?), text)
@@ -90,7 +90,7 @@ impl Writer<'_> {
         }
     }
 
-    fn number(&self, number: &Number<'_>, marked: bool) -> Option<String> {
+    fn number(&self, number: &JsonNumber<'_>, marked: bool) -> Option<String> {
         let (text, scale) = (number.text, number.fraction.len());
         let precision = number.whole.len() + scale;
         let fits = precision <= DECIMAL_DIGITS.0 && scale <= DECIMAL_DIGITS.1;
@@ -123,10 +123,10 @@ impl Writer<'_> {
 
 /// The bytes that base 64 stands for, as hexadecimal digits.
 fn hexadecimal(encoded: &str) -> Option<String> {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    const BASE64_ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let (mut out, mut bits, mut count) = (String::new(), 0usize, 0);
     for byte in encoded.trim_end_matches('=').split("\\n").flat_map(str::bytes) {
-        bits = (bits << 6 | ALPHABET.iter().position(|b| *b == byte)?) & 0xffff;
+        bits = (bits << 6 | BASE64_ALPHABET.iter().position(|b| *b == byte)?) & 0xffff;
         count += 6;
         if count >= 8 {
             count -= 8;

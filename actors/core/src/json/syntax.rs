@@ -8,7 +8,7 @@ const MAX_DEPTH: usize = 128;
 pub(super) const DOUBLE_DIGITS: usize = 15;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Token<'t> {
+pub(super) enum JsonToken<'t> {
     /// With its quotes and escapes.
     String(&'t str),
     Number(&'t str),
@@ -19,12 +19,12 @@ pub(super) enum Token<'t> {
 }
 
 /// An iterator over the tokens of a JSON text and their offsets.
-pub(super) struct Tokens<'t> {
+pub(super) struct JsonTokens<'t> {
     text: &'t str,
     at: usize,
 }
 
-impl<'t> Tokens<'t> {
+impl<'t> JsonTokens<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         Self { text, at: 0 }
     }
@@ -43,8 +43,8 @@ impl<'t> Tokens<'t> {
     }
 }
 
-impl<'t> Iterator for Tokens<'t> {
-    type Item = (usize, Token<'t>);
+impl<'t> Iterator for JsonTokens<'t> {
+    type Item = (usize, JsonToken<'t>);
 
     fn next(&mut self) -> Option<Self::Item> {
         self.pass(|b| b.is_ascii_whitespace());
@@ -56,59 +56,61 @@ impl<'t> Iterator for Tokens<'t> {
                 self.pass(|b| b != b'"' && b != b'\\');
                 if *bytes.get(self.at)? == b'"' {
                     self.at += 1;
-                    break Token::String(self.text.get(start..self.at)?);
+                    break JsonToken::String(self.text.get(start..self.at)?);
                 }
                 self.at += 2;
             },
             b'-' | b'0'..=b'9' => {
                 self.pass(|b| matches!(b, b'0'..=b'9' | b'.' | b'e' | b'E' | b'+' | b'-'));
-                Token::Number(self.text.get(start..self.at)?)
+                JsonToken::Number(self.text.get(start..self.at)?)
             }
             b'a'..=b'z' => {
                 self.pass(|b| b.is_ascii_lowercase());
-                Token::Word
+                JsonToken::Word
             }
-            other => Token::Sign(other),
+            other => JsonToken::Sign(other),
         };
         Some((start, token))
     }
 }
 
 /// A JSON value and its span in the text.
-pub(super) struct Node<'t> {
+pub(super) struct JsonNode<'t> {
     pub(super) span: Range<usize>,
     pub(super) content: NodeContent<'t>,
 }
 
 pub(super) enum NodeContent<'t> {
-    Scalar(Token<'t>),
-    Array(Vec<Node<'t>>),
+    Scalar(JsonToken<'t>),
+    Array(Vec<JsonNode<'t>>),
     /// Names with their quotes and escapes.
-    Object(Vec<(&'t str, Node<'t>)>),
+    Object(Vec<(&'t str, JsonNode<'t>)>),
 }
 
-impl<'t> Node<'t> {
+impl<'t> JsonNode<'t> {
     /// `None`: the text has not the structure of JSON.
     pub(super) fn parse(text: &'t str) -> Option<Self> {
-        let mut tokens = Tokens::new(text);
+        let mut tokens = JsonTokens::new(text);
         let root = Self::read(&mut tokens, MAX_DEPTH)?;
         tokens.pass(|b| b.is_ascii_whitespace());
         (tokens.at == text.len()).then_some(root)
     }
 
-    fn read(tokens: &mut Tokens<'t>, depth: usize) -> Option<Self> {
+    fn read(tokens: &mut JsonTokens<'t>, depth: usize) -> Option<Self> {
         let depth = depth.checked_sub(1)?;
         let (start, token) = tokens.next()?;
         let content = match token {
-            Token::Sign(b'[') => NodeContent::Array(list(tokens, b']', |tokens| Self::read(tokens, depth))?),
-            Token::Sign(b'{') => NodeContent::Object(list(tokens, b'}', |tokens| {
-                let (_, Token::String(name)) = tokens.next()? else {
+            JsonToken::Sign(b'[') => {
+                NodeContent::Array(list(tokens, b']', |tokens| Self::read(tokens, depth))?)
+            }
+            JsonToken::Sign(b'{') => NodeContent::Object(list(tokens, b'}', |tokens| {
+                let (_, JsonToken::String(name)) = tokens.next()? else {
                     return None;
                 };
                 tokens.take(b':').then_some(())?;
                 Some((name, Self::read(tokens, depth)?))
             })?),
-            Token::Sign(_) => return None,
+            JsonToken::Sign(_) => return None,
             scalar => NodeContent::Scalar(scalar),
         };
         Some(Self {
@@ -119,9 +121,9 @@ impl<'t> Node<'t> {
 }
 
 fn list<'t, T>(
-    tokens: &mut Tokens<'t>,
+    tokens: &mut JsonTokens<'t>,
     end: u8,
-    item: impl Fn(&mut Tokens<'t>) -> Option<T>,
+    item: impl Fn(&mut JsonTokens<'t>) -> Option<T>,
 ) -> Option<Vec<T>> {
     let mut items = Vec::new();
     while !tokens.take(end) {
@@ -134,14 +136,14 @@ fn list<'t, T>(
 }
 
 /// A JSON number split into its parts.
-pub(super) struct Number<'t> {
+pub(super) struct JsonNumber<'t> {
     pub(super) text: &'t str,
     pub(super) whole: &'t str,
     pub(super) fraction: &'t str,
     pub(super) exponent: Option<i32>,
 }
 
-impl<'t> Number<'t> {
+impl<'t> JsonNumber<'t> {
     pub(super) fn parse(text: &'t str) -> Option<Self> {
         let unsigned = text.strip_prefix('-').unwrap_or(text);
         let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
@@ -201,8 +203,8 @@ pub(super) enum TypedString<'t> {
 }
 
 impl<'t> TypedString<'t> {
-    /// Of a string with its quotes.
-    pub(super) fn of(quoted: &'t str) -> Option<Self> {
+    /// Parses a JSON string, including its quotes.
+    pub(super) fn parse(quoted: &'t str) -> Option<Self> {
         let text = quoted.strip_prefix('"')?.strip_suffix('"')?;
         let like = |text: &str, pattern: &str| {
             let fits = |(byte, wanted): (u8, u8)| byte == wanted || wanted == b'0' && byte.is_ascii_digit();

@@ -46,15 +46,15 @@ pub struct PrecheckItem {
     pub key: &'static str,
     /// Which end it is about.
     pub side: PrecheckSide,
-    /// What came out.
+    /// The result of the check.
     pub status: PrecheckStatus,
     /// Whether a project may start although it failed, if its user says so by name.
     pub skippable: bool,
     /// The code that a component would stop with, where one would.
     pub code: Option<ErrorCode>,
-    /// What was found. Names objects; no row values, no secrets.
+    /// The finding. Names objects; no row values, no secrets.
     pub message: String,
-    /// What to do; empty when passed.
+    /// The remedy; empty when passed.
     pub action: String,
 }
 
@@ -109,7 +109,7 @@ impl PrecheckItem {
         }
     }
 
-    /// The same, but the user may skip it.
+    /// Allows the user to skip the item.
     #[must_use]
     pub fn skippable(self) -> Self {
         Self {
@@ -127,9 +127,9 @@ impl PrecheckItem {
 
 /// The first names, and how many more there are.
 pub fn listed(names: &[String]) -> String {
-    const LISTED: usize = 10;
-    let shown: Vec<&str> = names.iter().take(LISTED).map(String::as_str).collect();
-    match names.len().saturating_sub(LISTED) {
+    const MAX_LISTED_NAMES: usize = 10;
+    let shown: Vec<&str> = names.iter().take(MAX_LISTED_NAMES).map(String::as_str).collect();
+    match names.len().saturating_sub(MAX_LISTED_NAMES) {
         0 => shown.join("; "),
         rest => format!("{} and {rest} more", shown.join("; ")),
     }

@@ -1,7 +1,7 @@
 //! The keys of all precheck items.
 
 /// Keys of all items, sorted. A project's list of items to skip may name only these.
-pub const PRECHECK_KEYS: [&str; 66] = [
+pub const PRECHECK_KEYS: [&str; 68] = [
     "DB_ACCOUNT_CREATE_PRIVILEGE",
     "DB_ACCOUNT_DDL_PRIVILEGE",
     "DB_ACCOUNT_FULL_READ_PRIVILEGE",
@@ -16,6 +16,7 @@ pub const PRECHECK_KEYS: [&str; 66] = [
     "DB_CONFLICT_RULE",
     "DB_DATA_TYPE",
     "DB_DATA_TYPE_INDEX",
+    "DB_DIRECT_LOAD",
     "DB_DURABILITY",
     "DB_ENGINE",
     "DB_FOREIGN_REFERENCE",
@@ -25,6 +26,7 @@ pub const PRECHECK_KEYS: [&str; 66] = [
     "DB_INCR_LOG",
     "DB_INCR_START",
     "DB_KEY_CHANGE",
+    "DB_LONG_SNAPSHOT",
     "DB_LONG_TRANSACTION",
     "DB_LOWER_CASE_TABLE_NAMES",
     "DB_MASTER_SLAVE",

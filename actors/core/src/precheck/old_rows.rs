@@ -1,4 +1,4 @@
-//! What a project needs of the row before an update or delete.
+//! The columns that a project needs in the before image of an update or delete.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use crate::{TableName, TableSchema};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OldRowNeeds {
-    /// Of all tables, the whole row: for conflict rules, and for messages that cannot leave old values out.
+    /// Whether the whole row is needed for all tables: for conflict rules, and for messages that cannot leave old values out.
     pub whole_rows: bool,
     /// The tables of which the whole row is needed.
     pub tables: Vec<TableName>,

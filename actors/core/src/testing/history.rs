@@ -1,4 +1,4 @@
-//! Made-up histories of a table.
+//! Generates seeded random change histories of a table.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use super::TableShape;
 use crate::{ApplyMode, Row, RowOp};
 
 /// A small generator: the suite's histories are the same in every run.
-pub(crate) struct Random(pub(crate) u64);
+pub(crate) struct SeededRandom(pub(crate) u64);
 
-impl Random {
+impl SeededRandom {
     /// A number from 0 to `bound - 1`.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0 = self
@@ -23,7 +23,7 @@ impl Random {
         let random = self;
         let unique = shape == TableShape::KeyedAndUnique;
         let mut now: BTreeMap<i64, (Option<i64>, Row)> = BTreeMap::new();
-        let free = |now: &BTreeMap<i64, (Option<i64>, Row)>, random: &mut Random| {
+        let free = |now: &BTreeMap<i64, (Option<i64>, Row)>, random: &mut SeededRandom| {
             let u = Some(random.below(6) as i64);
             if unique && now.values().any(|(other, _)| *other == u) {
                 None
@@ -31,8 +31,9 @@ impl Random {
                 u
             }
         };
-        let make =
-            |id, u, random: &mut Random| (u, TableShape::row(id, u, Some(["a", "b", "c"][random.below(3)])));
+        let make = |id, u, random: &mut SeededRandom| {
+            (u, TableShape::row(id, u, Some(["a", "b", "c"][random.below(3)])))
+        };
         for id in 0..6 {
             let u = free(&now, random);
             let row = make(id, u, random);

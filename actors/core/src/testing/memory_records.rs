@@ -1,4 +1,4 @@
-//! Records in memory.
+//! An in-memory store of component state records, with injected failures.
 
 use std::{
     collections::BTreeMap,
@@ -13,11 +13,11 @@ use crate::{ComponentId, Failure, Record, RecordReader, RecordWriter, codes};
 /// The records of any number of components, fenced as a destination does it. Clones are the same records.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryRecords {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<StoreState>>,
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct StoreState {
     owners: BTreeMap<ComponentId, u64>,
     records: BTreeMap<(ComponentId, String, u64), Bytes>,
     fail_in: Option<u64>,
@@ -25,13 +25,13 @@ struct Inner {
 }
 
 impl MemoryRecords {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, StoreState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A reader of a component's records.
     pub fn reader(&self, component: &ComponentId) -> Arc<dyn RecordReader> {
-        Arc::new(Side {
+        Arc::new(RecordHandle {
             records: self.clone(),
             component: component.clone(),
             owner: 0,
@@ -43,7 +43,7 @@ impl MemoryRecords {
         let mut inner = self.lock();
         let owner = inner.owners.entry(component.clone()).or_default();
         *owner += 1;
-        Arc::new(Side {
+        Arc::new(RecordHandle {
             records: self.clone(),
             component: component.clone(),
             owner: *owner,
@@ -57,8 +57,8 @@ impl MemoryRecords {
         inner.records.retain(|(of, ..), _| of != component);
     }
 
-    /// Writers fail, as if the connection broke, after so many calls: every second time behind the effect.
-    /// `None`: never.
+    /// Writers fail, as if the connection broke, after so many calls: every second time after taking effect. `None`:
+    /// never.
     pub fn fail_after(&self, calls: Option<u64>) {
         self.lock().fail_in = calls;
     }
@@ -80,14 +80,14 @@ impl MemoryRecords {
 }
 
 #[derive(Debug)]
-struct Side {
+struct RecordHandle {
     records: MemoryRecords,
     component: ComponentId,
     owner: u64,
 }
 
-impl Side {
-    fn write(&self, effect: impl FnOnce(&mut Inner)) -> Result<(), Failure> {
+impl RecordHandle {
+    fn write(&self, effect: impl FnOnce(&mut StoreState)) -> Result<(), Failure> {
         let broken = || Failure::new(codes::dst::UNREACHABLE, "the test breaks connections");
         let mut inner = self.records.lock();
         inner.calls += 1;
@@ -105,7 +105,7 @@ impl Side {
 }
 
 #[async_trait]
-impl RecordReader for Side {
+impl RecordReader for RecordHandle {
     async fn read(&self, list: &str, from: u64, limit: u32) -> Result<Vec<Record>, Failure> {
         let inner = self.records.lock();
         let first = (self.component.clone(), list.to_owned(), from);
@@ -123,7 +123,7 @@ impl RecordReader for Side {
 }
 
 #[async_trait]
-impl RecordWriter for Side {
+impl RecordWriter for RecordHandle {
     async fn put(&self, records: &[Record]) -> Result<(), Failure> {
         tokio::task::yield_now().await;
         self.write(|inner| {

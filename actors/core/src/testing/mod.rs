@@ -4,6 +4,8 @@ mod history;
 mod memory_records;
 pub mod records;
 pub mod sink;
+mod sink_rows;
+mod sink_setup;
 pub mod source;
 mod source_log;
 mod source_rows;

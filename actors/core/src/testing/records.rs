@@ -13,13 +13,13 @@ use crate::{ComponentId, Epoch, Failure, Record, RecordReader, RecordWriter, cod
 /// The record store that the contract suite tests.
 #[async_trait]
 pub trait RecordFixture: Send + Sync {
-    /// The writer of a new claim.
+    /// Claims the component and returns the claim's record writer.
     async fn claim(&self, component: &ComponentId, epoch: Epoch) -> Result<Arc<dyn RecordWriter>, Failure>;
 
-    /// A reader.
+    /// Returns a reader of the component's records.
     fn reader(&self, component: &ComponentId) -> Arc<dyn RecordReader>;
 
-    /// Removes everything of the component.
+    /// Removes all of the component's state.
     async fn forget(&self, component: &ComponentId);
 }
 
@@ -57,7 +57,7 @@ async fn numbers(reader: &dyn RecordReader, list: &str) -> Vec<u64> {
     found.iter().map(|r| r.number).collect()
 }
 
-/// What was written is read by number, page by page, with its bytes; other lists and components are others.
+/// Written records are read by number, page by page, with its bytes; other lists and components are separate.
 pub async fn records_are_read_in_order_from_anywhere(bed: &dyn RecordFixture) {
     let (writer, reader) = fresh(bed, "order").await;
     assert!(reader.read("a", 0, 10).await.expect("read").is_empty());

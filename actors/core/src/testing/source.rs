@@ -10,7 +10,9 @@ use async_trait::async_trait;
 
 use super::{
     SourceChange, SourceTable, TableShape,
-    source_log::{all_rows, bytes_of, events, in_time, multiset, parts, records, rest_of, split_at, text},
+    source_log::{
+        all_rows, bytes_of, events, multiset, parts, records, remaining_records, split_at, text, with_timeout,
+    },
 };
 use crate::{
     BinlogPosition, ErrorCode, Failure, GtidState, LogEvent, LsnPosition, Position, RecordFlags, Row, Source,
@@ -87,7 +89,11 @@ fn refused_with<T>(result: Result<T, Failure>, code: ErrorCode) {
     }
 }
 
-pub(super) async fn made(bed: &dyn SourceFixture, name: &str, key: &'static [&'static str]) -> SourceTable {
+pub(super) async fn create_test_table(
+    bed: &dyn SourceFixture,
+    name: &str,
+    key: &'static [&'static str],
+) -> SourceTable {
     let table = SourceTable {
         name: named(name),
         key,
@@ -109,7 +115,7 @@ pub(super) async fn definitions(source: &dyn Source, tables: &[&SourceTable]) ->
 }
 
 pub(super) async fn now(source: &dyn Source) -> Position {
-    in_time("the end of the log", source.current_position())
+    with_timeout("the end of the log", source.current_position())
         .await
         .expect("the end of the log")
 }
@@ -153,7 +159,7 @@ async fn write(bed: &dyn SourceFixture, a: &SourceTable, b: &SourceTable, beside
     commits
 }
 
-struct Written {
+struct WrittenHistory {
     source: Arc<dyn Source>,
     a: SourceTable,
     b: SourceTable,
@@ -163,15 +169,15 @@ struct Written {
     commits: usize,
 }
 
-async fn written(bed: &dyn SourceFixture, name: &str) -> Written {
-    let a = made(bed, &format!("{name}_a"), &["id"]).await;
-    let b = made(bed, &format!("{name}_b"), &[]).await;
-    let beside = made(bed, &format!("{name}_c"), &["id"]).await;
+async fn written(bed: &dyn SourceFixture, name: &str) -> WrittenHistory {
+    let a = create_test_table(bed, &format!("{name}_a"), &["id"]).await;
+    let b = create_test_table(bed, &format!("{name}_b"), &[]).await;
+    let beside = create_test_table(bed, &format!("{name}_c"), &["id"]).await;
     let source = bed.source();
     let start = now(source.as_ref()).await;
     let commits = write(bed, &a, &b, &beside).await;
     let end = now(source.as_ref()).await;
-    Written {
+    WrittenHistory {
         source,
         a,
         b,
@@ -184,8 +190,8 @@ async fn written(bed: &dyn SourceFixture, name: &str) -> Written {
 
 /// Definitions come in the order asked for; every table that is not there is named.
 pub async fn tables_come_in_order_and_missing_ones_are_named(bed: &dyn SourceFixture) {
-    let one = made(bed, "load_one", &["id"]).await;
-    let two = made(bed, "load_two", &["u", "id"]).await;
+    let one = create_test_table(bed, "load_one", &["id"]).await;
+    let two = create_test_table(bed, "load_two", &["u", "id"]).await;
     let source = bed.source();
     for tables in [[&one, &two], [&two, &one]] {
         let loaded = definitions(source.as_ref(), &tables).await;
@@ -208,7 +214,7 @@ pub async fn tables_come_in_order_and_missing_ones_are_named(bed: &dyn SourceFix
 
 /// Everything committed before the call is before the position, and nothing after it.
 pub async fn the_end_lies_behind_what_is_committed(bed: &dyn SourceFixture) {
-    let table = made(bed, "ends", &["id"]).await;
+    let table = create_test_table(bed, "ends", &["id"]).await;
     let source = bed.source();
     let tables = definitions(source.as_ref(), &[&table]).await;
     let mut last = now(source.as_ref()).await;
@@ -305,10 +311,10 @@ pub async fn dropped_waits_lose_nothing(bed: &dyn SourceFixture) {
     assert_eq!(bytes_of(&again), bytes_of(&all), "after {given_up} dropped waits");
 }
 
-/// A source at rest shows that it is alive, and goes on where it was. What it says then is a
-/// position that is not before the start, and from which everything that follows comes.
+/// An idle source yields heartbeats. Their position is not before the start, and a capture from it delivers all later
+/// changes.
 pub async fn idle_captures_yield_heartbeats(bed: &dyn SourceFixture) {
-    let table = made(bed, "idle", &["id"]).await;
+    let table = create_test_table(bed, "idle", &["id"]).await;
     let source = bed.source();
     let start = now(source.as_ref()).await;
     let mut capture = source.open_capture(&start).await.expect("open a capture");
@@ -338,7 +344,7 @@ pub async fn idle_captures_yield_heartbeats(bed: &dyn SourceFixture) {
         let position = heartbeat.position.expect("a heartbeat tells a position");
         bed.commit(&[insert(&table, &row(number, "t"))]).await;
         let end = now(source.as_ref()).await;
-        let followed = rest_of(capture.as_mut(), &end).await;
+        let followed = remaining_records(capture.as_mut(), &end).await;
         assert!(!followed.is_empty());
         rests.push((position, end, followed));
     }
@@ -446,9 +452,9 @@ pub async fn rows_of_the_log_equal_rows_of_queries(bed: &dyn SourceFixture) {
     assert_eq!(split_at(&all, 1, &w.end).0, expected);
 }
 
-/// Positions of another server, behind the end and in what was removed are refused by name.
+/// Positions of another server, after the end and in what was removed are refused by name.
 pub async fn positions_that_cannot_be_read_are_refused(bed: &dyn SourceFixture) {
-    let table = made(bed, "refused", &["id"]).await;
+    let table = create_test_table(bed, "refused", &["id"]).await;
     let source = bed.source();
     let start = now(source.as_ref()).await;
     bed.commit(&[insert(&table, &row(1, "t"))]).await;
@@ -463,7 +469,7 @@ pub async fn positions_that_cannot_be_read_are_refused(bed: &dyn SourceFixture) 
     bed.purge().await;
     refused_with(source.check_position(&start).await, codes::src::LOG_PURGED);
     let reading = async { source.open_capture(&start).await?.next().await };
-    refused_with(in_time("a refusal", reading).await, codes::src::LOG_PURGED);
+    refused_with(with_timeout("a refusal", reading).await, codes::src::LOG_PURGED);
     let later = now(source.as_ref()).await;
     source.check_position(&later).await.expect("the end");
     bed.commit(&[insert(&table, &row(2, "t"))]).await;
@@ -471,11 +477,11 @@ pub async fn positions_that_cannot_be_read_are_refused(bed: &dyn SourceFixture) 
     assert!(!records(source.as_ref(), &later, &end).await.is_empty());
 }
 
-/// The position at another server, and one far behind it.
+/// The position at another server, and one far after it.
 fn unreadable(end: &Position) -> (Position, Position) {
     match end {
         Position::Binlog(at) => {
-            // With GTIDs another server may know where to go on.
+            // With GTIDs another server may be able to resume.
             let at = BinlogPosition {
                 gtid: GtidState::None,
                 ..BinlogPosition::clone(at)

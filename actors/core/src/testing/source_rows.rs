@@ -1,4 +1,4 @@
-//! The part of the suite for sources that is about reading rows.
+//! The snapshot tests of the source contract suite.
 
 use std::sync::{
     Arc,
@@ -7,20 +7,20 @@ use std::sync::{
 
 use super::{
     TableShape,
-    source::{SourceFixture, change, definitions, insert, made, now, row},
-    source_log::{Multiset, all_rows, count, drain, events, in_time, multiset, split_at, sum},
+    source::{SourceFixture, change, create_test_table, definitions, insert, now, row},
+    source_log::{RowMultiset, all_rows, count, drain, events, multiset, split_at, sum, with_timeout},
 };
 use crate::{
     ChunkEnds, ChunkRange, KeyOrder, Position, Row, RowBuilder, SnapshotReader, TableMap, TableSchema, Value,
 };
 
-fn only(tables: &TableMap) -> Arc<TableSchema> {
+fn only_table(tables: &TableMap) -> Arc<TableSchema> {
     assert_eq!(tables.len(), 1);
     Arc::clone(tables.get(0).expect("one table"))
 }
 
 /// Three hundred rows whose key order is neither the order of insertion nor that of bytes.
-fn many() -> Vec<Row> {
+fn sample_rows() -> Vec<Row> {
     let words = ["Zoo", "apfel", "Apfel", "ärger", "b", "B2", "_", "ß", "~"];
     (0..300i64)
         .map(|n| {
@@ -61,15 +61,15 @@ const KEYS: [(&str, &[&str]); 5] = [
 pub async fn chunks_partition_a_table(bed: &dyn SourceFixture) {
     let source = bed.source();
     for (name, key) in KEYS {
-        let made = made(bed, &format!("chunks_{name}"), key).await;
-        let table = only(&*definitions(source.as_ref(), &[&made]).await);
+        let made = create_test_table(bed, &format!("chunks_{name}"), key).await;
+        let table = only_table(&*definitions(source.as_ref(), &[&made]).await);
         let mut reader = source.open_snapshot().await.expect("open a reader");
         let reader = reader.as_mut();
         let open = ChunkRange::default();
         assert_eq!(reader.chunk_end(&table, None, 10).await.expect("no rows"), None);
         assert_eq!(reader.key_span(&table).await.expect("no rows"), None);
         assert!(chunk(reader, &table, &open, KeyOrder::Ordered).await.is_empty());
-        let rows = many();
+        let rows = sample_rows();
         bed.commit(&rows.iter().map(|r| insert(&made, r)).collect::<Vec<_>>())
             .await;
         let whole = chunk(reader, &table, &open, KeyOrder::Ordered).await;
@@ -154,10 +154,10 @@ pub async fn chunks_partition_a_table(bed: &dyn SourceFixture) {
 pub async fn keys_find_exactly_their_rows(bed: &dyn SourceFixture) {
     let source = bed.source();
     for (name, key) in KEYS {
-        let made = made(bed, &format!("keys_{name}"), key).await;
-        let table = only(&*definitions(source.as_ref(), &[&made]).await);
+        let made = create_test_table(bed, &format!("keys_{name}"), key).await;
+        let table = only_table(&*definitions(source.as_ref(), &[&made]).await);
         let (mut there, mut not_there) = (Vec::new(), Vec::new());
-        for (number, row) in many().into_iter().enumerate() {
+        for (number, row) in sample_rows().into_iter().enumerate() {
             if number % 3 == 0 {
                 &mut not_there
             } else {
@@ -190,11 +190,11 @@ pub async fn keys_find_exactly_their_rows(bed: &dyn SourceFixture) {
 pub async fn batches_are_bounded_and_counts_exact(bed: &dyn SourceFixture) {
     let source = bed.source();
     for (name, key) in [("keyed", &["id"][..]), ("keyless", &[])] {
-        let made = made(bed, &format!("batches_{name}"), key).await;
-        let table = only(&*definitions(source.as_ref(), &[&made]).await);
+        let made = create_test_table(bed, &format!("batches_{name}"), key).await;
+        let table = only_table(&*definitions(source.as_ref(), &[&made]).await);
         let mut reader = source.open_snapshot().await.expect("open a reader");
         assert_eq!(reader.count(&table).await.expect("count"), 0);
-        let rows = many();
+        let rows = sample_rows();
         bed.commit(&rows.iter().map(|r| insert(&made, r)).collect::<Vec<_>>())
             .await;
         assert_eq!(reader.count(&table).await.expect("count"), rows.len() as u64);
@@ -227,15 +227,15 @@ pub async fn batches_are_bounded_and_counts_exact(bed: &dyn SourceFixture) {
     }
 }
 
-/// Transactions of a burst, and of the first rest behind one.
+/// Transactions of a burst, and of the first rest after one.
 const BURST: i64 = 40;
 const SHORT_REST: i64 = 250;
 
 /// Under writes, a snapshot is the table at its position exactly: the log up to there gives it, and
 /// the log from there on gives the table as it is in the end. No key is needed for that.
 pub async fn consistent_snapshots_are_exact_under_writes(bed: &dyn SourceFixture) {
-    let live = made(bed, "live", &[]).await;
-    let beside = made(bed, "live_beside", &["id"]).await;
+    let live = create_test_table(bed, "live", &[]).await;
+    let beside = create_test_table(bed, "live_beside", &["id"]).await;
     let source = bed.source();
     let start = now(source.as_ref()).await;
     let tables = definitions(source.as_ref(), &[&live, &beside]).await;
@@ -276,11 +276,11 @@ pub async fn consistent_snapshots_are_exact_under_writes(bed: &dyn SourceFixture
         rows
     };
     let reading = async {
-        let mut seen: Vec<(Position, Multiset)> = Vec::new();
+        let mut seen: Vec<(Position, RowMultiset)> = Vec::new();
         for _ in 0..4 {
             let mut reader = source.open_snapshot().await.expect("open a reader");
             let begun = reader.begin_consistent(std::slice::from_ref(&live.name));
-            let position = in_time("a snapshot", begun).await.expect("a snapshot");
+            let position = with_timeout("a snapshot", begun).await.expect("a snapshot");
             rest.store(SHORT_REST, Ordering::Relaxed);
             let rows = all_rows(reader.as_mut(), &table).await;
             // Nothing that is committed in the meantime appears.
@@ -307,15 +307,15 @@ pub async fn consistent_snapshots_are_exact_under_writes(bed: &dyn SourceFixture
     assert_eq!(all_rows(reader.as_mut(), &table).await, last);
     let all = events(source.as_ref(), &tables, &start, &end).await;
     for (position, rows) in seen {
-        let (until, behind) = split_at(&all, 0, &position);
+        let (until, later) = split_at(&all, 0, &position);
         assert_eq!(rows, until, "up to {position}");
-        assert_eq!(sum(rows.clone(), &behind), last, "from {position}");
+        assert_eq!(sum(rows.clone(), &later), last, "from {position}");
         source
             .check_position(&position)
             .await
             .expect("a snapshot's position");
         let from = events(source.as_ref(), &tables, &position, &end).await;
-        assert_eq!(split_at(&from, 0, &end).0, behind, "captured from {position}");
+        assert_eq!(split_at(&from, 0, &end).0, later, "captured from {position}");
     }
     // A reader whose snapshot is over sees what is there now.
     reader

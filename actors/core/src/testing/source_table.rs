@@ -1,4 +1,4 @@
-//! The tables and changes of the suite for sources.
+//! The tables and changes that the source contract suite asks a fixture for.
 
 use std::sync::Arc;
 

@@ -7,9 +7,8 @@ use crate::{
     TableSchema, Value,
 };
 
-/// What a table of a contract suite is like. The columns are always
-/// `id BIGINT NOT NULL`, `u INT NULL`, `t VARCHAR(40) NULL` (utf8mb4, a case-insensitive collation),
-/// in this order.
+/// The keys of a table in a contract suite. The columns are always `id BIGINT NOT NULL`, `u INT NULL`, `t VARCHAR(40)
+/// NULL` (utf8mb4, a case-insensitive collation), in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableShape {
     /// `id` is the primary key.

@@ -36,7 +36,7 @@ pub fn metadata_topics(options: &KafkaOptions) -> [Option<TopicPlan>; 2] {
     ]
 }
 
-/// What the sink needs besides its tables. `snapshot_position` is where capture began, if the project has a full import.
+/// The sink's envelope settings. `snapshot_position` is where capture began, if the project has a full import.
 pub fn envelope_options(
     spec: &ProjectSpec,
     options: &KafkaOptions,

@@ -4,8 +4,8 @@ use oms_codec::{AddedMember, DeleteMode, FlatSettings};
 use oms_proto::v1::{DebeziumOptions, DeleteHandling, FlattenOptions};
 
 /// The most added fields or headers, and the longest name of one.
-const MOST_ADDED: usize = 32;
-const LONGEST_NAME: usize = 128;
+const MAX_ADDED: usize = 32;
+const MAX_NAME_LEN: usize = 128;
 
 /// The members of a list; `None` for one that is wrong.
 fn members(prefix: &str, list: &[String]) -> Vec<Option<AddedMember>> {
@@ -15,7 +15,7 @@ fn members(prefix: &str, list: &[String]) -> Vec<Option<AddedMember>> {
         other => other,
     };
     let member =
-        |text: &String| AddedMember::parse(prefix, text).filter(|added| added.name.len() <= LONGEST_NAME);
+        |text: &String| AddedMember::parse(prefix, text).filter(|added| added.name.len() <= MAX_NAME_LEN);
     list.iter().map(member).collect()
 }
 
@@ -37,7 +37,7 @@ pub(super) fn flat_settings(options: &DebeziumOptions) -> Option<FlatSettings> {
     })
 }
 
-/// What is wrong with `kafka.debezium.flatten`.
+/// Lists the problems with `kafka.debezium.flatten`.
 pub(super) fn flatten_problems(options: &DebeziumOptions) -> Vec<String> {
     let mut problems = Vec::new();
     let mut problem = |text: &str| problems.push(format!("kafka.debezium.{text}"));
@@ -55,8 +55,8 @@ pub(super) fn flatten_problems(options: &DebeziumOptions) -> Vec<String> {
         ("add_fields", &flatten.fields_prefix, &flatten.add_fields),
         ("add_headers", &flatten.headers_prefix, &flatten.add_headers),
     ] {
-        if list.len() > MOST_ADDED {
-            problem(&format!("flatten.{key}: has at most {MOST_ADDED} entries"));
+        if list.len() > MAX_ADDED {
+            problem(&format!("flatten.{key}: has at most {MAX_ADDED} entries"));
         }
         for (text, _) in list
             .iter()
@@ -64,7 +64,7 @@ pub(super) fn flatten_problems(options: &DebeziumOptions) -> Vec<String> {
             .filter(|(_, added)| added.is_none())
         {
             problem(&format!(
-                "flatten.{key}: `{text}` is not a member of the envelope, such as `op`, `source.ts_ms` or `table:NAME`, with a name of up to {LONGEST_NAME} bytes"
+                "flatten.{key}: `{text}` is not a member of the envelope, such as `op`, `source.ts_ms` or `table:NAME`, with a name of up to {MAX_NAME_LEN} bytes"
             ));
         }
     }

@@ -19,33 +19,33 @@ use oms_publish::{OversizePolicy, PublishedTable};
 use super::debezium::{check_debezium, debezium_settings, topic_prefix};
 use super::topic_name::TopicNaming;
 use crate::{
-    options::{full::MOST_PUBLISHING_WORKERS, or},
+    options::{full::MAX_PUBLISHING_WORKERS, or},
     selection::MatchRule,
 };
 
-/// The topic of tables of which the spec says nothing.
-const USUAL_TOPIC: &str = "Topic_${database}_${table}";
-/// How messages of Debezium's own dialect name the source, where topics are not named as Debezium names them.
-const USUAL_SERVER: &str = "omsnode";
-/// More seconds between two heartbeats are a slip.
-const LONGEST_HEARTBEAT: u32 = 86_400;
-/// Partitions of topics that are created, where the spec says nothing.
-const USUAL_PARTITIONS: u32 = 3;
-/// Bytes of a part, where the spec says nothing: a batch of Kafka's usual size holds it with its key.
-const USUAL_PART: NonZeroUsize = NonZeroUsize::new(900_000).unwrap();
-/// A part of less is a slip; more than this no client takes.
-const PARTS: std::ops::RangeInclusive<u32> = 1_000..=50_000_000;
+/// The default topic pattern.
+const DEFAULT_TOPIC_PATTERN: &str = "Topic_${database}_${table}";
+/// The source's name in messages of Debezium's own dialect, unless the topic pattern has Debezium's form.
+const DEFAULT_SERVER_NAME: &str = "omsnode";
+/// A longer heartbeat interval is probably a typo.
+const MAX_HEARTBEAT_SECONDS: u32 = 86_400;
+/// The default partition count of created topics.
+const DEFAULT_PARTITIONS: u32 = 3;
+/// The default size of a part: a batch of Kafka's usual size holds it with its key.
+const DEFAULT_PART_BYTES: NonZeroUsize = NonZeroUsize::new(900_000).unwrap();
+/// A smaller part is probably a typo; no client accepts a larger one.
+const PART_BYTES_RANGE: std::ops::RangeInclusive<u32> = 1_000..=50_000_000;
 /// Characters of a topic's name, which Kafka bounds.
-pub(super) const LONGEST_TOPIC: usize = 249;
-/// Kafka's own bound is memory; this one catches a slip.
-const MOST_PARTITIONS: u32 = 10_000;
+pub(super) const MAX_TOPIC_LEN: usize = 249;
+/// Kafka's own bound is memory; this one catches a typo.
+const MAX_PARTITIONS: u32 = 10_000;
 
-/// How published messages identify their source database.
+/// The identity of the source database in published messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MessageOrigin {
     /// The type of database, as the formats know it.
     pub db_type: DbType,
-    /// Formats that tell MariaDB from MySQL say so.
+    /// Whether the source is MariaDB, for formats that distinguish it from MySQL.
     pub mariadb: bool,
     /// The tenant, where the source has tenants.
     pub tenant: Option<String>,
@@ -73,7 +73,7 @@ pub(crate) fn resolved(options: &KafkaOptions) -> KafkaOptions {
         options.oversized(),
         OversizedMessages::Split | OversizedMessages::ClaimCheck
     );
-    let part = u32::try_from(USUAL_PART.get()).unwrap_or(u32::MAX);
+    let part = u32::try_from(DEFAULT_PART_BYTES.get()).unwrap_or(u32::MAX);
     let zone = if options.format() == MessageFormat::Shareplex {
         SHAREPLEX_ZONE
     } else {
@@ -114,7 +114,7 @@ pub(crate) fn resolved(options: &KafkaOptions) -> KafkaOptions {
 fn topic_pattern(options: &KafkaOptions) -> String {
     match topic_prefix(options) {
         Some(prefix) if options.topic.is_empty() => format!("{prefix}.${{database}}.${{table}}"),
-        _ => or(options.topic.as_str(), USUAL_TOPIC).to_owned(),
+        _ => or(options.topic.as_str(), DEFAULT_TOPIC_PATTERN).to_owned(),
     }
 }
 
@@ -122,7 +122,7 @@ fn topic_pattern(options: &KafkaOptions) -> String {
 pub(super) fn partitions(options: &KafkaOptions) -> u32 {
     or(
         options.partitions,
-        USUAL_PARTITIONS.max(options.partition_number.saturating_add(1)),
+        DEFAULT_PARTITIONS.max(options.partition_number.saturating_add(1)),
     )
 }
 
@@ -162,26 +162,26 @@ pub fn message_settings(options: &KafkaOptions, origin: &MessageOrigin) -> Messa
         server: topic_prefix(options).map_or_else(|| server(&options.topic), str::to_owned),
         debezium: debezium_settings(options, origin.db_type),
         number_in_transaction: options.shareplex_sequence,
-        // What is no zone is refused before.
+        // Validation has already refused an invalid zone.
         zone_seconds: options.shareplex_zone_seconds().unwrap_or_default(),
         tenant: origin.tenant.clone(),
         ..MessageSettings::new(format, origin.db_type)
     }
 }
 
-/// What Debezium would call the topic prefix: topics that are named as its own are tell it.
+/// Debezium's topic prefix, taken from a topic pattern of Debezium's form.
 fn server(topic: &str) -> String {
     let prefix = topic.strip_suffix(".${database}.${table}");
     prefix
         .filter(|p| !p.is_empty() && !p.contains("${"))
-        .unwrap_or(USUAL_SERVER)
+        .unwrap_or(DEFAULT_SERVER_NAME)
         .to_owned()
 }
 
-/// What becomes of large contents.
+/// The policy for oversized messages.
 pub fn oversized(options: &KafkaOptions) -> OversizePolicy {
     let bytes = usize::try_from(options.split_bytes).unwrap_or(usize::MAX);
-    let most = NonZeroUsize::new(bytes).unwrap_or(USUAL_PART);
+    let most = NonZeroUsize::new(bytes).unwrap_or(DEFAULT_PART_BYTES);
     match options.oversized() {
         OversizedMessages::Unspecified | OversizedMessages::Fail => OversizePolicy::Whole,
         OversizedMessages::Split => OversizePolicy::Split(most),
@@ -192,7 +192,7 @@ pub fn oversized(options: &KafkaOptions) -> OversizePolicy {
     }
 }
 
-/// How messages are spread over partitions.
+/// The rule that assigns messages to partitions.
 pub(super) fn partition_rule(options: &KafkaOptions) -> PartitionRule {
     match options.partition() {
         MessagePartition::Unspecified | MessagePartition::Hash => PartitionRule::Hash,
@@ -205,19 +205,23 @@ pub(super) fn partition_rule(options: &KafkaOptions) -> PartitionRule {
 
 /// A topic's name from a pattern whose placeholders are known.
 fn topic_name(pattern: &str, table: &TableName) -> String {
-    let pattern = if pattern.is_empty() { USUAL_TOPIC } else { pattern };
+    let pattern = if pattern.is_empty() {
+        DEFAULT_TOPIC_PATTERN
+    } else {
+        pattern
+    };
     // Names may hold what looks like a placeholder, so none is looked for in what was put in.
     let mut name = String::new();
     let mut rest = pattern;
     while let Some(at) = rest.find("${") {
         let (before, from) = rest.split_at(at);
         name.push_str(before);
-        rest = if let Some(behind) = from.strip_prefix("${database}") {
+        rest = if let Some(tail) = from.strip_prefix("${database}") {
             name.push_str(&table.database);
-            behind
-        } else if let Some(behind) = from.strip_prefix("${table}") {
+            tail
+        } else if let Some(tail) = from.strip_prefix("${table}") {
             name.push_str(&table.table);
-            behind
+            tail
         } else {
             name.push_str("${");
             from.get(2..).unwrap_or_default()
@@ -229,7 +233,7 @@ fn topic_name(pattern: &str, table: &TableName) -> String {
 
 pub(super) fn name_problem(name: &str) -> Option<&'static str> {
     let known = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-    if name.is_empty() || name.len() > LONGEST_TOPIC {
+    if name.is_empty() || name.len() > MAX_TOPIC_LEN {
         Some("a topic's name has 1 to 249 characters")
     } else if name == "." || name == ".." || !name.chars().all(known) {
         Some("a topic's name has only ASCII letters, digits, `.`, `_` and `-`")
@@ -321,10 +325,10 @@ pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
         if full.max_replica_lag_seconds != 0 {
             problem("full.max_replica_lag_seconds: counts only for MySQL and MariaDB; leave it out");
         }
-        if full.workers > MOST_PUBLISHING_WORKERS {
+        if full.workers > MAX_PUBLISHING_WORKERS {
             problems.push(format!(
                 "full.workers: at most {} for a project to Kafka",
-                MOST_PUBLISHING_WORKERS
+                MAX_PUBLISHING_WORKERS
             ));
         }
     }
@@ -356,8 +360,8 @@ pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
     if options.partition_number != 0 && options.partition() != MessagePartition::One {
         problems.push("kafka.partition_number: counts only with `partition: one`".to_owned());
     }
-    if options.partitions > MOST_PARTITIONS {
-        problems.push(format!("kafka.partitions: at most {MOST_PARTITIONS}"));
+    if options.partitions > MAX_PARTITIONS {
+        problems.push(format!("kafka.partitions: at most {MAX_PARTITIONS}"));
     }
     if options.replication > 100 {
         problems.push("kafka.replication: at most 100".to_owned());
@@ -378,11 +382,11 @@ pub(crate) fn check_kafka(spec: &ProjectSpec, options: &KafkaOptions, problems: 
     );
     if options.split_bytes != 0 && !in_parts {
         problems.push("kafka.split_bytes: counts only with `oversized: split` or `claim_check`".to_owned());
-    } else if options.split_bytes != 0 && !PARTS.contains(&options.split_bytes) {
+    } else if options.split_bytes != 0 && !PART_BYTES_RANGE.contains(&options.split_bytes) {
         problems.push(format!(
             "kafka.split_bytes: between {} and {}",
-            PARTS.start(),
-            PARTS.end()
+            PART_BYTES_RANGE.start(),
+            PART_BYTES_RANGE.end()
         ));
     }
     if !options.business.is_empty() && options.format() != MessageFormat::DataworksV2 {
@@ -464,7 +468,7 @@ fn check_beside_rows(options: &KafkaOptions, problems: &mut Vec<String>) {
         (_, false) => problem("kafka.registry: counts only with `encoding: avro`"),
         (_, true) => {}
     }
-    if options.heartbeat_seconds > LONGEST_HEARTBEAT {
+    if options.heartbeat_seconds > MAX_HEARTBEAT_SECONDS {
         problem("kafka.heartbeat_seconds: at most 86400");
     }
     if options.heartbeat_seconds != 0 && upstream {
@@ -557,7 +561,7 @@ mod tests {
         assert!(!message_settings(&options(|o| o.dialect = 0), &mariadb).tombstones);
         assert_eq!(
             message_settings(&options(|o| o.topic.clear()), &mariadb).server,
-            USUAL_SERVER
+            DEFAULT_SERVER_NAME
         );
         for (change, part) in [
             (

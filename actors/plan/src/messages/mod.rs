@@ -19,5 +19,5 @@ pub use publication::{
 };
 pub use removals::{RemovalMessages, follows_debezium};
 pub(crate) use rocketmq::check_rocketmq;
-pub use rocketmq::{in_common, published_to_rocketmq, resolved_rocketmq};
+pub use rocketmq::{as_kafka_options, published_to_rocketmq, resolved_rocketmq};
 pub use topic_name::{check_topic_collisions, rules_with_own_topic};

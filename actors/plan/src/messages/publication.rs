@@ -12,17 +12,17 @@ use super::{
     kafka::{
         MessageOrigin, message_settings, oversized, partition_rule, partitions, published, published_under,
     },
-    rocketmq::in_common,
+    rocketmq::as_kafka_options,
     topic_name::TopicNaming,
 };
-use crate::options::full::MOST_PUBLISHING_WORKERS;
+use crate::options::full::MAX_PUBLISHING_WORKERS;
 
-/// How the project's messages are written, in the words for Kafka; `None` if it has none.
+/// The project's message options, as Kafka options; `None` if it publishes no messages.
 pub fn message_options(spec: &ProjectSpec) -> Option<KafkaOptions> {
     spec.kafka
         .clone()
         .map(|options| with_topic_prefix(options, &spec.name))
-        .or_else(|| spec.rocketmq.as_ref().map(in_common))
+        .or_else(|| spec.rocketmq.as_ref().map(as_kafka_options))
 }
 
 /// The topic and key of each table, with the names that Kafka allows.
@@ -46,10 +46,10 @@ pub fn project_topics(
     mappings: Vec<TableNameMapping>,
 ) -> Result<Vec<PublishedTable>, Failure> {
     let names = mappings.into_iter().map(|m| (m.source, m.destination));
-    published_under(TopicNaming::of(spec), options, names)
+    published_under(TopicNaming::for_spec(spec), options, names)
 }
 
-/// What becomes of tables that come while the project runs; `creates` says whether their topics are created.
+/// The topic rule for tables created while the project runs; `creates` says whether their topics are created.
 fn new_topics(naming: TopicNaming, options: &KafkaOptions, creates: bool) -> NewTableTopics {
     let (for_topics, for_plans) = (options.clone(), options.clone());
     let plan_of: TopicPlanner = Arc::new(move |topic: &str| topic_plan(topic, &for_plans));
@@ -70,7 +70,7 @@ pub fn creates_topics(spec: &ProjectSpec, options: &KafkaOptions) -> bool {
     has_step(spec, StepKind::StructTransfer) && !options.existing_topics_only
 }
 
-/// What goes to which topic, and how.
+/// Builds the mapping of tables to topics, with the message settings.
 pub fn publication(
     spec: &ProjectSpec,
     options: &KafkaOptions,
@@ -86,10 +86,16 @@ pub fn publication(
         tables: project_topics(spec, options, mappings)?,
         oversized: oversized(options),
         replaces_invalid_values: options.replace_invalid_values,
-        follows: follows.then(|| new_topics(TopicNaming::of(spec), options, creates_topics(spec, options))),
+        follows: follows.then(|| {
+            new_topics(
+                TopicNaming::for_spec(spec),
+                options,
+                creates_topics(spec, options),
+            )
+        }),
         heartbeat: (heartbeat != 0).then(|| Duration::from_secs(heartbeat)),
         registry: None,
-        import_lanes: MOST_PUBLISHING_WORKERS,
+        import_lanes: MAX_PUBLISHING_WORKERS,
     })
 }
 
@@ -107,7 +113,7 @@ pub fn topics<'a>(options: &'a KafkaOptions, tables: &'a [PublishedTable]) -> BT
     all
 }
 
-/// How a topic is created.
+/// The settings with which a topic is created.
 pub fn topic_plan(name: &str, options: &KafkaOptions) -> TopicPlan {
     TopicPlan {
         name: name.to_owned(),

@@ -16,7 +16,7 @@ pub struct RemovalMessages {
 }
 
 impl RemovalMessages {
-    /// Those of a format with these options.
+    /// The removal messages of a format with these options.
     pub fn of(options: &KafkaOptions) -> Self {
         let settings = message_settings(options, &MessageOrigin::default());
         let (rebuilds, has_event) = (settings.can_truncate(), settings.has_truncate_event());

@@ -11,17 +11,17 @@ use super::{kafka, topic_name::TopicNaming};
 use crate::options::or;
 
 /// Queues on each broker of topics that are created, where the spec says nothing.
-const USUAL_QUEUES: u32 = 4;
+const DEFAULT_QUEUES: u32 = 4;
 /// This one catches a slip.
-const MOST_QUEUES: u32 = 1_000;
+const MAX_QUEUES: u32 = 1_000;
 /// Characters of a topic's name, and of a group's, which RocketMQ bounds.
-pub(super) const LONGEST_TOPIC: usize = 127;
-const LONGEST_GROUP: usize = 120;
+pub(super) const MAX_TOPIC_LEN: usize = 127;
+const MAX_GROUP_LEN: usize = 120;
 /// Milliseconds that a broker may be given to answer.
-const TIMEOUTS: std::ops::RangeInclusive<u32> = 100..=60_000;
+const TIMEOUT_MS_RANGE: std::ops::RangeInclusive<u32> = 100..=60_000;
 
-/// What both kinds of queue have in common, in the words for Kafka.
-pub fn in_common(options: &RocketmqOptions) -> KafkaOptions {
+/// The options that both kinds of queue share, as Kafka options.
+pub fn as_kafka_options(options: &RocketmqOptions) -> KafkaOptions {
     KafkaOptions {
         format: options.format,
         topic: options.topic.clone(),
@@ -32,7 +32,7 @@ pub fn in_common(options: &RocketmqOptions) -> KafkaOptions {
         partitions: if options.existing_topics_only || options.queues != 0 {
             options.queues
         } else {
-            USUAL_QUEUES
+            DEFAULT_QUEUES
         },
         business: options.business.clone(),
         debezium_schema: options.debezium_schema,
@@ -51,7 +51,7 @@ pub fn in_common(options: &RocketmqOptions) -> KafkaOptions {
 
 /// The section with the defaults of all options that apply. An empty `tag` stays: no value means the same.
 pub fn resolved_rocketmq(options: &RocketmqOptions) -> RocketmqOptions {
-    let common = kafka::resolved(&in_common(options));
+    let common = kafka::resolved(&as_kafka_options(options));
     RocketmqOptions {
         format: common.format,
         topic: common.topic,
@@ -74,7 +74,7 @@ fn is_plain(text: &str) -> bool {
 }
 
 pub(super) fn name_problem(topic: &str) -> Option<&'static str> {
-    if topic.len() > LONGEST_TOPIC {
+    if topic.len() > MAX_TOPIC_LEN {
         Some("a topic's name has 1 to 127 characters")
     } else if !is_plain(topic) {
         Some("a topic's name has only ASCII letters, digits, `_` and `-`")
@@ -87,8 +87,8 @@ pub(super) fn name_problem(topic: &str) -> Option<&'static str> {
     }
 }
 
-/// A problem with what is in common, in the words for RocketMQ.
-fn reworded(problem: &str) -> String {
+/// Rewords a problem with a shared option in RocketMQ's terms.
+fn in_rocketmq_terms(problem: &str) -> String {
     match problem.strip_prefix("kafka") {
         Some(rest) => format!("rocketmq{rest}"),
         None => problem
@@ -105,14 +105,14 @@ pub fn published_to_rocketmq(
     options: &RocketmqOptions,
     tables: impl IntoIterator<Item = (TableName, TableName)>,
 ) -> Result<Vec<PublishedTable>, Failure> {
-    kafka::published_under(TopicNaming::Rocketmq, &in_common(options), tables)
+    kafka::published_under(TopicNaming::Rocketmq, &as_kafka_options(options), tables)
 }
 
 /// Checks what can be said of a project to RocketMQ without its tables.
 pub(crate) fn check_rocketmq(spec: &ProjectSpec, options: &RocketmqOptions, problems: &mut Vec<String>) {
     let mut common = Vec::new();
-    kafka::check_kafka(spec, &in_common(options), &mut common);
-    problems.extend(common.iter().map(|p| reworded(p)));
+    kafka::check_kafka(spec, &as_kafka_options(options), &mut common);
+    problems.extend(common.iter().map(|p| in_rocketmq_terms(p)));
     let mut problem = |text: String| problems.push(text);
     if spec.steps.is_some_and(|s| s.verification) {
         problem("steps.verification: RocketMQ's topics are not verified; leave the step out".to_owned());
@@ -135,8 +135,8 @@ pub(crate) fn check_rocketmq(spec: &ProjectSpec, options: &RocketmqOptions, prob
     if options.partition() == MessagePartition::One {
         problem("rocketmq.partition: hash or table".to_owned());
     }
-    if options.queues > MOST_QUEUES {
-        problem(format!("rocketmq.queues: at most {MOST_QUEUES}"));
+    if options.queues > MAX_QUEUES {
+        problem(format!("rocketmq.queues: at most {MAX_QUEUES}"));
     }
     if options
         .tag
@@ -145,16 +145,16 @@ pub(crate) fn check_rocketmq(spec: &ProjectSpec, options: &RocketmqOptions, prob
     {
         problem("rocketmq.tag: one word without `|`".to_owned());
     }
-    if options.producer_group.len() > LONGEST_GROUP || !is_plain(&options.producer_group) {
+    if options.producer_group.len() > MAX_GROUP_LEN || !is_plain(&options.producer_group) {
         problem(format!(
-            "rocketmq.producer_group: up to {LONGEST_GROUP} ASCII letters, digits, `_` and `-`"
+            "rocketmq.producer_group: up to {MAX_GROUP_LEN} ASCII letters, digits, `_` and `-`"
         ));
     }
-    if options.send_timeout_ms != 0 && !TIMEOUTS.contains(&options.send_timeout_ms) {
+    if options.send_timeout_ms != 0 && !TIMEOUT_MS_RANGE.contains(&options.send_timeout_ms) {
         problem(format!(
             "rocketmq.send_timeout_ms: between {} and {}",
-            TIMEOUTS.start(),
-            TIMEOUTS.end()
+            TIMEOUT_MS_RANGE.start(),
+            TIMEOUT_MS_RANGE.end()
         ));
     }
 }

@@ -17,7 +17,7 @@ pub(super) enum TopicNaming {
 }
 
 impl TopicNaming {
-    pub(super) fn of(spec: &ProjectSpec) -> Self {
+    pub(super) fn for_spec(spec: &ProjectSpec) -> Self {
         match spec.rocketmq {
             Some(_) => Self::Rocketmq,
             None => Self::Kafka,
@@ -40,8 +40,8 @@ impl TopicNaming {
             return name;
         }
         let longest = match self {
-            Self::Kafka => kafka::LONGEST_TOPIC,
-            Self::Rocketmq => rocketmq::LONGEST_TOPIC,
+            Self::Kafka => kafka::MAX_TOPIC_LEN,
+            Self::Rocketmq => rocketmq::MAX_TOPIC_LEN,
         };
         let is_allowed =
             |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-') || c == '.' && self == Self::Kafka;

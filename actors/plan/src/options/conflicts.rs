@@ -9,7 +9,7 @@ use oms_proto::{
 
 /// The rules by which a project with a checked spec writes its changes.
 pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
-    let named = options.tables.iter().map(|table| filled(options, table));
+    let named = options.tables.iter().map(|table| with_inherited(options, table));
     let default = link_rule(options, options.winner(), &options.column);
     named.fold(ConflictRules::new(default), |rules, table| {
         let resolution = TableResolution {
@@ -23,7 +23,7 @@ pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
 fn link_rule(options: &ConflictOptions, winner: ConflictWinner, column: &str) -> ConflictRule {
     match winner {
         ConflictWinner::Source | ConflictWinner::Priority => ConflictRule::Source,
-        // A row does not tell when it was committed, so it stays until anti-entropy has compared the logs.
+        // A row does not carry its commit time, so it stays until anti-entropy has compared the logs.
         ConflictWinner::Destination | ConflictWinner::LastWriter => ConflictRule::Destination,
         ConflictWinner::Newest => ConflictRule::Newest {
             column: column.to_owned(),
@@ -40,11 +40,11 @@ pub fn table_conflict_rule(options: &ConflictOptions, database: &str, table: &st
         ..Default::default()
     };
     let own = options.tables.iter().find(|t| is_same(&t.table, &plain.table));
-    filled(options, own.unwrap_or(&plain))
+    with_inherited(options, own.unwrap_or(&plain))
 }
 
 /// A table's rule with what it inherits.
-fn filled(options: &ConflictOptions, table: &TableConflictRule) -> TableConflictRule {
+fn with_inherited(options: &ConflictOptions, table: &TableConflictRule) -> TableConflictRule {
     let mut rule = table.clone();
     if rule.winner == 0 {
         rule.winner = options.winner;
@@ -132,11 +132,11 @@ pub fn check_rule_tables(spec: &ProjectSpec, selection: &[SelectedObject]) -> Re
     if unknown.is_empty() || spec.replicates_ddl() {
         return Ok(());
     }
-    let words = format!(
+    let message = format!(
         "conflicts.tables: not among the selected tables: {}",
         unknown.join(", ")
     );
-    Err(Failure::new(codes::api::INVALID_ARGUMENT, words))
+    Err(Failure::new(codes::api::INVALID_ARGUMENT, message))
 }
 
 const WINNERS: &str = "source, destination, priority, last_writer, newest or stop";
@@ -175,8 +175,8 @@ fn check_rules(options: &ConflictOptions, problem: &mut impl FnMut(&str)) {
         );
     }
     for (at, own) in options.tables.iter().enumerate() {
-        let mut problem = |words: &str| problem(&format!(".tables: {:?}: {words}", own.table));
-        let rule = filled(options, own);
+        let mut problem = |message: &str| problem(&format!(".tables: {:?}: {message}", own.table));
+        let rule = with_inherited(options, own);
         let parts = own.table.split_once('.');
         if parts.is_none_or(|(database, table)| database.is_empty() || table.is_empty()) {
             problem("name the table as `database.table`");
@@ -219,7 +219,7 @@ fn renames_rule_column(spec: &ProjectSpec, options: &ConflictOptions) -> bool {
 
 /// Checks the rules and what does not go together with any.
 pub(crate) fn check_conflicts(spec: &ProjectSpec, rule: &ConflictOptions, problems: &mut Vec<String>) {
-    let mut problem = |words: &str| problems.push(format!("conflicts{words}"));
+    let mut problem = |message: &str| problems.push(format!("conflicts{message}"));
     check_rules(rule, &mut problem);
     if spec.publishes() {
         problem(": messages meet no other changes");

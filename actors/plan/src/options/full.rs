@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_apply::{ExistingPolicy, ImportConfig, ImportTuning, ImportWorkers};
+use oms_apply::{DirectLoadPolicy, ExistingPolicy, ImportConfig, ImportTuning, ImportWorkers};
 use oms_meta::check_full;
 use oms_proto::v1::{Concurrency, FullOptions, OnExistingRows, ProjectSpec};
 
@@ -12,7 +12,7 @@ use super::{or, preset_workers};
 const AUTO_WORKERS: u32 = 16;
 
 /// Most workers of an import to a queue: each is a producer.
-pub(crate) const MOST_PUBLISHING_WORKERS: u32 = 4;
+pub(crate) const MAX_PUBLISHING_WORKERS: u32 = 4;
 
 /// The section with its defaults. `workers` is 0 only with `auto`.
 pub fn resolved(spec: &ProjectSpec) -> FullOptions {
@@ -39,13 +39,13 @@ pub fn resolved(spec: &ProjectSpec) -> FullOptions {
 
 fn bounded(spec: &ProjectSpec, workers: u32) -> u32 {
     if spec.publishes() {
-        workers.min(MOST_PUBLISHING_WORKERS)
+        workers.min(MAX_PUBLISHING_WORKERS)
     } else {
         workers
     }
 }
 
-/// What may change while the import runs.
+/// The options that may change while the import runs.
 pub fn tuning(spec: &ProjectSpec) -> ImportTuning {
     let full = resolved(spec);
     let limit = |n: u64| (n > 0).then_some(n);
@@ -72,6 +72,19 @@ pub fn config(spec: &ProjectSpec) -> ImportConfig {
         },
         max_conflicts: full.max_conflicts,
         ..ImportConfig::default()
+    }
+}
+
+/// Whether the step of full import loads tables directly. Copies beside incremental synchronization never do.
+pub fn direct_load(spec: &ProjectSpec) -> DirectLoadPolicy {
+    if !spec.full.is_some_and(|full| full.direct_load) {
+        DirectLoadPolicy::Off
+    } else if spec.is_bidirectional() || spec.conflicts.is_some() {
+        DirectLoadPolicy::Excluded(
+            "the project allows other writers at the destination, whose tables must not be replaced",
+        )
+    } else {
+        DirectLoadPolicy::On
     }
 }
 

@@ -3,7 +3,7 @@
 use oms_core::Capabilities;
 use oms_proto::v1::{OnExistingRows, ProjectSpec};
 
-/// What stands for the table's name in `hbase.create_table`.
+/// The placeholder for the table's name in `hbase.create_table`.
 pub const TABLE_PLACEHOLDER: &str = "${table}";
 
 pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
@@ -34,7 +34,6 @@ pub(crate) fn against_ends(
             .as_ref()
             .map(|_| format!("hbase: the source is {product}; leave the section out"));
     }
-    let incremental = spec.incremental.unwrap_or_default();
     let keeps_rows = spec.full.unwrap_or_default().on_existing_rows() == OnExistingRows::Ignore;
     let refused = [
         (
@@ -57,10 +56,6 @@ pub(crate) fn against_ends(
             keeps_rows,
             "full.on_existing_rows: changes would delete the rows that were there",
         ),
-        (
-            incremental.lanes > 1,
-            "incremental.lanes: changes are applied by one lane",
-        ),
     ];
     let (_, why) = refused.into_iter().find(|(is, _)| *is)?;
     Some(format!("{why}; that is not possible from {product}"))
@@ -81,13 +76,13 @@ mod tests {
             against_ends(&yaml_serde::from_str(text).unwrap(), source, &Capabilities::NONE)
         };
         assert_eq!(told("hbase: {max_versions: 1}", &cells), None);
+        assert_eq!(told("incremental: {lanes: 2}", &cells), None);
         assert!(told("hbase: {max_versions: 1}", &Capabilities::NONE).is_some());
         for options in [
             "databases: [{name: d, tables: [{name: t, filter: 'T < 0'}]}]",
             "databases: [{name: d, tables: [{name: t, omit_columns: [V]}]}]",
             "databases: [{name: d, tables: [{name: t, dml: {insert: true}}]}]",
             "incremental: {dml: {insert: true}}",
-            "incremental: {lanes: 2}",
             "merge_tables: true",
             "conflicts: {winner: source}",
             "full: {on_existing_rows: ignore}",

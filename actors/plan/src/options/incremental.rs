@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use oms_apply::{AdaptiveConfig, SyncConfig};
 use oms_core::Capabilities;
-use oms_meta::{MOST_WORKERS, check_incremental, has_step};
+use oms_meta::{MAX_WORKERS, check_incremental, has_step};
 use oms_proto::v1::{
     CommitOrder, Concurrency, DdlSynchronization, IncrementalOptions, LostChanges, OnExistingRows,
     PartialRows, ProjectSpec, StepKind,
@@ -12,19 +12,21 @@ use oms_proto::v1::{
 
 use super::{or, preset_workers};
 
-/// Most lanes that `auto` opens.
+/// The maximum number of apply workers that `auto` opens.
 const AUTO_LANES: u32 = 16;
+/// Least time between two watermarks without rows, where the source sends no more until one is durable.
+const AWAITED_WATERMARK_INTERVAL: Duration = Duration::from_millis(50);
+/// Bytes of rows that are read ahead from such a source. Its capture needs memory for the batches that it receives.
+const AWAITED_READ_AHEAD_BYTES: usize = 32 << 20;
 
 /// The section with its defaults. `lanes` is 0 only with `auto`.
 pub fn resolved(spec: &ProjectSpec, source: &Capabilities) -> IncrementalOptions {
     let options = spec.incremental.unwrap_or_default();
     // Specs of earlier releases were not checked.
-    let lanes = or(options.lanes, preset_workers(options.concurrency()).unwrap_or(0)).min(MOST_WORKERS);
+    let lanes = or(options.lanes, preset_workers(options.concurrency()).unwrap_or(0)).min(MAX_WORKERS);
     let (lanes, concurrency) = match lanes {
         // One lane keeps the source's order in every topic, whatever messages are keyed by.
         _ if spec.publishes() => (1, Concurrency::Unspecified),
-        // A range delete conflicts with rows that it does not name.
-        _ if source.range_changes => (1, Concurrency::Custom),
         0 => (0, Concurrency::Auto),
         n => (n, Concurrency::Custom),
     };
@@ -52,6 +54,10 @@ pub fn resolved(spec: &ProjectSpec, source: &Capabilities) -> IncrementalOptions
 /// The settings of the synchronizer.
 pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
     let options = resolved(spec, source);
+    let mut base = SyncConfig::default();
+    if source.awaits_apply {
+        (base.mark_interval, base.memory_bytes) = (AWAITED_WATERMARK_INTERVAL, AWAITED_READ_AHEAD_BYTES);
+    }
     SyncConfig {
         lanes: or(options.lanes, AUTO_LANES),
         adaptive: (options.lanes == 0).then(AdaptiveConfig::default),
@@ -68,7 +74,7 @@ pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
             (true, false) => oms_apply::ReselectScope::Tables,
             (true, true) => oms_apply::ReselectScope::Messages,
         },
-        ..SyncConfig::default()
+        ..base
     }
 }
 
@@ -76,7 +82,7 @@ fn retention_hours(spec: &ProjectSpec) -> u32 {
     or(spec.incremental.unwrap_or_default().retention_hours, 24)
 }
 
-/// How long the change log keeps what was applied.
+/// The time for which the change log keeps applied changes.
 pub fn retention(spec: &ProjectSpec) -> Duration {
     Duration::from_secs(u64::from(retention_hours(spec)) * 3_600)
 }
@@ -94,7 +100,7 @@ pub fn applies_partial_rows(spec: &ProjectSpec) -> bool {
             .is_some_and(|i| i.partial_rows() == PartialRows::Apply)
 }
 
-/// From when on changes are wanted, in microseconds since 1970; `None`: from the start of the project.
+/// Returns the start time of replication, in microseconds since 1970; `None`: the start of the project.
 pub fn start_at_us(spec: &ProjectSpec) -> Option<i64> {
     let ms = spec.incremental.map_or(0, |i| i.start_at);
     (ms != 0).then(|| ms.saturating_mul(1_000))
@@ -176,7 +182,7 @@ fn check_lost_changes(spec: &ProjectSpec, problems: &mut Vec<String>) {
     if incremental.lost_changes() != LostChanges::Reconcile {
         return;
     }
-    let mut problem = |words: &str| problems.push(format!("incremental.lost_changes: {words}"));
+    let mut problem = |message: &str| problems.push(format!("incremental.lost_changes: {message}"));
     if spec.full.unwrap_or_default().on_existing_rows() == OnExistingRows::Ignore {
         problem(
             "not with `full.on_existing_rows: ignore`: rows that were there before could not be told from deleted ones",

@@ -65,7 +65,7 @@ pub fn choose_conversions(spec: &mut ProjectSpec, feature_level: u32) {
     }
 }
 
-/// How definitions are converted.
+/// The options of schema conversion.
 pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> ConvertOptions {
     let schema = resolved(spec);
     let rules = |list: &[v1::NameRule]| list.iter().map(|r| (r.from.clone(), r.to.clone())).collect();
@@ -181,8 +181,8 @@ pub(crate) fn check(spec: &ProjectSpec, problems: &mut Vec<String>) {
         problems
             .push("schema.indexes_with_tables: contradicts `postpone_indexes`; say one of them".to_owned());
     }
-    for (field, moment) in [("foreign_keys", schema.foreign_keys), ("checks", schema.checks)] {
-        if ConstraintMoment::try_from(moment).is_err() {
+    for (field, timing) in [("foreign_keys", schema.foreign_keys), ("checks", schema.checks)] {
+        if ConstraintMoment::try_from(timing).is_err() {
             problems.push(format!("schema.{field}: schema or switchover"));
         }
     }

@@ -21,8 +21,8 @@ use oms_types::ProjectId;
 
 use crate::{NewTables, options::conflicts::reversed_conflicts, qualified_name, table_name};
 
-/// What a reverse project's spec must leave to its project, and does not.
-pub fn named_besides(asked: &ProjectSpec) -> Vec<String> {
+/// The keys that a reverse project's spec sets although they must come from the forward project.
+pub fn disallowed_reverse_keys(asked: &ProjectSpec) -> Vec<String> {
     let named = [
         ("source", !asked.source.is_empty()),
         ("destination", !asked.destination.is_empty()),
@@ -39,22 +39,22 @@ pub fn named_besides(asked: &ProjectSpec) -> Vec<String> {
         ("rocketmq", asked.rocketmq.is_some()),
         ("values", asked.values.is_some()),
     ];
-    let words = |(field, _)| format!("{field}: follows from `reverse_of`, and is not named beside it");
-    named.into_iter().filter(|(_, is)| *is).map(words).collect()
+    let message = |(field, _)| format!("{field}: follows from `reverse_of`, and is not named beside it");
+    named.into_iter().filter(|(_, is)| *is).map(message).collect()
 }
 
 #[cfg(test)]
 mod tests;
 
 /// Characters of a project's name.
-const NAME: usize = 128;
-/// What is put after the project's name where none is wanted.
+const MAX_NAME_CHARS: usize = 128;
+/// The suffix of a reverse project's default name.
 const NAME_SUFFIX: &str = " (reverse)";
 
-/// Where the log of a reverse project begins.
+/// The start position of a reverse project's log.
 #[derive(Clone, Debug)]
 pub enum ReverseStart {
-    /// Where it ends when the Store begins: the forward direction may go on beside it. Only between servers whose logs show
+    /// The log's end when the Store starts: the forward direction may keep running. Only between servers whose logs show
     /// which transactions are ours.
     Now,
     /// At this position of the forward destination, after everything that the forward direction has ever written there.
@@ -94,7 +94,7 @@ pub struct ReverseProjectRequest {
     pub incremental: Option<IncrementalOptions>,
     /// Its precheck options.
     pub precheck: Option<PrecheckOptions>,
-    /// Where its capture begins.
+    /// The start position of its capture.
     pub start: ReverseStart,
     /// The forward destination keeps names in lower case, whatever the project calls them (`lower_case_table_names` is 1).
     pub lower_case: bool,
@@ -144,7 +144,7 @@ pub fn reverse_record(
     }
     let name = match wanted.name.is_empty() {
         true => {
-            let kept = NAME - NAME_SUFFIX.len();
+            let kept = MAX_NAME_CHARS - NAME_SUFFIX.len();
             spec.name.chars().take(kept).collect::<String>() + NAME_SUFFIX
         }
         false => wanted.name,
@@ -218,7 +218,7 @@ pub fn reverse_record(
     })
 }
 
-/// What of the project as a whole cannot be replicated back.
+/// Checks the project-wide settings that prevent reverse replication.
 fn check_reversible(
     spec: &ProjectSpec,
     (source, destination): (&Capabilities, &Capabilities),
@@ -237,8 +237,8 @@ fn check_reversible(
     };
     if wanted.follows_ddl || follows(wanted.incremental) {
         if matches!(wanted.start, ReverseStart::Now) {
-            let words = "DDL is replicated in one direction only; `stop` in the reverse one until the project has switched over";
-            problems.push(format!("incremental.ddl: {words}"));
+            let message = "DDL is replicated in one direction only; `stop` in the reverse one until the project has switched over";
+            problems.push(format!("incremental.ddl: {message}"));
         } else if !(destination.ddl_replication && source.executes_ddl) {
             let (from, to) = (destination.product, source.product);
             problems.push(format!(
@@ -336,7 +336,7 @@ fn selected(
         let (Some(from), Some(to)) = (&object.source, &object.destination) else {
             continue;
         };
-        let chosen = chosen(forward, to);
+        let chosen = table_selection(forward, to);
         let table = match chosen {
             Some(chosen) => inverse(chosen, from, to, problems),
             None => named(from, to),
@@ -449,8 +449,8 @@ fn same_rules(
     Some(rules)
 }
 
-/// What the project says of a table of its source.
-fn chosen<'s>(spec: &'s ProjectSpec, table: &QualifiedName) -> Option<&'s TableSelection> {
+/// The project's selection entry for a source table.
+fn table_selection<'s>(spec: &'s ProjectSpec, table: &QualifiedName) -> Option<&'s TableSelection> {
     let database = spec.databases.iter().find(|d| d.name == table.database)?;
     database.tables.iter().find(|t| t.name == table.table)
 }
@@ -511,6 +511,6 @@ fn quoted(name: &QualifiedName) -> String {
 
 /// A name as rules have it, literally.
 fn rule_name(name: &QualifiedName) -> String {
-    let quote = |part: &str| format!("`{}`", part.replace('`', "``"));
+    let quote = oms_sql::quote_identifier;
     format!("{}.{}", quote(&name.database), quote(&name.table))
 }

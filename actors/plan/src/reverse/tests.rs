@@ -1,3 +1,5 @@
+//! Tests the derivation of reverse projects, and its refusals.
+
 use oms_core::ScnPosition;
 use oms_proto::v1::{AddedColumn, DmlSelection, KafkaOptions};
 use proptest::prelude::*;
@@ -226,7 +228,7 @@ fn what_has_no_way_back_is_named_all_at_once() {
         object(("a", "m1"), ("a", "m")),
         object(("a", "m2"), ("a", "m")),
     ];
-    let words = refused(&forward(spec, selection), (&WITHOUT_LOG, &WITHOUT_LOG));
+    let message = refused(&forward(spec, selection), (&WITHOUT_LOG, &WITHOUT_LOG));
     for part in [
         "messages do not come back",
         "no step `incremental`",
@@ -238,7 +240,7 @@ fn what_has_no_way_back_is_named_all_at_once() {
         "`a`.`c` moves without some",
         "`a`.`m` is made of `a`.`m1`, `a`.`m2`",
     ] {
-        assert!(words.contains(part), "{part}: {words}");
+        assert!(message.contains(part), "{part}: {message}");
     }
 }
 
@@ -266,8 +268,8 @@ fn behind_a_stop_more_goes_back_than_beside_a_running_project() {
     let reverse = reverse_record(&record, kinds, follows.clone()).unwrap();
     assert!(reverse.public.unwrap().spec.unwrap().replicates_ddl());
     follows.start = ReverseStart::Now;
-    let words = reverse_record(&record, kinds, follows).unwrap_err().join("; ");
-    assert!(words.contains("in one direction only"), "{words}");
+    let message = reverse_record(&record, kinds, follows).unwrap_err().join("; ");
+    assert!(message.contains("in one direction only"), "{message}");
 }
 
 #[test]
@@ -329,10 +331,10 @@ fn whole_databases_stay_whole_without_the_tables_of_others() {
 fn an_id_that_no_node_gave_and_a_project_without_tables_are_refused() {
     let mut record = forward(ProjectSpec::default(), Vec::new());
     record.public.as_mut().unwrap().id = "p_1".into();
-    let words = refused(&record, KINDS);
+    let message = refused(&record, KINDS);
     assert!(
-        words.contains("p_1r1") && words.contains("no table whose changes"),
-        "{words}"
+        message.contains("p_1r1") && message.contains("no table whose changes"),
+        "{message}"
     );
 }
 

@@ -17,7 +17,7 @@ pub struct NewTables {
 }
 
 impl NewTables {
-    /// Of a spec, which has been checked.
+    /// Builds the selection from a validated spec.
     pub fn of(spec: &ProjectSpec) -> Result<Self, Failure> {
         let rules = spec.rules.clone().unwrap_or_default();
         let parse = |texts: &[String]| {
@@ -39,7 +39,7 @@ impl NewTables {
         })
     }
 
-    /// Where a new table goes; `None` if it is not selected. Rules that contradict each other select nothing.
+    /// A new table's name at the destination; `None` if it is not selected. Rules that contradict each other select nothing.
     pub fn destination(&self, table: &TableName) -> Option<TableName> {
         if let Some((to, exclude)) = self.whole.get(&table.database) {
             return (!exclude.contains(&table.table)).then(|| TableName::new(to, &table.table));

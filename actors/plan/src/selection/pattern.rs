@@ -6,10 +6,10 @@ use std::fmt;
 /// exactly one; `[abc]` and `[a-z]` are one of a set, `[!abc]` one that is not in it. Case counts. A backslash takes
 /// the next character literally. Characters are Unicode's, not bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pattern(Vec<Part>);
+pub(crate) struct Pattern(Vec<PatternPart>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Part {
+enum PatternPart {
     Literal(char),
     One,
     Run,
@@ -19,7 +19,7 @@ enum Part {
     },
 }
 
-impl Part {
+impl PatternPart {
     fn takes(&self, c: char) -> bool {
         match self {
             Self::Literal(l) => *l == c,
@@ -46,7 +46,7 @@ impl fmt::Display for PatternError {
 impl Pattern {
     /// A pattern that is one name and nothing else.
     pub(crate) fn exact(name: &str) -> Self {
-        Self(name.chars().map(Part::Literal).collect())
+        Self(name.chars().map(PatternPart::Literal).collect())
     }
 
     /// Reads a pattern.
@@ -55,8 +55,8 @@ impl Pattern {
         let mut at = 0;
         while let Some(&c) = text.get(at) {
             let part = match c {
-                '*' => Part::Run,
-                '?' => Part::One,
+                '*' => PatternPart::Run,
+                '?' => PatternPart::One,
                 '[' => {
                     let (set, length) =
                         parse_set(text.get(at + 1..).unwrap_or_default()).map_err(|e| PatternError {
@@ -69,13 +69,13 @@ impl Pattern {
                 '\\' => {
                     at += 1;
                     let what = "nothing follows the backslash";
-                    Part::Literal(*text.get(at).ok_or(PatternError { at: at - 1, what })?)
+                    PatternPart::Literal(*text.get(at).ok_or(PatternError { at: at - 1, what })?)
                 }
-                c => Part::Literal(c),
+                c => PatternPart::Literal(c),
             };
             at += 1;
             // Two runs side by side are one; a long row of them must not cost anything.
-            if part != Part::Run || parts.last() != Some(&Part::Run) {
+            if part != PatternPart::Run || parts.last() != Some(&PatternPart::Run) {
                 parts.push(part);
             }
         }
@@ -87,7 +87,7 @@ impl Pattern {
         self.0
             .iter()
             .map(|part| match part {
-                Part::Literal(c) => Some(*c),
+                PatternPart::Literal(c) => Some(*c),
                 _ => None,
             })
             .collect()
@@ -95,7 +95,7 @@ impl Pattern {
 
     /// Whether it is `*`.
     pub(crate) fn matches_all(&self) -> bool {
-        self.0 == [Part::Run]
+        self.0 == [PatternPart::Run]
     }
 
     /// Whether the pattern stands for this name. Takes at most the product of both lengths in steps.
@@ -106,7 +106,7 @@ impl Pattern {
         let mut run: Option<(usize, usize)> = None;
         while at < name.len() || part < self.0.len() {
             match (self.0.get(part), name.get(at)) {
-                (Some(Part::Run), _) => {
+                (Some(PatternPart::Run), _) => {
                     run = Some((part, at));
                     part += 1;
                     continue;
@@ -132,7 +132,7 @@ impl Pattern {
 }
 
 /// The set after a `[`, and how many characters it takes with its `]`.
-fn parse_set(text: &[char]) -> Result<(Part, usize), PatternError> {
+fn parse_set(text: &[char]) -> Result<(PatternPart, usize), PatternError> {
     let error = |at, what| Err(PatternError { at, what });
     let negated = text.first() == Some(&'!');
     let start = usize::from(negated);
@@ -145,7 +145,7 @@ fn parse_set(text: &[char]) -> Result<(Part, usize), PatternError> {
         let (c, length) = match text.get(at) {
             None => return error(at, "the set has no closing ]"),
             // As the shell has it, a ] at the beginning belongs to the set.
-            Some(']') if at > start => return Ok((Part::Set { negated, ranges }, at + 1)),
+            Some(']') if at > start => return Ok((PatternPart::Set { negated, ranges }, at + 1)),
             Some('\\') => match text.get(at + 1) {
                 Some(c) => (*c, 2),
                 None => return error(at, "nothing follows the backslash"),

@@ -14,23 +14,23 @@ use super::rule::MatchRule;
 /// The selected and the unselected objects of the databases that a spec names.
 #[derive(Debug, Default)]
 pub struct ResolvedObjects {
-    /// What moves, in the order of databases in the spec and of names in them.
+    /// The selected objects, in the order of databases in the spec and of names in them.
     pub selected: Vec<SelectedObject>,
-    /// What stays, each with the reason.
+    /// The unselected objects, each with the reason.
     pub unselected: Vec<UnselectedObject>,
 }
 
 impl ResolvedObjects {
     fn select(&mut self, database: &str, object: &CatalogObject, to: (String, String)) {
         if matches!(&object.object_type, ObjectType::Other(kind) if kind == "SEQUENCE") {
-            return self.leave(
+            return self.exclude_object(
                 database,
                 object,
                 "a sequence is created and advanced by the switchover",
             );
         }
         if matches!(&object.object_type, ObjectType::Other(kind) if kind == "GREENPLUM EXTERNAL TABLE") {
-            return self.leave(
+            return self.exclude_object(
                 database,
                 object,
                 "the rows of an external table are not in the database",
@@ -50,7 +50,7 @@ impl ResolvedObjects {
         });
     }
 
-    fn leave(&mut self, database: &str, object: &CatalogObject, reason: impl Into<String>) {
+    fn exclude_object(&mut self, database: &str, object: &CatalogObject, reason: impl Into<String>) {
         let kind = if object.object_type == ObjectType::View {
             "view"
         } else {
@@ -94,7 +94,7 @@ fn databases_of<'p>(rules: &[MatchRule], present: impl Iterator<Item = &'p Strin
 }
 
 /// Missing objects that an error names.
-const SHOWN: usize = 20;
+const MAX_NAMED_OBJECTS: usize = 20;
 
 /// The objects that a spec, which has been checked, selects among those that exist.
 ///
@@ -119,11 +119,11 @@ pub fn resolve(
         by_rules(rules, existing, &mut resolved, &mut missing, &mut problems)?;
     }
     if !missing.is_empty() {
-        let more = match missing.len().saturating_sub(SHOWN) {
+        let more = match missing.len().saturating_sub(MAX_NAMED_OBJECTS) {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        missing.truncate(SHOWN);
+        missing.truncate(MAX_NAMED_OBJECTS);
         return Err(Failure::new(
             codes::src::TABLE_MISSING,
             format!(
@@ -204,7 +204,10 @@ fn by_name(
     {
         if !exists.contains(name.as_str()) {
             // Comparing costs time, and only the first few are shown.
-            let candidates = exists.iter().copied().filter(|_| missing.len() < SHOWN);
+            let candidates = exists
+                .iter()
+                .copied()
+                .filter(|_| missing.len() < MAX_NAMED_OBJECTS);
             let hint = did_you_mean(name, candidates);
             missing.push(format!("`{}`.`{name}`{hint}", database.name));
         }
@@ -212,7 +215,7 @@ fn by_name(
     for object in objects {
         let name = object.name.table.as_str();
         if excluded.contains(name) {
-            resolved.leave(&database.name, object, "excluded by name");
+            resolved.exclude_object(&database.name, object, "excluded by name");
             continue;
         }
         match (database.is_whole(), listed.get(name)) {
@@ -224,7 +227,7 @@ fn by_name(
                     (to_database.clone(), target(rename, name)),
                 );
             }
-            (false, None) => resolved.leave(&database.name, object, "not listed"),
+            (false, None) => resolved.exclude_object(&database.name, object, "not listed"),
         }
     }
 }
@@ -244,7 +247,7 @@ fn by_rules(
     let exclude = parse(&rules.exclude)?;
     // How many objects a rule matches, and how many of them are excluded.
     let mut counts = vec![(0_usize, 0_usize); include.len()];
-    let (including, excluding) = (Index::of(&include), Index::of(&exclude));
+    let (including, excluding) = (RuleIndex::new(&include), RuleIndex::new(&exclude));
     for database in &databases_of(&include, existing.keys()) {
         let Some(objects) = existing.get(database) else {
             missing.push(format!("database `{database}`"));
@@ -262,9 +265,13 @@ fn by_rules(
             }
             let matching: Vec<&MatchRule> = matching.into_iter().map(|(_, rule)| rule).collect();
             match (matching.is_empty(), excluded.first()) {
-                (true, _) => resolved.leave(database, object, "no rule matches"),
+                (true, _) => resolved.exclude_object(database, object, "no rule matches"),
                 (false, Some((_, rule))) => {
-                    resolved.leave(database, object, format!("excluded by the rule {:?}", rule.text));
+                    resolved.exclude_object(
+                        database,
+                        object,
+                        format!("excluded by the rule {:?}", rule.text),
+                    );
                 }
                 (false, None) => match destination(&matching, database, name) {
                     Ok(to) => resolved.select(database, object, to),
@@ -298,15 +305,15 @@ fn by_rules(
 
 /// Rules by the objects that they can match, so that ten thousand names against ten thousand objects stay cheap.
 #[derive(Default)]
-struct Index<'r> {
+struct RuleIndex<'r> {
     /// Rules for one object, by its database and name, each with its place.
     exact: BTreeMap<(String, String), Vec<(usize, &'r MatchRule)>>,
     /// Rules with wildcards, by their database; `None`: that is a pattern.
     wild: BTreeMap<Option<String>, Vec<(usize, &'r MatchRule)>>,
 }
 
-impl<'r> Index<'r> {
-    fn of(rules: &'r [MatchRule]) -> Self {
+impl<'r> RuleIndex<'r> {
+    fn new(rules: &'r [MatchRule]) -> Self {
         let mut index = Self::default();
         for place in rules.iter().enumerate() {
             match place.1.exact() {
@@ -336,7 +343,7 @@ impl<'r> Index<'r> {
     }
 }
 
-/// Where the rules that match an object send it: those without a wildcard decide, if there are any. Two rules that
+/// An object's destination under its matching rules: those without a wildcard decide, if there are any. Two rules that
 /// contradict each other, otherwise.
 pub(super) fn destination<'r>(
     matching: &[&'r MatchRule],

@@ -44,7 +44,7 @@ impl MatchRule {
     /// Reads a rule.
     pub(crate) fn parse(text: &str) -> Result<Self, RuleError> {
         let chars: Vec<char> = text.chars().collect();
-        let mut reader = Reader { chars: &chars, at: 0 };
+        let mut reader = RuleParser { chars: &chars, at: 0 };
         let edge = |c: Option<&char>| c.is_some_and(|c| c.is_whitespace());
         if edge(chars.first()) || edge(chars.last()) {
             let column = if edge(chars.first()) { 1 } else { chars.len() };
@@ -104,12 +104,12 @@ impl MatchRule {
     }
 }
 
-struct Reader<'a> {
+struct RuleParser<'a> {
     chars: &'a [char],
     at: usize,
 }
 
-impl Reader<'_> {
+impl RuleParser<'_> {
     fn error(&self, what: impl Into<String>) -> RuleError {
         RuleError {
             column: self.at + 1,

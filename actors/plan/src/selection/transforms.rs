@@ -33,8 +33,8 @@ fn kinds(dml: &DmlSelection) -> ChangeKinds {
     }
 }
 
-/// What is chosen of a table of the list, where the project applies `changes` by itself.
-fn shape(table: &TableSelection, changes: ChangeKinds, follows: bool) -> TableTransform {
+/// The transform of a listed table. `changes` is the project-wide filter on kinds of change.
+fn listed_transform(table: &TableSelection, changes: ChangeKinds, follows: bool) -> TableTransform {
     TableTransform {
         filter: (!table.filter.is_empty()).then(|| table.filter.clone()),
         columns: table.columns.clone(),
@@ -64,7 +64,7 @@ fn project_kinds(spec: &ProjectSpec) -> ChangeKinds {
     dml.as_ref().map(kinds).unwrap_or_default()
 }
 
-/// What is chosen of the selected tables, by their names at the source. Tables that move as they are are not among them.
+/// The transforms of the selected tables, by source name. Tables without a transform are omitted.
 pub fn transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<TableName, TableTransform> {
     let changes = project_kinds(spec);
     let mut listed: BTreeMap<(&str, &str), &TableSelection> = BTreeMap::new();
@@ -81,7 +81,7 @@ pub fn transforms(spec: &ProjectSpec, selection: &[SelectedObject]) -> BTreeMap<
         .map(|s| {
             let table = listed.get(&(s.database.as_str(), s.table.as_str()));
             let shape = match table {
-                Some(table) => shape(table, changes, spec.replicates_ddl()),
+                Some(table) => listed_transform(table, changes, spec.replicates_ddl()),
                 None => TableTransform {
                     changes,
                     ..TableTransform::default()
@@ -209,7 +209,7 @@ pub fn check_against(
                         .as_ref()
                         .is_some_and(|s| s.database == database.name && s.table == table.name)
             };
-            let chosen = shape(table, ChangeKinds::default(), false);
+            let chosen = listed_transform(table, ChangeKinds::default(), false);
             if !(chosen.is_plain() && chosen.changes.is_all()) && selection.iter().any(is_view) {
                 problems.push(format!(
                     "`{}`.`{}` is a view: it has no rows of its own to choose from",

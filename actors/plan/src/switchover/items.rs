@@ -1,4 +1,4 @@
-//! The items of a switchover, as its component reports them.
+//! Builds the switchover items (objects to move, and manual tasks) that the switchover component reports.
 
 use std::collections::BTreeSet;
 

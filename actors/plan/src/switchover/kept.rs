@@ -1,4 +1,4 @@
-//! What is kept for an emergency cut-over.
+//! Limits and reads the copy of the source's counters and objects that the metadata keeps for an emergency cut-over.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ pub fn bounded(kept: KeptObjects) -> Result<KeptObjects, Failure> {
     if bytes <= MAX_BYTES {
         return Ok(kept);
     }
-    let words = format!("the definitions have {bytes} bytes; at most {MAX_BYTES} are kept");
-    Err(Failure::new(codes::switchover::TOO_MANY_ITEMS, words))
+    let message = format!("the definitions have {bytes} bytes; at most {MAX_BYTES} are kept");
+    Err(Failure::new(codes::switchover::TOO_MANY_ITEMS, message))
 }
 
 /// The counter of a table of the destination. An empty `column` is its AUTO_INCREMENT column.

@@ -18,7 +18,7 @@ use crate::{all_mappings, mappings};
 pub struct SwitchoverScope {
     /// The project.
     pub record: ProjectRecord,
-    /// Of a reverse project: the items of the switchover that ended the other direction, with the routines that it saved.
+    /// For a reverse project: the items of the switchover that ended the other direction, with the routines that it saved.
     pub earlier: Vec<SwitchoverItem>,
     /// Whether a project reads the destination's log already.
     pub is_read_back: bool,
@@ -27,7 +27,7 @@ pub struct SwitchoverScope {
 }
 
 impl SwitchoverScope {
-    /// That of a project.
+    /// Reads the scope of a project's switchover.
     pub fn of(state: &MetaState, record: &ProjectRecord) -> Self {
         let public = record.public.as_ref();
         let forward = public.and_then(|p| state.project(&p.reverse_of)?.public.as_ref());
@@ -37,7 +37,7 @@ impl SwitchoverScope {
                 .and_then(switched_over)
                 .map(|s| s.items.clone())
                 .unwrap_or_default(),
-            is_read_back: public.is_some_and(|p| state.way_back(p).is_some()),
+            is_read_back: public.is_some_and(|p| state.opposite_project(p).is_some()),
             creates_early: state.supports(Feature::EarlyObjects),
         }
     }

@@ -10,26 +10,26 @@ use tokio::sync::Mutex;
 
 use super::{
     Partition,
-    record::{ClaimStamp, JournalEntries, JournalRecord, NOWHERE, apply, fold, whole},
+    record::{ClaimStamp, JournalEntries, JournalRecord, NO_BASE_OFFSET, apply, fold, whole},
 };
 
 /// Changes of so many bytes may follow a complete state, or as many as that has itself.
-const CHANGES: usize = 64 << 10;
+const CHANGE_BYTES_PER_STATE: usize = 64 << 10;
 /// A change of more is written as a complete state, which may have parts.
-const LARGEST_CHANGE: usize = 256 << 10;
+const MAX_CHANGE_BYTES: usize = 256 << 10;
 /// A complete state is written again after this time, so that brokers do not remove it as old while changes follow it.
 const RENEWED_AFTER: Duration = Duration::from_secs(3_600);
 /// How long an owner sends on without looking whether another has claimed. Much less than a node's lease.
-const SURE_FOR: Duration = Duration::from_secs(1);
+const CLAIM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Records that are looked at for the latest one.
-const LATEST: i64 = 32;
+const TAIL_RECORDS: i64 = 32;
 /// How often somebody else may claim between our reading and our writing.
-const TRIES: u32 = 8;
+const MAX_CLAIM_ATTEMPTS: u32 = 8;
 
 /// The state read from a journal.
 #[derive(Clone, Debug)]
 pub struct JournalState {
-    /// Who wrote last.
+    /// The claim that wrote last.
     pub by: ClaimStamp,
     /// Its entries by name.
     pub entries: JournalEntries,
@@ -38,7 +38,7 @@ pub struct JournalState {
     base: i64,
 }
 
-/// Records from a place on that count, and the place behind the last record.
+/// Reads the valid records from an offset on, and the offset after the last record.
 async fn records_from(
     partition: &dyn Partition,
     mut from: i64,
@@ -63,7 +63,7 @@ async fn records_from(
 pub async fn read(partition: &dyn Partition) -> Result<JournalState, Failure> {
     let (first, end) = partition.bounds().await?;
     let first = first.max(0);
-    let mut reach = LATEST;
+    let mut reach = TAIL_RECORDS;
     loop {
         let from = (end - reach).max(first);
         let (records, next) = records_from(partition, from).await?;
@@ -76,11 +76,11 @@ pub async fn read(partition: &dyn Partition) -> Result<JournalState, Failure> {
                 by: ClaimStamp::default(),
                 entries: JournalEntries::new(),
                 next,
-                base: NOWHERE,
+                base: NO_BASE_OFFSET,
             });
         };
         let (base, by) = (last.base, last.by);
-        let (records, next) = if base == NOWHERE || base < first {
+        let (records, next) = if base == NO_BASE_OFFSET || base < first {
             // The brokers have removed it as old, or it was never completed.
             (Vec::new(), next)
         } else if base >= from {
@@ -90,7 +90,7 @@ pub async fn read(partition: &dyn Partition) -> Result<JournalState, Failure> {
         };
         // Records that came meanwhile are read, too.
         let by = records.last().map_or(by, |r| r.by);
-        let base = records.last().map_or(NOWHERE, |r| r.base);
+        let base = records.last().map_or(NO_BASE_OFFSET, |r| r.base);
         return Ok(JournalState {
             by,
             entries: fold(records),
@@ -106,15 +106,15 @@ pub struct JournalWriter {
     partition: Arc<dyn Partition>,
     by: ClaimStamp,
     /// One record at a time.
-    pages: Mutex<Pages>,
+    pages: Mutex<WriterState>,
 }
 
 #[derive(Debug)]
-struct Pages {
+struct WriterState {
     entries: JournalEntries,
     next: i64,
     base: i64,
-    /// Bytes of the latest complete state, and of the changes behind it.
+    /// Bytes of the latest complete state, and of the changes after it.
     size: usize,
     changes: usize,
     renewed: Instant,
@@ -125,7 +125,7 @@ struct Pages {
 }
 
 /// Why a record is not there.
-enum Lost {
+enum AppendError {
     /// Somebody else wrote before us.
     Overtaken,
     Failed(Failure),
@@ -141,7 +141,7 @@ impl JournalWriter {
         mut kept: JournalState,
         epoch: Epoch,
     ) -> Result<Self, Failure> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_CLAIM_ATTEMPTS {
             if kept.by.epoch > epoch {
                 return Err(fenced(kept.by));
             }
@@ -152,7 +152,7 @@ impl JournalWriter {
                 now_ms()
             };
             let now = Instant::now();
-            let mut pages = Pages {
+            let mut pages = WriterState {
                 entries: kept.entries,
                 next: kept.next,
                 base: kept.base,
@@ -174,15 +174,15 @@ impl JournalWriter {
                         pages: Mutex::new(pages),
                     });
                 }
-                Err(Lost::Failed(failure)) => return Err(failure),
-                Err(Lost::Overtaken) => kept = read(&*partition).await?,
+                Err(AppendError::Failed(failure)) => return Err(failure),
+                Err(AppendError::Overtaken) => kept = read(&*partition).await?,
             }
         }
         let what = "others claim or write at the same time";
         Err(Failure::new(codes::dst::TRANSIENT, what))
     }
 
-    /// Who has claimed.
+    /// The claim that this writer holds.
     pub fn by(&self) -> ClaimStamp {
         self.by
     }
@@ -193,7 +193,7 @@ impl JournalWriter {
     }
 
     /// Why nothing more can be written.
-    async fn why(&self) -> Failure {
+    async fn write_refusal(&self) -> Failure {
         match read(&*self.partition).await {
             Ok(now) if now.by != self.by => fenced(now.by),
             // A former owner interfered, or a record of ours was not answered.
@@ -202,7 +202,7 @@ impl JournalWriter {
         }
     }
 
-    /// Makes sure that nobody else has claimed, if that was not seen a moment ago.
+    /// Confirms that there is no newer claim, unless that was confirmed recently.
     ///
     /// # Errors
     /// `OMS-APPLY-0004` when somebody has.
@@ -210,9 +210,9 @@ impl JournalWriter {
         let mut pages = self.pages.lock().await;
         if pages.void {
             drop(pages);
-            return Err(self.why().await);
+            return Err(self.write_refusal().await);
         }
-        if pages.sure.elapsed() < SURE_FOR {
+        if pages.sure.elapsed() < CLAIM_CHECK_INTERVAL {
             return Ok(());
         }
         let asked = Instant::now();
@@ -220,7 +220,7 @@ impl JournalWriter {
         if self.partition.end().await? > pages.next {
             pages.void = true;
             drop(pages);
-            return Err(self.why().await);
+            return Err(self.write_refusal().await);
         }
         pages.sure = asked;
         Ok(())
@@ -234,18 +234,18 @@ impl JournalWriter {
         let mut pages = self.pages.lock().await;
         if pages.void {
             drop(pages);
-            return Err(self.why().await);
+            return Err(self.write_refusal().await);
         }
         let size: usize = set
             .iter()
             .map(|(n, v)| n.len() + v.as_ref().map_or(0, String::len))
             .sum();
         apply(&mut pages.entries, set.iter().cloned());
-        let full = pages.changes + size > CHANGES.max(pages.size);
+        let full = pages.changes + size > CHANGE_BYTES_PER_STATE.max(pages.size);
         let asked = Instant::now();
         // Until it is known to be written.
         pages.void = true;
-        let written = if full || size > LARGEST_CHANGE || pages.renewed.elapsed() > RENEWED_AFTER {
+        let written = if full || size > MAX_CHANGE_BYTES || pages.renewed.elapsed() > RENEWED_AFTER {
             write_whole(&*self.partition, self.by, &mut pages).await
         } else {
             pages.changes += size;
@@ -264,15 +264,15 @@ impl JournalWriter {
                 pages.sure = asked;
                 Ok(())
             }
-            Err(Lost::Overtaken) => {
+            Err(AppendError::Overtaken) => {
                 drop(pages);
-                Err(self.why().await)
+                Err(self.write_refusal().await)
             }
-            Err(Lost::Failed(failure)) if failure.is_transient() => {
+            Err(AppendError::Failed(failure)) if failure.is_transient() => {
                 let what = failure.detail().to_owned();
                 Err(Failure::new(codes::apply::COMMIT_UNKNOWN, what).with_source(failure))
             }
-            Err(Lost::Failed(failure)) => Err(failure),
+            Err(AppendError::Failed(failure)) => Err(failure),
         }
     }
 }
@@ -286,7 +286,11 @@ fn fenced(by: ClaimStamp) -> Failure {
     Failure::new(codes::apply::FENCED, format!("claimed as {by}"))
 }
 
-async fn write_whole(partition: &dyn Partition, by: ClaimStamp, pages: &mut Pages) -> Result<(), Lost> {
+async fn write_whole(
+    partition: &dyn Partition,
+    by: ClaimStamp,
+    pages: &mut WriterState,
+) -> Result<(), AppendError> {
     let base = pages.next;
     for record in whole(&pages.entries, by, (pages.next, pages.base)) {
         append(partition, pages, &record).await?;
@@ -298,16 +302,20 @@ async fn write_whole(partition: &dyn Partition, by: ClaimStamp, pages: &mut Page
     Ok(())
 }
 
-async fn append(partition: &dyn Partition, pages: &mut Pages, record: &JournalRecord) -> Result<(), Lost> {
+async fn append(
+    partition: &dyn Partition,
+    pages: &mut WriterState,
+    record: &JournalRecord,
+) -> Result<(), AppendError> {
     let body = serde_json::to_vec(record)
         .map_err(|e| Failure::new(codes::apply::INTERNAL, "writing a record").with_source(e))
-        .map_err(Lost::Failed)?;
+        .map_err(AppendError::Failed)?;
     let place = partition
         .append(record.by, record.at, body.into())
         .await
-        .map_err(Lost::Failed)?;
+        .map_err(AppendError::Failed)?;
     if place != pages.next {
-        return Err(Lost::Overtaken);
+        return Err(AppendError::Overtaken);
     }
     pages.next += 1;
     Ok(())

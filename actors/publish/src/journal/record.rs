@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 pub(crate) type JournalEntries = BTreeMap<String, String>;
 
 /// Bytes of entries in one record of a complete state.
-const PART: usize = 256 << 10;
+const PART_BYTES: usize = 256 << 10;
 /// Where no complete state precedes.
-pub(super) const NOWHERE: i64 = -1;
+pub(super) const NO_BASE_OFFSET: i64 = -1;
 
 /// Identifies a journal's writer by epoch and claim number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ impl fmt::Display for ClaimStamp {
 pub(super) struct JournalRecord {
     /// The place that it is written for. It is void at any other.
     pub(super) at: i64,
-    /// Where the latest complete state begins, this record included; `NOWHERE` if there is none.
+    /// Where the latest complete state begins, this record included; `NO_BASE_OFFSET` if there is none.
     pub(super) base: i64,
     pub(super) by: ClaimStamp,
     /// Of a complete state: which part, from 1, of how many. Else this is a change.
@@ -48,7 +48,7 @@ pub(super) fn whole(entries: &JournalEntries, by: ClaimStamp, (at, base): (i64, 
     let mut parts: Vec<BTreeMap<String, Option<String>>> = vec![BTreeMap::new()];
     let mut size = 0;
     for (name, value) in entries {
-        if size >= PART {
+        if size >= PART_BYTES {
             parts.push(BTreeMap::new());
             size = 0;
         }
@@ -80,7 +80,7 @@ pub(super) fn apply(entries: &mut JournalEntries, set: impl IntoIterator<Item = 
     }
 }
 
-/// What records say together, which begin with a complete state. Those of a state that was not completed say nothing.
+/// Replays records that begin with a complete state. The records of an incomplete state are ignored.
 pub(super) fn fold(records: Vec<JournalRecord>) -> JournalEntries {
     let mut entries = JournalEntries::new();
     let mut building = JournalEntries::new();
@@ -127,7 +127,9 @@ mod tests {
 
     #[test]
     fn a_large_state_is_in_parts_and_counts_when_the_last_is_there() {
-        let entries: JournalEntries = (0..5).map(|n| (n.to_string(), "x".repeat(PART / 2))).collect();
+        let entries: JournalEntries = (0..5)
+            .map(|n| (n.to_string(), "x".repeat(PART_BYTES / 2)))
+            .collect();
         let parts = whole(&entries, stamp(1), (7, 2));
         let brief: Vec<_> = parts.iter().map(|r| (r.at, r.base, r.part)).collect();
         assert_eq!(
@@ -138,7 +140,7 @@ mod tests {
         let earlier = whole(
             &JournalEntries::from([("a".into(), "1".into())]),
             stamp(1),
-            (0, NOWHERE),
+            (0, NO_BASE_OFFSET),
         );
         let torn = earlier.into_iter().chain(parts.into_iter().take(2));
         let then = [change(9, &[("b", Some("2"))])];
@@ -154,7 +156,7 @@ mod tests {
         let first = whole(
             &JournalEntries::from([("a".into(), "1".into())]),
             stamp(1),
-            (0, NOWHERE),
+            (0, NO_BASE_OFFSET),
         );
         let rest = [
             change(1, &[("a", None), ("b", Some("2"))]),

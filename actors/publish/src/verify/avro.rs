@@ -9,13 +9,13 @@ use serde_json::{Value, json};
 use super::json_object::quoted;
 
 /// The zero byte and the schema's id.
-const HEAD: usize = 5;
+const HEAD_BYTES: usize = 5;
 /// How deep values may nest.
-const DEPTH: u32 = 32;
+const MAX_DEPTH: u32 = 32;
 
 /// The id of a message's schema.
 pub(super) fn schema_id(message: &[u8]) -> Option<u32> {
-    let [0, id @ ..] = *message.first_chunk::<HEAD>()? else {
+    let [0, id @ ..] = *message.first_chunk::<HEAD_BYTES>()? else {
         return None;
     };
     Some(u32::from_be_bytes(id))
@@ -114,20 +114,20 @@ impl AvroSchema {
 
     /// The message as Kafka Connect's `JsonConverter` would frame it. `None` if it does not fit the schema.
     pub(super) fn json(&self, message: &[u8]) -> Option<String> {
-        let mut input = message.get(HEAD..)?;
+        let mut input = message.get(HEAD_BYTES..)?;
         let mut out = format!("{{\"schema\":{},\"payload\":", self.connect);
-        self.value(&self.root, &mut input, &mut out, DEPTH)?;
+        self.value(&self.root, &mut input, &mut out, MAX_DEPTH)?;
         out.push('}');
         input.is_empty().then_some(out)
     }
 
     /// The message that deletes the row which `message` inserts or updates.
     pub(super) fn deletion(&self, message: &[u8], flat: Option<&FlatSettings>) -> Option<Vec<u8>> {
-        let (head, mut input) = message.split_at_checked(HEAD)?;
+        let (head, mut input) = message.split_at_checked(HEAD_BYTES)?;
         let mut out = head.to_vec();
         for field in self.root["fields"].as_array()? {
             let start = input;
-            self.value(&field["type"], &mut input, &mut String::new(), DEPTH)?;
+            self.value(&field["type"], &mut input, &mut String::new(), MAX_DEPTH)?;
             let written = start.get(..start.len() - input.len())?;
             match field["name"].as_str()? {
                 // The second branch of a union, and a string with its length.

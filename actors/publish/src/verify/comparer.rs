@@ -1,4 +1,4 @@
-//! Gives a verification run the outcome of each table of a project to a queue.
+//! Compares each table with its topic on behalf of a verification run.
 
 use std::{collections::HashSet, hash::RandomState, path::PathBuf, sync::Arc};
 
@@ -119,11 +119,11 @@ impl TopicComparer {
     ) -> Result<TableComparison, Failure> {
         let name = &table.fingerprints.source.name;
         let unreadable = table.unreadable.first_key_value().map(|(partition, offset)| {
-            let words = format!(
+            let message = format!(
                 "{name}: the message at offset {offset} of partition {partition} of topic `{topic}` is in another format, \
                  lacks a part, or lacks a column of the table's key"
             );
-            Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, words)
+            Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, message)
         });
         if table.failure.is_some() {
             return Ok(TableComparison {
@@ -133,30 +133,30 @@ impl TopicComparer {
         }
         let (found, unseen) = (findings.rows.len(), findings.unseen);
         let cut_off = findings.is_cut_off.then(|| {
-            let words = format!(
+            let message = format!(
                 "{name}: more than {found} differences; `omsnode project repair PROJECT` sends all of them"
             );
-            Failure::new(codes::verify::TOO_MANY_DIFFERENCES, words)
+            Failure::new(codes::verify::TOO_MANY_DIFFERENCES, message)
         });
         let incomplete = (unseen > 0).then(|| {
             let cause = match self.has_snapshot {
                 true => "retention has removed its first messages",
                 false => "the project sent no snapshot",
             };
-            let words = format!(
+            let message = format!(
                 "{name}: topic `{topic}` has no message for {unseen} of {} rows, and {cause}; \
                  the other rows were compared, and {found} differ",
                 table.rows
             );
-            Failure::new(codes::verify::TOPIC_INCOMPLETE, words)
+            Failure::new(codes::verify::TOPIC_INCOMPLETE, message)
         });
         let defaulted = table.hidden_nulls.as_ref().map(|(rows, column)| {
-            let words = format!(
+            let message = format!(
                 "{name}: in {rows} of {} rows a NULL, as in column `{column}`, is sent as the column's default, because \
                  `kafka.debezium.keep_nulls` is not set; apart from that, {found} differ",
                 table.rows
             );
-            Failure::new(codes::verify::NULL_SENT_AS_DEFAULT, words)
+            Failure::new(codes::verify::NULL_SENT_AS_DEFAULT, message)
         });
         let key_names = table.fingerprints.key_names();
         let differences = findings.rows.iter().map(|row| difference(row, &key_names));
@@ -201,7 +201,7 @@ impl TableComparer for TopicComparer {
         };
         let limit = plan.options.max_differences.max(1);
         let (mut comparison, mut findings) = self.round(&input, limit, None).await?;
-        // A transaction can be in the log a moment before it is visible at the source.
+        // A transaction can be in the log shortly before it is visible at the source.
         if plan.barrier.is_some() && findings.iter().any(|table| !table.rows.is_empty()) {
             drop(comparison);
             let again = self.round(&input, limit, Some(findings.as_slice())).await?;

@@ -21,7 +21,7 @@ use super::{
     envelope::{MessageEffect, MessageEnvelope},
     fingerprint::{RowFingerprint, TableFingerprints},
     fold::{EventKind, FoldedRow, MessagePlace, RowEvent, RowFold},
-    spill::{BUCKETS, EventSpill, TOMBSTONES},
+    spill::{BUCKETS, EventSpill, TOMBSTONE_BUCKET},
     whole_messages::{WholeMessage, WholeMessages},
 };
 use crate::TopicSink;
@@ -156,10 +156,10 @@ impl TopicComparison {
         }
         let sharing = publication.tables.iter().filter(|table| table.topic == topic);
         if names_no_table(settings) && sharing.count().max(tables.len()) > 1 {
-            let words = format!(
+            let detail = format!(
                 "topic `{topic}` has several tables, and flat messages name none; only a project with a topic for each table can be verified"
             );
-            return Err(Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, words));
+            return Err(Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, detail));
         }
         Ok(Self {
             topic,
@@ -387,7 +387,9 @@ impl TopicComparison {
             }
         };
         self.spill.read(bucket, add).await?;
-        self.spill.read(TOMBSTONES, |event| fold.add(&event)).await?;
+        self.spill
+            .read(TOMBSTONE_BUCKET, |event| fold.add(&event))
+            .await?;
         tokio::task::yield_now().await;
         Ok(Some(fold.differences()))
     }

@@ -1,4 +1,4 @@
-//! Gives the JSON text of a message in either encoding, and caches the schemas that this takes.
+//! Decodes JSON and Avro messages to JSON text, and caches their schemas.
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
@@ -12,7 +12,7 @@ use super::{
 use crate::Publication;
 
 /// Schemas of each kind that are cached.
-const CACHED: usize = 256;
+const MAX_CACHED_SCHEMAS: usize = 256;
 
 /// The text of a message: transcoded if it has an Avro schema.
 pub(super) fn json_text<'a>(message: &'a [u8], avro: Option<&AvroSchema>) -> Option<Cow<'a, str>> {
@@ -50,7 +50,7 @@ impl SchemaCache {
         }
         let text = registry.schema(id).await?;
         let schema = text.as_deref().and_then(AvroSchema::parse).map(Arc::new);
-        if self.avro.len() >= CACHED {
+        if self.avro.len() >= MAX_CACHED_SCHEMAS {
             self.avro.clear();
         }
         self.avro.insert(id, schema.clone());
@@ -63,7 +63,7 @@ impl SchemaCache {
         if let Some(known) = self.units.get(schema) {
             return known.clone();
         }
-        if self.units.len() >= CACHED {
+        if self.units.len() >= MAX_CACHED_SCHEMAS {
             self.units.clear();
         }
         let units = Arc::new(units_of(schema));

@@ -54,12 +54,12 @@ fn updated_from_old<'a>(root: &JsonObject<'a>) -> Option<MessageEffect<'a>> {
 /// The effect of a statement in a format that does not name its kind.
 fn statement(text: &str) -> MessageEffect<'static> {
     let mut rest = text.trim_start();
-    while let Some((_, behind)) = match rest.get(..2) {
+    while let Some((_, tail)) = match rest.get(..2) {
         Some("/*") => rest.split_once("*/"),
         Some("--" | "# ") => rest.split_once('\n'),
         _ => None,
     } {
-        rest = behind.trim_start();
+        rest = tail.trim_start();
     }
     let mut words = rest
         .split(|c: char| !c.is_ascii_alphabetic())

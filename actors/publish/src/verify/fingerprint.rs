@@ -53,7 +53,7 @@ enum NormalForm {
 }
 
 impl NormalForm {
-    fn of(ty: &ColumnType, settings: &MessageSettings) -> Self {
+    fn for_type(ty: &ColumnType, settings: &MessageSettings) -> Self {
         match ty {
             ColumnType::Integer { .. }
             | ColumnType::Decimal { .. }
@@ -198,7 +198,10 @@ impl TableFingerprints {
             avro,
             hasher,
             columns: names.into_iter().zip(0..columns.len()).collect(),
-            forms: columns.iter().map(|c| NormalForm::of(&c.ty, settings)).collect(),
+            forms: columns
+                .iter()
+                .map(|c| NormalForm::for_type(&c.ty, settings))
+                .collect(),
             key: pair.source.row_key_columns(),
             backfill: vec![String::new(); columns.len()],
             replaces_invalid_values: false,
@@ -287,8 +290,8 @@ impl TableFingerprints {
             texts.into_iter().collect::<Option<Vec<String>>>()
         };
         read().ok_or_else(|| {
-            let words = format!("{}: a row's own message cannot be read back", self.source.name);
-            Failure::new(codes::verify::INTERNAL, words)
+            let detail = format!("{}: a row's own message cannot be read back", self.source.name);
+            Failure::new(codes::verify::INTERNAL, detail)
         })
     }
 

@@ -30,12 +30,12 @@ use crate::{
 };
 
 /// Differences that are held in memory. Each such portion costs a scan of the table.
-const PORTION: usize = 1_000_000;
+const MAX_HELD_DIFFERENCES: usize = 1_000_000;
 /// The most messages and bytes of one transaction of deletes.
-const TRANSACTION: (usize, usize) = (2_000, 4 << 20);
+const TRANSACTION_LIMITS: (usize, usize) = (2_000, 4 << 20);
 
-/// By partition and offset, the last messages of rows that the source does not have. The value tells whether the message has
-/// the row's own key.
+/// By partition and offset, the last messages of rows that the source does not have. The value says whether the message
+/// has the row's own key.
 type StaleMessages = BTreeMap<u32, BTreeMap<u64, bool>>;
 
 impl TopicSink {
@@ -79,7 +79,7 @@ impl TopicSink {
         let (mut sent, mut is_done) = (0, false);
         while !is_done {
             let (mut missing, mut stale, mut count) = (HashSet::new(), StaleMessages::new(), 0);
-            while !is_done && count < PORTION {
+            while !is_done && count < MAX_HELD_DIFFERENCES {
                 let rows = comparison.next_differences().await?;
                 is_done = rows.is_none();
                 for row in rows.unwrap_or_default() {
@@ -212,7 +212,7 @@ impl TopicSink {
                 sent += 1;
                 pending.extend(self.parts(&tombstone, &content, &format!("{run}.{sent}")));
                 pending.extend((is_only_tombstone || has_tombstones && has_own_key).then_some(tombstone));
-                if pending.len() >= TRANSACTION.0 || bytes >= TRANSACTION.1 {
+                if pending.len() >= TRANSACTION_LIMITS.0 || bytes >= TRANSACTION_LIMITS.1 {
                     commit(&mut *producer, aside.as_ref(), std::mem::take(&mut pending)).await?;
                     bytes = 0;
                 }
@@ -237,8 +237,8 @@ impl TopicSink {
                 .map(Bytes::from),
         };
         delete.ok_or_else(|| {
-            let words = format!("the message at offset {} has no row to delete", message.offset);
-            Failure::new(codes::verify::INTERNAL, words)
+            let detail = format!("the message at offset {} has no row to delete", message.offset);
+            Failure::new(codes::verify::INTERNAL, detail)
         })
     }
 

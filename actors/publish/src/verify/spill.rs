@@ -17,7 +17,7 @@ use super::{
 /// The buckets of rows.
 pub(super) const BUCKETS: usize = 256;
 /// A further bucket, for tombstones: they name no row.
-pub(super) const TOMBSTONES: usize = BUCKETS;
+pub(super) const TOMBSTONE_BUCKET: usize = BUCKETS;
 
 #[derive(Default)]
 struct EventBucket {
@@ -86,7 +86,7 @@ fn decode(input: &mut &[u8]) -> Option<RowEvent> {
 impl EventSpill {
     pub(super) fn new(directory: PathBuf, limit: usize) -> Self {
         Self {
-            buckets: (0..=TOMBSTONES).map(|_| EventBucket::default()).collect(),
+            buckets: (0..=TOMBSTONE_BUCKET).map(|_| EventBucket::default()).collect(),
             buffered: 0,
             limit,
             directory,
@@ -96,8 +96,8 @@ impl EventSpill {
     }
 
     fn failure(&self, error: &std::io::Error) -> Failure {
-        let words = format!("a temporary file in {}: {error}", self.directory.display());
-        Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, words)
+        let message = format!("a temporary file in {}: {error}", self.directory.display());
+        Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, message)
     }
 
     /// Adds an event to the bucket of its row. A truncation concerns all of them.
@@ -105,7 +105,7 @@ impl EventSpill {
         let own = event.row.identity as usize % BUCKETS;
         let (first, count) = match event.kind {
             EventKind::Truncate => (0, BUCKETS),
-            EventKind::Tombstone => (TOMBSTONES, 1),
+            EventKind::Tombstone => (TOMBSTONE_BUCKET, 1),
             _ => (own, 1),
         };
         for bucket in self.buckets.iter_mut().skip(first).take(count) {

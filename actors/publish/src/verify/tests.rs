@@ -134,8 +134,8 @@ fn every_format_is_read_back_and_turned_into_a_delete() {
             after: &new,
         };
         let update = trip.encode(update).unwrap();
-        let told = before.filter(|_| settings.format != Format::DebeziumSmt);
-        assert_eq!(trip.read(&update), [told, after.clone()], "{settings:?}");
+        let old_image = before.filter(|_| settings.format != Format::DebeziumSmt);
+        assert_eq!(trip.read(&update), [old_image, after.clone()], "{settings:?}");
         let delete = trip.encode(Change::Delete { table, before: &new }).unwrap();
         assert_eq!(trip.read(&delete), [after.clone(), None], "{settings:?}");
         for last in [snapshot, update] {
@@ -185,7 +185,7 @@ fn only_truncate_and_drop_empty_a_table() {
 #[test]
 fn a_message_from_before_ddl_equals_only_the_row_that_the_ddl_made() {
     for settings in every_format() {
-        // Without a schema, Debezium's bytes do not tell their scale.
+        // Without a schema, Debezium's bytes do not carry their scale.
         let has_scale = settings.dialect == Dialect::Oms
             || settings.is_debezium_3()
             || settings.format != Format::Debezium

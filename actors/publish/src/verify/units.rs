@@ -1,4 +1,5 @@
-//! Makes values comparable whose unit is given by their message's schema, and changes when a column is widened.
+//! Normalizes values whose unit depends on their message's schema, so that they stay comparable when a column is
+//! widened.
 
 use std::collections::HashMap;
 
@@ -6,12 +7,12 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
 
 /// Decimals of more bytes are compared as they are written.
-const LONGEST_DECIMAL: usize = 128;
+const MAX_DECIMAL_BYTES: usize = 128;
 
 /// The unit of a column's values in a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ValueUnit {
-    /// A big-endian integer in base64, with this many digits behind the point.
+    /// A big-endian integer in base64, with this many digits after the point.
     Decimal(usize),
     /// A time, which these zeros turn into nanoseconds.
     Time(&'static str),
@@ -53,7 +54,7 @@ impl ValueUnit {
                 .map(|n| format!("{n}{zeros}")),
             Self::Decimal(scale) => {
                 let bytes = STANDARD.decode(text.strip_prefix('"')?.strip_suffix('"')?).ok()?;
-                (bytes.len() <= LONGEST_DECIMAL).then(|| decimal(bytes, scale))
+                (bytes.len() <= MAX_DECIMAL_BYTES).then(|| decimal(bytes, scale))
             }
         }
     }

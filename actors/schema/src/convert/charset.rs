@@ -27,24 +27,24 @@ pub(super) struct MappedCharset {
     pub(super) equivalent: bool,
 }
 
-/// What a collation tells apart.
+/// The differences between strings that a collation is sensitive to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Class {
+enum CollationSensitivity {
     Binary,
     CaseSensitive,
     AccentSensitive,
     Insensitive,
 }
 
-fn class(collation: &str) -> Class {
+fn class(collation: &str) -> CollationSensitivity {
     if collation.ends_with("_bin") || collation == "binary" {
-        Class::Binary
+        CollationSensitivity::Binary
     } else if collation.ends_with("_cs") || collation.contains("_cs_") {
-        Class::CaseSensitive
+        CollationSensitivity::CaseSensitive
     } else if collation.contains("_as_ci") {
-        Class::AccentSensitive
+        CollationSensitivity::AccentSensitive
     } else {
-        Class::Insensitive
+        CollationSensitivity::Insensitive
     }
 }
 
@@ -107,8 +107,9 @@ impl CharsetRules {
             || utf8_suffix(collation).is_some() && utf8_suffix(collation) == utf8_suffix(&new_collation);
         let loses_padding = is_no_pad(collation) && !is_no_pad(&new_collation);
         // All binary collations tell the same strings apart.
-        let coarser = !same && (class(&new_collation) != Class::Binary || loses_padding);
-        let binary = class(collation) == Class::Binary && class(&new_collation) == Class::Binary;
+        let coarser = !same && (class(&new_collation) != CollationSensitivity::Binary || loses_padding);
+        let binary = class(collation) == CollationSensitivity::Binary
+            && class(&new_collation) == CollationSensitivity::Binary;
         // These sets share one table of weights.
         let general = |name: &str| {
             let charset = name.strip_suffix("_general_ci").unwrap_or_default();
@@ -176,25 +177,25 @@ impl CharsetRules {
             .iter()
             .any(|family| collation.contains(family));
         let candidates: &[&str] = match (class(collation), no_pad, unicode) {
-            (Class::Binary, true, _) => &["_0900_bin", "_nopad_bin", "_bin"],
-            (Class::Binary, false, _) => &["_bin"],
-            (Class::CaseSensitive, true, _) => &[
+            (CollationSensitivity::Binary, true, _) => &["_0900_bin", "_nopad_bin", "_bin"],
+            (CollationSensitivity::Binary, false, _) => &["_bin"],
+            (CollationSensitivity::CaseSensitive, true, _) => &[
                 "_0900_as_cs",
                 "_uca1400_nopad_as_cs",
                 "_0900_bin",
                 "_nopad_bin",
                 "_bin",
             ],
-            (Class::CaseSensitive, false, _) => &["_uca1400_as_cs", "_0900_as_cs", "_bin"],
-            (Class::AccentSensitive, true, _) => &[
+            (CollationSensitivity::CaseSensitive, false, _) => &["_uca1400_as_cs", "_0900_as_cs", "_bin"],
+            (CollationSensitivity::AccentSensitive, true, _) => &[
                 "_0900_as_ci",
                 "_uca1400_nopad_as_ci",
                 "_0900_bin",
                 "_nopad_bin",
                 "_bin",
             ],
-            (Class::AccentSensitive, false, _) => &["_uca1400_as_ci", "_0900_as_ci", "_bin"],
-            (Class::Insensitive, true, true) => &[
+            (CollationSensitivity::AccentSensitive, false, _) => &["_uca1400_as_ci", "_0900_as_ci", "_bin"],
+            (CollationSensitivity::Insensitive, true, true) => &[
                 "_0900_ai_ci",
                 "_uca1400_nopad_ai_ci",
                 "_unicode_520_nopad_ci",
@@ -202,15 +203,15 @@ impl CharsetRules {
                 "_unicode_ci",
                 "_general_ci",
             ],
-            (Class::Insensitive, false, true) => &[
+            (CollationSensitivity::Insensitive, false, true) => &[
                 "_uca1400_ai_ci",
                 "_0900_ai_ci",
                 "_unicode_520_ci",
                 "_unicode_ci",
                 "_general_ci",
             ],
-            (Class::Insensitive, true, false) => &["_general_nopad_ci", "_general_ci"],
-            (Class::Insensitive, false, false) => &["_general_ci"],
+            (CollationSensitivity::Insensitive, true, false) => &["_general_nopad_ci", "_general_ci"],
+            (CollationSensitivity::Insensitive, false, false) => &["_general_ci"],
         };
         candidates
             .iter()

@@ -267,7 +267,7 @@ fn default(
 ) {
     let supports = &work.destination.supports;
     let Some(value) = new.default.take() else { return };
-    if default_trigger::takes_over(work, new, label, report) {
+    if default_trigger::replaces_default(work, new, label, report) {
         return;
     }
     let is_large = new.ty.is_large();
@@ -338,7 +338,7 @@ fn expression_default(
         report.refuse_construct(format!("{label} takes its default from a sequence"));
         return None;
     }
-    if let Some(fraction) = expression::as_now(text)
+    if let Some(fraction) = expression::current_time_precision(text)
         && new.ty.instant_fraction() == Some(fraction)
     {
         return Some(DefaultValue::Now(fraction));

@@ -1,4 +1,4 @@
-//! Keeps the defaults of TEXT, BLOB and JSON columns at OceanBase, which allows them none, by triggers from the switchover on.
+//! Emulates the defaults of TEXT, BLOB and JSON columns, which OceanBase does not allow, with triggers created at the switchover.
 //!
 //! A long VARCHAR could have a default, but would not hold all values. A trigger cannot tell a column that was left out from NULL.
 //! OceanBase refuses an INSERT without a NOT NULL column before any trigger runs, so such a column is created nullable, and a second
@@ -17,8 +17,9 @@ use crate::{
     syntax,
 };
 
-/// What a default may use. A trigger with a function that the server lacks is created, and then fails every INSERT.
-const KNOWN: [&str; 12] = [
+/// The words that a default may use. A trigger with a function that the server lacks is created, and then fails every
+/// INSERT.
+const ALLOWED_WORDS: [&str; 12] = [
     "(",
     ")",
     ",",
@@ -51,7 +52,7 @@ fn value(work: &ConversionContext<'_>, column: &ColumnDefinition) -> Option<Stri
         DefaultValue::Expression(text) => {
             let is_known = syntax::operations(text)
                 .iter()
-                .all(|name| KNOWN.contains(&name.as_str()));
+                .all(|name| ALLOWED_WORDS.contains(&name.as_str()));
             let reads_column = syntax::words(text)
                 .iter()
                 .any(|word| work.table.column(word).is_some());
@@ -84,7 +85,7 @@ fn is_in_primary_key(work: &ConversionContext<'_>, column: &ColumnDefinition) ->
 }
 
 /// Whether a trigger takes over the default of a column whose type is converted. If so, the column becomes nullable and that is reported.
-pub(super) fn takes_over(
+pub(super) fn replaces_default(
     work: &ConversionContext<'_>,
     column: &mut ColumnDefinition,
     label: &str,

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Functions of a string's bytes, which give the same for a binary string.
-pub(crate) const OF_BYTES: &[&str] = &[
+pub(crate) const BYTE_FUNCTIONS: &[&str] = &[
     "md5",
     "sha",
     "sha1",
@@ -26,9 +26,9 @@ pub(crate) const OF_BYTES: &[&str] = &[
     "to_base64",
     "ascii",
 ];
-const OF_ENCODING: &[&str] = &["binary", "ord", "compress", "aes_encrypt", "unhex", "from_base64"];
-const OF_CASE: &[&str] = &["upper", "ucase", "lower", "lcase"];
-const OF_COLLATION: &[&str] = &[
+const ENCODING_FUNCTIONS: &[&str] = &["binary", "ord", "compress", "aes_encrypt", "unhex", "from_base64"];
+const CASE_FUNCTIONS: &[&str] = &["upper", "ucase", "lower", "lcase"];
+const COLLATION_FUNCTIONS: &[&str] = &[
     "locate",
     "instr",
     "position",
@@ -44,7 +44,7 @@ const OF_COLLATION: &[&str] = &[
     "regexp_replace",
 ];
 /// MariaDB allows these in virtual columns, which then have no value that could be stored.
-const VOLATILE: &[&str] = &[
+const VOLATILE_FUNCTIONS: &[&str] = &[
     "now",
     "current_timestamp",
     "curdate",
@@ -93,22 +93,22 @@ impl Divergence<'_> {
 }
 
 /// Finds divergences in the expressions of one source table.
-pub(crate) struct Divergences<'t> {
+pub(crate) struct DivergenceFinder<'t> {
     pub(crate) table: &'t TableDefinition,
     pub(crate) source: &'t SourceTraits,
     pub(crate) destination: &'t DestinationTraits,
     pub(crate) charsets: &'t CharsetRules,
 }
 
-impl<'t> Divergences<'t> {
-    /// Of an expression whose value is stored in a column of type `result`.
-    pub(crate) fn of(&self, expression: &str, result: &DataType) -> Vec<Divergence<'t>> {
+impl<'t> DivergenceFinder<'t> {
+    /// Finds the divergences of an expression whose value is stored in a column of type `result`.
+    pub(crate) fn find(&self, expression: &str, result: &DataType) -> Vec<Divergence<'t>> {
         let operations = syntax::operations(expression);
         let uses = |names: &[&str]| operations.iter().any(|name| names.contains(&name.as_str()));
         let inputs = self.inputs(expression);
         let is_no_string = |name: &str| self.table.column(name).is_some_and(|c| !c.ty.is_character());
-        let reads_bytes = uses(OF_BYTES)
-            || uses(OF_ENCODING)
+        let reads_bytes = uses(BYTE_FUNCTIONS)
+            || uses(ENCODING_FUNCTIONS)
             || result.is_binary()
             || inputs.iter().any(|c| c.ty.is_binary());
         let mut found = Vec::new();
@@ -121,11 +121,11 @@ impl<'t> Divergences<'t> {
             if is_recoded && reads_bytes {
                 found.push(Divergence::Bytes(input));
             }
-            if (is_recoded || !mapped.equivalent) && uses(OF_CASE) {
+            if (is_recoded || !mapped.equivalent) && uses(CASE_FUNCTIONS) {
                 found.push(Divergence::Case(input));
             }
             if !mapped.equivalent
-                && (uses(OF_COLLATION) || syntax::compares_strings(expression, &is_no_string))
+                && (uses(COLLATION_FUNCTIONS) || syntax::compares_strings(expression, &is_no_string))
             {
                 found.push(Divergence::Comparison(input));
             }
@@ -158,7 +158,7 @@ impl<'t> Divergences<'t> {
         use DataType as T;
         let uses = |names: &[&str]| operations.iter().any(|name| names.contains(&name.as_str()));
         let reads = |test: &dyn Fn(&T) -> bool| inputs.iter().any(|column| test(&column.ty));
-        let is_printed = result.is_character() || uses(OF_BYTES);
+        let is_printed = result.is_character() || uses(BYTE_FUNCTIONS);
         // MariaDB keeps JSON as text, and converts its values as text.
         let of_mariadb = [self.source.flavor, self.destination.flavor].contains(&Flavor::MariaDb)
             && (uses(&["->", "->>", "regexp_substr", "regexp_replace"])
@@ -197,10 +197,10 @@ impl<'t> Divergences<'t> {
                 continue;
             };
             let changes_case = options.has_own_case_rules
-                && OF_CASE
+                && CASE_FUNCTIONS
                     .iter()
                     .any(|function| syntax::has_function(&generated.expression, function));
-            let found = self.of(&generated.expression, &column.ty).first().copied();
+            let found = self.find(&generated.expression, &column.ty).first().copied();
             let Some(divergence) = found.or(changes_case.then_some(Divergence::Server)) else {
                 continue;
             };
@@ -235,7 +235,7 @@ impl<'t> Divergences<'t> {
                 .as_ref()
                 .filter(|g| g.kept == GeneratedKind::Virtual)
             {
-                if VOLATILE
+                if VOLATILE_FUNCTIONS
                     .iter()
                     .any(|function| syntax::has_function(&generated.expression, function))
                 {

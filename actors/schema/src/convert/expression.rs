@@ -23,7 +23,7 @@ pub(super) fn uses_sequence(expression: &str) -> bool {
 }
 
 /// If the expression is the current time and nothing else, the digits of its fraction.
-pub(super) fn as_now(expression: &str) -> Option<u8> {
+pub(super) fn current_time_precision(expression: &str) -> Option<u8> {
     if expression.eq_ignore_ascii_case("current_timestamp") {
         return Some(0);
     }

@@ -39,7 +39,7 @@ pub(super) fn convert(
         report.dropped(&label, "KEY_BLOCK_SIZE", size.to_string());
     }
     match new.algorithm.take() {
-        Some(IndexAlgorithm::Hash) if !over_large(work, index) => {
+        Some(IndexAlgorithm::Hash) if !has_unprefixed_lob(work, index) => {
             report.changed(&label, "algorithm", "HASH", "BTREE");
         }
         // The only algorithm of its kind: saying it changes nothing.
@@ -59,7 +59,7 @@ pub(super) fn convert(
     if !expressions(work, &mut new, &label, report) {
         return None;
     }
-    if index.is_unique() && over_large(work, index) && !supports.unique_over_large {
+    if index.is_unique() && has_unprefixed_lob(work, index) && !supports.unique_over_large {
         return unique_over_large(work, index, &label, report);
     }
     if index.kind == IndexKind::Spatial && spatial_is_nullable(work, index) {
@@ -121,7 +121,7 @@ fn note_float(
 }
 
 /// Whether a part is a whole TEXT or BLOB.
-fn over_large(work: &ConversionContext<'_>, index: &IndexDefinition) -> bool {
+fn has_unprefixed_lob(work: &ConversionContext<'_>, index: &IndexDefinition) -> bool {
     index.parts.iter().any(|part| {
         part.prefix.is_none()
             && matches!(

@@ -24,7 +24,7 @@ pub use charset::CharsetRules;
 pub(crate) use charset::same_bytes;
 pub(crate) use constraint::is_generated_check_name;
 pub use database::convert_database;
-pub(crate) use divergence::{Divergence, Divergences, OF_BYTES};
+pub(crate) use divergence::{BYTE_FUNCTIONS, Divergence, DivergenceFinder};
 pub(crate) use index::is_multivalued;
 pub use table::convert_table;
 pub(crate) use table::{convert_existing_table, write_statements};
@@ -38,7 +38,7 @@ use crate::{NameMapping, TableDefinition};
 /// [`crate::DestinationTraits::session_statements`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DestinationStatement {
-    /// What it creates, by its name at the destination.
+    /// The object that it creates, by its name at the destination.
     pub object: ObjectName,
     /// The statement. All names in it are complete; no default database is needed.
     pub sql: String,
@@ -49,7 +49,7 @@ pub struct DestinationStatement {
 pub struct ConversionNote {
     /// The part of the object: ``column `a` ``, ``key `k` ``, `table`.
     pub object: String,
-    /// What it is about, for people.
+    /// The affected part, as shown to the user.
     pub what: String,
     /// How it is at the source.
     pub from: String,
@@ -97,7 +97,7 @@ impl ConversionNote {
         }
     }
 
-    /// Whether it tells of a change, and not only of something worth knowing.
+    /// Whether it reports a change rather than a remark.
     pub fn is_change(&self) -> bool {
         self.lossy || self.from != self.to
     }
@@ -126,7 +126,7 @@ pub enum ConversionOutcome {
 /// The result of converting an object: its destination statements, notes and outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConvertedObject {
-    /// What is to be executed, in order.
+    /// The statements to execute, in order.
     pub statements: Vec<DestinationStatement>,
     /// Foreign keys of the table, in the order of `definition`: to be executed when all tables are there.
     pub foreign_keys: Vec<DestinationStatement>,
@@ -138,11 +138,11 @@ pub struct ConvertedObject {
     /// So do the triggers of other generated columns that take the source's values, the triggers of defaults, and deferrable keys.
     /// The statements of one object follow each other.
     pub zone_dependent: Vec<DestinationStatement>,
-    /// What was changed.
+    /// The changes that the conversion made.
     pub notes: Vec<ConversionNote>,
     /// How it ended.
     pub outcome: ConversionOutcome,
-    /// Of a table: the definition it is to have at the destination, under its name there.
+    /// For a table: its converted definition, under its name at the destination.
     pub definition: Option<TableDefinition>,
 }
 
@@ -153,7 +153,7 @@ pub enum IndexPolicy {
     /// With their table.
     #[default]
     WithTable,
-    /// After the rows. Those that an AUTO_INCREMENT column or an earlier foreign key needs are
+    /// After the rows. Indexes that an AUTO_INCREMENT column or an earlier or cascading foreign key needs are
     /// created with the table all the same.
     AfterData,
 }

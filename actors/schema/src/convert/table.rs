@@ -3,13 +3,13 @@
 use oms_core::{ObjectKind, ObjectName, TableSchema};
 
 use super::{
-    CheckPolicy, ConversionOutcome, ConvertOptions, ConvertedObject, DestinationStatement, Divergences,
+    CheckPolicy, ConversionOutcome, ConvertOptions, ConvertedObject, DestinationStatement, DivergenceFinder,
     ForeignKeyPolicy, IndexPolicy, charset::MappedCharset, column, constraint, default_trigger, engine,
     index, partition, repeated_expression, report::ConversionReport, time_zone,
 };
 use crate::{
-    CheckDefinition, DestinationTraits, Flavor, IndexDefinition, IndexKind, IndexPartKey, SourceTraits,
-    TableDefinition, TableName, TableOptions,
+    CheckDefinition, DestinationTraits, Flavor, ForeignKeyDefinition, IndexDefinition, IndexKind,
+    IndexPartKey, ReferenceAction, SourceTraits, TableDefinition, TableName, TableOptions,
     definition::{check_clause, foreign_key_clause, index_clause},
 };
 
@@ -20,7 +20,7 @@ pub(super) struct ConversionContext<'a> {
     pub(super) source: &'a SourceTraits,
     pub(super) destination: &'a DestinationTraits,
     pub(super) options: &'a ConvertOptions,
-    /// Of the table at the destination.
+    /// The table's character set at the destination.
     pub(super) charset: MappedCharset,
     /// The table, if the destination has it already.
     pub(super) existing: Option<&'a TableSchema>,
@@ -52,7 +52,7 @@ pub fn convert_table(
     convert_existing_table(definition, database, source, destination, options, None)
 }
 
-/// The same, where the destination may have the table already.
+/// Converts a table that the destination may already have.
 pub(crate) fn convert_existing_table(
     definition: &TableDefinition,
     database: &str,
@@ -68,7 +68,7 @@ pub(crate) fn convert_existing_table(
         .map(|c| c.name.as_str())
         .collect();
     let mut report = ConversionReport::default();
-    let divergences = Divergences {
+    let divergences = DivergenceFinder {
         table: definition,
         source,
         destination,
@@ -192,16 +192,22 @@ fn finish(
         definition: None,
     };
     if !matches!(converted.outcome, ConversionOutcome::NotSupported(_)) {
-        write_statements(&mut converted, &definition, &name, work.destination, work.options);
+        write_statements(
+            &mut converted,
+            (work.table, &definition),
+            &name,
+            work.destination,
+            work.options,
+        );
     }
     converted.definition = Some(definition);
     converted
 }
 
-/// Writes the statements of a definition under its destination name.
+/// Writes the statements of a definition under its destination name. `original` is the source's definition.
 pub(crate) fn write_statements(
     converted: &mut ConvertedObject,
-    definition: &TableDefinition,
+    (original, definition): (&TableDefinition, &TableDefinition),
     name: &TableName,
     destination: &DestinationTraits,
     options: &ConvertOptions,
@@ -233,7 +239,10 @@ pub(crate) fn write_statements(
                 || (!destination.supports.multivalued_indexes_later && has_multivalued(index))
                 || (!destination.supports.fulltext_indexes_later && index.kind == IndexKind::FullText)
                 || (options.foreign_keys == ForeignKeyPolicy::AfterTables
-                    && needed_by_foreign_key(definition, index))
+                    && definition.foreign_keys.iter().any(|key| serves_foreign_key(index, key)))
+                // The import looks up the children of changed parents, also where the destination lacks the foreign key.
+                || (options.keeps_behaviour
+                    && original.foreign_keys.iter().any(|key| changes_children(key) && serves_foreign_key(index, key)))
         });
         body.indexes = now;
         let later: Vec<IndexDefinition> = later;
@@ -308,13 +317,17 @@ fn needed_by_auto_increment(table: &TableDefinition, index: &IndexDefinition) ->
     )
 }
 
-/// Whether a foreign key of the table would otherwise bring an index of its own.
-fn needed_by_foreign_key(table: &TableDefinition, index: &IndexDefinition) -> bool {
+/// Whether the index begins with the foreign key's columns. Without it the key would bring an index of its own.
+fn serves_foreign_key(index: &IndexDefinition, key: &ForeignKeyDefinition) -> bool {
     index.kind == IndexKind::Plain
-        && table.foreign_keys.iter().any(|key| {
-            key.columns.len() <= index.parts.len()
-                && key.columns.iter().zip(&index.parts).all(|(column, part)| {
-                    matches!(&part.key, IndexPartKey::Column(name) if name.eq_ignore_ascii_case(column))
-                })
+        && key.columns.len() <= index.parts.len()
+        && key.columns.iter().zip(&index.parts).all(|(column, part)| {
+            matches!(&part.key, IndexPartKey::Column(name) if name.eq_ignore_ascii_case(column))
         })
+}
+
+fn changes_children(key: &ForeignKeyDefinition) -> bool {
+    [key.on_delete, key.on_update]
+        .iter()
+        .any(|action| matches!(action, Some(ReferenceAction::Cascade | ReferenceAction::SetNull)))
 }

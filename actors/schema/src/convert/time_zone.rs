@@ -23,7 +23,7 @@ use crate::{
 /// such a key waits for the switchover, too.
 pub const DEFERRABLE_KEY: &str = "deferrable at the source";
 
-const WAITS: &str = "it depends on the session's time zone";
+const DEFERRAL_REASON: &str = "it depends on the session's time zone";
 
 impl TableDefinition {
     /// The stored generated columns whose value depends on the time zone of the session that writes the row.
@@ -39,7 +39,7 @@ impl TableDefinition {
 }
 
 /// How deep generated columns are followed into each other. Servers refuse circles; a text might still have one.
-const DEPTH: usize = 8;
+const MAX_DEPTH: usize = 8;
 
 pub(super) fn column_depends(table: &TableDefinition, column: &ColumnDefinition, depth: usize) -> bool {
     column.generated.as_ref().is_some_and(|generated| {
@@ -54,7 +54,7 @@ fn depends(table: &TableDefinition, expression: &str, depth: usize) -> bool {
             .is_some_and(|g| g.kept == GeneratedKind::Virtual)
     };
     syntax::uses_time_zone(expression, &|name| match table.column(name) {
-        Some(c) if is_virtual(c) && (depth >= DEPTH || column_depends(table, c, depth + 1)) => {
+        Some(c) if is_virtual(c) && (depth >= MAX_DEPTH || column_depends(table, c, depth + 1)) => {
             ZoneDependence::Local
         }
         Some(c) if matches!(c.ty, DataType::Timestamp(_)) => ZoneDependence::Instant,
@@ -180,7 +180,7 @@ fn of_new_row(
         let column = table.column(name)?;
         Some(match &column.generated {
             // A trigger runs before the server computes generated columns.
-            Some(generated) if depth < DEPTH && !copied.contains(&column) => {
+            Some(generated) if depth < MAX_DEPTH && !copied.contains(&column) => {
                 let inner = of_new_row(table, copied, &generated.expression, depth + 1);
                 match super::column::cast_target(&column.ty) {
                     Some(ty) => format!("cast(({inner}) as {ty})"),
@@ -224,7 +224,7 @@ impl DeferredTableParts {
                 let why = if new.comment == DEFERRABLE_KEY {
                     "it is deferrable"
                 } else {
-                    WAITS
+                    DEFERRAL_REASON
                 };
                 report.changed(&label, why, "with the table", "at the switchover");
                 let is_part = |c: &mut &ColumnDefinition| {
@@ -261,7 +261,7 @@ impl DeferredTableParts {
         for check in named_checks(&checks, &name.table) {
             let part = check.name.as_deref().unwrap_or_default();
             let label = format!("check {}", syntax::identifier(part));
-            report.changed(&label, WAITS, "with the table", "at the switchover");
+            report.changed(&label, DEFERRAL_REASON, "with the table", "at the switchover");
             add(
                 ObjectKind::Check,
                 part,
@@ -311,14 +311,14 @@ fn redefined(name: &TableName, table: &TableDefinition, column: &ColumnDefinitio
 
 /// A name of at most 64 characters that no other table's trigger has.
 pub(super) fn trigger_name(table: &str, purpose: &str, event: &str) -> String {
-    const STEM: usize = 47;
+    const MAX_STEM_CHARACTERS: usize = 47;
     let event = event.to_ascii_lowercase();
-    if table.chars().count() <= STEM {
+    if table.chars().count() <= MAX_STEM_CHARACTERS {
         return format!("{table}_{purpose}_{event}");
     }
     let sum = table
         .bytes()
         .fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
-    let stem: String = table.chars().take(STEM - 9).collect();
+    let stem: String = table.chars().take(MAX_STEM_CHARACTERS - 9).collect();
     format!("{stem}_{sum:08x}_{purpose}_{event}")
 }

@@ -3,7 +3,7 @@
 use oms_core::TableName;
 
 use super::{
-    ConvertedDdl, DdlOutcome, DdlRequest, DdlSession, DdlStep, Part,
+    ConvertedDdl, DdlOutcome, DdlRequest, DdlSession, DdlStep, PartialConversion,
     alteration::{TableAlteration, TableVersions},
     auto_increment, chosen, clock, dependents,
     diff::{self, ChangeOrder, ColumnOrigins, TableChange},
@@ -15,7 +15,7 @@ use crate::{
     TableDefinition, TableOption, definition::collation_name, syntax, track,
 };
 
-pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
+pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> PartialConversion {
     let name = &alter.table;
     let renamed_to = alter.clauses.iter().rev().find_map(|clause| match clause {
         AlterClause::Rename { to } if to != name => Some(to.clone()),
@@ -41,11 +41,11 @@ pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
     let Some(to) = r.selection.destination(name) else {
         return Ok(ConvertedDdl::nothing("a table that is not selected"));
     };
-    table::chosen_alike(r, name, &last)?;
+    table::check_same_transform(r, name, &last)?;
     if let Some((before, after)) = r.before.table(name).zip(r.after.table(&last))
         && let Some([renames, rest]) = reused_names::split(alter, before, after)
     {
-        return in_turn(r, renames, &rest);
+        return convert_in_sequence(r, renames, &rest);
     }
     let old = table::converted(r, r.before, name, &to)?;
     let new = table::converted(r, r.after, &last, &to)?;
@@ -57,7 +57,7 @@ pub(super) fn table(r: &DdlRequest<'_>, alter: &AlterTable) -> Part {
 }
 
 /// Converts two statements that together do what the request's statement does.
-fn in_turn(r: &DdlRequest<'_>, first: AlterTable, second: &AlterTable) -> Part {
+fn convert_in_sequence(r: &DdlRequest<'_>, first: AlterTable, second: &AlterTable) -> PartialConversion {
     let mut between = r.before.clone();
     if let Err(error) = between.apply(&DdlStatement::AlterTable(first.clone()), r.context) {
         return refuse(format!("{}: {error}", first.table));
@@ -81,19 +81,22 @@ fn in_turn(r: &DdlRequest<'_>, first: AlterTable, second: &AlterTable) -> Part {
     Ok(result)
 }
 
-/// What happens to the table under its old name. `last`: its new name at the source.
+/// Converts the changes to the table under its old name. `last`: its new name at the source.
 fn changes(
     r: &DdlRequest<'_>,
     alter: &AlterTable,
     (last, to): (&TableName, &TableName),
     old: &ConvertedObject,
     new: &ConvertedObject,
-) -> Part {
+) -> PartialConversion {
     let (Some(before), Some(after)) = (&old.definition, &new.definition) else {
         return refuse(format!("the definition of {} is not known", alter.table));
     };
     // A column keeps its character set when the default of its table changes.
-    let (before, after) = (&said(r, before), &said(r, after));
+    let (before, after) = (
+        &with_explicit_charsets(r, before),
+        &with_explicit_charsets(r, after),
+    );
     let flavor = r.destination.flavor;
     let (Some(at_source), Some(then)) = (r.before.table(&alter.table), r.after.table(last)) else {
         return refuse(format!("the definition of {} is not known", alter.table));
@@ -161,7 +164,12 @@ fn steps(
     let mut list = auto_increment::number(a, (&mut before, &mut origins), &mut session, &mut guards);
     list.extend(recode::changes(a, &mut before, &mut guards));
     list.extend(json_text::changes(a, &mut before)?);
-    list.extend(existing_rows::of_nulls(a, offset_s, &mut before, &mut guards));
+    list.extend(existing_rows::replace_nulls(
+        a,
+        offset_s,
+        &mut before,
+        &mut guards,
+    ));
     list.extend(diff::columns(flavor, a.to, &before, &after, &origins));
     list.extend(existing_rows::of_new_columns(a, &mut guards)?);
     list.extend(keys(a, renamed)?);
@@ -223,7 +231,7 @@ fn keys(
 }
 
 /// The definition with the character sets of all columns written out.
-pub(super) fn said(r: &DdlRequest<'_>, table: &TableDefinition) -> TableDefinition {
+pub(super) fn with_explicit_charsets(r: &DdlRequest<'_>, table: &TableDefinition) -> TableDefinition {
     let default = |charset: &str| {
         let known = r.destination.default_collation(charset);
         known.map_or_else(|| format!("{charset}_general_ci"), str::to_owned)
@@ -311,7 +319,7 @@ fn options(alter: &AlterTable, before: &TableDefinition, after: &TableDefinition
 }
 
 /// The RENAME clause, as a statement of its own.
-fn rename(r: &DdlRequest<'_>, old: &TableName, last: &TableName) -> Part {
+fn rename(r: &DdlRequest<'_>, old: &TableName, last: &TableName) -> PartialConversion {
     let Some(new) = r.selection.destination(last) else {
         return refuse(format!("{last} is not selected"));
     };

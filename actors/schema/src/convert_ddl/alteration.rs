@@ -29,7 +29,7 @@ pub(super) struct TableAlteration<'a> {
 pub(super) struct AlteredColumn<'a> {
     pub(super) old: Option<&'a ColumnDefinition>,
     pub(super) new: &'a ColumnDefinition,
-    /// The same at the source; `None` also of a column that only the destination has.
+    /// The old definition at the source; `None` also of a column that only the destination has.
     pub(super) source_old: Option<&'a ColumnDefinition>,
     pub(super) source_new: Option<&'a ColumnDefinition>,
 }

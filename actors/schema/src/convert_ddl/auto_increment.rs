@@ -5,7 +5,7 @@ use super::{
     DdlPart, DdlPostcondition, DdlSession, DdlStep,
     alteration::{AlteredColumn, TableAlteration, same},
     diff::{ChangeOrder, ColumnOrigins, TableChange},
-    existing_rows::{COPY_AGAIN, kept_times},
+    existing_rows::{RECOPY_ADVICE, kept_times},
 };
 use crate::{
     AlterClause, ColumnDefinition, DataType, Flavor, SqlMode, TableDefinition, TableOption,
@@ -44,7 +44,7 @@ pub(super) fn number(
     let (Some(order), Some(first)) = (order, first_number(a)) else {
         let reason = format!(
             "column {name:?} gets AUTO_INCREMENT, and the numbers that the source gave the existing rows cannot be \
-             computed at the destination; {COPY_AGAIN}"
+             computed at the destination; {RECOPY_ADVICE}"
         );
         let condition = column.old.map(|_| unnumbered(""));
         guards.push(DdlStep::guard(a.to, condition.as_deref(), reason));

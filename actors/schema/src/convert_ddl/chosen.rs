@@ -6,16 +6,16 @@ use super::{DdlRequest, diff::ColumnOrigins, refuse};
 use crate::{ColumnDefinition, ConversionRefusal, DataType, TableDefinition, syntax};
 
 /// Old and new names of columns.
-type Renamed = Vec<(String, String)>;
+type ColumnRenames = Vec<(String, String)>;
 
-/// Where columns come from and which are renamed, as the destination sees it.
+/// Returns the columns' origins and renames after the column projection.
 pub(super) fn seen(
     r: &DdlRequest<'_>,
     table: &TableName,
     last: &TableName,
     origins: ColumnOrigins,
-    renamed: Renamed,
-) -> Result<(ColumnOrigins, Renamed), ConversionRefusal> {
+    renamed: ColumnRenames,
+) -> Result<(ColumnOrigins, ColumnRenames), ConversionRefusal> {
     let Some(choice) = r.options.choice(table) else {
         return Ok((origins, renamed));
     };
@@ -85,14 +85,14 @@ fn inputs(table: &TableDefinition, column: &ColumnDefinition, known: &[String]) 
         .collect()
 }
 
-/// Whether a column has the same values behind its change as in front of it, in the language of filters.
+/// Whether a column has the same values before and after its change, in the language of filters.
 fn keeps_values(old: &ColumnDefinition, new: &ColumnDefinition) -> bool {
     let computed = |c: &ColumnDefinition| c.generated.as_ref().map(|g| syntax::comparable(&g.expression));
-    (new.nullable || !old.nullable) && computed(old) == computed(new) && takes_in(&old.ty, &new.ty)
+    (new.nullable || !old.nullable) && computed(old) == computed(new) && holds_all_values(&old.ty, &new.ty)
 }
 
-/// Whether a type has every value of another.
-fn takes_in(old: &DataType, new: &DataType) -> bool {
+/// Whether the new type can hold every value of the old one.
+fn holds_all_values(old: &DataType, new: &DataType) -> bool {
     use DataType as T;
     match (old, new) {
         (

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Functions of the time at which a statement began, in the session's time zone.
-const LOCAL: &[&str] = &[
+const LOCAL_TIME_FUNCTIONS: &[&str] = &[
     "now",
     "current_timestamp",
     "localtime",
@@ -26,8 +26,8 @@ const LOCAL: &[&str] = &[
 /// The note on an added column whose existing rows cannot get the source's time.
 pub const OTHER_FILL_TIME: &str = "rows that are there get the time at which the destination adds it";
 
-/// The same in other terms, which the session's time zone does not change.
-const ABSOLUTE: &[&str] = &["unix_timestamp", "utc_timestamp", "utc_date", "utc_time"];
+/// Functions of the statement's start time that do not depend on the session's time zone.
+const UTC_TIME_FUNCTIONS: &[&str] = &["unix_timestamp", "utc_timestamp", "utc_date", "utc_time"];
 
 /// Sets the clock of the steps that add such columns; `offset_s` is that of their session, if it is the source's.
 /// Where that cannot be done a note says so.
@@ -114,7 +114,10 @@ fn first_with(step: &mut DdlStep, column: &ColumnDefinition, clock: i64) -> Opti
 
 /// Whether an expression reads the clock.
 pub(super) fn reads(expression: &str) -> bool {
-    let mut functions = LOCAL.iter().chain(ABSOLUTE).chain(&["sysdate"]);
+    let mut functions = LOCAL_TIME_FUNCTIONS
+        .iter()
+        .chain(UTC_TIME_FUNCTIONS)
+        .chain(&["sysdate"]);
     functions.any(|function| syntax::has_function(expression, function))
 }
 
@@ -127,14 +130,14 @@ fn text(column: &ColumnDefinition) -> Option<String> {
     }
 }
 
-/// What the clock of a session in UTC must show, so that a column gets the source's value.
+/// The time that a session in UTC must be set to, so that a column gets the source's value.
 fn clock_in_utc(r: &DdlRequest<'_>, column: &ColumnDefinition, text: &str) -> Option<i64> {
     let now = Some(r.context.now_us).filter(|now| *now > 0)?;
     if syntax::has_function(text, "sysdate") {
         return None;
     }
     let offset = r.context.offset_s.map(i64::from);
-    let is_absolute = ABSOLUTE.iter().any(|f| syntax::has_function(text, f));
+    let is_absolute = UTC_TIME_FUNCTIONS.iter().any(|f| syntax::has_function(text, f));
     match (&column.ty, offset) {
         (_, Some(0)) => Some(now),
         (_, _) if is_absolute => None,

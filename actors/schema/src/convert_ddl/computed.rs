@@ -4,19 +4,19 @@
 use super::{
     DdlStep,
     alteration::{AlteredColumn, TableAlteration},
-    existing_rows::COPY_AGAIN,
+    existing_rows::RECOPY_ADVICE,
     recode::{self, Recoding},
 };
 use crate::{
     ColumnDefinition, DataType, Flavor,
-    convert::{Divergence, Divergences, OF_BYTES},
+    convert::{BYTE_FUNCTIONS, Divergence, DivergenceFinder},
     syntax,
 };
 
 /// Printable ASCII and CJK ideographs.
-const PLAIN: &str = " -~\u{4e00}-\u{9fa5}";
+const PLAIN_CHARACTERS: &str = " -~\u{4e00}-\u{9fa5}";
 /// Letters of Latin-1 that are a letter of ASCII with an accent.
-const ACCENTED: &str = "À-ÅÇ-ÏÑ-ÖÙ-Ýà-åç-ïñ-öù-ý";
+const ACCENTED_LETTERS: &str = "À-ÅÇ-ÏÑ-ÖÙ-Ýà-åç-ïñ-öù-ý";
 /// Ranges with letters whose other case is unknown to `utf8mb4_general_ci`.
 const NEWER_CASES: &str = "\u{180}\u{19a}\u{19e}\u{220}\u{23a}-\u{2af}\u{370}-\u{37f}\u{3cf}-\u{3ff}\u{48a}-\u{48f}\u{4c0}-\u{4cf}\
     \u{4f6}-\u{52f}\u{10a0}-\u{10cd}\u{13a0}-\u{13fd}\u{1c80}-\u{1dbf}\u{1e9c}-\u{1e9f}\u{1efa}-\u{1eff}\u{2132}\u{214e}\u{2183}\u{2184}\
@@ -30,7 +30,7 @@ pub(super) fn corrected(
     expression: &str,
     guards: &mut Vec<DdlStep>,
 ) -> Option<String> {
-    let divergences = Divergences {
+    let divergences = DivergenceFinder {
         table: a.source.after,
         source: a.r.source,
         destination: a.r.destination,
@@ -38,7 +38,7 @@ pub(super) fn corrected(
     };
     let is_written = column.new.generated.is_none();
     let mut value = expression.to_owned();
-    for divergence in divergences.of(expression, &column.new.ty) {
+    for divergence in divergences.find(expression, &column.new.ty) {
         let source = match divergence {
             Divergence::Bytes(input) | Divergence::Case(input) | Divergence::Comparison(input) => input,
             Divergence::JsonDecimal if a.r.destination.flavor == Flavor::OceanBase => {
@@ -46,7 +46,7 @@ pub(super) fn corrected(
                     syntax::json_decimals_as_text(&value, matches!(column.new.ty, DataType::Decimal { .. }));
                 continue;
             }
-            // No condition tells the rows; the conversion has a note.
+            // No condition identifies the rows; the conversion has a note.
             Divergence::JsonDecimal | Divergence::Server => continue,
         };
         let Some(input) = a.columns.iter().find(|c| c.source_new == Some(source)) else {
@@ -55,11 +55,12 @@ pub(super) fn corrected(
         let [from, to] = [input.new, source].map(|c| c.charset.as_deref().unwrap_or_default());
         if matches!(divergence, Divergence::Bytes(_))
             && is_written
-            && syntax::is_only_argument_of(expression, &source.name, OF_BYTES)
+            && syntax::is_only_argument_of(expression, &source.name, BYTE_FUNCTIONS)
             && let Some(recoding) = Recoding::new(from, to, a.r.destination)
         {
             let bytes = |name: &str| {
-                (a.source.after.column(name) == Some(source)).then(|| recoding.of(&syntax::identifier(name)))
+                (a.source.after.column(name) == Some(source))
+                    .then(|| recoding.converted_bytes(&syntax::identifier(name)))
             };
             value = syntax::replace_columns(&value, &bytes);
             continue;
@@ -76,7 +77,7 @@ pub(super) fn corrected(
             )),
         };
         let reason = format!(
-            "column {:?} {}, so existing rows may get other values; {COPY_AGAIN}",
+            "column {:?} {}, so existing rows may get other values; {RECOPY_ADVICE}",
             column.new.name,
             divergence.reason()
         );
@@ -99,12 +100,12 @@ fn unusual_strings(
             .iter()
             .any(|start| from.starts_with(start));
     let pattern = match maps_case {
-        _ if from.contains("turkish") => format!("[^{PLAIN}]|[iI]"),
+        _ if from.contains("turkish") => format!("[^{PLAIN_CHARACTERS}]|[iI]"),
         true if from.starts_with("utf") => format!("[{NEWER_CASES}]"),
-        true => format!("[^{PLAIN}{ACCENTED}[:space:]]"),
+        true => format!("[^{PLAIN_CHARACTERS}{ACCENTED_LETTERS}[:space:]]"),
         false if from.ends_with("_ci") != to.ends_with("_ci") => ".".to_owned(),
-        false if is_untailored => format!("[^{PLAIN}{ACCENTED}[:space:]]| $"),
-        false => format!("[^{PLAIN}[:space:]]| $"),
+        false if is_untailored => format!("[^{PLAIN_CHARACTERS}{ACCENTED_LETTERS}[:space:]]| $"),
+        false => format!("[^{PLAIN_CHARACTERS}[:space:]]| $"),
     };
     format!(
         "CONVERT({} USING utf8mb4) COLLATE utf8mb4_bin REGEXP {}",

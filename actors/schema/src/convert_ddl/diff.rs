@@ -15,7 +15,7 @@ pub(super) enum ChangeOrder {
     DropForeignKey,
     DropCheck,
     DropIndex,
-    /// What makes the existing rows ready for the changes of columns.
+    /// Prepares the existing rows for the column changes.
     Prepare,
     /// A column whose name another takes.
     DropColumnFirst,
@@ -38,7 +38,7 @@ pub(super) struct TableChange {
     pub(super) rank: ChangeOrder,
     /// Clauses of one ALTER TABLE, or a whole statement.
     pub(super) clause: String,
-    /// What holds when it happened; empty if it may happen twice.
+    /// The postconditions of the change; empty if it is idempotent.
     pub(super) facts: Vec<DdlPostcondition>,
     /// It must have happened before anything else of the statement begins.
     pub(super) alone: bool,
@@ -163,7 +163,7 @@ pub(super) fn columns(
         let same = column_clause(&renamed, flavor) == clause;
         let is_renamed = from.name != column.name;
         if is_renamed {
-            let words = format!(
+            let sql = format!(
                 "RENAME COLUMN {} TO {}",
                 identifier(&from.name),
                 identifier(&column.name)
@@ -174,12 +174,12 @@ pub(super) fn columns(
                 vec![fact(&column.name, true), fact(&from.name, false)]
             };
             if same && place.is_empty() {
-                list.push(TableChange::new(ChangeOrder::Column, words, facts));
+                list.push(TableChange::new(ChangeOrder::Column, sql, facts));
                 continue;
             }
             // OceanBase does not rename a column and make it NOT NULL at once.
             if flavor == Flavor::OceanBase && from.nullable && !column.nullable {
-                list.push(TableChange::new(ChangeOrder::Column, words, facts));
+                list.push(TableChange::new(ChangeOrder::Column, sql, facts));
                 list.push(TableChange::new(
                     ChangeOrder::Column,
                     format!("MODIFY COLUMN {clause}{place}"),
@@ -187,8 +187,8 @@ pub(super) fn columns(
                 ));
                 continue;
             }
-            let words = format!("CHANGE COLUMN {} {clause}{place}", identifier(&from.name));
-            list.push(TableChange::new(ChangeOrder::Column, words, facts));
+            let sql = format!("CHANGE COLUMN {} {clause}{place}", identifier(&from.name));
+            list.push(TableChange::new(ChangeOrder::Column, sql, facts));
         } else if flavor == Flavor::OceanBase && place.is_empty() && only_changes_collation(from, column) {
             recoded.push(format!("MODIFY COLUMN {clause}"));
         } else if !(same && place.is_empty()) {
@@ -461,7 +461,7 @@ pub(super) fn constraints(
     old: &ConvertedObject,
     new: &ConvertedObject,
 ) -> ConvertedDdl {
-    let mut result = ConvertedDdl::of(DdlOutcome::Converted);
+    let mut result = ConvertedDdl::with_outcome(DdlOutcome::Converted);
     if let (Some(old), Some(new)) = (&old.definition, &new.definition)
         && let Ok(changes) = constraint_changes(name, old, new)
     {

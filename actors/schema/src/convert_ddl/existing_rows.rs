@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Functions that give another value each time: rows that are there already would differ.
-const UNSTEADY: &[&str] = &[
+const VOLATILE_FUNCTIONS: &[&str] = &[
     "uuid",
     "uuid_short",
     "rand",
@@ -33,8 +33,8 @@ const UNSTEADY: &[&str] = &[
     "lastval",
 ];
 
-/// What to do about a statement whose rows cannot get the source's values.
-pub(super) const COPY_AGAIN: &str =
+/// The advice for a statement whose rows cannot get the source's values.
+pub(super) const RECOPY_ADVICE: &str =
     "remove the table from the project, drop it at the destination and add it again to copy it as it is now";
 
 /// Assignments that keep an UPDATE of `written` from setting the `ON UPDATE` columns; `alias` is empty or ends with a dot.
@@ -56,7 +56,7 @@ pub(super) fn of_new_columns(
         let name = &column.new.name;
         if column.old.is_none()
             && let Some(DefaultValue::Expression(text)) = &column.source_new.unwrap_or(column.new).default
-            && let Some(function) = UNSTEADY.iter().find(|f| syntax::has_function(text, f))
+            && let Some(function) = VOLATILE_FUNCTIONS.iter().find(|f| syntax::has_function(text, f))
         {
             return refuse(format!(
                 "column {name:?} is added with a default of {function}(): rows that are there would get other values"
@@ -75,7 +75,7 @@ pub(super) fn of_new_columns(
         if clock::reads(&value) || syntax::words(&value).iter().any(is_elsewhere) {
             let reason = format!(
                 "column {name:?} gets a default that the destination cannot have, and {value} cannot be computed there \
-                 for the existing rows; {COPY_AGAIN}"
+                 for the existing rows; {RECOPY_ADVICE}"
             );
             guards.push(DdlStep::guard(a.to, None, reason));
             continue;
@@ -112,7 +112,7 @@ fn evaluated<'c>(a: &TableAlteration<'_>, column: &'c AlteredColumn<'_>) -> Opti
     }
 }
 
-/// What the source's rows get in a column, if the destination's definition does not give them that.
+/// The value that the source's rows get in a column, if the destination's definition gives them another.
 fn missing_value(column: &AlteredColumn<'_>, evaluated: Option<&str>) -> Option<String> {
     let source = column.source_new?;
     if column.new.generated.is_some() {
@@ -139,7 +139,7 @@ fn missing_value(column: &AlteredColumn<'_>, evaluated: Option<&str>) -> Option<
 
 /// Replaces the NULLs of columns that become NOT NULL. The source gives a TIMESTAMP the time of the statement, and
 /// outside of strict mode other types their implicit default. `before` gets the changes that precede the UPDATE.
-pub(super) fn of_nulls(
+pub(super) fn replace_nulls(
     a: &TableAlteration<'_>,
     offset_s: Option<i32>,
     before: &mut TableDefinition,
@@ -169,7 +169,7 @@ pub(super) fn of_nulls(
         let name = syntax::identifier(&old.name);
         let Some(value) = value else {
             let reason = format!(
-                "column {:?} becomes NOT NULL, and what the source made of its NULLs is not known; {COPY_AGAIN}",
+                "column {:?} becomes NOT NULL, and what the source made of its NULLs is not known; {RECOPY_ADVICE}",
                 old.name
             );
             guards.push(DdlStep::guard(a.to, Some(&format!("{name} IS NULL")), reason));
@@ -217,7 +217,7 @@ pub(super) fn of_times_without_a_date(a: &TableAlteration<'_>) -> Vec<DdlStep> {
         );
         let reason = format!(
             "the times of column {:?} got the day of the statement at the source, and would get today at the destination; \
-             {COPY_AGAIN}",
+             {RECOPY_ADVICE}",
             old.name
         );
         let condition = format!("{} IS NOT NULL", syntax::identifier(&old.name));
@@ -242,7 +242,7 @@ pub(super) fn of_padded_columns(a: &TableAlteration<'_>) -> Vec<DdlStep> {
     });
     let guard = |column: &AlteredColumn<'_>| {
         let reason = format!(
-            "under PAD_CHAR_TO_FULL_LENGTH column {:?} got trailing spaces that the destination would not add; {COPY_AGAIN}",
+            "under PAD_CHAR_TO_FULL_LENGTH column {:?} got trailing spaces that the destination would not add; {RECOPY_ADVICE}",
             column.new.name
         );
         DdlStep::guard(a.to, None, reason)
@@ -250,7 +250,7 @@ pub(super) fn of_padded_columns(a: &TableAlteration<'_>) -> Vec<DdlStep> {
     padded.map(guard).collect()
 }
 
-/// What a NOT NULL column of this type holds when it is given nothing, as a literal.
+/// The implicit default of a NOT NULL column of this type, as a literal.
 fn implicit_default(ty: &DataType) -> Option<&'static str> {
     use DataType as T;
     Some(match ty {

@@ -8,7 +8,7 @@ use oms_core::TableName;
 
 use super::{
     DdlPart, DdlPostcondition, DdlRequest,
-    alter::said,
+    alter::with_explicit_charsets,
     alteration::{TableAlteration, same, same_type},
     diff::{ChangeOrder, TableChange},
     table,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// A foreign key as the destination is to have it.
-struct Link {
+struct PlannedForeignKey {
     child: TableName,
     key: ForeignKeyDefinition,
     /// Whether the destination accepts the types of both sides.
@@ -110,14 +110,14 @@ fn link(
     tracker: &SchemaTracker,
     (child, parent): (&TableName, &TableName),
     name: &str,
-) -> Option<Link> {
+) -> Option<PlannedForeignKey> {
     let converted = |table: &TableName| {
         let to = r
             .selection
             .destination(table)
             .filter(|_| table::unselected(r, table).is_none())?;
         let definition = table::converted(r, tracker, table, &to).ok()?.definition?;
-        Some((to, said(r, &definition)))
+        Some((to, with_explicit_charsets(r, &definition)))
     };
     let ((child, here), (_, there)) = (converted(child)?, converted(parent)?);
     let key = here.foreign_keys.iter().find(|key| key.name == name)?.clone();
@@ -125,7 +125,7 @@ fn link(
         let columns = here.column(a).zip(there.column(b));
         columns.is_some_and(|(a, b)| fit(r, a, b))
     });
-    Some(Link { child, key, fits })
+    Some(PlannedForeignKey { child, key, fits })
 }
 
 fn fit(r: &DdlRequest<'_>, child: &ColumnDefinition, parent: &ColumnDefinition) -> bool {

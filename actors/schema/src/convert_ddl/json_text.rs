@@ -7,7 +7,7 @@ use super::{
     DdlPart, DdlPostcondition,
     alteration::{AlteredColumn, TableAlteration, same},
     diff::{ChangeOrder, TableChange},
-    existing_rows::{COPY_AGAIN, kept_times},
+    existing_rows::{RECOPY_ADVICE, kept_times},
     refuse,
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     definition::column_clause, syntax,
 };
 
-const STAGING: &str = "omsnode_converted";
+const STAGING_COLUMN: &str = "omsnode_converted";
 
 /// Whether a change between these types is one from text to JSON or back.
 pub(super) fn converts(old: &DataType, new: &DataType) -> bool {
@@ -36,7 +36,7 @@ pub(super) fn changes(
         };
         if let Some(obstacle) = obstacle(before, old, column) {
             return refuse(format!(
-                "column {:?} becomes {}, for which OceanBase must replace it, but {obstacle}; {COPY_AGAIN}",
+                "column {:?} becomes {}, for which OceanBase must replace it, but {obstacle}; {RECOPY_ADVICE}",
                 old.name, column.new.ty
             ));
         }
@@ -51,15 +51,19 @@ pub(super) fn changes(
         };
         let (name, staging) = (
             syntax::identifier(&old.name),
-            column_clause(&named(STAGING), flavor),
+            column_clause(&named(STAGING_COLUMN), flavor),
         );
-        let kept = kept_times(before, STAGING, "");
-        let copy = format!("UPDATE {} SET {STAGING} = {name}{kept}", a.to);
+        let kept = kept_times(before, STAGING_COLUMN, "");
+        let copy = format!("UPDATE {} SET {STAGING_COLUMN} = {name}{kept}", a.to);
         list.extend([
-            alter(format!("ADD COLUMN {staging} AFTER {name}"), STAGING, true),
+            alter(format!("ADD COLUMN {staging} AFTER {name}"), STAGING_COLUMN, true),
             TableChange::statement(ChangeOrder::Prepare, copy, Vec::new()),
             alter(format!("DROP COLUMN {name}"), &old.name, false),
-            alter(format!("RENAME COLUMN {STAGING} TO {name}"), STAGING, false),
+            alter(
+                format!("RENAME COLUMN {STAGING_COLUMN} TO {name}"),
+                STAGING_COLUMN,
+                false,
+            ),
         ]);
         if let Some(now) = before.columns.iter_mut().find(|c| c.name == old.name) {
             *now = named(&old.name);
@@ -88,7 +92,7 @@ fn obstacle(
         Some("it is in the primary key")
     } else {
         table
-            .column(STAGING)
+            .column(STAGING_COLUMN)
             .map(|_| "the name of the staging column is taken")
     }
 }

@@ -37,7 +37,7 @@ use crate::{
     convert_database, syntax,
 };
 
-/// Tells DDL conversion which objects a project replicates, and their destination names.
+/// The objects that a project replicates and their destination names, as input to DDL conversion.
 pub trait DdlSelection {
     /// Returns the destination name of a table that is replicated, or would be if it existed; otherwise `None`.
     fn destination(&self, table: &TableName) -> Option<TableName>;
@@ -65,19 +65,19 @@ pub trait DdlSelection {
 pub struct DdlRequest<'a> {
     /// The statement.
     pub statement: &'a DdlStatement,
-    /// What it was run under.
+    /// The settings of the session that ran it.
     pub context: &'a StatementContext,
-    /// The source in front of the statement.
+    /// The source's schema before the statement.
     pub before: &'a SchemaTracker,
-    /// The source behind the statement.
+    /// The source's schema after the statement.
     pub after: &'a SchemaTracker,
     /// The source's families and collations.
     pub source: &'a SourceTraits,
-    /// What the destination accepts.
+    /// The destination's capabilities.
     pub destination: &'a DestinationTraits,
-    /// What the user decided.
+    /// The user's conversion options.
     pub options: &'a ConvertOptions,
-    /// What is moved.
+    /// The replicated objects.
     pub selection: &'a dyn DdlSelection,
 }
 
@@ -90,28 +90,28 @@ pub enum DdlOutcome {
     Ignored(String),
     /// The steps say the same at the destination; the notes say what they do not.
     Converted,
-    /// It cannot be carried over: the reader of the log stops in front of it.
+    /// It cannot be replicated: the reader of the log stops before it.
     Unsupported(ConversionRefusal),
 }
 
 /// The result of converting a statement: its outcome, destination steps and notes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConvertedDdl {
-    /// What becomes of it.
+    /// The outcome of the conversion.
     pub outcome: DdlOutcome,
-    /// What is to be executed, in order.
+    /// The steps to execute, in order.
     pub steps: Vec<DdlStep>,
-    /// What is not the same, and what was left out.
+    /// The changes and omissions that the conversion made.
     pub notes: Vec<ConversionNote>,
     /// Tables of the destination as they are to be when all steps ran; `None` for those that are gone.
     pub expected: Vec<(TableName, Option<TableDefinition>)>,
 }
 
-/// What happens to a table before it is known to be everything.
-type Part = std::result::Result<ConvertedDdl, ConversionRefusal>;
+/// The result of converting one part of a statement.
+type PartialConversion = std::result::Result<ConvertedDdl, ConversionRefusal>;
 
 impl ConvertedDdl {
-    fn of(outcome: DdlOutcome) -> Self {
+    fn with_outcome(outcome: DdlOutcome) -> Self {
         Self {
             outcome,
             steps: Vec::new(),
@@ -121,20 +121,20 @@ impl ConvertedDdl {
     }
 
     fn nothing(why: impl Into<String>) -> Self {
-        Self::of(DdlOutcome::Nothing(why.into()))
+        Self::with_outcome(DdlOutcome::Nothing(why.into()))
     }
 
     fn ignored(why: impl Into<String>) -> Self {
-        Self::of(DdlOutcome::Ignored(why.into()))
+        Self::with_outcome(DdlOutcome::Ignored(why.into()))
     }
 
     fn step(sql: String, repeatable: bool, facts: Vec<DdlPostcondition>) -> Self {
-        let mut converted = Self::of(DdlOutcome::Converted);
+        let mut converted = Self::with_outcome(DdlOutcome::Converted);
         converted.steps.push(DdlStep::new(sql, repeatable, facts));
         converted
     }
 
-    /// Puts what happens next behind; an outcome that does something wins.
+    /// Appends the next part's result; an outcome that does something wins.
     fn and(&mut self, next: Self) {
         if next.outcome == DdlOutcome::Converted || matches!(self.outcome, DdlOutcome::Nothing(_)) {
             self.outcome = next.outcome;
@@ -159,11 +159,11 @@ fn refuse<T>(reason: impl Into<String>) -> std::result::Result<T, ConversionRefu
 pub fn convert_ddl(request: &DdlRequest<'_>) -> ConvertedDdl {
     match convert(request) {
         Ok(converted) => converted,
-        Err(refusal) => ConvertedDdl::of(DdlOutcome::Unsupported(refusal)),
+        Err(refusal) => ConvertedDdl::with_outcome(DdlOutcome::Unsupported(refusal)),
     }
 }
 
-fn convert(r: &DdlRequest<'_>) -> Part {
+fn convert(r: &DdlRequest<'_>) -> PartialConversion {
     match r.statement {
         DdlStatement::CreateTable(create) if create.temporary => {
             Ok(ConvertedDdl::nothing("a temporary table"))
@@ -233,7 +233,7 @@ fn one(table: &TableName, clause: AlterClause) -> AlterTable {
     }
 }
 
-fn database(r: &DdlRequest<'_>, name: &str, alter: bool) -> Part {
+fn database(r: &DdlRequest<'_>, name: &str, alter: bool) -> PartialConversion {
     match r.selection.database(name) {
         Some(to) => database_as(r, name, &to, alter),
         None => Ok(ConvertedDdl::nothing("a database that is not replicated")),
@@ -241,14 +241,14 @@ fn database(r: &DdlRequest<'_>, name: &str, alter: bool) -> Part {
 }
 
 /// Creates or alters the destination's database `to` as the source has `name`.
-fn database_as(r: &DdlRequest<'_>, name: &str, to: &str, alter: bool) -> Part {
+fn database_as(r: &DdlRequest<'_>, name: &str, to: &str, alter: bool) -> PartialConversion {
     let Some(definition) = r.after.database(name) else {
         return refuse(format!("the definition of the database {name} is not known"));
     };
     let mut options = r.options.clone();
     options.renames.databases.insert(name.to_owned(), to.to_owned());
     let converted = convert_database(definition, r.source, r.destination, &options);
-    let mut result = ConvertedDdl::of(DdlOutcome::Converted);
+    let mut result = ConvertedDdl::with_outcome(DdlOutcome::Converted);
     for statement in converted.statements {
         let create = format!("CREATE DATABASE IF NOT EXISTS {}", syntax::identifier(to));
         let rest = statement.sql.strip_prefix(create.as_str()).unwrap_or("");

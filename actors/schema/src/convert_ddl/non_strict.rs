@@ -3,7 +3,7 @@
 use super::{
     DdlStep,
     alteration::{AlteredColumn, TableAlteration},
-    existing_rows::COPY_AGAIN,
+    existing_rows::RECOPY_ADVICE,
 };
 use crate::{DataType, Flavor, syntax};
 
@@ -24,10 +24,13 @@ pub(super) fn is_needed(a: &TableAlteration<'_>, guards: &mut Vec<DdlStep>) -> b
             .filter(|c| c.changes_type() && !c.only_gets_longer())
     };
     changed().next().is_some()
-        && changed().all(|c| c.old.is_some_and(|old| cuts_alike(flavors, &old.ty, &c.new.ty)))
+        && changed().all(|c| {
+            c.old
+                .is_some_and(|old| truncates_identically(flavors, &old.ty, &c.new.ty))
+        })
 }
 
-fn cuts_alike((source, destination): (Flavor, Flavor), old: &DataType, new: &DataType) -> bool {
+fn truncates_identically((source, destination): (Flavor, Flavor), old: &DataType, new: &DataType) -> bool {
     use DataType as T;
     match (old, new) {
         _ if source == destination || old == new => true,
@@ -75,7 +78,7 @@ fn guard(a: &TableAlteration<'_>, column: &AlteredColumn<'_>) -> Option<DdlStep>
     }
     let reason = format!(
         "a session without strict mode may have cut values of column {:?} or replaced characters by ?, and the \
-         destination's column takes them as they are; {COPY_AGAIN}",
+         destination's column takes them as they are; {RECOPY_ADVICE}",
         column.new.name
     );
     (!conditions.is_empty()).then(|| DdlStep::guard(a.to, Some(&conditions.join(" OR ")), reason))
@@ -96,7 +99,7 @@ fn time_guard(a: &TableAlteration<'_>, column: &AlteredColumn<'_>) -> Option<Ddl
     );
     let reason = format!(
         "a session without strict mode turned the numbers of column {:?} into times, which the destination does in another way; \
-         {COPY_AGAIN}",
+         {RECOPY_ADVICE}",
         column.new.name
     );
     let condition = format!("{} <> 0", syntax::identifier(&old.name));

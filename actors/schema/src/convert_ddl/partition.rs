@@ -2,7 +2,7 @@
 
 use oms_core::TableName;
 
-use super::{ConvertedDdl, DdlPart, DdlPostcondition, DdlRequest, Part, refuse};
+use super::{ConvertedDdl, DdlPart, DdlPostcondition, DdlRequest, PartialConversion, refuse};
 use crate::{
     AlterClause, Flavor, PartitionMethod, PartitionNames, Partitioning, TableDefinition,
     definition::{partition_clause, partitioning_clause},
@@ -15,7 +15,7 @@ pub(super) fn convert(
     to: &TableName,
     (old, new): (&TableDefinition, &TableDefinition),
     clause: &AlterClause,
-) -> Option<Part> {
+) -> Option<PartialConversion> {
     let part = match clause {
         AlterClause::PartitionBy(_) => partition_by(to, new),
         AlterClause::RemovePartitioning => remove(r, to, old),
@@ -52,14 +52,14 @@ pub(super) fn convert(
     Some(part)
 }
 
-fn spreads(partitioning: &Partitioning) -> bool {
+fn is_hash_or_key(partitioning: &Partitioning) -> bool {
     matches!(
         partitioning.method,
         PartitionMethod::Hash(_) | PartitionMethod::Key(_)
     )
 }
 
-fn facts(to: &TableName, names: &[&str], there: bool) -> Vec<DdlPostcondition> {
+fn partition_postconditions(to: &TableName, names: &[&str], there: bool) -> Vec<DdlPostcondition> {
     names
         .iter()
         .map(|name| DdlPostcondition::new(to, DdlPart::Partition((*name).to_owned()), there))
@@ -79,7 +79,7 @@ fn definitions(table: &TableDefinition, names: &[&str]) -> Option<String> {
     list.map(|list| list.join(", "))
 }
 
-fn partition_by(to: &TableName, new: &TableDefinition) -> Part {
+fn partition_by(to: &TableName, new: &TableDefinition) -> PartialConversion {
     match &new.partitioning {
         Some(partitioning) => {
             let sql = format!("ALTER TABLE {to} {}", partitioning_clause(partitioning));
@@ -91,7 +91,7 @@ fn partition_by(to: &TableName, new: &TableDefinition) -> Part {
     }
 }
 
-fn remove(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition) -> Part {
+fn remove(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition) -> PartialConversion {
     if old.partitioning.is_none() {
         return Ok(ConvertedDdl::ignored(
             "the destination's table is not partitioned",
@@ -115,13 +115,13 @@ fn add(
     old: &TableDefinition,
     new: &TableDefinition,
     names: &[&str],
-) -> Part {
+) -> PartialConversion {
     let Some(partitioning) = &old.partitioning else {
         return Ok(ConvertedDdl::ignored(
             "the destination's table is not partitioned",
         ));
     };
-    if spreads(partitioning) && r.destination.flavor == Flavor::OceanBase {
+    if is_hash_or_key(partitioning) && r.destination.flavor == Flavor::OceanBase {
         return Ok(ConvertedDdl::ignored(
             "OceanBase keeps its number of partitions by HASH or KEY",
         ));
@@ -131,13 +131,13 @@ fn add(
         Some(list) => Ok(ConvertedDdl::step(
             format!("ALTER TABLE {to} ADD PARTITION ({list})"),
             false,
-            facts(to, names, true),
+            partition_postconditions(to, names, true),
         )),
         None => refuse("a partition that was added is not known afterwards"),
     }
 }
 
-fn resize(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition, words: &str) -> Part {
+fn resize(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition, words: &str) -> PartialConversion {
     let partitioning = match &old.partitioning {
         Some(partitioning) if r.destination.flavor != Flavor::OceanBase => partitioning,
         _ => {
@@ -146,7 +146,7 @@ fn resize(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition, words: &str
             ));
         }
     };
-    // The server names them p0, p1, …: whether the last one is there tells whether it ran.
+    // The server names them p0, p1, …: the step has run if the last one exists.
     let count = partitioning
         .count
         .unwrap_or_else(|| u32::try_from(partitioning.definitions.len()).unwrap_or(1));
@@ -157,7 +157,7 @@ fn resize(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition, words: &str
     Ok(ConvertedDdl::step(
         format!("ALTER TABLE {to} {words}"),
         false,
-        facts(to, &[name.as_str()], there),
+        partition_postconditions(to, &[name.as_str()], there),
     ))
 }
 
@@ -166,7 +166,7 @@ fn quoted(names: &[String]) -> String {
     names.join(", ")
 }
 
-fn drop(to: &TableName, old: &TableDefinition, names: &[String]) -> Part {
+fn drop(to: &TableName, old: &TableDefinition, names: &[String]) -> PartialConversion {
     if old.partitioning.is_none() {
         return refuse("rows of a partition go, and the destination's table is not partitioned");
     }
@@ -174,11 +174,16 @@ fn drop(to: &TableName, old: &TableDefinition, names: &[String]) -> Part {
     Ok(ConvertedDdl::step(
         format!("ALTER TABLE {to} DROP PARTITION {}", quoted(names)),
         false,
-        facts(to, &list, false),
+        partition_postconditions(to, &list, false),
     ))
 }
 
-fn truncate(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition, names: &PartitionNames) -> Part {
+fn truncate(
+    r: &DdlRequest<'_>,
+    to: &TableName,
+    old: &TableDefinition,
+    names: &PartitionNames,
+) -> PartialConversion {
     let names = match names {
         // All partitions are the whole table.
         PartitionNames::All => {
@@ -193,7 +198,7 @@ fn truncate(r: &DdlRequest<'_>, to: &TableName, old: &TableDefinition, names: &P
     match &old.partitioning {
         None => refuse("rows of a partition go, and the destination's table is not partitioned"),
         Some(partitioning)
-            if (partitioning.sub.is_some() || spreads(partitioning))
+            if (partitioning.sub.is_some() || is_hash_or_key(partitioning))
                 && r.destination.flavor != r.source.flavor =>
         {
             refuse("rows of a partition by HASH or KEY go, and the destination spreads rows in another way")
@@ -212,7 +217,7 @@ fn reorganize(
     new: &TableDefinition,
     names: &[String],
     into: &[&str],
-) -> Part {
+) -> PartialConversion {
     if names.is_empty() || new.partitioning.is_none() {
         return Ok(ConvertedDdl::ignored("no row changes"));
     }
@@ -223,10 +228,10 @@ fn reorganize(
     let Some(list) = definitions(new, into) else {
         return refuse("a partition that was reorganized is not known afterwards");
     };
-    // Names that stay tell nothing; if all stay, it may run twice.
+    // Names that are kept are no postcondition; if all are kept, the step may run twice.
     let is_in = |name: &str| names.iter().any(|n| n.eq_ignore_ascii_case(name));
     let come: Vec<&str> = into.iter().copied().filter(|n| !is_in(n)).collect();
-    let mut facts = facts(to, &come, true);
+    let mut facts = partition_postconditions(to, &come, true);
     for name in names
         .iter()
         .filter(|n| !into.iter().any(|i| i.eq_ignore_ascii_case(n)))

@@ -9,14 +9,14 @@ use super::{
     DdlPart, DdlPostcondition, DdlStep,
     alteration::{AlteredColumn, TableAlteration},
     diff::{ChangeOrder, TableChange},
-    existing_rows::{COPY_AGAIN, kept_times},
+    existing_rows::{RECOPY_ADVICE, kept_times},
 };
 use crate::{
     ColumnDefinition, DataType, DestinationTraits, TableDefinition, convert::same_bytes,
     definition::column_clause, syntax,
 };
 
-const STAGING: &str = "omsnode_recoded";
+const STAGING_COLUMN: &str = "omsnode_recoded";
 
 /// A conversion of bytes from one character set to another, as SQL for the destination.
 pub(super) enum Recoding<'c> {
@@ -75,7 +75,7 @@ impl<'c> Recoding<'c> {
     }
 
     /// The converted bytes of a value.
-    pub(super) fn of(&self, value: &str) -> String {
+    pub(super) fn converted_bytes(&self, value: &str) -> String {
         self.finish(self.stage(value))
     }
 }
@@ -128,10 +128,10 @@ pub(super) fn changes(
             continue;
         };
         let Some(recoding) =
-            Recoding::new(from, to, a.r.destination).filter(|_| before.column(STAGING).is_none())
+            Recoding::new(from, to, a.r.destination).filter(|_| before.column(STAGING_COLUMN).is_none())
         else {
             let reason = format!(
-                "column {:?} changes between text and bytes, and the destination cannot convert its values from {from} to {to}; {COPY_AGAIN}",
+                "column {:?} changes between text and bytes, and the destination cannot convert its values from {from} to {to}; {RECOPY_ADVICE}",
                 old.name
             );
             guards.push(DdlStep::guard(a.to, Some(&affected(old, [from, to])), reason));
@@ -143,8 +143,8 @@ pub(super) fn changes(
         };
         let (name, kept) = (syntax::identifier(&old.name), kept_times(before, &old.name, ""));
         let alter = |clause: String, staged: Option<bool>| {
-            let fact =
-                staged.map(|there| DdlPostcondition::new(a.to, DdlPart::Column(STAGING.to_owned()), there));
+            let fact = staged
+                .map(|there| DdlPostcondition::new(a.to, DdlPart::Column(STAGING_COLUMN.to_owned()), there));
             TableChange::new(ChangeOrder::Prepare, clause, Vec::from_iter(fact)).alone()
         };
         let update = |column: &str, value: String, rows: String| {
@@ -161,18 +161,18 @@ pub(super) fn changes(
             affected(old, [from, to])
         };
         list.extend([
-            alter(format!("ADD COLUMN {STAGING} longblob"), Some(true)),
-            update(STAGING, recoding.stage(&name), rows),
+            alter(format!("ADD COLUMN {STAGING_COLUMN} longblob"), Some(true)),
+            update(STAGING_COLUMN, recoding.stage(&name), rows),
             alter(
                 format!("MODIFY COLUMN {}", column_clause(&wide, a.r.destination.flavor)),
                 None,
             ),
             update(
                 &name,
-                recoding.finish(STAGING.to_owned()),
-                format!("{STAGING} IS NOT NULL"),
+                recoding.finish(STAGING_COLUMN.to_owned()),
+                format!("{STAGING_COLUMN} IS NOT NULL"),
             ),
-            alter(format!("DROP COLUMN {STAGING}"), Some(false)),
+            alter(format!("DROP COLUMN {STAGING_COLUMN}"), Some(false)),
         ]);
         if let Some(now) = before.columns.iter_mut().find(|c| c.name == old.name) {
             *now = wide;

@@ -2,10 +2,12 @@
 
 use oms_core::{TableName, table_rules::folded};
 
-use super::{ConvertedDdl, DdlPart, DdlPostcondition, DdlRequest, Part, alter, diff, refuse, table};
+use super::{
+    ConvertedDdl, DdlPart, DdlPostcondition, DdlRequest, PartialConversion, alter, diff, refuse, table,
+};
 use crate::{AlterTable, DdlStatement, Flavor, OnlineChange};
 
-pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Part {
+pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> PartialConversion {
     if let Some((shadow, base, change)) = finished_change(r, pairs) {
         if !r.before.is_copied(&shadow) {
             return refuse(format!(
@@ -36,7 +38,7 @@ pub(super) fn tables(r: &DdlRequest<'_>, pairs: &[(TableName, TableName)]) -> Pa
         if is_moved(r, from) {
             table::no_obstacle(r, from)?;
             table::no_obstacle(r, to)?;
-            table::chosen_alike(r, from, to)?;
+            table::check_same_transform(r, from, to)?;
             moves = true;
         }
     }
@@ -124,14 +126,14 @@ fn finished_change(
     })
 }
 
-/// What was done to the filled table is done to the table itself.
+/// Converts an online schema change: applies the shadow table's changes to the original table.
 fn online(
     r: &DdlRequest<'_>,
     shadow: &TableName,
     base: &TableName,
     change: &OnlineChange,
     pairs: &[(TableName, TableName)],
-) -> Part {
+) -> PartialConversion {
     let others = pairs
         .iter()
         .filter(|(from, _)| from != shadow && from != base)

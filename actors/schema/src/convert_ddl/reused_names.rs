@@ -1,6 +1,6 @@
 //! Splits an ALTER TABLE that gives a column the former name of a renamed one.
 //!
-//! Such a name exists before and after the statement, so it cannot tell whether a step has run. The renamed column gets a
+//! Such a name exists before and after the statement, so it cannot show whether a step has run. The renamed column gets a
 //! temporary name first.
 
 use super::alteration::same;

@@ -1,4 +1,4 @@
-//! The steps of a converted DDL statement, and the postconditions that tell whether a step has run.
+//! The steps of a converted DDL statement, and the postconditions that show whether a step has run.
 
 use oms_core::TableName;
 use serde::{Deserialize, Serialize};
@@ -8,16 +8,16 @@ use crate::{Flavor, IndexKind, TableDefinition, syntax};
 /// One statement for the destination.
 ///
 /// Steps are executed in order, and the caller records which step is next before running it. After a crash,
-/// [`DdlStep::has_run`] tells whether that step ran.
+/// [`DdlStep::has_run`] determines whether that step ran.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DdlStep {
     /// The statement. All names are complete.
     pub sql: String,
     /// Whether running it twice does the same as running it once.
     pub repeatable: bool,
-    /// What holds at the destination when it ran and does not before.
+    /// The conditions that hold at the destination after the step, and not before it.
     pub facts: Vec<DdlPostcondition>,
-    /// What the destination's clock must show while it runs, in microseconds since the epoch: rows that are there get
+    /// The time to which the destination's session clock is set, in microseconds since the epoch: existing rows get
     /// that time.
     #[serde(default)]
     pub now_us: Option<i64>,

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use oms_core::TableName;
 
 use super::{
-    ConvertedDdl, DdlOutcome, DdlPart, DdlPostcondition, DdlRequest, DdlStep, Part, refuse, time_zone,
+    ConvertedDdl, DdlOutcome, DdlPart, DdlPostcondition, DdlRequest, DdlStep, PartialConversion, refuse,
+    time_zone,
 };
 use crate::{
     CheckPolicy, ConversionNote, ConversionOutcome, ConvertOptions, ConvertedObject, DdlStatement,
@@ -64,7 +65,7 @@ fn converted_as(
         Ok(notes) => notes,
         Err(reason) => return refuse(format!("{name}: {reason}")),
     };
-    if let Some(column) = twice(&definition) {
+    if let Some(column) = duplicate_column_name(&definition) {
         return refuse(format!(
             "{name}: two columns would be named {column:?} at the destination"
         ));
@@ -86,14 +87,14 @@ fn converted_as(
 }
 
 /// A name that two columns have.
-fn twice(table: &TableDefinition) -> Option<&str> {
+fn duplicate_column_name(table: &TableDefinition) -> Option<&str> {
     let mut names = BTreeSet::new();
     let mut columns = table.columns.iter().map(|c| c.name.as_str());
     columns.find(|name| !names.insert(name.to_lowercase()))
 }
 
 /// Refuses to give a table the name of one which has another filter or column mapping.
-pub(super) fn chosen_alike(
+pub(super) fn check_same_transform(
     r: &DdlRequest<'_>,
     from: &TableName,
     to: &TableName,
@@ -141,7 +142,7 @@ fn options(
 }
 
 /// Creates the database of a new table or view if it was empty: schema migration had no reason to create it.
-pub(super) fn first_of_database(r: &DdlRequest<'_>, name: &TableName, to: &TableName) -> Part {
+pub(super) fn first_of_database(r: &DdlRequest<'_>, name: &TableName, to: &TableName) -> PartialConversion {
     let is_there = |(name, _): (TableName, _)| {
         let destination = r.selection.destination(&name);
         destination.is_some_and(|other| other.database == to.database)
@@ -158,7 +159,7 @@ pub(super) fn create(
     if_not_exists: bool,
     or_replace: bool,
     from_query: bool,
-) -> Part {
+) -> PartialConversion {
     if let Some(nothing) = unselected(r, name) {
         return Ok(nothing);
     }
@@ -175,7 +176,7 @@ pub(super) fn create(
             "{name} is created from a query in the form of a statement"
         ));
     }
-    let mut result = ConvertedDdl::of(DdlOutcome::Converted);
+    let mut result = ConvertedDdl::with_outcome(DdlOutcome::Converted);
     result.and(first_of_database(r, name, &to)?);
     if was_there && or_replace {
         result.and(ConvertedDdl::step(
@@ -266,7 +267,7 @@ fn rename_checks(
     notes
 }
 
-pub(super) fn drop(r: &DdlRequest<'_>, tables: &[TableName]) -> Part {
+pub(super) fn drop(r: &DdlRequest<'_>, tables: &[TableName]) -> PartialConversion {
     let mut all = ConvertedDdl::nothing("tables that are not selected");
     for name in tables {
         // IF EXISTS of a table that the source did not have must not drop another one under the same name.
@@ -284,7 +285,7 @@ pub(super) fn drop(r: &DdlRequest<'_>, tables: &[TableName]) -> Part {
     Ok(all)
 }
 
-pub(super) fn truncate(r: &DdlRequest<'_>, name: &TableName) -> Part {
+pub(super) fn truncate(r: &DdlRequest<'_>, name: &TableName) -> PartialConversion {
     if let Some(nothing) = unselected(r, name) {
         return Ok(nothing);
     }

@@ -4,13 +4,13 @@
 
 use oms_core::{TableName, table_rules::folded};
 
-use super::{ConvertedDdl, DdlOutcome, DdlRequest, DdlStep, Part, refuse, table};
+use super::{ConvertedDdl, DdlOutcome, DdlRequest, DdlStep, PartialConversion, refuse, table};
 use crate::{
     ConversionOutcome, ConversionRefusal, CreateView, SchemaError, ViewDefinition, convert::convert_view_as,
     syntax,
 };
 
-pub(super) fn create(r: &DdlRequest<'_>, create: &CreateView) -> Part {
+pub(super) fn create(r: &DdlRequest<'_>, create: &CreateView) -> PartialConversion {
     let name = &create.name;
     let Some(to) = r.selection.destination(name) else {
         return Ok(ConvertedDdl::nothing("a view that is not selected"));
@@ -47,7 +47,7 @@ pub(super) fn create(r: &DdlRequest<'_>, create: &CreateView) -> Part {
     if let ConversionOutcome::NotSupported(refusal) = converted.outcome {
         return Err(refusal);
     }
-    let mut result = ConvertedDdl::of(DdlOutcome::Converted);
+    let mut result = ConvertedDdl::with_outcome(DdlOutcome::Converted);
     result.and(table::first_of_database(r, name, &to)?);
     let statements = converted.statements.into_iter();
     result

@@ -64,7 +64,7 @@ pub enum DataType {
     Decimal {
         /// Total digits.
         precision: u8,
-        /// Digits behind the point.
+        /// Digits after the point.
         scale: u8,
         /// UNSIGNED.
         unsigned: bool,
@@ -75,7 +75,7 @@ pub enum DataType {
     Real {
         /// Whether it is DOUBLE.
         double: bool,
-        /// `(digits, digits behind the point)`.
+        /// `(digits, digits after the point)`.
         digits: Option<(u32, u32)>,
         /// UNSIGNED.
         unsigned: bool,
@@ -163,7 +163,7 @@ impl DataType {
         }
     }
 
-    /// What moving rows needs to know of it. `None` for a type that no row can carry (VECTOR).
+    /// Converts it to the type that is used to read and write rows. `None` for a type that no row can carry (VECTOR).
     pub fn to_column_type(&self, charset: &str, collation: &str) -> Option<ColumnType> {
         let (charset, collation) = (charset.to_owned(), collation.to_owned());
         Some(match self {

@@ -9,7 +9,7 @@ pub struct IndexDefinition {
     pub kind: IndexKind,
     /// Its name; empty for the primary key.
     pub name: String,
-    /// What is indexed, in order.
+    /// The key parts, in order.
     pub parts: Vec<IndexPart>,
     /// USING, if written.
     pub algorithm: Option<IndexAlgorithm>,
@@ -60,7 +60,7 @@ pub enum IndexKind {
 /// One part of an index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IndexPart {
-    /// What is indexed.
+    /// The indexed column or expression.
     pub key: IndexPartKey,
     /// How many characters or bytes of it, if not all.
     pub prefix: Option<u32>,

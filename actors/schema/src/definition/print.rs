@@ -22,12 +22,12 @@ impl TableDefinition {
         lines.extend(self.foreign_keys.iter().map(foreign_key_clause));
         lines.extend(self.checks.iter().map(check_clause));
         for period in &self.periods {
-            let words = match period.name.as_str() {
+            let period_name = match period.name.as_str() {
                 "SYSTEM_TIME" => "SYSTEM_TIME".to_owned(),
                 other => identifier(other),
             };
             let (start, end) = (identifier(&period.start), identifier(&period.end));
-            lines.push(format!("PERIOD FOR {words} ({start}, {end})"));
+            lines.push(format!("PERIOD FOR {period_name} ({start}, {end})"));
         }
         let mut sql = format!("CREATE TABLE {name} (\n  {}\n)", lines.join(",\n  "));
         let options = &self.options;
@@ -92,7 +92,7 @@ pub(crate) fn default_clause(value: &DefaultValue) -> String {
     }
 }
 
-/// A column as part of `CREATE TABLE` or behind `ADD`.
+/// A column as part of `CREATE TABLE` or after `ADD`.
 pub(crate) fn column_clause(column: &ColumnDefinition, flavor: Flavor) -> String {
     let null = if !column.nullable {
         "NOT NULL"
@@ -168,7 +168,7 @@ pub(crate) fn column_words(column: &ColumnDefinition, flavor: Flavor, ty: &str, 
     sql
 }
 
-/// An index as part of `CREATE TABLE` or behind `ADD`.
+/// An index as part of `CREATE TABLE` or after `ADD`.
 pub(crate) fn index_clause(index: &IndexDefinition, flavor: Flavor) -> String {
     let mut sql = match index.kind {
         IndexKind::Primary => "PRIMARY KEY".to_owned(),
@@ -184,20 +184,20 @@ pub(crate) fn index_clause(index: &IndexDefinition, flavor: Flavor) -> String {
         .parts
         .iter()
         .map(|part| {
-            let mut words = match &part.key {
+            let mut key_part = match &part.key {
                 IndexPartKey::Column(name) => identifier(name),
                 IndexPartKey::Expression(expression) => format!("({expression})"),
             };
             if let Some(prefix) = part.prefix {
-                words.push_str(&format!("({prefix})"));
+                key_part.push_str(&format!("({prefix})"));
             }
             if part.descending {
-                words.push_str(" DESC");
+                key_part.push_str(" DESC");
             }
             if part.without_overlaps {
-                words.push_str(" WITHOUT OVERLAPS");
+                key_part.push_str(" WITHOUT OVERLAPS");
             }
-            words
+            key_part
         })
         .collect();
     sql.push_str(&format!(" ({})", parts.join(",")));
@@ -223,7 +223,7 @@ pub(crate) fn index_clause(index: &IndexDefinition, flavor: Flavor) -> String {
     sql
 }
 
-/// A foreign key as part of `CREATE TABLE` or behind `ADD`.
+/// A foreign key as part of `CREATE TABLE` or after `ADD`.
 pub(crate) fn foreign_key_clause(key: &ForeignKeyDefinition) -> String {
     let symbol = match key.name.as_str() {
         "" => String::new(),
@@ -243,7 +243,7 @@ impl std::fmt::Display for ForeignKeyDefinition {
     }
 }
 
-/// From REFERENCES on.
+/// Prints a foreign key's REFERENCES clause.
 pub(crate) fn references_clause(key: &ForeignKeyDefinition) -> String {
     let table = match &key.database {
         Some(database) => format!("{}.{}", identifier(database), identifier(&key.table)),
@@ -262,7 +262,7 @@ pub(crate) fn references_clause(key: &ForeignKeyDefinition) -> String {
     sql
 }
 
-/// A check as part of `CREATE TABLE` or behind `ADD`.
+/// A check as part of `CREATE TABLE` or after `ADD`.
 pub(crate) fn check_clause(check: &CheckDefinition) -> String {
     let mut sql = match &check.name {
         Some(name) => format!("CONSTRAINT {} CHECK ({})", identifier(name), check.expression),
@@ -288,7 +288,7 @@ fn method(method: &PartitionMethod, linear: bool, algorithm: Option<u8>) -> Stri
     }
 }
 
-/// From PARTITION BY on.
+/// Prints the PARTITION BY clause.
 pub(crate) fn partitioning_clause(p: &Partitioning) -> String {
     let mut sql = format!("PARTITION BY {}", method(&p.method, p.linear, p.algorithm));
     if let Some(count) = p.count {

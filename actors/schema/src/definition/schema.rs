@@ -142,7 +142,7 @@ fn declaration(column: &ColumnDefinition) -> ColumnDeclaration {
     }
 }
 
-/// What CHARACTER SET and COLLATE mean together; `None` if neither is written.
+/// Resolves CHARACTER SET and COLLATE to a pair; `None` if neither is written.
 fn pair(
     charset: Option<&str>,
     collation: Option<&str>,

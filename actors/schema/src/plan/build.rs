@@ -25,7 +25,7 @@ use crate::{
 /// several source tables go to one destination table, the first creates it and the others must have
 /// the same shape.
 pub fn plan(request: PlanRequest<'_>) -> MigrationPlan {
-    let mut builder = Builder {
+    let mut builder = PlanBuilder {
         request: &request,
         constraint_names: ConstraintNames::default(),
         tables: BTreeMap::new(),
@@ -41,7 +41,7 @@ pub fn plan(request: PlanRequest<'_>) -> MigrationPlan {
         }
     }
     let mut objects = builder.databases(&databases, &tables, &views);
-    let mut parts = Parts::default();
+    let mut parts = SeparateTableParts::default();
     for object in tables {
         let planned = builder.table(object, &mut parts);
         objects.push(planned);
@@ -62,7 +62,7 @@ pub fn plan(request: PlanRequest<'_>) -> MigrationPlan {
     MigrationPlan { objects }
 }
 
-struct Builder<'a> {
+struct PlanBuilder<'a> {
     request: &'a PlanRequest<'a>,
     constraint_names: ConstraintNames,
     /// Planned tables by their destination names.
@@ -79,9 +79,9 @@ struct PendingKey {
     sql: String,
 }
 
-/// What tables bring along that is created on its own.
+/// The parts of tables that are created by separate statements.
 #[derive(Default)]
-struct Parts {
+struct SeparateTableParts {
     keys: Vec<PendingKey>,
     indexes: Vec<PlannedObject>,
     checks: Vec<PlannedObject>,
@@ -130,7 +130,7 @@ fn settle(record: &mut ObjectRecord, converted: &ConvertedObject) {
     }
 }
 
-impl Builder<'_> {
+impl PlanBuilder<'_> {
     /// The databases, among them those that only a renamed table needs.
     fn databases(
         &self,
@@ -201,7 +201,7 @@ impl Builder<'_> {
         vec![named(ObjectKind::Database, &name.database, "", "")]
     }
 
-    fn table(&mut self, object: &SourceObject, parts_of_it: &mut Parts) -> PlannedObject {
+    fn table(&mut self, object: &SourceObject, parts_of_it: &mut SeparateTableParts) -> PlannedObject {
         let PlanRequest {
             source,
             destination,
@@ -257,7 +257,13 @@ impl Builder<'_> {
         let renamed = self.constraint_names.make_unique(&name, &mut wanted, destination);
         if !renamed.is_empty() {
             converted.notes.extend(renamed);
-            write_statements(&mut converted, &wanted, &name, destination, options);
+            write_statements(
+                &mut converted,
+                (&definition, &wanted),
+                &name,
+                destination,
+                options,
+            );
             if converted.outcome == ConversionOutcome::Compatible {
                 converted.outcome = ConversionOutcome::Converted;
             }
@@ -272,14 +278,14 @@ impl Builder<'_> {
                 lossy: false,
             });
         }
-        // As objects of their own, they are still created after a run that ended behind CREATE TABLE.
+        // As objects of their own, they are still created after a run that ended after CREATE TABLE.
         let added: Vec<DestinationStatement> = converted
             .statements
             .extract_if(.., |s| s.object.kind == ObjectKind::Index)
             .collect();
         settle(&mut record, &converted);
         if !matches!(converted.outcome, ConversionOutcome::NotSupported(_)) {
-            self.judge_existing(&mut record, &name, &wanted, &converted.zone_dependent);
+            self.compare_with_existing(&mut record, &name, &wanted, &converted.zone_dependent);
             if !merged {
                 let parts = wanted.foreign_keys.iter().zip(&converted.foreign_keys);
                 parts_of_it.keys.extend(parts.map(|(key, statement)| PendingKey {
@@ -329,8 +335,8 @@ impl Builder<'_> {
         }
     }
 
-    /// What waits for the switchover because it depends on the time zone. It is evaluated in the zone that the
-    /// destination's applications get.
+    /// Plans the parts that wait for the switchover because they depend on the time zone. They are evaluated in the
+    /// zone that the destination's applications get.
     fn zone_dependent(
         &self,
         table: &ObjectRecord,
@@ -360,7 +366,7 @@ impl Builder<'_> {
     }
 
     /// Compares with a table that is there, or with one of the same name that is planned.
-    fn judge_existing(
+    fn compare_with_existing(
         &self,
         record: &mut ObjectRecord,
         name: &TableName,

@@ -8,7 +8,7 @@ use oms_core::TableName;
 use crate::{ConversionNote, DestinationTraits, TableDefinition};
 
 /// Characters of a constraint's name.
-const LONGEST: usize = 64;
+const MAX_NAME_CHARACTERS: usize = 64;
 
 /// The constraint names used by the tables planned so far. The first table keeps a name; later tables prefix it with
 /// their own name.
@@ -37,7 +37,7 @@ impl ConstraintNames {
             *owner.or_insert_with(|| table.table.clone()) != table.table
         });
         let rename = |(kind, name): (&'static str, &mut String)| {
-            let new = self.take_another(kind, table, name);
+            let new = self.allocate_name(kind, table, name);
             let old = std::mem::replace(name, new);
             ConversionNote {
                 object: format!("{kind} `{old}`"),
@@ -50,11 +50,11 @@ impl ConstraintNames {
         shared.into_iter().map(rename).collect()
     }
 
-    fn take_another(&mut self, kind: &'static str, table: &TableName, old: &str) -> String {
+    fn allocate_name(&mut self, kind: &'static str, table: &TableName, old: &str) -> String {
         let stem = format!("{}_{old}", table.table);
         let (mut number, mut suffix) = (1, String::new());
         loop {
-            let kept = stem.chars().take(LONGEST - suffix.len());
+            let kept = stem.chars().take(MAX_NAME_CHARACTERS - suffix.len());
             let name: String = kept.chain(suffix.chars()).collect();
             if let Entry::Vacant(free) = self.owners.entry(key(kind, table, &name)) {
                 free.insert(table.table.clone());

@@ -25,7 +25,7 @@ use crate::{ConvertOptions, DestinationTraits, SourceTraits, TableDefinition};
 pub struct SourceObject {
     /// Its name at the source: a database, table or view.
     pub name: ObjectName,
-    /// What `SHOW CREATE` printed, or why it printed nothing.
+    /// The output of `SHOW CREATE`, or the reason why there is none.
     pub definition: Result<String, ObjectError>,
 }
 
@@ -50,7 +50,7 @@ pub struct PlanRequest<'a> {
 /// An object of the plan and its dependencies.
 #[derive(Clone, Debug)]
 pub struct PlannedObject {
-    /// What the user sees of it.
+    /// The record that is shown to the user.
     pub record: ObjectRecord,
     /// Objects of the plan, by their names at the destination, that must be completed, skipped or
     /// removed first.
@@ -59,7 +59,7 @@ pub struct PlannedObject {
     pub after_data: bool,
     /// Whether it waits until the project switches over.
     pub at_switchover: bool,
-    /// Of a table: its definition at the destination.
+    /// For a table: its definition at the destination.
     pub definition: Option<TableDefinition>,
 }
 

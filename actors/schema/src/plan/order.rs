@@ -1,8 +1,8 @@
 //! Sorts objects topologically, so that each comes after its dependencies.
 
-/// Orders nodes `0..edges.len()` so that each comes behind those it needs (`edges[n]`), otherwise
-/// in their given order. Nodes that need each other in a circle come in the second list; those that
-/// only depend on a circle stay in the first.
+/// Orders nodes `0..edges.len()` so that each comes after those it needs (`edges[n]`), otherwise in their given order.
+/// Nodes that need each other in a circle come in the second list; those that only depend on a circle stay in the
+/// first.
 pub(super) fn topological(edges: &[Vec<usize>]) -> (Vec<usize>, Vec<usize>) {
     let in_circle: Vec<usize> = (0..edges.len()).filter(|n| reaches(edges, *n, *n)).collect();
     let mut done: Vec<bool> = (0..edges.len()).map(|n| in_circle.contains(&n)).collect();

@@ -17,7 +17,7 @@ pub struct ObjectError {
 }
 
 impl ObjectError {
-    /// From a code and a text.
+    /// Creates an error from a code and a message.
     pub fn new(code: ErrorCode, text: impl Into<String>) -> Self {
         Self {
             code: code.as_str().to_owned(),
@@ -36,7 +36,7 @@ impl From<&Failure> for ObjectError {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{operation:?} is not possible while the object is {state:?}")]
 pub struct OperationRefused {
-    /// What was asked for.
+    /// The requested operation.
     pub operation: ObjectOperation,
     /// The state at that time.
     pub state: ObjectState,
@@ -51,13 +51,13 @@ pub struct ObjectRecord {
     pub name: ObjectName,
     /// Its state.
     pub state: ObjectState,
-    /// What the source said.
+    /// The definition as the source printed it.
     pub source_definition: String,
     /// The converted statements.
     pub statements: Vec<String>,
     /// The user's statement in their place.
     pub edited: Option<String>,
-    /// What was changed.
+    /// The changes that the conversion made.
     pub notes: Vec<ConversionNote>,
     /// Why it failed.
     pub error: Option<ObjectError>,
@@ -78,7 +78,7 @@ impl ObjectRecord {
         }
     }
 
-    /// What is executed: the user's statement if there is one.
+    /// The statements to execute: the user's if there is one.
     pub fn to_execute(&self) -> Vec<&str> {
         match &self.edited {
             Some(statement) => vec![statement],
@@ -86,7 +86,7 @@ impl ObjectRecord {
         }
     }
 
-    /// What the user may do now.
+    /// The operations that the user may perform now.
     pub fn operations(&self) -> Vec<ObjectOperation> {
         self.state.operations(self.edited.is_some())
     }

@@ -1,4 +1,4 @@
-//! What a plan needs of its destination, so that it can be tried there before any row is copied.
+//! Extracts from a migration plan the constructs and values to try at the destination before any row is copied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use oms_core::{ObjectKind, TableName};
 use super::{MigrationPlan, ObjectState, ValueTrial};
 use crate::{ColumnDefinition, Construct, IndexKind, IndexPartKey, TableDefinition, syntax::identifier};
 
-/// What is to be tried for a plan. Tables have their names at the destination.
+/// The statements and values to try at the destination for a plan. Tables have their names at the destination.
 #[derive(Clone, Debug, Default)]
 pub struct RehearsalPlan {
     /// The constructs that the plan uses, each with its tables.
@@ -32,7 +32,7 @@ pub struct DeferredParts {
 pub struct DeferredPart {
     /// Its kind and name, for people.
     pub label: String,
-    /// What follows `ALTER TABLE … ADD`.
+    /// The SQL that follows `ALTER TABLE … ADD`.
     pub clause: String,
     /// If the destination lacks one of these, the part is converted and `clause` is never executed.
     pub constructs: Vec<Construct>,
@@ -88,7 +88,7 @@ impl RehearsalPlan {
                 continue;
             };
             let deferred = found.deferred.entry(name).or_insert_with(|| DeferredParts {
-                table: bare(table),
+                table: bare_table(table),
                 parts: Vec::new(),
             });
             deferred.parts.push(DeferredPart {
@@ -115,7 +115,7 @@ impl RehearsalPlan {
     }
 }
 
-fn bare(table: &TableDefinition) -> TableDefinition {
+fn bare_table(table: &TableDefinition) -> TableDefinition {
     let column = |column: &ColumnDefinition| ColumnDefinition {
         default: None,
         auto_increment: false,

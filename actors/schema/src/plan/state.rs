@@ -47,8 +47,8 @@ pub enum ObjectOperation {
 }
 
 impl ObjectState {
-    /// What may be done in this state. `edited` says whether the user replaced the statement, which
-    /// is what makes trying again worthwhile for an object that is not supported.
+    /// The operations that this state allows. `edited` says whether the user replaced the statement, which is what
+    /// makes trying again worthwhile for an object that is not supported.
     pub fn operations(self, edited: bool) -> Vec<ObjectOperation> {
         use ObjectOperation::*;
         match self {

@@ -1,4 +1,4 @@
-//! The extreme values of a plan's column types, and its defaults, as rows for a scratch table.
+//! Builds test rows from the extreme values and defaults of a plan's column types, to be inserted into a scratch table.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub struct ValueTrial {
 }
 
 /// A value as it is written, and as [`ValueTrial::selection`] must print it.
-struct Extreme {
+struct ExtremeValue {
     literal: String,
     printed: String,
 }
@@ -96,7 +96,7 @@ impl ValueTrial {
         }
     }
 
-    /// What is inserted, one for each row. A literal default is also written out, for comparison.
+    /// The literals to insert, one for each row. A literal default is also written out, for comparison.
     pub fn literals(&self) -> Vec<String> {
         match &self.column.default {
             None => extremes(&self.column).into_iter().map(|e| e.literal).collect(),
@@ -171,12 +171,12 @@ fn plain(table: &TableDefinition, column: &ColumnDefinition) -> ColumnDefinition
 }
 
 /// None for a type without exact limits.
-fn extremes(column: &ColumnDefinition) -> Vec<Extreme> {
-    let number = |text: String| Extreme {
+fn extremes(column: &ColumnDefinition) -> Vec<ExtremeValue> {
+    let number = |text: String| ExtremeValue {
         literal: text.clone(),
         printed: text,
     };
-    let quoted = |text: String| Extreme {
+    let quoted = |text: String| ExtremeValue {
         literal: format!("'{text}'"),
         printed: text,
     };
@@ -196,11 +196,11 @@ fn extremes(column: &ColumnDefinition) -> Vec<Extreme> {
         true => "\u{1f600}",
         false => "z",
     };
-    let characters = |count: u32| Extreme {
+    let characters = |count: u32| ExtremeValue {
         literal: format!("REPEAT('{widest}', {count})"),
         printed: widest.repeat(count as usize),
     };
-    let bytes = |count: u32| Extreme {
+    let bytes = |count: u32| ExtremeValue {
         literal: format!("REPEAT(x'FF', {count})"),
         printed: "FF".repeat(count as usize),
     };

@@ -15,7 +15,7 @@ pub struct AlterTable {
     pub table: TableName,
     /// IF EXISTS (MariaDB).
     pub if_exists: bool,
-    /// What happens, in order.
+    /// The clauses, in order.
     pub clauses: Vec<AlterClause>,
 }
 
@@ -261,7 +261,7 @@ pub enum AlterClause {
     },
     /// ANALYZE, CHECK, OPTIMIZE, REBUILD and REPAIR PARTITION.
     PartitionMaintenance {
-        /// What is done.
+        /// The maintenance operation.
         verb: MaintenanceVerb,
         /// To which.
         partitions: PartitionNames,

@@ -7,19 +7,19 @@ use crate::{CheckDefinition, ColumnDefinition, ForeignKeyDefinition};
 /// A column as written in a statement, before the server's defaults are applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ColumnSpec {
-    /// What is said. `nullable` is what [`ColumnSpec::null`] says, or else true.
+    /// The declared attributes. `nullable` is the value of [`ColumnSpec::null`], or else true.
     pub column: ColumnDefinition,
     /// NULL or NOT NULL, if written.
     pub null: Option<bool>,
     /// The length of TEXT(n), which decides how large a TEXT it becomes.
     pub text_length: Option<u64>,
-    /// BINARY behind a character type: the binary collation of its character set.
+    /// BINARY after a character type: the binary collation of its character set.
     pub binary: bool,
     /// PRIMARY KEY or UNIQUE, if written.
     pub key: Option<ColumnKey>,
-    /// Checks behind the column.
+    /// Checks after the column.
     pub checks: Vec<CheckDefinition>,
-    /// REFERENCES behind the column. Its name is empty if there is none.
+    /// REFERENCES after the column. Its name is empty if there is none.
     pub references: Option<ForeignKeyDefinition>,
 }
 

@@ -34,7 +34,7 @@ pub struct StatementContext {
     /// The year since which the zone has had that offset, if it had others before.
     #[serde(default)]
     pub offset_since: Option<i32>,
-    /// What the statement's [`local_times`](crate::DdlStatement::local_times) were in that zone, in microseconds since the
+    /// The instants of the statement's [`local_times`](crate::DdlStatement::local_times) in that zone, in microseconds since the
     /// epoch. A time that is missing stops the statement.
     #[serde(default)]
     pub instants: BTreeMap<String, i64>,
@@ -70,7 +70,7 @@ pub(crate) enum SqlMode {
 }
 
 impl StatementContext {
-    /// Of a server under its usual settings, without a default database.
+    /// Creates the context of a server with default settings and no default database.
     pub fn new(flavor: Flavor, version: u32) -> Self {
         Self {
             flavor,
@@ -92,7 +92,7 @@ impl StatementContext {
         }
     }
 
-    /// The same with a default database.
+    /// Sets the default database.
     #[must_use]
     pub fn in_database(mut self, database: impl Into<String>) -> Self {
         self.database = Some(database.into());

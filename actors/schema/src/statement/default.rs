@@ -4,7 +4,7 @@
 use super::{StatementContext, instant, time_text};
 use crate::{ColumnDefinition, DataType, DefaultValue, Flavor};
 
-const SECOND: i64 = 1_000_000;
+const SECOND_MICROS: i64 = 1_000_000;
 
 impl StatementContext {
     /// Rewrites the default that the statement gives a column as the source stores it: in UTC, and with no more digits of a second
@@ -49,16 +49,16 @@ impl StatementContext {
             .collect::<Option<_>>()?;
         let [hours, minutes, seconds] = <[u16; 3]>::try_from(parts).ok()?.map(i64::from);
         let fraction: u32 = format!("{fraction:0<6}").get(..6)?.parse().ok()?;
-        let micros = ((hours * 60 + minutes) * 60 + seconds) * SECOND + i64::from(fraction);
+        let micros = ((hours * 60 + minutes) * 60 + seconds) * SECOND_MICROS + i64::from(fraction);
         let micros = self.with_digits(micros, digits);
-        let seconds = micros / SECOND;
+        let seconds = micros / SECOND_MICROS;
         let mut text = format!(
             "{sign}{:02}:{:02}:{:02}",
             seconds / 3600,
             seconds / 60 % 60,
             seconds % 60
         );
-        oms_core::format_fraction(&mut text, u32::try_from(micros % SECOND).ok()?, digits);
+        oms_core::format_fraction(&mut text, u32::try_from(micros % SECOND_MICROS).ok()?, digits);
         Some(text)
     }
 }

@@ -82,14 +82,14 @@ pub enum DdlStatement {
         if_not_exists: bool,
         /// OR REPLACE (MariaDB).
         or_replace: bool,
-        /// What is said of it.
+        /// The database's options.
         options: DatabaseOptions,
     },
     /// ALTER DATABASE.
     AlterDatabase {
         /// The database.
         name: String,
-        /// What is said of it.
+        /// The database's options.
         options: DatabaseOptions,
     },
     /// DROP DATABASE.

@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 /// A statement of which only the kind is known.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OtherStatement {
-    /// What it is about.
+    /// The kind of statement.
     pub kind: OtherStatementKind,
     /// Its first words, upper case: `CREATE TRIGGER`, `GRANT`.
     pub words: String,
-    /// What is known of a trigger that it creates.
+    /// A summary of the trigger that it creates, if any.
     pub trigger: Option<TriggerSummary>,
 }
 

@@ -20,7 +20,7 @@ impl fmt::Display for DdlStatement {
             Self::CreateTable(create) => create.fmt(f),
             Self::CreateTableLike(create) => {
                 let head = head(create.or_replace, create.temporary);
-                let unless = if_not(create.if_not_exists);
+                let unless = if_not_exists_clause(create.if_not_exists);
                 write!(f, "{head} TABLE {unless}{} LIKE {}", create.table, create.like)
             }
             Self::AlterTable(alter) => alter.fmt(f),
@@ -33,13 +33,18 @@ impl fmt::Display for DdlStatement {
                 write!(
                     f,
                     "DROP {temporary}TABLE {}{}",
-                    if_there(*if_exists),
+                    if_exists_clause(*if_exists),
                     list(tables)
                 )
             }
             Self::RenameTable { pairs, if_exists } => {
                 let pairs: Vec<_> = pairs.iter().map(|(a, b)| format!("{a} TO {b}")).collect();
-                write!(f, "RENAME TABLE {}{}", if_there(*if_exists), pairs.join(", "))
+                write!(
+                    f,
+                    "RENAME TABLE {}{}",
+                    if_exists_clause(*if_exists),
+                    pairs.join(", ")
+                )
             }
             Self::TruncateTable { table } => write!(f, "TRUNCATE TABLE {table}"),
             Self::CreateIndex {
@@ -54,7 +59,7 @@ impl fmt::Display for DdlStatement {
                 let name = identifier(&index.name);
                 let rest = rest.strip_prefix(name.as_str()).unwrap_or(rest);
                 let head = head(*or_replace, false);
-                let unless = if_not(*if_not_exists);
+                let unless = if_not_exists_clause(*if_not_exists);
                 write!(f, "{head} {kind}INDEX {unless}{name} ON {table}{rest}")
             }
             Self::DropIndex {
@@ -64,7 +69,7 @@ impl fmt::Display for DdlStatement {
             } => write!(
                 f,
                 "DROP INDEX {}{} ON {table}",
-                if_there(*if_exists),
+                if_exists_clause(*if_exists),
                 identifier(name)
             ),
             Self::CreateDatabase {
@@ -74,18 +79,23 @@ impl fmt::Display for DdlStatement {
                 options,
             } => {
                 let head = head(*or_replace, false);
-                let unless = if_not(*if_not_exists);
+                let unless = if_not_exists_clause(*if_not_exists);
                 write!(f, "{head} DATABASE {unless}{}{options}", identifier(name))
             }
             Self::AlterDatabase { name, options } => {
                 write!(f, "ALTER DATABASE {}{options}", identifier(name))
             }
             Self::DropDatabase { name, if_exists } => {
-                write!(f, "DROP DATABASE {}{}", if_there(*if_exists), identifier(name))
+                write!(
+                    f,
+                    "DROP DATABASE {}{}",
+                    if_exists_clause(*if_exists),
+                    identifier(name)
+                )
             }
             Self::CreateView(create) => create.fmt(f),
             Self::DropView { views, if_exists } => {
-                write!(f, "DROP VIEW {}{}", if_there(*if_exists), list(views))
+                write!(f, "DROP VIEW {}{}", if_exists_clause(*if_exists), list(views))
             }
             Self::Sequence { verb, names } => write!(f, "{verb} SEQUENCE {}", list(names)),
             Self::Other(other) => f.write_str(&other.words),
@@ -104,18 +114,23 @@ fn head(or_replace: bool, temporary: bool) -> String {
     format!("CREATE{replace}{temporary}")
 }
 
-pub(super) fn if_not(said: bool) -> &'static str {
+pub(super) fn if_not_exists_clause(said: bool) -> &'static str {
     if said { "IF NOT EXISTS " } else { "" }
 }
 
-pub(super) fn if_there(said: bool) -> &'static str {
+pub(super) fn if_exists_clause(said: bool) -> &'static str {
     if said { "IF EXISTS " } else { "" }
 }
 
 impl fmt::Display for CreateTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let head = head(self.or_replace, self.temporary);
-        write!(f, "{head} TABLE {}{}", if_not(self.if_not_exists), self.table)?;
+        write!(
+            f,
+            "{head} TABLE {}{}",
+            if_not_exists_clause(self.if_not_exists),
+            self.table
+        )?;
         if !self.elements.is_empty() {
             let elements: Vec<_> = self.elements.iter().map(element).collect();
             write!(f, " ({})", elements.join(", "))?;
@@ -153,7 +168,7 @@ impl fmt::Display for ForeignKeySpec {
         if !self.key.name.is_empty() {
             write!(f, "CONSTRAINT {} ", identifier(&self.key.name))?;
         }
-        write!(f, "FOREIGN KEY {}", if_not(self.if_not_exists))?;
+        write!(f, "FOREIGN KEY {}", if_not_exists_clause(self.if_not_exists))?;
         if let Some(index) = &self.index {
             write!(f, "{} ", identifier(index))?;
         }
@@ -173,7 +188,7 @@ impl fmt::Display for ColumnSpec {
         if self.binary {
             ty.push_str(" BINARY");
         }
-        // What is said of NULL is written behind AUTO_INCREMENT, which says NOT NULL.
+        // Nullability is written after AUTO_INCREMENT, which implies NOT NULL.
         f.write_str(&column_words(&column, Flavor::MySql, &ty, ""))?;
         match self.null {
             Some(true) => f.write_str(" NULL")?,
@@ -199,7 +214,7 @@ impl fmt::Display for ColumnSpec {
 }
 
 impl fmt::Display for ColumnPosition {
-    /// With a blank in front, or nothing.
+    /// Prints it with a leading space, or prints nothing.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unsaid => Ok(()),
@@ -224,7 +239,7 @@ impl fmt::Display for TableOption {
 }
 
 impl fmt::Display for DatabaseOptions {
-    /// With a blank in front of each.
+    /// Prints each with a leading space.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(charset) = &self.charset {
             write!(f, " CHARACTER SET {charset}")?;
@@ -263,7 +278,12 @@ impl fmt::Display for CreateView {
         if view.invoker {
             f.write_str(" SQL SECURITY INVOKER")?;
         }
-        write!(f, " VIEW {}{}", if_not(self.if_not_exists), self.name)?;
+        write!(
+            f,
+            " VIEW {}{}",
+            if_not_exists_clause(self.if_not_exists),
+            self.name
+        )?;
         if !view.columns.is_empty() {
             let columns: Vec<_> = view.columns.iter().map(|c| identifier(c)).collect();
             write!(f, " ({})", columns.join(","))?;

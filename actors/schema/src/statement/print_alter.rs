@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::{
     AlterClause, AlterTable, PartitionNames,
-    print::{if_not, if_there, period_clause},
+    print::{if_exists_clause, if_not_exists_clause, period_clause},
 };
 use crate::{
     Flavor,
@@ -14,7 +14,12 @@ use crate::{
 
 impl fmt::Display for AlterTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "ALTER TABLE {}{}", if_there(self.if_exists), self.table)?;
+        write!(
+            f,
+            "ALTER TABLE {}{}",
+            if_exists_clause(self.if_exists),
+            self.table
+        )?;
         for (i, clause) in self.clauses.iter().enumerate() {
             f.write_str(if i == 0 { " " } else { ", " })?;
             clause.fmt(f)?;
@@ -52,15 +57,28 @@ impl fmt::Display for AlterClause {
                 spec,
                 position,
                 if_not_exists,
-            } => write!(f, "ADD COLUMN {}{spec}{position}", if_not(*if_not_exists)),
+            } => write!(
+                f,
+                "ADD COLUMN {}{spec}{position}",
+                if_not_exists_clause(*if_not_exists)
+            ),
             Self::DropColumn { name, if_exists } => {
-                write!(f, "DROP COLUMN {}{}", if_there(*if_exists), identifier(name))
+                write!(
+                    f,
+                    "DROP COLUMN {}{}",
+                    if_exists_clause(*if_exists),
+                    identifier(name)
+                )
             }
             Self::ModifyColumn {
                 spec,
                 position,
                 if_exists,
-            } => write!(f, "MODIFY COLUMN {}{spec}{position}", if_there(*if_exists)),
+            } => write!(
+                f,
+                "MODIFY COLUMN {}{spec}{position}",
+                if_exists_clause(*if_exists)
+            ),
             Self::ChangeColumn {
                 old,
                 spec,
@@ -69,13 +87,13 @@ impl fmt::Display for AlterClause {
             } => write!(
                 f,
                 "CHANGE COLUMN {}{} {spec}{position}",
-                if_there(*if_exists),
+                if_exists_clause(*if_exists),
                 identifier(old)
             ),
             Self::RenameColumn { old, new, if_exists } => write!(
                 f,
                 "RENAME COLUMN {}{} TO {}",
-                if_there(*if_exists),
+                if_exists_clause(*if_exists),
                 identifier(old),
                 identifier(new)
             ),
@@ -84,7 +102,12 @@ impl fmt::Display for AlterClause {
                 value,
                 if_exists,
             } => {
-                write!(f, "ALTER COLUMN {}{} ", if_there(*if_exists), identifier(column))?;
+                write!(
+                    f,
+                    "ALTER COLUMN {}{} ",
+                    if_exists_clause(*if_exists),
+                    identifier(column)
+                )?;
                 match value {
                     Some(value) => write!(f, "SET {}", default_clause(value)),
                     None => f.write_str("DROP DEFAULT"),
@@ -101,7 +124,11 @@ impl fmt::Display for AlterClause {
                 write!(
                     f,
                     "ADD {}",
-                    clause.replacen("KEY ", &format!("KEY {}", if_not(*if_not_exists)), 1)
+                    clause.replacen(
+                        "KEY ",
+                        &format!("KEY {}", if_not_exists_clause(*if_not_exists)),
+                        1
+                    )
                 )
             }
             Self::AddForeignKey { spec } => write!(f, "ADD {spec}"),
@@ -120,15 +147,30 @@ impl fmt::Display for AlterClause {
                 write!(f, "{} SYSTEM VERSIONING", if *on { "ADD" } else { "DROP" })
             }
             Self::DropIndex { name, if_exists } => {
-                write!(f, "DROP INDEX {}{}", if_there(*if_exists), identifier(name))
+                write!(
+                    f,
+                    "DROP INDEX {}{}",
+                    if_exists_clause(*if_exists),
+                    identifier(name)
+                )
             }
             Self::DropPrimaryKey => f.write_str("DROP PRIMARY KEY"),
             Self::DropForeignKey { name, if_exists } => {
-                write!(f, "DROP FOREIGN KEY {}{}", if_there(*if_exists), identifier(name))
+                write!(
+                    f,
+                    "DROP FOREIGN KEY {}{}",
+                    if_exists_clause(*if_exists),
+                    identifier(name)
+                )
             }
             Self::DropCheck { name } => write!(f, "DROP CHECK {}", identifier(name)),
             Self::DropConstraint { name, if_exists } => {
-                write!(f, "DROP CONSTRAINT {}{}", if_there(*if_exists), identifier(name))
+                write!(
+                    f,
+                    "DROP CONSTRAINT {}{}",
+                    if_exists_clause(*if_exists),
+                    identifier(name)
+                )
             }
             Self::AlterCheck { name, enforced } => {
                 let not = if *enforced { "" } else { "NOT " };
@@ -137,7 +179,7 @@ impl fmt::Display for AlterClause {
             Self::RenameIndex { old, new, if_exists } => write!(
                 f,
                 "RENAME INDEX {}{} TO {}",
-                if_there(*if_exists),
+                if_exists_clause(*if_exists),
                 identifier(old),
                 identifier(new)
             ),
@@ -176,11 +218,21 @@ impl fmt::Display for AlterClause {
                 if_not_exists,
             } => {
                 let list: Vec<_> = definitions.iter().map(partition_clause).collect();
-                write!(f, "ADD PARTITION {}({})", if_not(*if_not_exists), list.join(", "))
+                write!(
+                    f,
+                    "ADD PARTITION {}({})",
+                    if_not_exists_clause(*if_not_exists),
+                    list.join(", ")
+                )
             }
             Self::AddPartitionCount(count) => write!(f, "ADD PARTITION PARTITIONS {count}"),
             Self::DropPartitions { names, if_exists } => {
-                write!(f, "DROP PARTITION {}{}", if_there(*if_exists), quoted(names))
+                write!(
+                    f,
+                    "DROP PARTITION {}{}",
+                    if_exists_clause(*if_exists),
+                    quoted(names)
+                )
             }
             Self::TruncatePartitions(names) => write!(f, "TRUNCATE PARTITION {names}"),
             Self::CoalescePartition(count) => write!(f, "COALESCE PARTITION {count}"),

@@ -6,7 +6,7 @@ use crate::SchemaError;
 type Result<T> = std::result::Result<T, SchemaError>;
 
 /// Options that say how a table is kept and have no effect on its values.
-pub(super) const STORAGE: &[&str] = &[
+pub(super) const STORAGE_OPTIONS: &[&str] = &[
     "AUTOEXTEND_SIZE",
     "AVG_ROW_LENGTH",
     "CHECKSUM",
@@ -34,7 +34,7 @@ pub(super) const STORAGE: &[&str] = &[
 ];
 
 /// More of them that are accepted and not shown again by all servers.
-pub(super) const STORAGE_WRITTEN: &[&str] = &[
+pub(super) const UNPRINTED_STORAGE_OPTIONS: &[&str] = &[
     "CONNECTION",
     "IETF_QUOTES",
     "PASSWORD",
@@ -46,7 +46,7 @@ pub(super) const STORAGE_WRITTEN: &[&str] = &[
 
 /// Options of OceanBase that say how it keeps rows. They mean nothing to any other server, nor to another OceanBase, which has
 /// its own defaults.
-pub(super) const OCEANBASE: &[&str] = &[
+pub(super) const OCEANBASE_STORAGE_OPTIONS: &[&str] = &[
     "AUTO_INCREMENT_CACHE_SIZE",
     "AUTO_INCREMENT_MODE",
     "BLOCK_SIZE",
@@ -62,7 +62,7 @@ pub(super) const OCEANBASE: &[&str] = &[
 ];
 
 /// Options of OceanBase that somebody chose for a table, and that its users may notice.
-pub(super) const OCEANBASE_CHOSEN: &[&str] = &[
+pub(super) const OCEANBASE_USER_OPTIONS: &[&str] = &[
     "DUPLICATE_READ_CONSISTENCY",
     "DUPLICATE_SCOPE",
     "EXPIRE_INFO",

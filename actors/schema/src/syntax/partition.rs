@@ -8,7 +8,8 @@ use crate::{
 
 type Result<T> = std::result::Result<T, SchemaError>;
 
-/// What follows `PARTITION BY`. None where there are none yet because OceanBase makes them as the table grows.
+/// Parses the rest of a `PARTITION BY` clause. None where there are none yet because OceanBase makes them as the table
+/// grows.
 pub(super) fn partitioning(c: &mut Cursor<'_>) -> Result<Option<Partitioning>> {
     let (method, linear, algorithm) = method(c)?;
     let grows = c.accept("SIZE");
@@ -61,7 +62,7 @@ pub(super) fn partitioning(c: &mut Cursor<'_>) -> Result<Option<Partitioning>> {
     }))
 }
 
-/// What OceanBase prints where all partitions have the same subpartitions: how many there are.
+/// Parses OceanBase's subpartition template, and returns the number of subpartitions.
 fn template(c: &mut Cursor<'_>) -> Result<u32> {
     let mut count = 0;
     c.expect_symbol("(")?;
@@ -162,7 +163,7 @@ pub(super) fn partition(c: &mut Cursor<'_>) -> Result<PartitionDefinition> {
 }
 
 fn options(c: &mut Cursor<'_>) -> Result<Vec<(String, String)>> {
-    const KNOWN: &[&str] = &[
+    const PARTITION_OPTIONS: &[&str] = &[
         "COMMENT",
         "DATA DIRECTORY",
         "ENGINE",
@@ -175,7 +176,7 @@ fn options(c: &mut Cursor<'_>) -> Result<Vec<(String, String)>> {
     let mut list = Vec::new();
     'next: while matches!(c.peek().kind, TokenKind::Word(_)) && !c.is_word(0, "WITH") {
         c.accept("STORAGE");
-        for name in KNOWN {
+        for name in PARTITION_OPTIONS {
             if c.accept(name) {
                 c.accept_symbol("=");
                 let value = option_value(c)?;

@@ -1,9 +1,6 @@
 //! Quotes identifiers and string literals.
 
-/// A name in backticks.
-pub(crate) fn identifier(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
-}
+pub(crate) use oms_sql::quote_identifier as identifier;
 
 /// A text literal that every server reads the same way while backslashes escape (which is the
 /// case unless the SQL mode says `NO_BACKSLASH_ESCAPES`).

@@ -1,4 +1,4 @@
-//! Sequences in expressions (MariaDB).
+//! Finds references to MariaDB sequences in expressions.
 
 use super::token::{TokenKind, tokenize};
 use crate::{DefaultValue, TableDefinition, TableName};

@@ -72,7 +72,7 @@ pub(super) fn tokenize_as(source: &str, dialect: Dialect) -> (Vec<Token>, Option
 struct Tokenizer<'a> {
     lexer: Lexer<'a>,
     dialect: Dialect,
-    /// Where a name ended that may go on with a dot.
+    /// Where a name ended that may continue with a dot.
     name_ends: Option<usize>,
     /// Where the dot after a name ended.
     after_dot: Option<usize>,
@@ -194,14 +194,14 @@ fn begins_name(rest: &str, dialect: Dialect) -> bool {
             'b' => word.bytes().all(|b| matches!(b, b'0' | b'1')),
             _ => false,
         };
-    let behind = tail.get(1..).unwrap_or("");
-    let unsigned = behind.strip_prefix(['+', '-']).unwrap_or(behind);
+    let exponent = tail.get(1..).unwrap_or("");
+    let unsigned = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
     let exponent_end = unsigned
         .find(|c: char| !c.is_ascii_digit())
         .unwrap_or(unsigned.len());
     let is_exponent = matches!(first, 'e' | 'E')
         && exponent_end > 0
-        && (unsigned.len() < behind.len()
+        && (unsigned.len() < exponent.len()
             || !unsigned
                 .get(exponent_end..)
                 .and_then(|t| t.chars().next())

@@ -142,7 +142,7 @@ impl ViewDefinition {
                 continue;
             }
             let name = TableName::new(db.clone(), table.clone());
-            // Only the database tells such tables apart, and `check_ambiguity` has seen to it that they keep their names.
+            // Only the database distinguishes such tables, and `check_ambiguity` has ensured that they keep their names.
             let scopes = || found.iter().filter(|f| !f.has_alias && f.table == *table);
             let has_twin = |f: &TableReference| {
                 scopes().any(|other| other.scope == f.scope && other.resolve(database) != name)

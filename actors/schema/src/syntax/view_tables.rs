@@ -60,14 +60,14 @@ impl TableReference {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum NestingKind {
     Query,
     Joined,
     Other,
 }
 
-struct Frame {
-    kind: Kind,
+struct NestingLevel {
+    kind: NestingKind,
     in_from: bool,
     expect: bool,
     scope: usize,
@@ -76,7 +76,7 @@ struct Frame {
 /// Finds the tables of a query. Common table expressions are not tables.
 pub(super) fn find(body: &str) -> Result<Vec<TableReference>, SchemaError> {
     let tokens = tokenize(body)?;
-    let walk = Walk {
+    let walk = QueryWalker {
         ctes: common_tables(&tokens),
         tokens,
     };
@@ -134,17 +134,17 @@ pub(super) fn common_tables(tokens: &[Token]) -> Vec<String> {
     names
 }
 
-struct Walk {
+struct QueryWalker {
     tokens: Vec<Token>,
     ctes: Vec<String>,
 }
 
-impl Walk {
+impl QueryWalker {
     fn run(&self) -> Vec<TableReference> {
         let mut found = Vec::new();
         let mut scopes = 0;
-        let mut frames = vec![Frame {
-            kind: Kind::Query,
+        let mut frames = vec![NestingLevel {
+            kind: NestingKind::Query,
             in_from: false,
             expect: false,
             scope: 0,
@@ -152,7 +152,7 @@ impl Walk {
         let mut i = 0;
         while let Some(token) = self.tokens.get(i) {
             let Some(top) = frames.last_mut() else { break };
-            let tables = top.in_from || top.kind == Kind::Joined;
+            let tables = top.in_from || top.kind == NestingKind::Joined;
             match &token.kind {
                 TokenKind::Symbol("(") => {
                     let begins_query = matches!(
@@ -160,21 +160,21 @@ impl Walk {
                         Some("SELECT" | "WITH" | "VALUES")
                     );
                     let kind = match (begins_query, tables && top.expect) {
-                        (true, _) => Kind::Query,
-                        (false, true) => Kind::Joined,
-                        (false, false) => Kind::Other,
+                        (true, _) => NestingKind::Query,
+                        (false, true) => NestingKind::Joined,
+                        (false, false) => NestingKind::Other,
                     };
                     top.expect = false;
-                    let scope = if kind == Kind::Query {
+                    let scope = if kind == NestingKind::Query {
                         scopes += 1;
                         scopes
                     } else {
                         top.scope
                     };
-                    frames.push(Frame {
+                    frames.push(NestingLevel {
                         kind,
                         in_from: false,
-                        expect: kind == Kind::Joined,
+                        expect: kind == NestingKind::Joined,
                         scope,
                     });
                 }
@@ -193,7 +193,7 @@ impl Walk {
                 // A column may be named like a keyword.
                 TokenKind::Word(_) if is_symbol(self.before(i), ".") => {}
                 TokenKind::Word(w) => match w.to_ascii_uppercase().as_str() {
-                    "FROM" if top.kind == Kind::Query => {
+                    "FROM" if top.kind == NestingKind::Query => {
                         top.in_from = true;
                         top.expect = true;
                     }
@@ -202,7 +202,7 @@ impl Walk {
                     }
                     "SELECT" | "WHERE" | "GROUP" | "HAVING" | "ORDER" | "LIMIT" | "UNION" | "EXCEPT"
                     | "INTERSECT" | "WINDOW" | "PROCEDURE" | "INTO"
-                        if top.kind == Kind::Query =>
+                        if top.kind == NestingKind::Query =>
                     {
                         top.in_from = false;
                         top.expect = false;

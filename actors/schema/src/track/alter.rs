@@ -30,7 +30,7 @@ impl SchemaTracker {
             }
             return not_followed(name, "it is altered and was not known");
         };
-        let mut clauses = self.filled_in(alter, &table, context)?;
+        let mut clauses = self.with_session_settings(alter, &table, context)?;
         let before = table.definition.clone();
         let charset = self.new_charset(&name.database, &mut table, &clauses);
         side_effects::of_conversion(name, (&before, &table.definition), &mut clauses, context)?;
@@ -51,7 +51,7 @@ impl SchemaTracker {
         self.add_keys(name, &mut table, self.new_keys(&clauses), &before.foreign_keys)?;
         fit_prefixes(&mut table.definition, self.rules.flavor);
         for clause in &clauses {
-            self.rest(name, &mut table, clause)?;
+            self.apply_other_clause(name, &mut table, clause)?;
         }
         self.note_alter(alter);
         self.put(name, table);
@@ -64,8 +64,8 @@ impl SchemaTracker {
         Ok(())
     }
 
-    /// The clauses with what the session decides of TIMESTAMP columns and partition bounds.
-    fn filled_in(
+    /// Returns the clauses with the session's settings applied to TIMESTAMP columns and partition bounds.
+    fn with_session_settings(
         &self,
         alter: &AlterTable,
         table: &TrackedTable,
@@ -393,8 +393,13 @@ impl SchemaTracker {
         elements
     }
 
-    /// What is left: attributes of keys, partitions, periods.
-    fn rest(&self, name: &TableName, table: &mut TrackedTable, clause: &AlterClause) -> Result<()> {
+    /// Applies the remaining clauses: attributes of keys, partitions, periods.
+    fn apply_other_clause(
+        &self,
+        name: &TableName,
+        table: &mut TrackedTable,
+        clause: &AlterClause,
+    ) -> Result<()> {
         if partition::alter(name, &mut table.definition, clause)? {
             return Ok(());
         }

@@ -56,7 +56,7 @@ pub(super) fn first_timestamp<'a>(columns: impl IntoIterator<Item = &'a ColumnDe
 /// A key loses a prefix length that its column's type no longer exceeds. MariaDB gives a key over a whole TEXT or BLOB
 /// the longest prefix that it can have.
 pub(super) fn fit_prefixes(table: &mut TableDefinition, flavor: Flavor) {
-    const LONGEST_KEY: u64 = 3072;
+    const MAX_KEY_BYTES: u64 = 3072;
     let columns = &table.columns;
     for index in &mut table.indexes {
         let gets_prefix = flavor == Flavor::MariaDb && index.kind == IndexKind::Plain;
@@ -75,7 +75,7 @@ pub(super) fn fit_prefixes(table: &mut TableDefinition, flavor: Flavor) {
                     part.prefix.filter(|prefix| *prefix < n)
                 }
                 DataType::Text(tier) | DataType::Blob(tier) if gets_prefix && part.prefix.is_none() => {
-                    let bytes = if tier == 1 { 255 } else { LONGEST_KEY };
+                    let bytes = if tier == 1 { 255 } else { MAX_KEY_BYTES };
                     let each = column.charset.as_deref().map_or(1, super::rules::character_bytes);
                     u32::try_from(bytes / each).ok()
                 }

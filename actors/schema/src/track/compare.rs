@@ -6,10 +6,10 @@ use crate::{
     SchemaDifference, TableDefinition, syntax,
 };
 
-/// What differs between two definitions of a table that should be the same, of which one may be as a
-/// server shows it. Ways of writing the same thing are no difference: blanks and parentheses of
-/// expressions, numbers of defaults, aliases of character sets, orders of keys, display widths,
-/// options that say how the table is kept. Empty: they are the same.
+/// Lists the differences between two definitions of a table that should be the same, of which one may be as a server
+/// shows it. Ways of writing the same thing are no difference: blanks and parentheses of expressions, numbers of
+/// defaults, aliases of character sets, orders of keys, display widths, options that say how the table is kept. Empty:
+/// they are the same.
 pub fn layout_differences(expected: &TableDefinition, shown: &TableDefinition) -> Vec<SchemaDifference> {
     let mut list = Vec::new();
     let names = |t: &TableDefinition| t.columns.iter().map(|c| c.name.clone()).collect::<Vec<_>>();

@@ -131,7 +131,7 @@ impl SchemaTracker {
     }
 }
 
-/// The keys and constraints that are said behind a column.
+/// The keys and constraints that are said after a column.
 pub(super) fn of_column(spec: &crate::ColumnSpec, with_references: bool) -> Vec<TableElement> {
     let mut list = Vec::new();
     if let Some(key) = spec.key {

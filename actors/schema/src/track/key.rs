@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// A key before it has a name, and whether the server made it for a foreign key.
-struct Candidate {
+struct UnnamedKey {
     index: IndexDefinition,
     generated: bool,
 }
@@ -24,22 +24,22 @@ impl SchemaTracker {
         former: &[ForeignKeyDefinition],
     ) -> Result<()> {
         let generated = std::mem::take(&mut table.generated);
-        let mut list: Vec<Candidate> = std::mem::take(&mut table.definition.indexes)
+        let mut list: Vec<UnnamedKey> = std::mem::take(&mut table.definition.indexes)
             .into_iter()
-            .map(|index| Candidate {
+            .map(|index| UnnamedKey {
                 generated: generated.contains(&index.name),
                 index,
             })
             .collect();
         for element in elements {
             match element {
-                TableElement::Index(index) => list.push(Candidate {
+                TableElement::Index(index) => list.push(UnnamedKey {
                     index,
                     generated: false,
                 }),
                 TableElement::ForeignKey(spec) => {
                     let index = self.foreign_key(name, &mut table.definition, spec, former);
-                    list.push(Candidate {
+                    list.push(UnnamedKey {
                         index,
                         generated: true,
                     });
@@ -51,7 +51,7 @@ impl SchemaTracker {
         }
         give_up_generated(&mut list);
         for candidate in list {
-            let Candidate { mut index, generated } = candidate;
+            let UnnamedKey { mut index, generated } = candidate;
             if index.kind == IndexKind::Primary {
                 if table.definition.primary_key().is_some() {
                     return not_followed(name, "it would have two primary keys");
@@ -114,7 +114,7 @@ impl SchemaTracker {
         }
         if key.name.is_empty() {
             let start = format!("{}_ibfk_", name.table);
-            let most = numbers(
+            let most = largest_suffix(
                 table.foreign_keys.iter().chain(former).map(|k| k.name.as_str()),
                 &start,
             );
@@ -168,7 +168,7 @@ impl SchemaTracker {
                     .find(|n| names().all(|name| name != format!("{start}{n}")))
                     .unwrap_or(1)
             } else {
-                numbers(names(), &start) + 1
+                largest_suffix(names(), &start) + 1
             };
             check.name = Some(format!("{start}{number}"));
         }
@@ -176,8 +176,8 @@ impl SchemaTracker {
     }
 }
 
-/// The largest number behind the same beginning.
-fn numbers<'a>(names: impl Iterator<Item = &'a str>, start: &str) -> u64 {
+/// The largest numeric suffix of the names with this prefix.
+fn largest_suffix<'a>(names: impl Iterator<Item = &'a str>, start: &str) -> u64 {
     names
         .filter_map(|name| name.strip_prefix(start)?.parse().ok())
         .max()
@@ -193,7 +193,7 @@ pub(super) fn keeps_foreign_keys(table: &TableDefinition) -> bool {
 }
 
 /// Drops indexes made for a foreign key where another serves as well.
-fn give_up_generated(list: &mut Vec<Candidate>) {
+fn give_up_generated(list: &mut Vec<UnnamedKey>) {
     let mut at = 0;
     while at < list.len() {
         let mut goes = None;
@@ -223,7 +223,7 @@ fn give_up_generated(list: &mut Vec<Candidate>) {
 }
 
 /// Whether one of the two was made for a foreign key and is a beginning of the other.
-fn serves(a: &Candidate, b: &Candidate) -> bool {
+fn serves(a: &UnnamedKey, b: &UnnamedKey) -> bool {
     let (made, other) = match (a.generated, b.generated) {
         (true, true) if a.index.parts.len() > b.index.parts.len() => (b, a),
         (true, _) => (a, b),
@@ -261,7 +261,7 @@ fn free_name(taken: &[IndexDefinition], index: &IndexDefinition) -> String {
         .unwrap_or(base)
 }
 
-/// What servers before 5.7 give a column of the primary key that says nothing.
+/// The default that servers before 5.7 give a primary key column that declares none.
 fn zero_of(ty: &DataType) -> Option<DefaultValue> {
     let text = match ty {
         DataType::Integer { .. } | DataType::Real { .. } | DataType::Year => "0",

@@ -100,7 +100,7 @@ impl SchemaTracker {
     /// If the database is not followed.
     pub fn load_table(&mut self, database: &str, shown: &TableDefinition) -> Result<()> {
         let mut definition = shown.clone();
-        self.say_charsets(&mut definition);
+        self.make_charsets_explicit(&mut definition);
         let name = definition.name.clone();
         let table = TrackedTable {
             definition,
@@ -138,7 +138,7 @@ impl SchemaTracker {
 
     /// Writes the character sets of the table and of all its columns out, so that a later change of
     /// a default does not change them.
-    fn say_charsets(&self, table: &mut TableDefinition) {
+    fn make_charsets_explicit(&self, table: &mut TableDefinition) {
         let rules = &self.rules;
         let default = |charset: &str| rules.default_collation(charset);
         let (charset, collation) = table.effective_charset(&default);
@@ -192,7 +192,7 @@ impl SchemaTracker {
             .is_some_and(|d| d.views.contains(&name.table))
     }
 
-    /// Knows nothing of a table any more: what a statement left behind could not be told.
+    /// Stops tracking a table, because the effect of a statement on it is unknown.
     pub fn forget(&mut self, name: &TableName) {
         if let Some(database) = self.databases.get_mut(&name.database) {
             database.tables.remove(&name.table);
@@ -225,12 +225,12 @@ impl SchemaTracker {
         }
     }
 
-    /// Follows a statement that the source has executed. Statements about databases that are not
-    /// followed, about temporary tables and about other things than tables change nothing.
+    /// Applies a statement that the source has executed. Statements about databases that are not tracked, about
+    /// temporary tables and about other things than tables change nothing.
     ///
     /// # Errors
-    /// When the statement does not fit what was followed, or what it leaves behind cannot be known
-    /// from its text. The tracker is then as it was.
+    /// When the statement does not fit the tracked schema, or its effect cannot be derived from its text. The tracker
+    /// is then as it was.
     pub fn apply(&mut self, statement: &DdlStatement, context: &StatementContext) -> Result<()> {
         let mut next = self.clone();
         next.apply_in_place(statement, context)?;

@@ -13,8 +13,8 @@ use crate::{AlterTable, CreateTable, TableDefinition, TriggerSummary};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OnlineTable {
-    /// The table that is filled (`_t_gho`, `_t_new`). Names of the table that it may be for, the
-    /// likeliest first: pt-online-schema-change puts more underscores in front where one is taken.
+    /// The table that is filled (`_t_gho`, `_t_new`). Names of the table that it may be for, the likeliest first:
+    /// pt-online-schema-change adds leading underscores where a name is taken.
     Shadow(Vec<String>),
     /// The tool's own log or checkpoint (`_t_ghc`, `_t_chkpnt`).
     Log(Vec<String>),
@@ -23,8 +23,8 @@ pub enum OnlineTable {
 }
 
 impl OnlineTable {
-    /// What a name says. It is only one of a tool if one of the tables exists that it may be for.
-    pub fn of(name: &str) -> Option<Self> {
+    /// Recognizes a tool's table by its name. It belongs to a tool only if one of its possible originals exists.
+    pub fn recognize(name: &str) -> Option<Self> {
         let rest = name.strip_prefix('_')?;
         let bases = |rest: &str| -> Vec<String> {
             let shorter = rest.trim_start_matches('_');
@@ -53,7 +53,7 @@ impl OnlineTable {
     /// Whether a tool made this table for another one of `all`.
     pub fn is_among(table: &TableName, all: &BTreeSet<TableName>) -> bool {
         let exists = |base: &String| all.contains(&TableName::new(&table.database, base));
-        Self::of(&table.table).is_some_and(|tool| tool.bases().iter().any(exists))
+        Self::recognize(&table.table).is_some_and(|tool| tool.bases().iter().any(exists))
     }
 
     /// Names of the table that it may be for.
@@ -69,7 +69,7 @@ impl OnlineTable {
 pub struct OnlineChange {
     /// The table that is changed, in the same database.
     pub of: String,
-    /// What was done to the table beside it, in order.
+    /// The ALTER TABLE statements that ran on the shadow table, in order.
     pub statements: Vec<AlterTable>,
     /// A trigger of the changed table writes to the one beside it.
     #[serde(default)]
@@ -138,7 +138,7 @@ impl SchemaTracker {
         database.changes.remove(&from.table);
         database.online.remove(&from.table);
         let is_changed = database.changes.values().any(|change| change.of == from.table);
-        if let Some(OnlineTable::Replaced(bases)) = OnlineTable::of(&to.table)
+        if let Some(OnlineTable::Replaced(bases)) = OnlineTable::recognize(&to.table)
             && is_changed
             && from.database == to.database
             && bases.contains(&from.table)
@@ -149,7 +149,7 @@ impl SchemaTracker {
 
     /// gh-ost makes its table LIKE the other.
     pub(super) fn begin_change(&mut self, name: &TableName, like: &TableName) {
-        let Some(OnlineTable::Shadow(bases)) = OnlineTable::of(&name.table) else {
+        let Some(OnlineTable::Shadow(bases)) = OnlineTable::recognize(&name.table) else {
             return;
         };
         if like.database == name.database && bases.contains(&like.table) {
@@ -160,7 +160,7 @@ impl SchemaTracker {
     /// pt-online-schema-change writes the definition out.
     pub(super) fn note_copy(&mut self, create: &CreateTable, definition: &TableDefinition) {
         let name = &create.table;
-        let bases = match OnlineTable::of(&name.table) {
+        let bases = match OnlineTable::recognize(&name.table) {
             Some(OnlineTable::Shadow(bases)) => bases,
             Some(OnlineTable::Log(bases)) => {
                 let there = |base: &String| self.table(&TableName::new(&name.database, base)).is_some();

@@ -5,7 +5,7 @@ use oms_core::TableName;
 use super::{Result, not_followed};
 use crate::{AlterClause, PartitionDefinition, PartitionMethod, Partitioning, TableDefinition, syntax};
 
-/// Says how many partitions there are where nothing is said: one.
+/// Sets the number of partitions to one where it is not specified.
 pub(super) fn counted(mut partitioning: Partitioning) -> Partitioning {
     let spreads = matches!(
         partitioning.method,
@@ -130,7 +130,7 @@ fn follow(table: &TableName, partitioning: &mut Partitioning, clause: &AlterClau
     }
 }
 
-/// MariaDB puts a partition of everything else or of the present behind all others.
+/// MariaDB keeps a catch-all or CURRENT partition after all others.
 fn add(partitioning: &mut Partitioning, definition: &PartitionDefinition) {
     let is_last = |p: &PartitionDefinition| {
         matches!(

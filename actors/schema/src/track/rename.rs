@@ -113,7 +113,7 @@ pub(crate) fn generated_names(table: &mut TableDefinition, from: &str, to: &str)
     }
 }
 
-/// Checks of a copied table that were named by the server are numbered anew.
+/// Renumbers the checks of a copied table that the server named.
 pub(super) fn renumber_checks(table: &mut TableDefinition, name: &str) {
     let start = format!("{name}_chk_");
     let number = |check: &crate::CheckDefinition| -> Option<u64> {

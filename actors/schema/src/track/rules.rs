@@ -17,9 +17,9 @@ pub struct TrackerRules {
     pub integer_widths: bool,
     /// Whether checks are kept.
     pub checks: bool,
-    /// Whether REFERENCES behind a column is a foreign key.
+    /// Whether REFERENCES after a column is a foreign key.
     pub inline_references: bool,
-    /// Whether the name in front of a foreign key's columns names the foreign key too.
+    /// Whether the name before a foreign key's columns names the foreign key too.
     pub foreign_key_takes_index_name: bool,
     /// Whether a column of the primary key that says nothing of NULL has the zero of its type as default.
     pub primary_zero_default: bool,
@@ -28,7 +28,7 @@ pub struct TrackerRules {
 }
 
 impl TrackerRules {
-    /// Of a server by the version in the head of its log.
+    /// Creates the rules of a server from the version in its log's header.
     pub fn new(flavor: Flavor, version: u32, default_collations: BTreeMap<String, String>) -> Self {
         let is_mysql = flavor == Flavor::MySql;
         Self {
@@ -47,7 +47,7 @@ impl TrackerRules {
         }
     }
 
-    /// `utf8` or `utf8mb3`, whichever the server says, in front of a character set or collation.
+    /// Spells the prefix of a character set or collation as the server does: `utf8` or `utf8mb3`.
     pub(super) fn utf8(&self, name: &str) -> String {
         let says_mb3 = self.default_collations.contains_key("utf8mb3");
         if name == "utf8" || name.starts_with("utf8_") {
@@ -67,7 +67,7 @@ impl TrackerRules {
             .unwrap_or_else(|| format!("{charset}_general_ci"))
     }
 
-    /// What CHARACTER SET and COLLATE mean together, where the surroundings have another pair.
+    /// Resolves CHARACTER SET and COLLATE to a pair, given the inherited pair.
     pub(super) fn charset(
         &self,
         charset: Option<&str>,

@@ -1,4 +1,4 @@
-//! What is promised of single types: as parts of keys, when a column changes its type or length, and when it goes.
+//! DDL support matrix: the cases for each type as a key part, and for changing or dropping a column of it.
 
 /// As in [`super::CELLS`].
 pub(crate) const CELLS: &[(&str, &[&str])] = &[

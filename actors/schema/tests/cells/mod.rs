@@ -1,4 +1,4 @@
-//! Statements that a destination has to follow: one for each cell of what is promised of DDL, and of tables.
+//! The DDL support matrix. Each cell is one test case: source statements whose last one must be converted.
 
 mod changes;
 mod tables;
@@ -12,7 +12,7 @@ use oms_schema::{
     TrackerRules, convert_ddl,
 };
 
-/// Tables of the source in front of each cell.
+/// The source tables that exist before each cell.
 pub(crate) const TABLES: &[&str] = &[
     "CREATE TABLE t (id int PRIMARY KEY, a int, b varchar(20), c int NOT NULL DEFAULT 1, d datetime, e text, KEY ka (a), UNIQUE KEY ub (b), CONSTRAINT ckc CHECK (c < 1000)) COMMENT 'first'",
     "CREATE TABLE p (x int PRIMARY KEY, y int)",
@@ -28,7 +28,7 @@ pub(crate) const TABLES: &[&str] = &[
     "CREATE TABLE s (id int PRIMARY KEY, state varchar(10), total int, note text, secret int, k int, KEY kt (total), KEY ks (secret))",
 ];
 
-/// (section, statements of which the last one is looked at). Sections are those of the specification of DDL.
+/// (section, statements of which the last one is tested). Sections are those of the specification of DDL.
 pub(crate) const CELLS: &[(&str, &[&str])] = &[
     (
         "create table",
@@ -435,9 +435,9 @@ pub(crate) fn all() -> Vec<Cell> {
 }
 
 /// Everything in `d` is moved to `dest`, everything in `moved2` keeps its name, the rest is not.
-pub(crate) struct Everything;
+pub(crate) struct SelectAll;
 
-impl DdlSelection for Everything {
+impl DdlSelection for SelectAll {
     fn destination(&self, table: &TableName) -> Option<TableName> {
         (table.database == "d").then(|| TableName::new("dest", &table.table))
     }
@@ -495,7 +495,7 @@ pub(crate) fn source_of(flavor: Flavor) -> SourceTraits {
     }
 }
 
-/// What a destination says about itself, as far as the cells need it.
+/// A destination's traits, as far as the cells need them.
 pub(crate) fn destination(flavor: Flavor) -> DestinationTraits {
     let small = flavor == Flavor::OceanBase;
     let mut charsets: BTreeMap<String, String> = source().default_collations;
@@ -553,7 +553,7 @@ pub(crate) fn follow(tracker: &mut SchemaTracker, sql: &str, source: Flavor) -> 
     statement
 }
 
-/// What becomes of the last statement of a cell, and the source in front of it.
+/// Returns the conversion of a cell's last statement, and the source's schema before it.
 pub(crate) fn convert(
     statements: &[&'static str],
     traits: &DestinationTraits,
@@ -566,7 +566,7 @@ pub(crate) fn convert(
     convert_cell(&cell, traits)
 }
 
-/// The same of any source.
+/// Like [`convert`], for any source.
 pub(crate) fn convert_cell(
     cell: &Cell,
     traits: &DestinationTraits,
@@ -589,7 +589,7 @@ pub(crate) fn convert_cell(
         source: &source_of(cell.source),
         destination: traits,
         options: &options(),
-        selection: &Everything,
+        selection: &SelectAll,
     });
     (converted, before, statement)
 }

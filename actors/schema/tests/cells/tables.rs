@@ -1,4 +1,4 @@
-//! Tables that schema migration creates: one for each cell of what is promised of types, defaults, keys and options.
+//! DDL support matrix: the CREATE TABLE cases for types, defaults, keys and options.
 
 /// (section, statement), as a MySQL source has it.
 pub(crate) const MYSQL: &[(&str, &str)] = &[
@@ -292,7 +292,7 @@ pub(crate) const MYSQL: &[(&str, &str)] = &[
     ("options", "CREATE TABLE n (id int PRIMARY KEY) ENGINE=MEMORY"),
 ];
 
-/// The same, as a MariaDB source has it.
+/// The cases for a MariaDB source.
 pub(crate) const MARIADB: &[(&str, &str)] = &[
     (
         "types",

@@ -1,4 +1,4 @@
-//! Defaults and keys that the destination keeps in another form.
+//! Tests the conversion of defaults and keys that the destination keeps in another form.
 
 use oms_schema::{ConvertOptions, ConvertedObject, DEFERRABLE_KEY};
 

@@ -1,4 +1,4 @@
-//! One construct, converted for one destination.
+//! A test case that converts one construct for one destination and checks the statement and its notes.
 
 use oms_schema::{
     ConversionOutcome, ConvertOptions, ConvertedObject, Flavor, TableDefinition, convert_table,
@@ -44,7 +44,7 @@ pub(crate) fn sql(converted: &ConvertedObject) -> String {
     text
 }
 
-/// Source family, destination, definition behind `CREATE TABLE t (`, what must be in the statement,
+/// Source family, destination, definition after `CREATE TABLE t (`, what must be in the statement,
 /// what must not be there, whether a note says that something is lost (`None`: no change at all).
 pub(crate) type Case = (
     Flavor,

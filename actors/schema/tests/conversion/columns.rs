@@ -1,4 +1,4 @@
-//! Columns and table options that a destination refuses or takes differently.
+//! Tests the conversion of columns and table options that a destination refuses or treats differently.
 
 use oms_schema::{CharsetRules, ConvertOptions, DataType};
 

@@ -1,4 +1,4 @@
-//! Constructs that not every release has: a plan names those that it uses, and does without each.
+//! Tests that a plan lists the release-dependent constructs that it uses, and can be built without each.
 
 use std::collections::{BTreeMap, BTreeSet};
 

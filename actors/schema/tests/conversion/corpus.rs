@@ -1,5 +1,4 @@
-//! The corpus is understood wholly, survives being written and read again, and converts to what the
-//! snapshots say.
+//! Tests that the corpus parses completely, survives printing and parsing again, and converts as in the snapshots.
 
 use std::fmt::Write as _;
 

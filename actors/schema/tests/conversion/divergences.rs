@@ -1,4 +1,4 @@
-//! Generated columns that the destination would compute differently.
+//! Tests the conversion of generated columns that the destination would compute differently.
 
 use oms_schema::{ConvertOptions, TableDefinition, convert_table};
 

@@ -1,4 +1,4 @@
-//! Tables without transactions, and tables of bytes.
+//! Tests the conversion of non-transactional tables and of tables with the character set `binary`.
 
 use oms_schema::{ConvertOptions, NoteSeverity};
 

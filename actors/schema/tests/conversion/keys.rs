@@ -1,4 +1,4 @@
-//! Keys and indexes that a destination refuses or takes differently, and when they are created.
+//! Tests the conversion of keys and indexes that a destination refuses or treats differently, and when they are created.
 
 use oms_schema::{CharsetRules, ConversionOutcome, ConvertOptions, ForeignKeyPolicy, IndexPolicy};
 
@@ -218,6 +218,27 @@ fn options_decide_what_waits() {
         with(IndexPolicy::AfterData, Omit),
         (of(&["kb", "kc"]), of(&[]), ConversionOutcome::Converted)
     );
+}
+
+#[test]
+fn the_index_of_a_cascading_key_is_postponed_only_in_older_projects() {
+    let body = format!(
+        "`b` int, `c` int, KEY `kb` (`b`), KEY `kc` (`c`), CONSTRAINT `f` FOREIGN KEY (`b`) REFERENCES `p` (`x`) ON DELETE CASCADE, \
+         CONSTRAINT `g` FOREIGN KEY (`c`) REFERENCES `p` (`x`){TAIL}"
+    );
+    for foreign_keys in [ForeignKeyPolicy::Omit, ForeignKeyPolicy::AtSwitchover] {
+        for (keeps_behaviour, expected) in [(true, "kc"), (false, "kb kc")] {
+            let options = ConvertOptions {
+                indexes: IndexPolicy::AfterData,
+                foreign_keys,
+                keeps_behaviour,
+                ..ConvertOptions::default()
+            };
+            let result = converted(MY, "mysql-9.7", &body, &options);
+            let names: Vec<&str> = result.deferred.iter().map(|s| s.object.part.as_str()).collect();
+            assert_eq!(names.join(" "), expected);
+        }
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Conversions without servers.
+//! Tests of schema conversion that need no server.
 
 mod behaviour;
 mod case;

@@ -1,4 +1,4 @@
-//! What a plan makes of objects that depend on each other or are there already.
+//! Tests migration plans with objects that depend on each other or already exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What cannot be converted, and what is not understood.
+//! Tests the refusal of definitions that cannot be converted or parsed.
 
 use oms_core::codes;
 use oms_schema::{ConversionOutcome, ConvertOptions, TableDefinition};

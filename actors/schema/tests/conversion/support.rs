@@ -1,4 +1,4 @@
-//! The corpus: definitions as real servers printed them, and the three destinations.
+//! Loads the test corpus (definitions as real servers printed them) and describes the three test destinations.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -100,7 +100,7 @@ pub(crate) fn source_traits(source: &str, flavor: Flavor) -> SourceTraits {
     }
 }
 
-/// What the destinations of the tests say about themselves, as far as the corpus needs it.
+/// The traits of the test destinations, as far as the corpus needs them.
 pub(crate) fn destination_traits(name: &str) -> DestinationTraits {
     let set = |list: &[&str]| list.iter().map(|c| (*c).to_owned()).collect::<BTreeSet<_>>();
     let all = source_traits("", Flavor::MySql).default_collations;

@@ -1,4 +1,4 @@
-//! Partitions, databases and views.
+//! Tests the conversion of partitions, databases and views.
 
 use oms_schema::{ConvertOptions, DatabaseDefinition, ViewDefinition, convert_database, convert_view};
 

@@ -1,4 +1,4 @@
-//! Expressions that depend on the session's time zone.
+//! Tests the conversion of expressions that depend on the session's time zone.
 
 use oms_schema::{ConvertOptions, TableDefinition};
 

@@ -1,4 +1,4 @@
-//! What becomes of each cell at each destination. The snapshots are the table of what is promised.
+//! Snapshots of the conversion of each case of the DDL support matrix for each destination.
 
 use std::fmt::Write;
 
@@ -39,7 +39,7 @@ fn table(flavor: Flavor) -> String {
             )
             .unwrap();
         }
-        // Steps that may not run twice say how one tells that they ran.
+        // Steps that are not idempotent have postconditions.
         for step in &converted.steps {
             assert!(step.repeatable || !step.facts.is_empty(), "{}", step.sql);
         }

@@ -1,5 +1,4 @@
-//! Statements of a log: what they are read as, how a schema follows them, what they become for the
-//! destination.
+//! Tests of logged DDL statements: parsing, schema tracking and conversion.
 
 #[path = "../../fuzz/any_ddl.rs"]
 mod any_ddl;

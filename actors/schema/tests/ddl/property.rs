@@ -1,4 +1,4 @@
-//! What is printed is read again, and no text makes the parser panic.
+//! Property tests of the DDL parser: printed statements parse again, and no text causes a panic.
 
 use proptest::{prelude::*, sample::select};
 

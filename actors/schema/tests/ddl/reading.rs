@@ -1,4 +1,4 @@
-//! Every statement of the lists is understood, and read as what it means.
+//! Tests that the listed DDL statements parse to the expected syntax trees.
 
 use oms_core::TableName;
 use oms_schema::{DdlStatement, Flavor, OtherStatementKind, StatementContext};
@@ -34,7 +34,7 @@ fn the_lists_are_understood_and_printed() {
     }
 }
 
-/// What is read, in the words of the printer.
+/// Parses a statement and prints it again.
 fn printed(context: &StatementContext, text: &str) -> String {
     DdlStatement::parse(text, context)
         .unwrap_or_else(|e| panic!("{text}\n{e}"))
@@ -189,7 +189,7 @@ fn other_statements_are_known_by_kind() {
         ("XA COMMIT 'x'", OtherStatementKind::Transaction),
         ("REPLACE INTO t VALUES (1)", OtherStatementKind::Rows),
         ("/* nothing */", OtherStatementKind::Query),
-        // What the tokenizer cannot read does not matter behind the kind.
+        // Text that the tokenizer cannot read does not matter after the statement's kind.
         ("INSERT INTO t VALUES (\\N, 'open", OtherStatementKind::Rows),
     ] {
         match DdlStatement::parse(text, &mysql()).unwrap() {

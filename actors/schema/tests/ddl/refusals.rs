@@ -1,4 +1,4 @@
-//! What is not known is refused with its place.
+//! Tests that unknown DDL syntax is refused with its location.
 
 use oms_schema::{DdlStatement, SchemaError};
 

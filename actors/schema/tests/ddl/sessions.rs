@@ -1,4 +1,4 @@
-//! A statement means at the destination what it meant in its session, and leaves the same rows.
+//! Tests that converted DDL keeps the meaning that it had under its session's settings, and leaves the same rows.
 
 use oms_schema::{
     ConvertedDdl, DdlOutcome, DdlRequest, DdlStatement, Flavor, SchemaTracker, StatementContext, convert_ddl,
@@ -11,13 +11,13 @@ const PIPES_AS_CONCAT: u64 = 1 << 1;
 const ORACLE: u64 = 1 << 9 | PIPES_AS_CONCAT;
 
 /// Statements of one source, converted one after the other.
-struct Session {
+struct DdlSessionFixture {
     tracker: SchemaTracker,
     context: StatementContext,
     destination: Flavor,
 }
 
-impl Session {
+impl DdlSessionFixture {
     fn new(source: Flavor, destination: Flavor, tables: &[&str]) -> Self {
         let mut tracker = cells::tracker_of(source);
         for sql in tables {
@@ -55,7 +55,7 @@ impl Session {
             source: &cells::source_of(self.context.flavor),
             destination: &cells::destination(self.destination),
             options: &cells::options(),
-            selection: &cells::Everything,
+            selection: &cells::SelectAll,
         })
     }
 
@@ -125,7 +125,8 @@ fn expressions_keep_their_meaning_without_their_mode() {
 
 #[test]
 fn oracle_mode_has_types_of_its_own() {
-    let mut session = Session::new(Flavor::MariaDb, Flavor::MariaDb, &[]).with_mode(ORACLE | STRICT);
+    let mut session =
+        DdlSessionFixture::new(Flavor::MariaDb, Flavor::MariaDb, &[]).with_mode(ORACLE | STRICT);
     for (written, meant) in [
         ("DATE", "datetime"),
         ("mariadb_schema.date", "date"),
@@ -147,7 +148,7 @@ fn oracle_mode_has_types_of_its_own() {
 
 #[test]
 fn only_the_first_timestamp_of_the_table_gets_the_current_time() {
-    let mut session = Session::new(
+    let mut session = DdlSessionFixture::new(
         Flavor::MariaDb,
         Flavor::MariaDb,
         &["CREATE TABLE w (id int PRIMARY KEY)"],
@@ -167,7 +168,7 @@ fn only_the_first_timestamp_of_the_table_gets_the_current_time() {
 
 #[test]
 fn written_times_are_kept_in_utc() {
-    let mut session = Session::new(Flavor::MySql, Flavor::MySql, &[]).in_zone();
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::MySql, &[]).in_zone();
     assert_eq!(
         session.steps("ALTER TABLE t ADD at timestamp NOT NULL DEFAULT '2000-01-01'"),
         ["ALTER TABLE t ADD COLUMN at timestamp NOT NULL DEFAULT '1999-12-31 16:00:00'"]
@@ -186,7 +187,7 @@ fn written_times_are_kept_in_utc() {
 #[test]
 fn a_conversion_of_times_runs_in_the_zone_of_the_source() {
     let change = "ALTER TABLE t MODIFY d timestamp NULL DEFAULT '2000-01-01'";
-    let session = || Session::new(Flavor::MySql, Flavor::MySql, &[]).in_zone();
+    let session = || DdlSessionFixture::new(Flavor::MySql, Flavor::MySql, &[]).in_zone();
     let steps = session().convert(change).steps;
     assert_eq!(steps.len(), 1);
     assert!(
@@ -217,7 +218,7 @@ fn a_conversion_of_times_runs_in_the_zone_of_the_source() {
 #[test]
 fn nulls_become_what_the_source_made_of_them() {
     let table = "CREATE TABLE w (id int PRIMARY KEY, a int, at timestamp NULL, u datetime ON UPDATE CURRENT_TIMESTAMP)";
-    let session = |mode| Session::new(Flavor::MySql, Flavor::OceanBase, &[table]).with_mode(mode);
+    let session = |mode| DdlSessionFixture::new(Flavor::MySql, Flavor::OceanBase, &[table]).with_mode(mode);
     assert_eq!(
         session(STRICT).steps("ALTER TABLE w MODIFY a int NOT NULL").len(),
         1
@@ -240,7 +241,7 @@ fn nulls_become_what_the_source_made_of_them() {
 #[test]
 fn values_are_cut_only_where_both_servers_cut_alike() {
     let is_cut = |source, mode, sql| {
-        let converted = Session::new(source, Flavor::OceanBase, &[])
+        let converted = DdlSessionFixture::new(source, Flavor::OceanBase, &[])
             .with_mode(mode)
             .convert(sql);
         converted.steps.last().unwrap().session.non_strict
@@ -254,7 +255,7 @@ fn values_are_cut_only_where_both_servers_cut_alike() {
     assert!(is_cut(Flavor::MySql, 0, "ALTER TABLE t MODIFY b int"));
     assert!(!is_cut(Flavor::MariaDb, 0, "ALTER TABLE t MODIFY b int"));
     // The destination keeps utf8mb4, and with it the characters that became `?`.
-    let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &[]).with_mode(0);
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::OceanBase, &[]).with_mode(0);
     let steps = session
         .convert("ALTER TABLE t MODIFY b varchar(20) CHARACTER SET latin1")
         .steps;
@@ -263,7 +264,7 @@ fn values_are_cut_only_where_both_servers_cut_alike() {
 
 #[test]
 fn a_default_that_is_left_out_still_fills_the_rows() {
-    let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &[]);
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::OceanBase, &[]);
     assert_eq!(
         session.steps("ALTER TABLE t ADD j json NOT NULL DEFAULT (JSON_ARRAY())"),
         [
@@ -286,7 +287,7 @@ fn a_default_that_is_left_out_still_fills_the_rows() {
 #[test]
 fn rows_are_numbered_only_in_a_known_order() {
     let first = |table, increment| {
-        let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &[table]);
+        let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::OceanBase, &[table]);
         session.context.auto_increment = increment;
         session
             .steps("ALTER TABLE w ADD n int AUTO_INCREMENT UNIQUE")
@@ -309,7 +310,8 @@ fn rows_are_numbered_only_in_a_known_order() {
 fn oceanbase_changes_a_column_without_what_depends_on_it() {
     let table = "CREATE TABLE w (id int PRIMARY KEY, s varchar(500), KEY ks (s(191)), KEY kt (s(9)), CONSTRAINT cs CHECK (s <> ''))";
     assert_eq!(
-        Session::new(Flavor::MySql, Flavor::OceanBase, &[table]).steps("ALTER TABLE w MODIFY s varchar(64)"),
+        DdlSessionFixture::new(Flavor::MySql, Flavor::OceanBase, &[table])
+            .steps("ALTER TABLE w MODIFY s varchar(64)"),
         [
             "ALTER TABLE w DROP CONSTRAINT cs",
             "ALTER TABLE w DROP INDEX ks",
@@ -328,7 +330,7 @@ fn a_foreign_key_returns_when_both_sides_have_changed() {
         "CREATE TABLE up (s char(9) PRIMARY KEY, x char(9))",
         "CREATE TABLE down (s char(9) PRIMARY KEY, CONSTRAINT f FOREIGN KEY (s) REFERENCES up (s))",
     ];
-    let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &tables);
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::OceanBase, &tables);
     let first = session.convert("ALTER TABLE down MODIFY s char(9) COLLATE utf8mb4_bin");
     assert!(first.steps[0].sql.ends_with("DROP FOREIGN KEY `f`") && first.steps.len() == 2);
     assert!(
@@ -371,7 +373,7 @@ fn a_default_arrives_as_the_source_stores_it() {
         (Flavor::MySql, "text DEFAULT ''", "NULL"),
         (Flavor::MariaDb, "text DEFAULT ''", "''"),
     ] {
-        let mut session = Session::new(source, Flavor::MariaDb, &table).with_mode(0);
+        let mut session = DdlSessionFixture::new(source, Flavor::MariaDb, &table).with_mode(0);
         let steps = session.steps(&format!("ALTER TABLE n ADD c {written}"));
         assert!(
             steps[0].ends_with(&format!("DEFAULT {stored}")),
@@ -383,15 +385,15 @@ fn a_default_arrives_as_the_source_stores_it() {
 #[test]
 fn texts_of_a_binary_table_are_bytes() {
     let table = ["CREATE TABLE n (id int PRIMARY KEY) DEFAULT CHARSET = binary"];
-    let steps =
-        Session::new(Flavor::MariaDb, Flavor::OceanBase, &table).steps("ALTER TABLE n ADD c varchar(9)");
+    let steps = DdlSessionFixture::new(Flavor::MariaDb, Flavor::OceanBase, &table)
+        .steps("ALTER TABLE n ADD c varchar(9)");
     assert!(steps[0].contains("c varbinary(9)"), "{steps:?}");
 }
 
 #[test]
 fn numbers_that_become_times_without_strict_mode_stop_between_families() {
     let table = ["CREATE TABLE n (id int PRIMARY KEY, c int)"];
-    let mut session = Session::new(Flavor::MySql, Flavor::MariaDb, &table).with_mode(0);
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::MariaDb, &table).with_mode(0);
     let steps = session.steps("ALTER TABLE n MODIFY c date");
     assert_eq!(steps[0], "SELECT 1 FROM n WHERE c <> 0 LIMIT 1");
 }
@@ -400,8 +402,8 @@ fn numbers_that_become_times_without_strict_mode_stop_between_families() {
 fn a_padded_char_that_becomes_a_varchar_stops_if_there_are_rows() {
     const PAD_CHAR_TO_FULL_LENGTH: u64 = 1 << 31;
     let table = ["CREATE TABLE n (id int PRIMARY KEY, c char(8))"];
-    let mut session =
-        Session::new(Flavor::MySql, Flavor::MySql, &table).with_mode(STRICT | PAD_CHAR_TO_FULL_LENGTH);
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::MySql, &table)
+        .with_mode(STRICT | PAD_CHAR_TO_FULL_LENGTH);
     let steps = session.steps("ALTER TABLE n MODIFY c varchar(30)");
     assert_eq!(steps[0], "SELECT 1 FROM n LIMIT 1");
 }
@@ -409,7 +411,7 @@ fn a_padded_char_that_becomes_a_varchar_stops_if_there_are_rows() {
 #[test]
 fn nulls_that_mariadb_may_have_filled_with_the_former_default_stop_the_statement() {
     let table = ["CREATE TABLE t (id INT PRIMARY KEY, a INT DEFAULT 2, b INT DEFAULT 0)"];
-    let mut session = Session::new(Flavor::MariaDb, Flavor::MariaDb, &table).with_mode(0);
+    let mut session = DdlSessionFixture::new(Flavor::MariaDb, Flavor::MariaDb, &table).with_mode(0);
     let fills = |steps: Vec<String>| steps.iter().any(|sql| sql.starts_with("UPDATE"));
     let steps = session.steps("ALTER TABLE t MODIFY a INT NOT NULL");
     assert!(
@@ -418,7 +420,7 @@ fn nulls_that_mariadb_may_have_filled_with_the_former_default_stop_the_statement
     );
     assert!(!fills(steps));
     assert!(fills(session.steps("ALTER TABLE t MODIFY b INT NOT NULL")));
-    let mut session = Session::new(Flavor::MySql, Flavor::MariaDb, &table).with_mode(0);
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::MariaDb, &table).with_mode(0);
     assert!(fills(session.steps("ALTER TABLE t MODIFY a INT NOT NULL")));
 }
 
@@ -426,7 +428,7 @@ fn nulls_that_mariadb_may_have_filled_with_the_former_default_stop_the_statement
 fn columns_change_with_a_statement_as_they_do_at_the_source() {
     let stamp = "CREATE TABLE t (id INT PRIMARY KEY, a TIMESTAMP NOT NULL)";
     let follows_clock = |source, statement: &str| {
-        let mut session = Session::new(source, Flavor::MySql, &[stamp]);
+        let mut session = DdlSessionFixture::new(source, Flavor::MySql, &[stamp]);
         session.context.explicit_timestamps = false;
         let steps = session.steps(statement).join("; ");
         (
@@ -452,7 +454,7 @@ fn columns_change_with_a_statement_as_they_do_at_the_source() {
     );
 
     let both = ["CREATE TABLE t (id INT PRIMARY KEY, a DATETIME DEFAULT NOW() ON UPDATE NOW())"];
-    let steps = Session::new(Flavor::MariaDb, Flavor::MySql, &both)
+    let steps = DdlSessionFixture::new(Flavor::MariaDb, Flavor::MySql, &both)
         .steps("ALTER TABLE t ALTER a SET DEFAULT '2001-01-01 00:00:00'");
     assert_eq!(
         steps,
@@ -462,7 +464,7 @@ fn columns_change_with_a_statement_as_they_do_at_the_source() {
     let text = ["CREATE TABLE t (id INT PRIMARY KEY, a TEXT) CHARSET utf8mb4"];
     let convert = "ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4, CHANGE a b TINYTEXT";
     let shrinks = |source| {
-        Session::new(source, Flavor::MySql, &text)
+        DdlSessionFixture::new(source, Flavor::MySql, &text)
             .steps(convert)
             .join("; ")
             .contains("tinytext")
@@ -473,9 +475,9 @@ fn columns_change_with_a_statement_as_they_do_at_the_source() {
 #[test]
 fn a_conversion_that_damages_members_is_not_followed() {
     let table = ["CREATE TABLE t (id INT PRIMARY KEY, a ENUM('é')) CHARSET latin1"];
-    let Session {
+    let DdlSessionFixture {
         mut tracker, context, ..
-    } = Session::new(Flavor::MariaDb, Flavor::MySql, &table);
+    } = DdlSessionFixture::new(Flavor::MariaDb, Flavor::MySql, &table);
     let mut follow = |sql: &str| tracker.apply(&DdlStatement::parse(sql, &context).unwrap(), &context);
     let error = follow("ALTER TABLE t CONVERT TO CHARACTER SET utf8mb4").unwrap_err();
     assert!(error.to_string().contains("members of column \"a\""), "{error}");
@@ -485,7 +487,8 @@ fn a_conversion_that_damages_members_is_not_followed() {
 #[test]
 fn times_that_would_get_another_day_stop_the_statement() {
     let table = ["CREATE TABLE t (id INT PRIMARY KEY, a TIME)"];
-    let steps = Session::new(Flavor::MySql, Flavor::MySql, &table).steps("ALTER TABLE t MODIFY a DATETIME");
+    let steps =
+        DdlSessionFixture::new(Flavor::MySql, Flavor::MySql, &table).steps("ALTER TABLE t MODIFY a DATETIME");
     assert!(
         steps[0].starts_with("SELECT") && steps[0].contains("a IS NOT NULL"),
         "{steps:?}"
@@ -498,7 +501,7 @@ fn a_foreign_key_that_the_engine_forgets_is_only_an_index() {
         "CREATE TABLE p (id INT PRIMARY KEY)",
         "CREATE TABLE t (id INT PRIMARY KEY, up INT) ENGINE=MyISAM",
     ];
-    let mut session = Session::new(Flavor::MySql, Flavor::MySql, &tables);
+    let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::MySql, &tables);
     let key = "CONSTRAINT f FOREIGN KEY (up) REFERENCES p (id) ON DELETE CASCADE";
     assert_eq!(
         session.steps(&format!("ALTER TABLE t ADD {key}")),
@@ -524,7 +527,7 @@ fn existing_rows_that_the_destination_would_compute_differently_stop() {
         ("int AS (length(g)) STORED", true),
         ("int AS (l = 'a') STORED", true),
     ] {
-        let mut session = Session::new(Flavor::MySql, Flavor::OceanBase, &table);
+        let mut session = DdlSessionFixture::new(Flavor::MySql, Flavor::OceanBase, &table);
         let steps = session.convert(&format!("ALTER TABLE x ADD n {column}")).steps;
         assert_eq!(steps[0].guard.is_some(), is_guarded, "{column}");
         assert_eq!(

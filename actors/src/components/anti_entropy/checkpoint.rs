@@ -6,15 +6,15 @@ use oms_converge::Checkpoint;
 use oms_core::{Failure, RecordReader, RecordWriter, TableName};
 use serde::{Deserialize, Serialize};
 
-use super::plan::{Plan, PlannedTable};
+use super::plan::{AntiEntropyPlan, PlannedTable};
 use crate::components::definitions::{compressed_parts, joined};
 
-const LIST: &str = "checkpoint";
+const RECORD_LIST: &str = "checkpoint";
 
-/// What the numbers and positions of a checkpoint refer to.
+/// The sites, links and tables that a checkpoint's numbers and positions refer to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Scope {
+pub(super) struct CheckpointScope {
     /// Their names, which barriers have.
     sites: Vec<String>,
     /// Each link's id and the start of its capture.
@@ -25,8 +25,8 @@ pub(super) struct Scope {
     restarts: u64,
 }
 
-impl Scope {
-    pub(super) fn of(plan: &Plan, tables: &[PlannedTable], restarts: u64) -> Self {
+impl CheckpointScope {
+    pub(super) fn from_plan(plan: &AntiEntropyPlan, tables: &[PlannedTable], restarts: u64) -> Self {
         let links = plan.links.iter();
         let tables = tables.iter();
         Self {
@@ -42,11 +42,11 @@ impl Scope {
     }
 }
 
-/// Where a run goes on. Losing it, or going back to an earlier one, costs time and no correctness.
+/// The state from which a run resumes. Losing it, or going back to an earlier one, costs time and no correctness.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct ComponentCheckpoint {
-    pub(super) scope: Scope,
+    pub(super) scope: CheckpointScope,
     pub(super) engine: Checkpoint,
     /// Tables that may differ in ways that no tracked key names.
     pub(super) required_scans: BTreeSet<u32>,
@@ -61,7 +61,7 @@ pub(super) struct ComponentCheckpoint {
 
 impl ComponentCheckpoint {
     pub(super) async fn load(reader: &dyn RecordReader) -> Result<Self, Failure> {
-        match joined::<Self>(reader, LIST, 0).await {
+        match joined::<Self>(reader, RECORD_LIST, 0).await {
             Ok(found) => Ok(found.unwrap_or_default()),
             Err(failure) if failure.is_transient() => Err(failure),
             Err(failure) => {
@@ -74,12 +74,12 @@ impl ComponentCheckpoint {
     }
 
     pub(super) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
-        writer.put(&compressed_parts(LIST, self)?).await
+        writer.put(&compressed_parts(RECORD_LIST, self)?).await
     }
 
     /// Keeps what holds in this scope, and returns the barrier from which the logs are read. An engine's checkpoint without a
     /// barrier has all tables scanned.
-    pub(super) fn adapt(&mut self, scope: Scope) -> Option<Vec<u8>> {
+    pub(super) fn adapt(&mut self, scope: CheckpointScope) -> Option<Vec<u8>> {
         let has_same_logs = (&self.scope.sites, &self.scope.links) == (&scope.sites, &scope.links);
         let from = self.engine.barrier.clone().filter(|_| has_same_logs);
         if !has_same_logs || self.scope.tables != scope.tables {
@@ -102,11 +102,11 @@ mod tests {
 
     #[test]
     fn a_changed_scope_has_all_tables_scanned() {
-        let scope = Scope {
+        let scope = CheckpointScope {
             sites: vec!["a".into(), "b".into()],
-            ..Scope::default()
+            ..CheckpointScope::default()
         };
-        let adapted = |change: fn(&mut Scope)| {
+        let adapted = |change: fn(&mut CheckpointScope)| {
             let mut saved = ComponentCheckpoint {
                 scope: scope.clone(),
                 engine: Checkpoint::at(Some(vec![1])),

@@ -7,8 +7,8 @@ use oms_proto::v1::ConflictCount;
 use serde::Deserialize;
 
 /// Records of one read, and reads for one link at a time.
-const PAGE: u32 = 256;
-const PAGES: usize = 16;
+const PAGE_RECORDS: u32 = 256;
+const MAX_PAGES: usize = 16;
 /// Apply workers commit out of order, so newer records are left for the next time.
 const COMMIT_DELAY_MS: u64 = 3_000;
 
@@ -43,7 +43,7 @@ struct RecordedConflict {
     table: TableName,
 }
 
-/// Reads a bounded number of a link's conflict records. Returns their tables and the number to go on with.
+/// Reads a bounded number of a link's conflict records. Returns their tables and the next record number.
 pub(super) async fn read_conflicts(
     records: &dyn RecordReader,
     mut from: u64,
@@ -52,15 +52,15 @@ pub(super) async fn read_conflicts(
     let until_ms = now_ms.unsigned_abs().saturating_sub(COMMIT_DELAY_MS);
     let end = RowConflict::first_number(until_ms.saturating_mul(1_000));
     let mut tables = Vec::new();
-    for _ in 0..PAGES {
-        let mut page = records.read(CONFLICTS, from, PAGE).await?;
+    for _ in 0..MAX_PAGES {
+        let mut page = records.read(CONFLICTS, from, PAGE_RECORDS).await?;
         page.retain(|record| record.number < end);
         for record in &page {
             let conflict = serde_json::from_slice::<RecordedConflict>(&record.content);
             tables.extend(conflict.ok().map(|conflict| conflict.table));
             from = record.number + 1;
         }
-        if page.len() < PAGE as usize {
+        if page.len() < PAGE_RECORDS as usize {
             break;
         }
     }

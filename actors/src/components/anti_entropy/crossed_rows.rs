@@ -18,7 +18,7 @@ fn key_id(key: &RowKey) -> KeyId {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Writers {
+enum RowWriters {
     One(SiteId),
     Several,
     /// Its correction would take a unique value from a row that must stay.
@@ -27,13 +27,13 @@ enum Writers {
 
 /// Knows the rows that may be corrected: those that several sites wrote, and those that only a restarted site lacks.
 pub(super) struct CrossedRows {
-    /// With the barrier behind the last write.
-    written: BTreeMap<KeyId, (Writers, u64)>,
+    /// With the barrier after the last write.
+    written: BTreeMap<KeyId, (RowWriters, u64)>,
     bytes: usize,
     barriers: u64,
     /// By site.
     distrusted: Vec<bool>,
-    /// Those of the last read that may be corrected.
+    /// The keys of the last read that may be corrected.
     correctable: BTreeSet<KeyId>,
 }
 
@@ -61,35 +61,35 @@ impl CrossedRows {
         self.bytes = self.written.keys().map(|id| BYTES_EACH + id.1.len()).sum();
     }
 
-    fn note(&mut self, key: &RowKey, writers: Writers) {
+    fn note(&mut self, key: &RowKey, writers: RowWriters) {
         let (id, barrier) = (key_id(key), self.barriers + 1);
         if let Some(known) = self.written.get_mut(&id) {
             let all = match (known.0, writers) {
-                (Writers::Blocked, new) | (_, new @ Writers::Blocked) => new,
+                (RowWriters::Blocked, new) | (_, new @ RowWriters::Blocked) => new,
                 (old, new) if old == new => new,
-                _ => Writers::Several,
+                _ => RowWriters::Several,
             };
             *known = (all, barrier);
-        } else if self.bytes < MAX_BYTES || writers == Writers::Blocked {
+        } else if self.bytes < MAX_BYTES || writers == RowWriters::Blocked {
             self.bytes += BYTES_EACH + id.1.len();
             self.written.insert(id, (writers, barrier));
         }
     }
 
-    fn writers(&self, key: &RowKey) -> Option<Writers> {
+    fn writers(&self, key: &RowKey) -> Option<RowWriters> {
         self.written.get(&key_id(key)).map(|(writers, _)| *writers)
     }
 
     /// Whether it is worth reading the key's rows.
     fn is_candidate(&self, key: &RowKey) -> bool {
-        self.writers(key) == Some(Writers::Several) || self.distrusted.contains(&true)
+        self.writers(key) == Some(RowWriters::Several) || self.distrusted.contains(&true)
     }
 
     fn may_correct(&self, key: &RowKey, rows: &[Option<RowVersion>]) -> bool {
         match self.writers(key) {
-            Some(Writers::Several) => true,
-            Some(Writers::Blocked) => false,
-            Some(Writers::One(_)) | None => {
+            Some(RowWriters::Several) => true,
+            Some(RowWriters::Blocked) => false,
+            Some(RowWriters::One(_)) | None => {
                 let mut sites = rows.iter().zip(&self.distrusted);
                 rows.contains(&None) && sites.all(|(row, is_distrusted)| row.is_none() == *is_distrusted)
             }
@@ -108,7 +108,7 @@ impl Sites for CrossedSites<'_> {
     async fn read_logs(&mut self) -> Result<LogRead, Failure> {
         let mut read = self.sites.read_logs().await?;
         for write in &read.writes {
-            self.rows.note(&write.key, Writers::One(write.site));
+            self.rows.note(&write.key, RowWriters::One(write.site));
         }
         read.suspects.clear();
         self.rows.barriers += u64::from(read.barrier.is_some());
@@ -157,7 +157,7 @@ impl Sites for CrossedSites<'_> {
         for correction in corrections {
             let key = &correction.key;
             if !self.rows.correctable.contains(&key_id(key))
-                || self.rows.writers(key) == Some(Writers::Blocked)
+                || self.rows.writers(key) == Some(RowWriters::Blocked)
             {
                 refused.push(key.clone());
             }
@@ -166,8 +166,8 @@ impl Sites for CrossedSites<'_> {
             return Ok(CorrectionOutcome::Changed(refused));
         }
         match self.sites.correct(site, corrections).await? {
-            CorrectionOutcome::Blocked { row, by } if self.rows.writers(&by) != Some(Writers::Several) => {
-                self.rows.note(&row, Writers::Blocked);
+            CorrectionOutcome::Blocked { row, by } if self.rows.writers(&by) != Some(RowWriters::Several) => {
+                self.rows.note(&row, RowWriters::Blocked);
                 Ok(CorrectionOutcome::Changed(vec![row]))
             }
             outcome => Ok(outcome),
@@ -201,7 +201,7 @@ mod tests {
     fn without_a_rule_only_rows_that_both_sites_wrote_are_corrected() {
         let mut crossed = CrossedRows::new(0, 2);
         for (id, site) in [(1, 0), (1, 0), (2, 0), (2, 1), (2, 0)] {
-            crossed.note(&key(id), Writers::One(site));
+            crossed.note(&key(id), RowWriters::One(site));
         }
         for found in [[1, 2], [1, 0], [0, 2]] {
             let corrected = [1, 2, 3].map(|id| crossed.may_correct(&key(id), &rows(found)));
@@ -221,7 +221,7 @@ mod tests {
         crossed.set_trusted(1, false);
         let corrected = [[1, 0], [1, 2], [0, 2]].map(|found| crossed.may_correct(&key(1), &rows(found)));
         assert_eq!(corrected, [true, false, false]);
-        crossed.note(&key(1), Writers::Blocked);
+        crossed.note(&key(1), RowWriters::Blocked);
         assert!(!crossed.may_correct(&key(1), &rows([1, 0])));
     }
 }

@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 /// The least pause between two scans of such a table.
-const PAUSE: Duration = Duration::from_secs(60);
+const MIN_RESCAN_PAUSE: Duration = Duration::from_secs(60);
 /// The pause is at least this many times the last scan's duration.
 const PAUSE_FACTOR: u32 = 20;
 
-struct Difference {
+struct TableDifference {
     last_seen: Instant,
     /// `None` while a scan is asked for.
     scan_at: Option<Instant>,
@@ -17,15 +17,15 @@ struct Difference {
 
 /// By table.
 #[derive(Default)]
-pub(super) struct Differences(BTreeMap<u32, Difference>);
+pub(super) struct UndecidedDifferences(BTreeMap<u32, TableDifference>);
 
-impl Differences {
+impl UndecidedDifferences {
     /// Returns whether the table was not known to differ.
     pub(super) fn note(&mut self, table: u32, now: Instant) -> bool {
         let is_new = !self.0.contains_key(&table);
-        let known = self.0.entry(table).or_insert(Difference {
+        let known = self.0.entry(table).or_insert(TableDifference {
             last_seen: now,
-            scan_at: Some(now + PAUSE),
+            scan_at: Some(now + MIN_RESCAN_PAUSE),
         });
         known.last_seen = now;
         is_new
@@ -39,7 +39,7 @@ impl Differences {
         if known.last_seen < began {
             self.0.remove(&table);
         } else {
-            known.scan_at = Some(now + PAUSE.max(now.duration_since(began) * PAUSE_FACTOR));
+            known.scan_at = Some(now + MIN_RESCAN_PAUSE.max(now.duration_since(began) * PAUSE_FACTOR));
         }
     }
 
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn only_a_later_scan_without_differences_clears_a_table() {
-        let (start, mut differences) = (Instant::now(), Differences::default());
+        let (start, mut differences) = (Instant::now(), UndecidedDifferences::default());
         let at = |seconds| start + Duration::from_secs(seconds);
         assert!(differences.note(7, at(1)) && !differences.note(7, at(2)));
         differences.scanned(7, at(0), at(10));

@@ -20,20 +20,20 @@ use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 pub use self::run::DIVERGENCE_ALERT_MS;
-use self::{conflict_counts::ConflictCounts, run::Run};
+use self::{conflict_counts::ConflictCounts, run::AntiEntropyRun};
 use crate::{Behavior, Context, Metadata, RunCompletion};
 
 /// The pause between two runs.
-const REOPEN: Duration = Duration::from_secs(1);
+const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 /// For the removal at one site.
-const REMOVAL: Duration = Duration::from_secs(120);
-/// The same at a site that has left or was migrated from, which may be gone for good.
-const REMOVAL_AT_FORMER: Duration = Duration::from_secs(10);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The timeout of the removal at a site that has left or was migrated from, which may be gone for good.
+const FORMER_SITE_REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs anti-entropy for the topology that its project hosts, until it is stopped.
 pub(crate) struct AntiEntropyComponent {
     metadata: Metadata,
-    /// Go on over all runs.
+    /// Accumulated over all runs.
     counts: Mutex<ConflictCounts>,
 }
 
@@ -49,7 +49,7 @@ impl AntiEntropyComponent {
     async fn keep_running(&self, context: &Context) -> Failure {
         loop {
             context.progress.advance();
-            let ran = match Box::pin(Run::open(self, context)).await {
+            let ran = match Box::pin(AntiEntropyRun::open(self, context)).await {
                 Ok(Some(run)) => Box::pin(run.until_outdated()).await,
                 // The scheduler is about to stop it.
                 Ok(None) => Ok(()),
@@ -58,13 +58,17 @@ impl AntiEntropyComponent {
             if let Err(failure) = ran {
                 return failure;
             }
-            sleep(REOPEN).await;
+            sleep(REOPEN_PAUSE).await;
         }
     }
 
     async fn remove_at(&self, context: &Context, state: &MetaState, site: &str) -> Result<(), Failure> {
         let is_member = is_member(state, context, site);
-        let limit = if is_member { REMOVAL } else { REMOVAL_AT_FORMER };
+        let limit = if is_member {
+            REMOVAL_TIMEOUT
+        } else {
+            FORMER_SITE_REMOVAL_TIMEOUT
+        };
         let removal = async {
             let sink = self.metadata.data_source(state, site)?.sink()?;
             let project = state.project(context.id.project().as_str());
@@ -78,8 +82,8 @@ impl AntiEntropyComponent {
             .unwrap_or_else(|_| Err(Failure::new(codes::dst::TRANSIENT, "the site does not answer")));
         match removed {
             Err(failure) if !is_member => {
-                let words = format!("the hidden rows of {} stay at {site}: {failure}", context.id);
-                context.log.warn(words);
+                let message = format!("the hidden rows of {} stay at {site}: {failure}", context.id);
+                context.log.warn(message);
                 Ok(())
             }
             removed => removed,
@@ -98,7 +102,7 @@ fn claimed_sites<'s>(state: &'s MetaState, context: &Context) -> BTreeSet<&'s st
 }
 
 /// Whether the site is the destination of the component's project, or still in its group. A release must not depend on a source
-/// that a switchover has left behind.
+/// that a switchover has retired.
 fn is_member(state: &MetaState, context: &Context, site: &str) -> bool {
     state
         .project(context.id.project().as_str())

@@ -22,7 +22,7 @@ const SCAN_ROWS_PER_SECOND: u64 = 20_000;
 
 /// All that a run depends on. A run ends when its plan changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Plan {
+pub(super) struct AntiEntropyPlan {
     /// The highest priority first.
     pub(super) sites: Vec<PlannedSite>,
     /// Sorted by id.
@@ -150,9 +150,9 @@ fn planned_table(
     }
 }
 
-impl Plan {
+impl AntiEntropyPlan {
     /// `None` unless the project's component is to run now.
-    pub(super) fn of(state: &MetaState, project: &str) -> Option<Self> {
+    pub(super) fn from_metadata(state: &MetaState, project: &str) -> Option<Self> {
         let (topology, host) = (state.hosted_topology(project)?, state.project(project)?);
         let group = state.group_of(host).and_then(|group| group.public.as_ref());
         let site_of = |id: &str| topology.sites.iter().position(|site| site == id);

@@ -10,11 +10,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     AntiEntropyComponent,
-    checkpoint::{ComponentCheckpoint, Scope},
+    checkpoint::{CheckpointScope, ComponentCheckpoint},
     conflict_counts::read_conflicts,
     crossed_rows::{CrossedRows, CrossedSites},
-    differences::Differences,
-    plan::{Plan, PlannedLink, PlannedTable},
+    differences::UndecidedDifferences,
+    plan::{AntiEntropyPlan, PlannedLink, PlannedTable},
     scans::ScanQueue,
     sites::DatabaseSites,
     state::ReportedState,
@@ -37,16 +37,16 @@ const REPAIR_REPORT_MS: i64 = 60_000;
 /// For how long after a repair of divergence its alert fires.
 pub const DIVERGENCE_ALERT_MS: i64 = 3_600_000;
 
-pub(super) struct Run<'a> {
+pub(super) struct AntiEntropyRun<'a> {
     component: &'a AntiEntropyComponent,
     context: &'a Context,
     id: u32,
     /// The metadata with which the plan was last compared.
     metadata: Arc<MetaState>,
-    plan: Plan,
-    /// Those of the plan that have a key. The engine's numbers count in this list.
+    plan: AntiEntropyPlan,
+    /// The planned tables that have a key. The engine's table numbers index this list.
     tables: Vec<PlannedTable>,
-    scope: Scope,
+    scope: CheckpointScope,
     state: ReportedState,
     sites: DatabaseSites,
     writer: Arc<dyn RecordWriter>,
@@ -63,14 +63,14 @@ pub(super) struct Run<'a> {
     /// The tables whose scans only report, because they may have old differences.
     unrepaired: BTreeSet<u32>,
     is_full_scan: bool,
-    differences: Differences,
+    differences: UndecidedDifferences,
     /// When this barrier is settled, the engine has named all tables to scan because the run began or a log went back.
     first_barrier: u64,
     /// All before this barrier is settled, including the scans that it requires.
     settled: u64,
 }
 
-impl<'a> Run<'a> {
+impl<'a> AntiEntropyRun<'a> {
     /// `None` if the component is not to run now.
     pub(super) async fn open(
         component: &'a AntiEntropyComponent,
@@ -78,7 +78,7 @@ impl<'a> Run<'a> {
     ) -> Result<Option<Box<Self>>, Failure> {
         let store = &*component.metadata;
         let metadata = store.latest().await?;
-        let Some(plan) = Plan::of(&metadata, context.id.project().as_str()) else {
+        let Some(plan) = AntiEntropyPlan::from_metadata(&metadata, context.id.project().as_str()) else {
             return Ok(None);
         };
         // Metadata that was restored from a backup may not know that a direction has ended.
@@ -91,7 +91,7 @@ impl<'a> Run<'a> {
             }
         }
         // This also records the sites, before anything is claimed there.
-        let mut state = ReportedState::of(&metadata, context);
+        let mut state = ReportedState::from_metadata(&metadata, context);
         state.check_servers(store, context, &plan).await?;
         // Without a rule, a distrusted site loses nothing.
         if plan.has_rule {
@@ -112,7 +112,7 @@ impl<'a> Run<'a> {
             Some(records) => ComponentCheckpoint::load(&*records).await?,
             None => ComponentCheckpoint::default(),
         };
-        let scope = Scope::of(&plan, &tables, state.current.restarts);
+        let scope = CheckpointScope::from_plan(&plan, &tables, state.current.restarts);
         let from = saved.adapt(scope.clone());
         let token = ClaimToken {
             component: context.id.clone(),
@@ -156,7 +156,7 @@ impl<'a> Run<'a> {
         required.add(saved.required_scans);
         let mut routine = ScanQueue::new(sites.scanner(), plan.rows_per_second, left_out.clone());
         routine.add(saved.routine_scans);
-        let (mut differences, now) = (Differences::default(), Instant::now());
+        let (mut differences, now) = (UndecidedDifferences::default(), Instant::now());
         for (number, table) in (0..).zip(&tables) {
             if state.current.differing_tables.contains(&table.label()) {
                 differences.note(number, now);
@@ -248,7 +248,7 @@ impl<'a> Run<'a> {
         if Arc::ptr_eq(&state, &self.metadata) {
             return Ok(true);
         }
-        let plan = Plan::of(&state, self.context.id.project().as_str());
+        let plan = AntiEntropyPlan::from_metadata(&state, self.context.id.project().as_str());
         self.metadata = state;
         Ok(plan.as_ref() == Some(&self.plan))
     }
@@ -285,11 +285,11 @@ impl<'a> Run<'a> {
             return false;
         }
         for site in rewound.iter().filter_map(|index| self.plan.sites.get(*index)) {
-            let words = format!(
+            let message = format!(
                 "the log of {} went back or was replaced; all tables are scanned",
                 site.name
             );
-            self.context.log.warn(words);
+            self.context.log.warn(message);
             self.state.set_distrusted(&site.data_source, true);
         }
         self.first_barrier = self.engine.barriers() + 1;
@@ -499,7 +499,7 @@ impl<'a> Run<'a> {
 /// Logs what the run compares and what it leaves out. Returns the first of the latter tables.
 fn describe(
     context: &Context,
-    plan: &Plan,
+    plan: &AntiEntropyPlan,
     keyed: &[PlannedTable],
     left_out: &[(u32, String)],
 ) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! Scans tables beside the rounds, and follows each scan until all that it found is settled.
+//! Runs full table scans concurrently with anti-entropy's rounds, and tracks each until its differences are resolved.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -13,9 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 use super::sites::TableScanner;
 
 /// Batches of differing keys that may wait for the engine. The scan waits when there are more.
-const BATCHES: usize = 4;
+const MAX_QUEUED_BATCHES: usize = 4;
 /// For how long one call waits for scans, so that small tables need not take a round each.
-const WAIT: Duration = Duration::from_millis(100);
+const SCAN_WAIT: Duration = Duration::from_millis(100);
 
 struct RunningScan {
     table: u32,
@@ -82,7 +82,7 @@ impl ScanQueue {
 
     /// Passes what scans find to the engine while that has room, and begins the next scan when one ends.
     pub(super) async fn advance(&mut self, engine: &mut AntiEntropy) -> Result<(), Failure> {
-        let deadline = Instant::now() + WAIT;
+        let deadline = Instant::now() + SCAN_WAIT;
         while !self.is_outdated && engine.has_room() && Instant::now() < deadline {
             if self.running.is_none() {
                 self.begin_next();
@@ -129,7 +129,7 @@ impl ScanQueue {
         let Some(&table) = table else { return };
         self.waiting.remove(&table);
         self.next = table.saturating_add(1);
-        let (sender, found) = mpsc::channel(BATCHES);
+        let (sender, found) = mpsc::channel(MAX_QUEUED_BATCHES);
         let (scanner, rows_per_second) = (self.scanner.clone(), self.rows_per_second);
         let task = tokio::spawn(async move { Box::pin(scanner.scan(table, rows_per_second, sender)).await });
         self.running = Some(RunningScan {

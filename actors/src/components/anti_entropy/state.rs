@@ -4,7 +4,7 @@ use oms_core::Failure;
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::meta::{AntiEntropySite, AntiEntropyState, ComponentFacts, ReportComponent};
 
-use super::plan::Plan;
+use super::plan::AntiEntropyPlan;
 use crate::{Context, MetadataStore};
 
 /// The state, and what of it the metadata has.
@@ -15,7 +15,7 @@ pub(super) struct ReportedState {
 
 impl ReportedState {
     /// `state` must include the last report.
-    pub(super) fn of(state: &MetaState, context: &Context) -> Self {
+    pub(super) fn from_metadata(state: &MetaState, context: &Context) -> Self {
         let reported = state.anti_entropy_state(context.id.project().as_str());
         let reported = reported.cloned().unwrap_or_default();
         Self {
@@ -62,7 +62,7 @@ impl ReportedState {
     }
 
     /// Trusts the sites whose writes a restarted capture has newly left out. A scan would otherwise delete those rows.
-    pub(super) fn note_skipped_writes(&mut self, plan: &Plan) {
+    pub(super) fn note_skipped_writes(&mut self, plan: &AntiEntropyPlan) {
         for (index, site) in plan.sites.iter().enumerate() {
             let links = plan
                 .links
@@ -82,7 +82,7 @@ impl ReportedState {
         &mut self,
         metadata: &dyn MetadataStore,
         context: &Context,
-        plan: &Plan,
+        plan: &AntiEntropyPlan,
     ) -> Result<bool, Failure> {
         let (state, before) = (metadata.state()?, self.current.restarts);
         for site in &plan.sites {
@@ -100,7 +100,7 @@ impl ReportedState {
     }
 }
 
-/// Returns whether the site has restarted. `started_at` is 0 if the server does not tell.
+/// Returns whether the site has restarted. `started_at` is 0 if the server does not report it.
 fn note_start(state: &mut AntiEntropyState, data_source: &str, started_at: i64) -> bool {
     let Some(site) = state
         .sites

@@ -9,16 +9,16 @@ use oms_charset::Charsets;
 use oms_core::{Collator, Failure, Key, Row, TableSchema, Value, codes};
 
 /// Keys that are remembered, in 8 bytes each.
-const KEYS: usize = 2_000_000;
+const MAX_KEYS: usize = 2_000_000;
 
 /// The values of one unique key that were seen.
 pub(super) struct KeyCollisions {
     pub(super) name: String,
-    parts: Vec<Part>,
+    parts: Vec<KeyColumn>,
     seen: HashSet<u64>,
 }
 
-struct Part {
+struct KeyColumn {
     /// Index into the source's columns.
     column: usize,
     /// Of a string: its character set at the source, and its collation at the destination.
@@ -34,7 +34,7 @@ impl KeyCollisions {
             let to = destination.columns.get(part.column?)?;
             let column = source.column_index(&to.name)?;
             let text = source.columns.get(column)?.ty.charset().zip(to.ty.collation());
-            parts.push(Part {
+            parts.push(KeyColumn {
                 column,
                 text: text.map(|(charset, collation)| (charset.to_owned(), collation.to_owned())),
                 prefix: part.prefix.map_or(usize::MAX, |prefix| prefix as usize),
@@ -54,9 +54,9 @@ impl KeyCollisions {
         collator: &dyn Collator,
         charsets: &dyn Charsets,
     ) -> Result<Vec<&'r Row>, Failure> {
-        if self.seen.len() > KEYS {
-            let words = format!("only {KEYS} values of the key `{}` are compared", self.name);
-            return Err(Failure::new(codes::api::NOT_ASSESSABLE, words));
+        if self.seen.len() > MAX_KEYS {
+            let message = format!("only {MAX_KEYS} values of the key `{}` are compared", self.name);
+            return Err(Failure::new(codes::api::NOT_ASSESSABLE, message));
         }
         let mut keys: Vec<(&Row, DefaultHasher)> = Vec::new();
         for row in rows {

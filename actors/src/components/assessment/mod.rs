@@ -53,8 +53,8 @@ pub async fn assess(
         .for_project(&spec);
     restrict_to_level(&mut spec, state.feature_level());
     if spec.publishes() {
-        let words = "a queue has no application to move; use `omsnode project validate` and `omsnode project preview`";
-        return Err(Failure::new(codes::api::NOT_ASSESSABLE, words));
+        let detail = "a queue has no application to move; use `omsnode project validate` and `omsnode project preview`";
+        return Err(Failure::new(codes::api::NOT_ASSESSABLE, detail));
     }
     let route = source.route_to(&destination)?;
     let assessor = Assessor {
@@ -108,7 +108,7 @@ impl Assessor<'_> {
         let is_copying = self
             .step(StepKind::FullTransfer)
             .is_some_and(|s| s != StepState::Finished);
-        let words =
+        let detail =
             if self.route.application().is_none() && (request.replay || !request.statements.is_empty()) {
                 "statements are checked only between databases that speak MySQL's SQL"
             } else if request.replay && is_copying {
@@ -118,7 +118,7 @@ impl Assessor<'_> {
             } else {
                 return Ok(());
             };
-        Err(Failure::new(codes::api::NOT_ASSESSABLE, words))
+        Err(Failure::new(codes::api::NOT_ASSESSABLE, detail))
     }
 
     async fn run(&self, lag: Duration) -> Result<Assessment, Failure> {
@@ -206,7 +206,8 @@ impl Assessor<'_> {
             .step(StepKind::FullTransfer)
             .is_some_and(|s| s != StepState::Init);
         // The former only sums up the objects, which are reported one by one.
-        if item.key == "DB_SCHEMA_CONVERSION" || item.key == "DB_TABLE_EMPTY" && has_imported {
+        let precedes_import = item.key == "DB_TABLE_EMPTY" || item.key == "DB_DIRECT_LOAD";
+        if item.key == "DB_SCHEMA_CONVERSION" || precedes_import && has_imported {
             return;
         }
         let (severity, message) = match (item.status(), item.message.strip_prefix("not checked: ")) {
@@ -222,7 +223,7 @@ impl Assessor<'_> {
         findings.entry(severity, &item.key, &title).action(&item.action);
     }
 
-    /// Those that the project has recorded, with the user's decisions; else a new plan.
+    /// The project's recorded schema objects, with the user's decisions; else a new plan.
     async fn planned_objects(&self) -> Result<Vec<SchemaObject>, Failure> {
         if !self.record.objects.is_empty() || !has_step(&self.spec, StepKind::StructTransfer) {
             return Ok(self.record.objects.clone());

@@ -55,7 +55,7 @@ fn copy_rate(given: u64, limit: u64) -> u64 {
     if limit == 0 { rate } else { rate.min(limit) }
 }
 
-fn rough(time: Duration) -> String {
+fn approximate_duration(time: Duration) -> String {
     match time.as_secs() {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", seconds / 60),
@@ -76,7 +76,7 @@ impl Assessor<'_> {
         let copy = Duration::from_secs(size.estimated_bytes.div_ceil(rate).max(by_rows.unwrap_or(0)));
         let expected = format!(
             "the copy takes about {} at an assumed {} kB/s",
-            rough(copy),
+            approximate_duration(copy),
             rate / 1_000
         );
         if !has_step(&self.spec, StepKind::IncrTransfer) {
@@ -90,7 +90,10 @@ impl Assessor<'_> {
             kept.age = reader.kept_for(&now).await?;
         }
         let (is_short, limit) = match (kept.age, kept.bytes) {
-            (Some(age), _) => (age / 2 < copy, format!("keeps its changes for {}", rough(age))),
+            (Some(age), _) => (
+                age / 2 < copy,
+                format!("keeps its changes for {}", approximate_duration(age)),
+            ),
             (None, Some(bytes)) => (
                 false,
                 format!("keeps at most {} MB of log for a reader", bytes / 1_000_000),

@@ -15,7 +15,7 @@ use crate::{SwitchoverDatabases, components::switchover::unwatched_writes, rever
 
 pub(super) const KEY: &str = "SWITCHOVER";
 const SOURCE_CHANGES: &str = "SOURCE_CHANGES";
-const LEFT: &str = "objects that the switchover leaves to you";
+const LEFT_TO_USER: &str = "objects that the switchover leaves to you";
 const AT_SWITCHOVER: &str = "changes that a switchover makes to the source";
 
 impl Assessor<'_> {
@@ -37,8 +37,8 @@ impl Assessor<'_> {
                 "objects that do not move: without incremental synchronization there is no switchover";
             return self.list_routines(title, findings).await;
         }
-        if let Some(words) = unwatched_writes(self.source.capabilities()) {
-            findings.entry(Warning, KEY, &words);
+        if let Some(warning) = unwatched_writes(self.source.capabilities()) {
+            findings.entry(Warning, KEY, &warning);
         }
         let mut change = |what: &str, when: &str| {
             findings
@@ -74,7 +74,9 @@ impl Assessor<'_> {
                         } else {
                             &item.error
                         };
-                        findings.entry(Warning, KEY, LEFT).subject(&item.name, detail);
+                        findings
+                            .entry(Warning, KEY, LEFT_TO_USER)
+                            .subject(&item.name, detail);
                         rehearsed.insert(item.name.clone(), Err(detail.clone()));
                         continue;
                     }
@@ -105,7 +107,7 @@ impl Assessor<'_> {
             Err(failure) => {
                 findings.failed(KEY, "what the switchover moves besides rows", &failure);
                 if !self.source.as_source()?.catalog().routines_move() {
-                    self.list_routines(LEFT, findings).await?;
+                    self.list_routines(LEFT_TO_USER, findings).await?;
                 }
             }
         }

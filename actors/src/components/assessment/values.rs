@@ -33,10 +33,10 @@ const BATCH_BYTES: usize = 1 << 20;
 /// A table without a key is read by one query, so only up to this size.
 const KEYLESS_ROWS: u64 = 100_000;
 /// The least share of the budget for one table.
-const LEAST_SHARE: Duration = Duration::from_secs(1);
-/// The words by which the notes of a conversion warn of values.
-const STOPS: [&str; 2] = ["stop the project", "stops the project"];
-const COLLIDES: &str = "may collide";
+const MIN_TIME_SHARE: Duration = Duration::from_secs(1);
+/// The phrases by which conversion notes warn of values.
+const STOP_PHRASES: [&str; 2] = ["stop the project", "stops the project"];
+const COLLISION_PHRASE: &str = "may collide";
 
 /// The columns and keys of a table that are at risk, and what was found in them.
 struct TableScan {
@@ -48,8 +48,8 @@ struct TableScan {
     unfit: BTreeMap<(&'static str, String), (u64, String)>,
 }
 
-/// What the scans of all tables share.
-struct Scanner {
+/// The connections and state that the scans of all tables share.
+struct ValueScanner {
     source: Arc<dyn Source>,
     /// Kept between tables, unless a read was left unfinished.
     reader: Option<Box<dyn SnapshotReader>>,
@@ -99,7 +99,7 @@ impl ValueScan<'_> {
         let tables = tables.into_iter().zip(existing);
         let mut scans = self.plan_scans(tables, planned, &*rules, has_unchecked_text, findings);
         scans.sort_by_key(|scan| scan.table.estimated_bytes);
-        let mut scanner = Scanner {
+        let mut scanner = ValueScanner {
             source,
             reader: None,
             collator: self.destination.as_source()?.collator(),
@@ -111,7 +111,7 @@ impl ValueScan<'_> {
         for (done, mut scan) in scans.into_iter().enumerate() {
             // Small tables come first, and leave the rest of their share to the others.
             let (now, left) = (Instant::now(), u32::try_from(total - done).unwrap_or(u32::MAX));
-            let share = LEAST_SHARE.max(deadline.saturating_duration_since(now) / left);
+            let share = MIN_TIME_SHARE.max(deadline.saturating_duration_since(now) / left);
             let mut outcome = Ok(false);
             if now < deadline {
                 let reading = Box::pin(scanner.scan(&mut scan, now + share));
@@ -129,7 +129,7 @@ impl ValueScan<'_> {
                     )
                     .action("Assess again with a larger --budget.")
                     .subject(&name, &read),
-                Err(failure) => unread(&name, &format!("{read}; {}", failure.detail()), findings),
+                Err(failure) => report_unread(&name, &format!("{read}; {}", failure.detail()), findings),
             }
             rows += scan.rows;
             for ((reason, part), (count, first)) in scan.unfit {
@@ -175,16 +175,16 @@ impl ValueScan<'_> {
             });
             let name = mapping.source.to_string();
             let Some(wanted) = existing.or_else(|| created_by(object?, &mapping.destination)) else {
-                unread(&name, "its definition at the destination is not known", findings);
+                report_unread(&name, "its definition at the destination is not known", findings);
                 continue;
             };
             let renamed = shapes.get(&mapping.source).map(|shape| shape.renamed.as_slice());
-            let warns = |column: &str, words: &str| {
+            let warns = |column: &str, phrase: &str| {
                 let origin = renamed.unwrap_or_default().iter().find(|(_, to)| to == column);
                 let origin = origin.map_or(column, |(from, _)| from.as_str());
-                let part = format!("column `{}`", origin.replace('`', "``"));
+                let part = format!("column {}", oms_sql::quote_identifier(origin));
                 let mut notes = object.iter().flat_map(|object| &object.conversions);
-                notes.any(|note| note.part == part && note.what.contains(words))
+                notes.any(|note| note.part == part && note.what.contains(phrase))
             };
             let narrower: BTreeSet<String> = compatible(&table, &wanted)
                 .into_iter()
@@ -201,7 +201,7 @@ impl ValueScan<'_> {
                         let is_text = from.ty.charset().is_some() || from.ty == ColumnType::Json;
                         let is_at_risk = narrower.contains(&from.name)
                             || has_unchecked_text && is_text
-                            || STOPS.iter().any(|words| warns(&from.name, words))
+                            || STOP_PHRASES.iter().any(|phrase| warns(&from.name, phrase))
                             || is_other_product && rule.has_hidden_limits();
                         columns.extend(is_at_risk.then_some((at, rule)));
                     }
@@ -216,10 +216,10 @@ impl ValueScan<'_> {
                     .parts
                     .iter()
                     .filter_map(|part| wanted.columns.get(part.column?));
-                if parts.any(|column| warns(&column.name, COLLIDES)) {
+                if parts.any(|column| warns(&column.name, COLLISION_PHRASE)) {
                     match KeyCollisions::new(key, &table, &wanted) {
                         Some(collisions) => keys.push(collisions),
-                        None => unread(
+                        None => report_unread(
                             &name,
                             &format!("the key `{}` has an expression", key.name),
                             findings,
@@ -241,7 +241,7 @@ impl ValueScan<'_> {
     }
 }
 
-fn unread(table: &str, reason: &str, findings: &mut Findings) {
+fn report_unread(table: &str, reason: &str, findings: &mut Findings) {
     findings
         .entry(
             NotChecked,
@@ -259,15 +259,15 @@ fn created_by(object: &SchemaObject, name: &TableName) -> Option<TableSchema> {
     definition.to_schema(name.clone(), &usual_collation).ok()
 }
 
-impl Scanner {
+impl ValueScanner {
     /// Reads chunks until the time is over, pausing after each for as long as it took. Whether it reached the table's end.
     async fn scan(&mut self, scan: &mut TableScan, until: Instant) -> Result<bool, Failure> {
         let table = scan.table.clone();
         let has_key = table.row_key().is_some();
         let too_large = || {
-            let words =
+            let message =
                 format!("it has no key and more than {KEYLESS_ROWS} rows, so it cannot be read in pieces");
-            Failure::new(codes::api::NOT_ASSESSABLE, words)
+            Failure::new(codes::api::NOT_ASSESSABLE, message)
         };
         if !has_key && table.estimated_rows > KEYLESS_ROWS {
             return Err(too_large());
@@ -320,8 +320,8 @@ impl Scanner {
         }
         for key in &mut scan.keys {
             let Some(collator) = &self.collator else {
-                let words = "the destination does not tell which strings it takes for equal";
-                return Err(Failure::new(codes::api::NOT_ASSESSABLE, words));
+                let message = "the destination does not tell which strings it takes for equal";
+                return Err(Failure::new(codes::api::NOT_ASSESSABLE, message));
             };
             let reason = "a unique key that equals another row's under the destination's collation";
             for row in key.add(rows, &**collator, &*self.charsets).await? {

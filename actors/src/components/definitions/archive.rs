@@ -19,14 +19,14 @@ use super::{
 };
 use crate::DdlPosition;
 
-/// The list of statements. Number: that of the statement times [`PARTS`], plus the part.
-const HISTORY: &str = "ddl";
+/// The list of statements. Number: that of the statement times [`MAX_PARTS`], plus the part.
+const HISTORY_LIST: &str = "ddl";
 /// The list with the definitions.
-const DEFINITIONS: &str = "definitions";
+const DEFINITIONS_LIST: &str = "definitions";
 /// The list with the definitions before a full import, among the records of that.
-const BASELINE: &str = "baseline";
+const BASELINE_LIST: &str = "baseline";
 /// The list with the definitions of a source whose log has no DDL.
-const CATALOG: &str = "catalog";
+const CATALOG_LIST: &str = "catalog";
 /// Statements after which the definitions are saved again.
 pub(super) const SAVE_AFTER: u64 = 64;
 /// The first bytes of a Zstandard frame.
@@ -34,11 +34,11 @@ const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// Bytes of a part.
 const PART_BYTES: usize = 40 << 10;
 /// Parts that one statement may have: some 10 MiB.
-const PARTS: u64 = 256;
+const MAX_PARTS: u64 = 256;
 /// Records that are read at once.
-const BATCH: u32 = 64;
+const PAGE_RECORDS: u32 = 64;
 /// Statements that are kept.
-const KEPT: u64 = 10_000;
+const MAX_KEPT_STATEMENTS: u64 = 10_000;
 /// Version of the texts.
 const VERSION: u32 = 1;
 
@@ -59,7 +59,7 @@ pub(super) struct SchemaSnapshot {
     pub(super) left_out_columns: Vec<(TableName, String)>,
     /// Tables that are no longer replicated for the same reason.
     pub(super) left_out_tables: BTreeSet<TableName>,
-    /// Tables that were added to the project while it ran and are taken up, with the position behind which they are followed.
+    /// Tables that were added to the project while it ran and are taken up, with the position after which they are replicated.
     #[serde(default, with = "pairs")]
     pub(super) joined: BTreeMap<TableName, Position>,
     /// DDL is recorded and not replicated. Stored from feature level 8 on: an older node would not keep it up to date.
@@ -166,7 +166,7 @@ fn split(list: &str, first: u64, text: &[u8]) -> Result<Vec<Record>, Failure> {
     Ok((first..).zip(text.chunks(PART_BYTES)).map(record).collect())
 }
 
-/// Reads a text that begins with the given record, and those behind it.
+/// Reads a value that spans the given record and those after it.
 pub(crate) async fn joined<T: DeserializeOwned>(
     reader: &dyn RecordReader,
     list: &str,
@@ -177,7 +177,7 @@ pub(crate) async fn joined<T: DeserializeOwned>(
     let mut end = None;
     while end.is_none_or(|end| next < end) {
         let before = next;
-        for record in reader.read(list, next, BATCH).await? {
+        for record in reader.read(list, next, PAGE_RECORDS).await? {
             if record.number != next || end.is_some_and(|end| next >= end) {
                 break;
             }
@@ -223,13 +223,16 @@ impl SchemaHistoryReader {
         let mut next = from.max(1);
         while all.len() < limit {
             // Old ones may be gone.
-            let found = self.reader.read(HISTORY, next.saturating_mul(PARTS), 1).await?;
-            let Some(number) = found.first().map(|record| record.number / PARTS) else {
+            let found = self
+                .reader
+                .read(HISTORY_LIST, next.saturating_mul(MAX_PARTS), 1)
+                .await?;
+            let Some(number) = found.first().map(|record| record.number / MAX_PARTS) else {
                 break;
             };
-            match joined(&*self.reader, HISTORY, number * PARTS).await? {
+            match joined(&*self.reader, HISTORY_LIST, number * MAX_PARTS).await? {
                 Some(entry) => all.push(entry),
-                None => return Err(damaged(format!("{HISTORY}: part 0 of {number} is missing"))),
+                None => return Err(damaged(format!("{HISTORY_LIST}: part 0 of {number} is missing"))),
             }
             next = number + 1;
         }
@@ -239,7 +242,7 @@ impl SchemaHistoryReader {
 
 /// Removes the schema history, so that it begins as in a new project.
 pub(crate) async fn forget_definitions(writer: &dyn RecordWriter) -> Result<(), Failure> {
-    for list in [DEFINITIONS, HISTORY, BASELINE, CATALOG] {
+    for list in [DEFINITIONS_LIST, HISTORY_LIST, BASELINE_LIST, CATALOG_LIST] {
         writer.remove_below(list, i64::MAX.unsigned_abs()).await?;
     }
     Ok(())
@@ -247,21 +250,21 @@ pub(crate) async fn forget_definitions(writer: &dyn RecordWriter) -> Result<(), 
 
 impl Baseline {
     pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        joined(reader, BASELINE, 0).await
+        joined(reader, BASELINE_LIST, 0).await
     }
 
     pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
-        writer.put(&compressed_parts(BASELINE, self)?).await
+        writer.put(&compressed_parts(BASELINE_LIST, self)?).await
     }
 }
 
 impl CatalogTables {
     pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        joined(reader, CATALOG, 0).await
+        joined(reader, CATALOG_LIST, 0).await
     }
 
     pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
-        writer.put(&compressed_parts(CATALOG, self)?).await
+        writer.put(&compressed_parts(CATALOG_LIST, self)?).await
     }
 }
 
@@ -279,7 +282,7 @@ impl HistoryArchive {
 
     /// The history after its last statement.
     pub(super) async fn load(&self) -> Result<Option<HistoryState>, Failure> {
-        let Some(snapshot) = joined::<SchemaSnapshot>(&*self.reader, DEFINITIONS, 0).await? else {
+        let Some(snapshot) = joined::<SchemaSnapshot>(&*self.reader, DEFINITIONS_LIST, 0).await? else {
             return Ok(None);
         };
         if snapshot.version != VERSION {
@@ -300,19 +303,19 @@ impl HistoryArchive {
     pub(super) async fn save(&self, snapshot: &SchemaSnapshot) -> Result<(), Failure> {
         // Older nodes read the definitions of DDL replication, and only its statements are listed.
         let (records, kept) = match snapshot.manual {
-            true => (compressed_parts(DEFINITIONS, snapshot)?, SAVE_AFTER),
-            false => (parts(DEFINITIONS, 0, snapshot)?, KEPT),
+            true => (compressed_parts(DEFINITIONS_LIST, snapshot)?, SAVE_AFTER),
+            false => (parts(DEFINITIONS_LIST, 0, snapshot)?, MAX_KEPT_STATEMENTS),
         };
         self.writer.put(&records).await?;
-        match snapshot.number.saturating_sub(kept).saturating_mul(PARTS) {
+        match snapshot.number.saturating_sub(kept).saturating_mul(MAX_PARTS) {
             0 => Ok(()),
-            below => self.writer.remove_below(HISTORY, below).await,
+            below => self.writer.remove_below(HISTORY_LIST, below).await,
         }
     }
 
     /// Removes an earlier history, or the statements that an interrupted removal has left of it.
     pub(super) async fn clear(&self) -> Result<(), Failure> {
-        for list in [DEFINITIONS, HISTORY] {
+        for list in [DEFINITIONS_LIST, HISTORY_LIST] {
             if !self.reader.read(list, 0, 1).await?.is_empty() {
                 self.writer.remove_below(list, i64::MAX.unsigned_abs()).await?;
             }
@@ -322,8 +325,8 @@ impl HistoryArchive {
 
     /// Writes a statement, in place of what was written of it before.
     pub(super) async fn write(&self, entry: &DdlEntry) -> Result<(), Failure> {
-        let records = parts(HISTORY, entry.number.saturating_mul(PARTS), entry)?;
-        if records.len() as u64 > PARTS {
+        let records = parts(HISTORY_LIST, entry.number.saturating_mul(MAX_PARTS), entry)?;
+        if records.len() as u64 > MAX_PARTS {
             return Err(Failure::new(
                 codes::apply::DDL_UNDECIDED,
                 format!(

@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Statements that are kept of one table. With more, its earlier definition counts as unknown.
-const KEPT: usize = 64;
+const MAX_STATEMENTS_PER_TABLE: usize = 64;
 
 /// The DDL between the history's position and a later read of the source's catalog, by the table that it may alter.
 pub(super) struct DdlBacklog(BTreeMap<TableName, Vec<ParsedDdl>>);
@@ -33,7 +33,7 @@ impl DdlBacklog {
             let ddl = ParsedDdl::new(ddl, history.snapshot.facts.as_ref());
             for table in tables.iter().filter(|table| ddl.may_redefine(table)) {
                 let statements = found.entry(table.clone()).or_default();
-                if statements.len() <= KEPT {
+                if statements.len() <= MAX_STATEMENTS_PER_TABLE {
                     statements.push(ddl.clone());
                 }
             }
@@ -67,7 +67,10 @@ impl DdlBacklog {
 
     /// The table at the history's position, if all statements about it can be undone.
     pub(super) fn undo(&self, table: &TableName, read: &TableSchema) -> Option<TableSchema> {
-        let statements = self.0.get(table).filter(|statements| statements.len() <= KEPT)?;
+        let statements = self
+            .0
+            .get(table)
+            .filter(|statements| statements.len() <= MAX_STATEMENTS_PER_TABLE)?;
         statements
             .iter()
             .try_rfold(read.clone(), |schema, ddl| ddl.undo(schema))

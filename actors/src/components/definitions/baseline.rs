@@ -21,7 +21,7 @@ use crate::ComponentLog;
 /// Bytes of the log that are read at once.
 const READ_BYTES: usize = 1 << 20;
 /// How long the source may take to confirm settings that are stored.
-const REFRESH: Duration = Duration::from_secs(5);
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Table schemas read from the source's catalog, by their names in the selection.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -158,7 +158,7 @@ pub(super) async fn refreshed<T>(
     asking: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     let Some(stored) = stored else { return asking.await };
-    let answer = tokio::time::timeout(REFRESH, asking).await;
+    let answer = tokio::time::timeout(REFRESH_TIMEOUT, asking).await;
     Ok(answer.ok().and_then(Result::ok).unwrap_or(stored))
 }
 

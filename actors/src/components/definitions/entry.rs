@@ -36,9 +36,9 @@ pub struct EntryStep {
     pub sql: String,
     /// Whether running it twice does the same as running it once.
     pub repeatable: bool,
-    /// What holds at the destination when it ran and does not before. Empty where that is not known.
+    /// Conditions that hold at the destination only after the step has run. Empty if none are known.
     pub facts: Vec<DdlPostcondition>,
-    /// What the destination's clock must show while it runs.
+    /// The time to which the session's clock is set while the step runs.
     #[serde(default)]
     pub now_us: Option<i64>,
     /// The session that it needs.
@@ -63,8 +63,8 @@ impl From<DdlStep> for EntryStep {
 }
 
 impl EntryStep {
-    /// A statement that is told as it is, once.
-    pub(super) fn told(statement: &str) -> Self {
+    /// A step that sends the statement unchanged, once.
+    pub(super) fn verbatim(statement: &str) -> Self {
         Self {
             sql: statement.to_owned(),
             repeatable: true,
@@ -75,7 +75,7 @@ impl EntryStep {
         }
     }
 
-    /// What is sent for it: the settings that `session` lacks, then the statement.
+    /// The SQL to send: the settings that `session` lacks, then the statement.
     pub(super) fn statements(&self, session: &mut DdlSession, flavor: Flavor) -> Vec<String> {
         let mut list = Vec::new();
         if std::mem::replace(session, self.session) != self.session {
@@ -115,7 +115,7 @@ pub struct DdlDecision {
     pub number: u64,
     /// When it was decided; a later decision replaces an earlier one.
     pub decided_at_ms: i64,
-    /// What is to be executed instead; empty: nothing, the statement is skipped.
+    /// The statements to execute instead; if empty, the statement is skipped.
     pub statements: Vec<String>,
 }
 
@@ -124,7 +124,7 @@ pub struct DdlDecision {
 pub struct DdlEntry {
     /// Number in the history, from 1.
     pub number: u64,
-    /// The position behind it; of one that begins a transaction the one before it.
+    /// The position after the statement; before it, if the statement begins a transaction.
     pub position: Position,
     /// It begins a transaction.
     pub in_transaction: bool,
@@ -134,23 +134,23 @@ pub struct DdlEntry {
     pub database: String,
     /// Its text.
     pub statement: String,
-    /// What it was run under.
+    /// The session settings under which it ran.
     pub context: StatementContext,
-    /// What has become of it.
+    /// Its processing state.
     pub state: EntryState,
-    /// The same in words: why nothing was done, why it stopped.
+    /// The explanation of the state: why nothing was done, or why it stopped.
     pub outcome: String,
     /// The code of the reason why it stopped; empty if it did not.
     pub error_code: String,
-    /// What is not the same at the destination, and what was left out.
+    /// Notes on what differs at the destination and what was left out.
     pub notes: Vec<String>,
-    /// What is executed at the destination.
+    /// The steps to execute at the destination.
     pub steps: Vec<EntryStep>,
     /// Steps that are known to have run.
     pub done: usize,
-    /// The step behind those was begun.
+    /// Whether the next step was begun.
     pub begun: bool,
-    /// Tables of which nothing is known behind the statement.
+    /// Tables whose definitions are unknown after the statement.
     pub forgotten: Vec<TableName>,
     /// Columns that the destination lacks because the statement was skipped; without columns: the whole table.
     pub left_out: Vec<(TableName, Vec<String>)>,
@@ -177,7 +177,7 @@ pub struct DdlEntry {
 /// The part of an entry that only `incremental.ddl: stop` has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ManualEntry {
-    /// How often it had been confirmed when it stopped the project. Those times do not count: the destination was restored since.
+    /// The number of times it had been confirmed when it stopped the project. Those times do not count: the destination was restored since.
     pub(super) confirmations: usize,
     /// The tracker can apply it.
     pub(super) tracked: bool,
@@ -221,7 +221,7 @@ impl DdlEntry {
         }
     }
 
-    /// Where another statement of the log lies, seen from this one; `None` if the positions do not compare.
+    /// Orders another statement of the log relative to this one; `None` if the positions do not compare.
     pub(super) fn compare(&self, position: &Position, in_transaction: bool) -> Option<Ordering> {
         let order = self.position.partial_cmp(position)?;
         Some(order.then(self.in_transaction.cmp(&in_transaction)))

@@ -22,7 +22,7 @@ pub(super) struct HistoryState {
     pub(super) snapshot: SchemaSnapshot,
     /// The last statement of the history.
     pub(super) last: Option<DdlEntry>,
-    /// Tables of the selection that join behind the place that was reached, and where.
+    /// Selected tables that join after the current position, each with its join position.
     pub(super) waiting: BTreeMap<TableName, Position>,
     /// Tables that are not streaming. Their DDL is only tracked.
     pub(super) detached: BTreeSet<TableName>,
@@ -35,12 +35,12 @@ pub(super) enum HistoryPlacement {
     Closed,
     /// It is the last of the history, and open.
     Open,
-    /// It is behind all of them.
+    /// It comes after all entries.
     New,
 }
 
 /// Whether what lies at a position was there when something was read at another one. What begins a transaction lies at the
-/// position in front of it.
+/// position before it.
 ///
 /// # Errors
 /// `OMS-APPLY-0009`.
@@ -83,7 +83,7 @@ impl HistoryState {
             + 1
     }
 
-    /// Goes on to a later entry, or to a later state of the last one.
+    /// Advances to a later entry, or to a later state of the last one.
     ///
     /// # Errors
     /// `OMS-APPLY-0013` when a closed entry does not fit the definitions.
@@ -110,7 +110,7 @@ impl HistoryState {
         {
             let follow = || {
                 let statement = DdlStatement::parse(without_phase(&entry.statement), &entry.context)?;
-                let revived = revived(&statement);
+                let revived = created_tables(&statement);
                 tracker.apply(&statement, &entry.context)?;
                 Ok::<_, oms_schema::SchemaError>(revived)
             };
@@ -120,7 +120,7 @@ impl HistoryState {
                     format!("statement {} of the history: {e}", entry.number),
                 )
             })?;
-            // A table that is made anew is known again.
+            // A table that is recreated is known again.
             for name in revived {
                 self.snapshot.left_out_tables.remove(&name);
                 self.snapshot.left_out_columns.retain(|(table, _)| *table != name);
@@ -168,7 +168,7 @@ impl HistoryState {
         matches!(self.place(position, in_transaction), Ok(HistoryPlacement::Closed))
     }
 
-    /// Where a statement lies.
+    /// Locates a statement relative to the history's entries.
     ///
     /// # Errors
     /// `OMS-APPLY-0009`.
@@ -209,7 +209,7 @@ impl HistoryState {
         is_before(&ddl.position, ddl.context.in_transaction, &self.snapshot.read_at)
     }
 
-    /// Goes to a place: tables that join behind it are not followed yet.
+    /// Moves to a position. Tables that join after it are not replicated yet.
     ///
     /// # Errors
     /// `OMS-APPLY-0009`.
@@ -235,7 +235,10 @@ impl HistoryState {
     }
 
     /// Tables that have joined and are not taken up yet.
-    pub(super) fn to_take_up(&self, joined: &BTreeMap<TableName, Position>) -> BTreeMap<TableName, Position> {
+    pub(super) fn pending_joins(
+        &self,
+        joined: &BTreeMap<TableName, Position>,
+    ) -> BTreeMap<TableName, Position> {
         joined
             .iter()
             .filter(|(table, _)| !self.waiting.contains_key(*table))
@@ -245,7 +248,7 @@ impl HistoryState {
     }
 
     /// Takes tables up: what statements left out of them earlier was before they joined.
-    pub(super) fn take_up(&mut self, tables: BTreeMap<TableName, Position>) {
+    pub(super) fn admit_joined(&mut self, tables: BTreeMap<TableName, Position>) {
         for table in tables.keys() {
             self.snapshot.catalog.remove(table);
             self.snapshot.left_out_tables.remove(table);
@@ -329,7 +332,7 @@ impl HistoryState {
 }
 
 /// Tables that a statement makes.
-pub(super) fn revived(statement: &DdlStatement) -> Vec<TableName> {
+pub(super) fn created_tables(statement: &DdlStatement) -> Vec<TableName> {
     match statement {
         DdlStatement::CreateTable(create) if !create.temporary => vec![create.table.clone()],
         DdlStatement::CreateTableLike(create) if !create.temporary => vec![create.table.clone()],
@@ -361,11 +364,11 @@ fn phase(statement: &str) -> Option<(String, &str)> {
     }
     let rest = rest.trim_start();
     let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-    let behind = rest.get(digits..)?;
-    (digits > 0).then(|| (verb, behind.trim_start()))
+    let tail = rest.get(digits..)?;
+    (digits > 0).then(|| (verb, tail.trim_start()))
 }
 
-/// Whether an entry has steps that a new owner must go on with.
+/// Whether an entry has steps that a new owner must resume.
 pub(super) fn is_under_way(entry: &DdlEntry) -> bool {
     matches!(entry.state, EntryState::Running | EntryState::Waiting) && !entry.steps.is_empty()
 }

@@ -44,7 +44,7 @@ pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema
 /// The dependencies of a [`DdlReplicator`].
 pub(crate) struct DdlReplicatorDeps {
     pub(crate) ports: Arc<dyn DdlPorts>,
-    /// How the source shows a table that its log defines.
+    /// Normalizes a schema derived from DDL to the form that the source reports.
     pub(crate) seen: SchemaNormalizer,
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) records: Arc<dyn RecordReader>,
@@ -63,7 +63,7 @@ pub(crate) struct DdlReplicatorDeps {
 }
 
 /// A followed table as a run has it: its names at the source and at the destination, and all of its columns.
-type Shape = (TableName, TableName, Arc<TableSchema>);
+type ReplicatedTable = (TableName, TableName, Arc<TableSchema>);
 
 /// Replicates the source's DDL and records it in the schema history.
 pub(crate) struct DdlReplicator {
@@ -73,7 +73,7 @@ pub(crate) struct DdlReplicator {
     claim: Mutex<Arc<dyn Claim>>,
     state: Mutex<HistoryState>,
     /// The tables of the present run.
-    shapes: Mutex<Vec<Shape>>,
+    shapes: Mutex<Vec<ReplicatedTable>>,
     found: DestinationTables,
 }
 
@@ -95,8 +95,8 @@ impl DdlReplicator {
         let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
         let stored = archive.load().await?;
         if stored.as_ref().is_some_and(|state| state.is_ahead_of(checkpoint)) {
-            let words = format!("they hold DDL after the destination's checkpoint, {from}");
-            return Err(Failure::new(codes::apply::DDL_STATE_DAMAGED, words));
+            let message = format!("they hold DDL after the destination's checkpoint, {from}");
+            return Err(Failure::new(codes::apply::DDL_STATE_DAMAGED, message));
         }
         let known = stored.as_ref().map(|state| &state.snapshot);
         let destination = refreshed(
@@ -173,7 +173,7 @@ impl DdlReplicator {
             && self.judge_entry(entry).concerned.is_empty()
     }
 
-    /// Goes on behind a place, with the tables that joined up to it. Gives where the next ones join: they are not among
+    /// Resumes after a position, with the tables that joined up to it. Returns where the next ones join: they are not among
     /// [`DdlReplicator::tables`] before.
     ///
     /// # Errors
@@ -189,14 +189,14 @@ impl DdlReplicator {
             let mut state = self.state.lock();
             state.stand_at(at, &self.parts.selection.joined)?;
             (
-                state.to_take_up(&self.parts.selection.joined),
+                state.pending_joins(&self.parts.selection.joined),
                 state.snapshot.unknown.clone(),
             )
         };
         if !new.is_empty() || !unknown.is_empty() {
             let mut state = self.state.lock().clone();
             unknown.extend(new.keys().cloned());
-            state.take_up(new);
+            state.admit_joined(new);
             reading::complete(&self.parts, &mut state, unknown, log, from).await?;
             self.archive()?.save(&state.snapshot).await?;
             *self.state.lock() = state;
@@ -260,7 +260,7 @@ impl DdlReplicator {
             .collect()
     }
 
-    fn shapes_now(&self) -> Result<Vec<Shape>, Failure> {
+    fn shapes_now(&self) -> Result<Vec<ReplicatedTable>, Failure> {
         let state = self.state.lock();
         let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
         let mut all = Vec::new();
@@ -281,8 +281,8 @@ impl DdlReplicator {
         let shapes = self.shapes_now()?;
         let targets: Vec<TableName> = shapes.iter().map(|(_, to, _)| to.clone()).collect();
         let found = if self.judge.announces {
-            // What is told is told as it is.
-            let published = |(_, to, shape): &Shape| {
+            // A queue receives the source's schema unconverted.
+            let published = |(_, to, shape): &ReplicatedTable| {
                 (self.parts.seen)(TableSchema::clone(shape)).map(|seen| Arc::new(as_published(&seen, to)))
             };
             shapes.iter().map(published).collect::<Result<Vec<_>, _>>()?
@@ -353,7 +353,7 @@ impl DdlReplicator {
         self.found.forget(&changed.map(|(_, to)| to).collect());
     }
 
-    /// Writes an entry and goes on to it.
+    /// Stores an entry and advances the history to it.
     async fn keep(&self, entry: &DdlEntry) -> Result<(), Failure> {
         self.archive()?.write(entry).await?;
         let mut state = self.state.lock();
@@ -388,7 +388,7 @@ impl DdlReplicator {
         Ok(())
     }
 
-    /// Stops the project in front of the statement.
+    /// Stops the project before the statement.
     async fn wait(&self, mut entry: DdlEntry, code: &str, reason: String) -> Failure {
         entry.state = EntryState::Waiting;
         entry.error_code = code.to_owned();
@@ -409,7 +409,7 @@ impl DdlReplicator {
         }
     }
 
-    /// Goes on with an open entry: as the user decided, or with what is left of its steps.
+    /// Resumes an open entry: as the user decided, or with what is left of its steps.
     async fn resolve(&self, mut entry: DdlEntry, judged: Option<DdlVerdict>) -> Result<(), Failure> {
         let decision = self
             .parts
@@ -432,9 +432,9 @@ impl DdlReplicator {
             let colliding = self.judge.colliding(&self.state.lock(), &entry);
             entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
             if decision.statements.is_empty() {
-                let lacking = self.lacking(&entry, &verdict.concerned).await?;
+                let lacking = self.missing_columns(&entry, &verdict.concerned).await?;
                 entry.left_out.extend(lacking);
-                entry.outcome = left_out_words(&entry);
+                entry.outcome = left_out_summary(&entry);
                 return self.close(entry, EntryState::Skipped).await;
             }
             entry.steps = decision
@@ -491,8 +491,8 @@ impl DdlReplicator {
         self.judge.judge(&state, &ddl, &entry.context)
     }
 
-    /// What the destination lacks of the tables that a skipped statement was about.
-    async fn lacking(
+    /// The columns that the destination lacks in the tables that a skipped statement was about.
+    async fn missing_columns(
         &self,
         entry: &DdlEntry,
         concerned: &BTreeSet<TableName>,
@@ -576,10 +576,10 @@ fn logged(entry: &DdlEntry) -> LoggedDdl {
     }
 }
 
-fn left_out_words(entry: &DdlEntry) -> String {
-    let mut words = vec!["skipped by the user".to_owned()];
+fn left_out_summary(entry: &DdlEntry) -> String {
+    let mut clauses = vec!["skipped by the user".to_owned()];
     for (table, columns) in &entry.left_out {
-        words.push(if columns.is_empty() {
+        clauses.push(if columns.is_empty() {
             format!(
                 "{table} is no longer replicated: it is not at the destination, or its filter and columns do not fit it"
             )
@@ -591,11 +591,11 @@ fn left_out_words(entry: &DdlEntry) -> String {
         });
     }
     for table in &entry.forgotten {
-        words.push(format!(
+        clauses.push(format!(
             "what {table} is like now is not known; it is no longer replicated"
         ));
     }
-    words.join("; ")
+    clauses.join("; ")
 }
 
 #[async_trait]

@@ -1,11 +1,11 @@
 //! A source whose table definitions are those of the schema history.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
     BackfillValues, Capture, CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Position,
-    SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
+    SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, codes,
 };
 use oms_types::ErrorCode;
 use parking_lot::Mutex;
@@ -53,6 +53,7 @@ impl HistorySource {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl Source for HistorySource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
@@ -96,10 +97,6 @@ impl Source for HistorySource {
         self.server.check_continuity(position).await
     }
 
-    async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
-        self.server.kept_for(position).await
-    }
-
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
         self.server.open_capture(from).await
     }
@@ -119,6 +116,14 @@ impl Source for HistorySource {
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         self.server.open_snapshot().await
+    }
+
+    async fn log_end(&self) -> Result<Position, Failure> {
+        self.server.log_end().await
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        self.server.extensions()
     }
 }
 

@@ -8,7 +8,7 @@ use oms_transform::TableTransforms;
 
 use super::verdict::{DdlAction, refuse};
 
-/// What becomes of a statement that removes rows of such a table; `None` for any other. One that only removes rows is left out like
+/// The verdict on a statement that removes rows of such a table; `None` for any other. One that only removes rows is left out like
 /// a delete. One that does more needs the user's decision.
 pub(super) fn verdict(
     statement: &DdlStatement,

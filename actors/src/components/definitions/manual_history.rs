@@ -25,7 +25,7 @@ use super::{
     history_source::{DecodeRefusal, HistorySource, RunTable},
 };
 use crate::{
-    Context, DdlReplicationSettings, Live,
+    Context, DdlReplicationSettings, LiveOption,
     components::{manual_ddl::ManualDdl, plural::counted},
 };
 
@@ -41,7 +41,7 @@ pub(crate) struct HistorySettings {
     /// The tables that the last import read, and the position at which it ended.
     pub(crate) imported: Option<(BTreeSet<TableName>, Position)>,
     /// Whether every node keeps the history up to date. Until then each run begins one in memory.
-    pub(crate) is_stored: Live<bool>,
+    pub(crate) is_stored: LiveOption<bool>,
     /// The tables whose TRUNCATE is sent to a queue instead of stopping the project, each with the position of the consistent
     /// snapshot that it was copied in, if any.
     pub(crate) sent_truncates: BTreeMap<TableName, Option<Position>>,
@@ -162,7 +162,7 @@ impl ManualHistory {
         {
             let mut state = self.state.lock();
             state.stand_at(at, &settings.joined)?;
-            (joining, waiting) = (state.to_take_up(&settings.joined), state.waiting.clone());
+            (joining, waiting) = (state.pending_joins(&settings.joined), state.waiting.clone());
             (tables, lacking) = (BTreeMap::new(), Vec::new());
             let names = settings.tables.iter().map(|table| &table.source);
             for name in names.filter(|name| !waiting.contains_key(name) && !detached.contains(name)) {
@@ -180,7 +180,7 @@ impl ManualHistory {
         }
         if !lacking.is_empty() {
             let mut state = self.state.lock().clone();
-            state.take_up(joining);
+            state.admit_joined(joining);
             tables.extend(self.read(&mut state, &lacking, log, &checkpoint.position).await?);
             state.snapshot.valid_from = Some(checkpoint.clone());
             self.save(state).await?;
@@ -238,7 +238,7 @@ impl ManualHistory {
             .filter(|b| *from <= b.read_at && names.iter().all(|name| b.tables.schemas.contains_key(name))))
     }
 
-    /// Adds tables to the history as they were at `from`. Where that cannot be told, the run gets one that refuses rows.
+    /// Adds tables to the history as they were at `from`. Where that cannot be determined, the run gets one that refuses rows.
     async fn read(
         &self,
         state: &mut HistoryState,

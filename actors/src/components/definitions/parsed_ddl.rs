@@ -131,9 +131,12 @@ impl ParsedDdl {
     /// The table of a CREATE TABLE of which only the definition cannot be parsed.
     fn unparsed_table(&self) -> Option<TableName> {
         /// Comments and quoted names may hold parentheses, too.
-        const TRIED: usize = 8;
+        const MAX_PARENTHESES_TRIED: usize = 8;
         let text = &self.logged.statement;
-        let mut heads = text.match_indices('(').take(TRIED).map(|(at, _)| &text[..at]);
+        let mut heads = text
+            .match_indices('(')
+            .take(MAX_PARENTHESES_TRIED)
+            .map(|(at, _)| &text[..at]);
         let table = |head: &str| match DdlStatement::parse(&format!("{head}(c INT)"), &self.context) {
             Ok(DdlStatement::CreateTable(create)) if !create.temporary => Some(create.table),
             _ => None,
@@ -195,7 +198,7 @@ impl ParsedDdl {
         }
     }
 
-    /// The definition before it, from the one after it; `None` unless the statement alone tells that.
+    /// The definition before it, from the one after it; `None` unless the statement alone determines it.
     pub(super) fn undo(&self, mut table: TableSchema) -> Option<TableSchema> {
         use AlterClause as C;
         let clauses = match self.statement.as_ref()? {

@@ -21,12 +21,12 @@ pub type NewDatabases = Arc<dyn Fn(&str) -> Option<String> + Send + Sync>;
 pub struct FollowedSelection {
     /// Tables and views that are selected, and their names at the destination.
     pub named: BTreeMap<TableName, TableName>,
-    /// Those that the user removed from the project.
+    /// The tables that the user removed from the project.
     pub removed: BTreeSet<TableName>,
-    /// Those of them that were added while the project ran: changes and statements up to this position have been carried
+    /// The tables that were added while the project ran: changes and statements up to this position have been carried
     /// over by others.
     pub joined: BTreeMap<TableName, Position>,
-    /// What rules say of a table that did not exist when the project was created.
+    /// The selection rules for tables that did not exist when the project was created.
     pub new_tables: NewTables,
     /// Databases of which something is selected, and their names at the destination.
     pub databases: BTreeMap<String, String>,
@@ -84,7 +84,7 @@ pub(super) struct CurrentSelection<'a> {
     pub(super) excluded: &'a BTreeSet<TableName>,
     /// Tables that are no longer replicated, because what a skipped statement left of them is not known.
     pub(super) left_out: &'a BTreeSet<TableName>,
-    /// Tables that join behind the statement.
+    /// Tables that join after the statement.
     pub(super) waiting: &'a BTreeMap<TableName, Position>,
     /// Tables that are not streaming.
     pub(super) detached: &'a BTreeSet<TableName>,

@@ -29,7 +29,7 @@ fn keeps_rows(clause: &AlterClause) -> bool {
 }
 
 /// The statement is done without a step at the destination.
-fn nothing(why: &str) -> DdlAction {
+fn pass_action(why: &str) -> DdlAction {
     DdlAction::Execute {
         steps: Vec::new(),
         notes: vec![why.to_owned()],
@@ -37,7 +37,7 @@ fn nothing(why: &str) -> DdlAction {
 }
 
 /// One of the tables that are merged, around a statement.
-struct Shard<'a> {
+struct MergedShard<'a> {
     name: &'a TableName,
     others: Vec<TableName>,
     before: &'a SchemaTracker,
@@ -45,7 +45,7 @@ struct Shard<'a> {
     collation: &'a dyn Fn(&str) -> String,
 }
 
-impl Shard<'_> {
+impl MergedShard<'_> {
     fn schema(&self, tracker: &SchemaTracker, name: &TableName) -> Option<TableSchema> {
         tracker.table(name)?.to_schema(name.clone(), self.collation).ok()
     }
@@ -69,7 +69,7 @@ impl Shard<'_> {
                 other => matches!(other, DdlStatement::CreateTableLike(_)),
             };
             return (is_empty && self.are_equal())
-                .then(|| nothing("it is merged into the table of its shards"));
+                .then(|| pass_action("it is merged into the table of its shards"));
         };
         let after = self.schema(self.after, self.name)?;
         let keys = |table: &TableSchema| -> BTreeSet<Vec<Option<String>>> {
@@ -96,7 +96,7 @@ impl Shard<'_> {
         }
         Some(match self.others.iter().all(|other| other < self.name) {
             true => converted,
-            false => nothing("it is executed for the last of the merged tables"),
+            false => pass_action("it is executed for the last of the merged tables"),
         })
     }
 
@@ -130,7 +130,9 @@ impl Shard<'_> {
         }
         match Vec::from_iter(are_known).as_slice() {
             [false] => Some(converted),
-            [true] => Some(nothing("another of the merged tables has added these columns")),
+            [true] => Some(pass_action(
+                "another of the merged tables has added these columns",
+            )),
             _ => None,
         }
     }
@@ -174,7 +176,7 @@ impl DdlPlanner {
             let others = tables
                 .iter()
                 .filter(|(other, theirs)| *other != name && **theirs == to);
-            let shard = Shard {
+            let shard = MergedShard {
                 name,
                 others: others.map(|(other, _)| other.clone()).collect(),
                 before: before.tracker(),

@@ -46,7 +46,7 @@ impl TableList {
         }
     }
 
-    /// Tells the metadata which tables came and went since it was told last.
+    /// Reports to the metadata the tables added and removed since the last report.
     pub(crate) async fn report(&self) -> Result<(), Failure> {
         let mut known = self.reported.lock().await;
         let mut now = self.follower.tables();
@@ -88,7 +88,7 @@ impl DdlHandler for TableList {
         let after = match self.follower.on_ddl(ddl, watermark).await {
             Err(failure) if failure.code() == codes::apply::DDL_UNDECIDED => {
                 let blocker = SyncBlocker::WaitingDdl {
-                    at: DdlPosition::of(ddl),
+                    at: DdlPosition::from_ddl(ddl),
                     tables: affected_by(ddl),
                 };
                 self.reporter.facts(ReportedFact::Blocked(blocker)).await?;

@@ -1,4 +1,4 @@
-//! Every interruption of a statement ends in the same destination.
+//! Tests that DDL replication reaches the same destination wherever a statement is interrupted.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod in_group;
@@ -55,13 +55,13 @@ pub(super) fn database(name: &str, tables: &[&str]) -> SchemaTracker {
     tracker
 }
 
-/// Both ends and everything durable. What is counted fails once: before or behind its effect.
-struct World {
+/// Both ends and everything durable. The chosen call fails once, before or after its effect.
+struct FakeDatabases {
     source: Mutex<SchemaTracker>,
     destination: Mutex<SchemaTracker>,
     executed: Mutex<Vec<String>>,
     records: MemoryRecords,
-    /// Calls until the interruption, and whether it comes behind the effect.
+    /// Calls until the interruption, and whether it comes after the effect.
     fault: Mutex<Option<(u64, bool)>>,
     refuse: Mutex<Option<String>>,
     decisions: Mutex<Vec<DdlDecision>>,
@@ -75,7 +75,7 @@ struct World {
     read_at: u64,
 }
 
-impl std::fmt::Debug for World {
+impl std::fmt::Debug for FakeDatabases {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("World")
     }
@@ -85,7 +85,7 @@ fn component() -> ComponentId {
     "p_1.incr-sync".parse().unwrap()
 }
 
-impl World {
+impl FakeDatabases {
     fn new(log: Vec<(u64, &'static str)>) -> Arc<Self> {
         let tables = [
             "CREATE TABLE a (id INT PRIMARY KEY, v VARCHAR(20), KEY kv (v))",
@@ -108,14 +108,14 @@ impl World {
         })
     }
 
-    /// Whether this call is the interrupted one: `Some(true)` behind its effect.
+    /// Whether this call is the interrupted one: `Some(true)` after its effect.
     fn count(&self) -> Option<bool> {
         let mut fault = self.fault.lock();
         match &mut *fault {
-            Some((0, behind)) => {
-                let behind = *behind;
+            Some((0, after_effect)) => {
+                let after_effect = *after_effect;
                 *fault = None;
-                Some(behind)
+                Some(after_effect)
             }
             Some((left, _)) => {
                 *left -= 1;
@@ -164,7 +164,7 @@ impl World {
         Ok(follower)
     }
 
-    /// What a follower takes the destination to be is what it is.
+    /// Asserts that the replicator's view of the destination matches the destination.
     async fn assert_pairs(&self, follower: &DdlReplicator) -> Result<(), Failure> {
         // A link's destination may be ahead; its tests pair by themselves.
         if self.group.lock().is_some() {
@@ -198,18 +198,18 @@ impl World {
             if !follower.concerns(&ddl) {
                 continue;
             }
-            let behind = Watermark {
+            let watermark = Watermark {
                 applied: 0,
                 position: at(offset - 1),
             };
-            if follower.on_ddl(&ddl, &behind).await? == AfterDdl::Redefined {
+            if follower.on_ddl(&ddl, &watermark).await? == AfterDdl::Redefined {
                 self.assert_pairs(&follower).await?;
             }
         }
         Ok(())
     }
 
-    /// Follows, beginning anew after each interruption.
+    /// Replicates the log, restarting after each interruption.
     async fn follow_through(self: &Arc<Self>) -> Result<u32, Failure> {
         let mut interruptions = 0;
         loop {
@@ -250,7 +250,7 @@ fn interrupted() -> Failure {
     Failure::new(codes::dst::TRANSIENT, "interrupted")
 }
 
-struct FakePorts(Arc<World>);
+struct FakePorts(Arc<FakeDatabases>);
 
 #[async_trait]
 impl SchemaReader for FakePorts {
@@ -344,7 +344,7 @@ impl DdlPorts for FakePorts {
 }
 
 #[derive(Debug)]
-struct FakeSink(Arc<World>);
+struct FakeSink(Arc<FakeDatabases>);
 
 #[async_trait]
 impl Sink for FakeSink {
@@ -381,7 +381,7 @@ impl Sink for FakeSink {
 
 #[derive(Debug)]
 struct FakeClaim {
-    world: Arc<World>,
+    world: Arc<FakeDatabases>,
     writer: Arc<dyn RecordWriter>,
 }
 
@@ -411,7 +411,7 @@ impl Claim for FakeClaim {
     async fn definer(&self, _: &[&str]) -> Result<Box<dyn DdlExecutor>, Failure> {
         Ok(Box::new(FakeDefiner(self.world.clone())))
     }
-    async fn receipts(&self, _: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
+    async fn receipts(&self, _: &TableName, _: u64, _: usize) -> Result<Vec<ChunkReceipt>, Failure> {
         unreachable!()
     }
     async fn clear_table(&self, _: u32) -> Result<(), Failure> {
@@ -421,7 +421,7 @@ impl Claim for FakeClaim {
 
 #[derive(Debug)]
 struct FakeWriter {
-    world: Arc<World>,
+    world: Arc<FakeDatabases>,
     inner: Arc<dyn RecordWriter>,
 }
 
@@ -445,7 +445,7 @@ impl RecordWriter for FakeWriter {
     }
 }
 
-struct FakeDefiner(Arc<World>);
+struct FakeDefiner(Arc<FakeDatabases>);
 
 #[async_trait]
 impl DdlExecutor for FakeDefiner {
@@ -455,7 +455,7 @@ impl DdlExecutor for FakeDefiner {
             return Err(interrupted());
         }
         let refused = self.0.refuse.lock().clone();
-        let failed = |words: String| Failure::new(codes::dst::STATEMENT_FAILED, words);
+        let failed = |message: String| Failure::new(codes::dst::STATEMENT_FAILED, message);
         if refused.is_some_and(|part| statement.contains(&part)) {
             return Err(failed("refused".into()));
         }
@@ -483,7 +483,7 @@ impl DdlExecutor for FakeDefiner {
     async fn close(self: Box<Self>) {}
 }
 
-struct FakeLog(Arc<World>);
+struct FakeLog(Arc<FakeDatabases>);
 
 #[async_trait]
 impl EventSource for FakeLog {
@@ -492,7 +492,7 @@ impl EventSource for FakeLog {
     }
 }
 
-struct FakeFeed(Option<Arc<World>>);
+struct FakeFeed(Option<Arc<FakeDatabases>>);
 
 #[async_trait]
 impl EventFeed for FakeFeed {
@@ -540,30 +540,34 @@ const LOG: [(u64, &str); 9] = [
 
 #[tokio::test]
 async fn an_interruption_anywhere_changes_nothing() {
-    let whole = World::new(LOG.to_vec());
+    let whole = FakeDatabases::new(LOG.to_vec());
     assert_eq!(whole.follow_through().await.unwrap(), 0);
     let (tables, executed) = (whole.tables(), whole.executed.lock().len());
     assert_eq!(tables, ["a2", "n"].map(|t| TableName::new("d", t)));
     let (mut tried, mut step) = (0, 0);
     loop {
         let mut hit = false;
-        for behind in [false, true] {
-            let world = World::new(LOG.to_vec());
-            *world.fault.lock() = Some((step, behind));
+        for after_effect in [false, true] {
+            let world = FakeDatabases::new(LOG.to_vec());
+            *world.fault.lock() = Some((step, after_effect));
             let interruptions = world
                 .follow_through()
                 .await
-                .unwrap_or_else(|e| panic!("{step} {behind}: {e}"));
+                .unwrap_or_else(|e| panic!("{step} {after_effect}: {e}"));
             hit |= interruptions > 0;
             assert_eq!(
                 *world.destination.lock(),
                 *whole.destination.lock(),
-                "{step} {behind}"
+                "{step} {after_effect}"
             );
             assert!(world.states().await.iter().all(|s| s.is_closed()));
             // Only what may be repeated is executed twice.
             let repeated = world.executed.lock().len() - executed;
-            assert!(repeated <= 1, "{step} {behind}: {:#?}", world.executed.lock());
+            assert!(
+                repeated <= 1,
+                "{step} {after_effect}: {:#?}",
+                world.executed.lock()
+            );
             tried += interruptions;
         }
         if !hit {
@@ -574,7 +578,7 @@ async fn an_interruption_anywhere_changes_nothing() {
     assert!(tried > 50, "{tried}");
 }
 
-/// What a sub-project has carried over of a table that joins is not carried over again, and what comes behind it is.
+/// DDL that a sub-project has replicated for a joining table is not repeated; later DDL is replicated.
 #[tokio::test]
 async fn a_table_joins_behind_its_position_whoever_dies() {
     let log = vec![
@@ -584,7 +588,7 @@ async fn a_table_joins_behind_its_position_whoever_dies() {
         (60, "ALTER TABLE b ADD z INT, DROP KEY ky"),
     ];
     let world = |fault| {
-        let world = World::new(log.clone());
+        let world = FakeDatabases::new(log.clone());
         let b = TableName::new("d", "b");
         *world.joined.lock() = BTreeMap::from([(b, at(50))]);
         let context = StatementContext::new(Flavor::MariaDb, VERSION).in_database("d");
@@ -600,11 +604,11 @@ async fn a_table_joins_behind_its_position_whoever_dies() {
     let mut step = 0;
     loop {
         let mut hit = false;
-        for behind in [false, true] {
-            let interrupted = world(Some((step, behind)));
+        for after_effect in [false, true] {
+            let interrupted = world(Some((step, after_effect)));
             hit |= interrupted.follow_through().await.unwrap() > 0;
             let (there, wanted) = (interrupted.destination.lock(), whole.destination.lock());
-            assert_eq!(*there, *wanted, "{step} {behind}");
+            assert_eq!(*there, *wanted, "{step} {after_effect}");
         }
         if !hit {
             break;
@@ -616,7 +620,7 @@ async fn a_table_joins_behind_its_position_whoever_dies() {
 
 #[tokio::test]
 async fn only_what_a_statement_changes_is_read_again() {
-    let world = World::new(vec![
+    let world = FakeDatabases::new(vec![
         (20, "ALTER TABLE a ADD COLUMN w INT"),
         (30, "CREATE TABLE c (id INT PRIMARY KEY)"),
         (40, "RENAME TABLE b TO e"),
@@ -627,7 +631,7 @@ async fn only_what_a_statement_changes_is_read_again() {
 
 #[tokio::test]
 async fn a_refused_step_waits_is_mended_and_goes_on() {
-    let world = World::new(LOG.to_vec());
+    let world = FakeDatabases::new(LOG.to_vec());
     *world.refuse.lock() = Some("kc".into());
     let failure = world.follow_through().await.unwrap_err();
     assert_eq!(failure.code(), codes::apply::DDL_UNDECIDED);
@@ -641,7 +645,7 @@ async fn a_refused_step_waits_is_mended_and_goes_on() {
 
 #[tokio::test]
 async fn a_skipped_statement_leaves_its_column_out() {
-    let world = World::new(vec![
+    let world = FakeDatabases::new(vec![
         (20, "ALTER TABLE a ADD c INT, ADD UNIQUE KEY kc (c)"),
         (30, "DROP TABLE b"),
     ]);
@@ -668,7 +672,7 @@ async fn a_skipped_statement_leaves_its_column_out() {
 /// A statement of the user's cannot be looked up: interrupted while it ran, it is asked about.
 #[tokio::test]
 async fn an_edited_statement_runs_once_or_is_asked_about() {
-    let world = World::new(vec![(20, "CREATE TABLE n SELECT 1 AS x")]);
+    let world = FakeDatabases::new(vec![(20, "CREATE TABLE n SELECT 1 AS x")]);
     assert!(world.follow_through().await.is_err());
     let edit = |time| DdlDecision {
         number: 1,
@@ -693,7 +697,7 @@ async fn an_edited_statement_runs_once_or_is_asked_about() {
 
 #[tokio::test]
 async fn statements_in_front_of_the_first_reading() {
-    let early = |statement| World::new(vec![(5, statement)]);
+    let early = |statement| FakeDatabases::new(vec![(5, statement)]);
     for stops in [
         "ALTER TABLE a ADD c INT",
         "TRUNCATE b",
@@ -715,11 +719,11 @@ async fn statements_in_front_of_the_first_reading() {
     }
 }
 
-/// What begins a transaction lies at the end of the one before it, which may be where definitions were read.
+/// A transaction starts at the end position of its predecessor, which may be where the schemas were read.
 #[tokio::test]
 async fn a_table_made_from_a_query_right_behind_the_first_reading() {
     for at in [9, 10, 11] {
-        let world = World::new(vec![(
+        let world = FakeDatabases::new(vec![(
             at,
             "CREATE TABLE n (id INT PRIMARY KEY) START TRANSACTION",
         )]);
@@ -735,7 +739,7 @@ async fn a_table_is_only_replaced_by_a_copy_of_its_rows() {
                    `d`.`_a_new` (`id`, `v`) VALUES (NEW.`id`, NEW.`v`)";
     let elsewhere = "CREATE TRIGGER x AFTER INSERT ON a FOR EACH ROW INSERT INTO audit VALUES (NEW.id)";
     let log = |between| {
-        World::new(vec![
+        FakeDatabases::new(vec![
             (20, "CREATE TABLE _a_new LIKE a"),
             (30, "ALTER TABLE _a_new ADD x INT"),
             (40, between),
@@ -753,7 +757,7 @@ async fn a_table_is_only_replaced_by_a_copy_of_its_rows() {
 
 #[tokio::test]
 async fn the_table_of_an_edited_statement_that_cannot_be_parsed_is_read_again() {
-    let world = World::new(vec![(20, "ALTER TABLE b NO SUCH CLAUSE")]);
+    let world = FakeDatabases::new(vec![(20, "ALTER TABLE b NO SUCH CLAUSE")]);
     assert_eq!(
         world.follow().await.unwrap_err().code(),
         codes::apply::DDL_UNDECIDED

@@ -7,13 +7,13 @@ use oms_schema::{AlterClause, DdlStatement, Flavor, OnlineTable, StatementContex
 
 use super::{ParsedDdl, followed::without_phase};
 
-/// What a statement does to the rows under a table's name.
+/// A statement's unlogged effect on the rows under a table's name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UnloggedRows {
     Truncated,
     /// A partition or a tablespace came or went.
     PartlyReplaced,
-    /// The table was dropped or created anew, or another one got its name.
+    /// The table was dropped or recreated, or another one got its name.
     Replaced,
     /// The name may have belonged to a table that was dropped.
     Created,

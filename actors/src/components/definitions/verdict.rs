@@ -17,7 +17,7 @@ use oms_schema::{
 
 use super::{
     entry::{DdlEntry, EntryStep},
-    followed::{HistoryState, only_announces, revived, without_phase},
+    followed::{HistoryState, created_tables, only_announces, without_phase},
     kept_rows,
     selection::{FollowedSelection, TakenNames},
 };
@@ -29,7 +29,7 @@ pub(super) struct DdlPlanner {
     pub(super) destination: DestinationTraits,
     pub(super) options: ConvertOptions,
     pub(super) selection: FollowedSelection,
-    /// The destination tells of statements instead of executing them.
+    /// The destination publishes statements instead of executing them.
     pub(super) announces: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct DdlPlanner {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DdlVerdict {
     pub(super) verdict: DdlAction,
-    /// Tables of which nothing is known behind it.
+    /// Tables whose definitions are unknown after it.
     pub(super) forgotten: Vec<TableName>,
     /// Selected tables that it is about, before and after.
     pub(super) concerned: BTreeSet<TableName>,
@@ -106,7 +106,7 @@ impl DdlPlanner {
         }
     }
 
-    /// Judges a statement by the definitions in front of it.
+    /// Judges a statement by the definitions before it.
     pub(super) fn judge(
         &self,
         before: &HistoryState,
@@ -221,7 +221,7 @@ impl DdlPlanner {
                     DdlAction::Pass("about nothing that is selected".to_owned())
                 } else {
                     DdlAction::Execute {
-                        steps: vec![EntryStep::told(&ddl.statement)],
+                        steps: vec![EntryStep::verbatim(&ddl.statement)],
                         notes: Vec::new(),
                     }
                 }
@@ -242,7 +242,7 @@ impl DdlPlanner {
         };
         let verdict = self.merged_verdict(&statement, (before, &after), &concerned, verdict);
         let verdict = kept_rows::verdict(&statement, &self.selection.choices, &concerned).unwrap_or(verdict);
-        let verdict = match (verdict, self.misfit(&after, &concerned)) {
+        let verdict = match (verdict, self.transform_mismatch(&after, &concerned)) {
             (refused @ DdlAction::Refuse { .. }, _) | (refused, None) => refused,
             (_, Some(reason)) => refuse(codes::filter::NOT_USABLE.as_str(), reason),
         };
@@ -273,7 +273,7 @@ impl DdlPlanner {
         }
         let mut next = before.clone();
         next.snapshot.tracker = after.clone();
-        for name in revived(statement) {
+        for name in created_tables(statement) {
             next.snapshot.left_out_tables.remove(&name);
         }
         let mut pairs: Vec<NamePair> = next.tables(&self.selection).into_iter().collect();
@@ -292,7 +292,7 @@ impl DdlPlanner {
             .collect()
     }
 
-    /// The same of a statement of the history. Whatever is decided about it, these tables cannot be followed.
+    /// The tables whose destination names collide after an entry. They cannot be replicated, whatever is decided.
     pub(super) fn colliding(&self, before: &HistoryState, entry: &DdlEntry) -> Vec<TableName> {
         let mut after = before.tracker().clone();
         match DdlStatement::parse(without_phase(&entry.statement), &entry.context) {
@@ -305,7 +305,7 @@ impl DdlPlanner {
     }
 
     /// Why what is chosen of a table does not fit it any more.
-    fn misfit(&self, after: &SchemaTracker, concerned: &BTreeSet<TableName>) -> Option<String> {
+    fn transform_mismatch(&self, after: &SchemaTracker, concerned: &BTreeSet<TableName>) -> Option<String> {
         let choices = &self.selection.choices;
         let collation = |charset: &str| self.facts.traits.default_collation(charset);
         let chosen = concerned.iter().filter(|name| choices.of(name).is_some());
@@ -319,7 +319,7 @@ impl DdlPlanner {
         })
     }
 
-    /// Why rows of a table could be found in front of the statement, or the table was not there, and cannot behind it.
+    /// Explains why a table has no usable key after the statement, if it had one before or did not exist.
     fn lost_key(
         &self,
         before: &SchemaTracker,
@@ -335,7 +335,7 @@ impl DdlPlanner {
         tables.find_map(|name| problem(after, name).filter(|_| problem(before, name).is_none()))
     }
 
-    /// Whether a statement in front of the place at which definitions were read first can be left to what was
+    /// Whether a statement before the position at which definitions were read first can be left to what was
     /// read: the tables that it makes are `born`, and everything else that it is about must not be selected.
     ///
     /// # Errors
@@ -420,7 +420,7 @@ fn named_in(text: &str, tables: &BTreeMap<TableName, TableName>) -> BTreeSet<Tab
     named.cloned().collect()
 }
 
-/// What kind of statement messages call it.
+/// The statement's kind, as messages name it.
 pub(super) fn kind(statement: &DdlStatement) -> DdlStatementKind {
     match statement {
         DdlStatement::CreateTable(_) | DdlStatement::CreateTableLike(_) => DdlStatementKind::CreateTable,
@@ -445,9 +445,9 @@ pub(super) fn kind(statement: &DdlStatement) -> DdlStatementKind {
 
 /// A statement for a message.
 pub(crate) fn shortened(statement: &str) -> String {
-    const SHOWN: usize = 400;
+    const MAX_SHOWN_CHARS: usize = 400;
     let mut characters = statement.chars();
-    let mut text: String = characters.by_ref().take(SHOWN).collect();
+    let mut text: String = characters.by_ref().take(MAX_SHOWN_CHARS).collect();
     if characters.next().is_some() {
         text.push('…');
     }

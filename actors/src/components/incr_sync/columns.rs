@@ -9,7 +9,7 @@ use super::IncrSync;
 use crate::{Context, components::definitions::forget_definitions};
 
 /// The list of records with one for each dropped or widened column: what the user makes of it afterwards must stay.
-const DROPPED: &str = "dropped-columns";
+const DROPPED_COLUMNS_LIST: &str = "dropped-columns";
 
 impl IncrSync {
     /// Detaches the tables that must be rebuilt. Whether a table's state has changed.
@@ -26,7 +26,7 @@ impl IncrSync {
         let Some(columns) = self.columns.as_deref().filter(|_| self.follows_columns) else {
             return Ok(false);
         };
-        let Some(plan) = self.due(context, columns).await? else {
+        let Some(plan) = self.due_changes(context, columns).await? else {
             return Ok(true);
         };
         if plan.changes.is_empty() {
@@ -46,8 +46,13 @@ impl IncrSync {
         let changing = async {
             // A former owner's statement may have been under way when the plan was made.
             definer.settle(&databases).await?;
-            for change in self.due(context, columns).await?.unwrap_or_default().changes {
-                let made = make(context, &change, &*claim, &mut *definer).await;
+            for change in self
+                .due_changes(context, columns)
+                .await?
+                .unwrap_or_default()
+                .changes
+            {
+                let made = execute_change(context, &change, &*claim, &mut *definer).await;
                 match (
                     made.map_err(|failure| failure.of_table(&change.source)),
                     &self.table_states,
@@ -65,8 +70,8 @@ impl IncrSync {
         changed.unwrap_or(Ok(false))
     }
 
-    /// The cause of definitions that do not fit. To the destination a renamed column looks like a missing one, and the log tells
-    /// of the renaming only to a run that has begun.
+    /// The cause of definitions that do not fit. To the destination a renamed column looks like a missing one, and the log shows
+    /// the renaming only to a run that has begun.
     pub(super) async fn cause_of(&self, failure: Failure, tables: &[TableNameMapping]) -> Failure {
         let Some(columns) = self.columns.as_deref().filter(|_| !failure.is_transient()) else {
             return failure;
@@ -82,7 +87,7 @@ impl IncrSync {
     }
 
     /// `None`: the state of merged tables has changed.
-    async fn due(
+    async fn due_changes(
         &self,
         context: &Context,
         columns: &dyn ColumnChanges,
@@ -96,7 +101,7 @@ impl IncrSync {
         for change in std::mem::take(&mut plan.changes) {
             let is_due = match change.number.zip(records.as_ref()) {
                 Some((number, records)) => records
-                    .read(DROPPED, number, 1)
+                    .read(DROPPED_COLUMNS_LIST, number, 1)
                     .await?
                     .iter()
                     .all(|record| record.number != number),
@@ -113,7 +118,7 @@ impl IncrSync {
     }
 }
 
-async fn make(
+async fn execute_change(
     context: &Context,
     change: &ColumnChange,
     claim: &dyn Claim,
@@ -133,7 +138,7 @@ async fn make(
     }
     if let Some(number) = change.number {
         let record = Record {
-            list: DROPPED.to_owned(),
+            list: DROPPED_COLUMNS_LIST.to_owned(),
             number,
             content: column.clone().into(),
         };

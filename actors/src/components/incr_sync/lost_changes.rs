@@ -7,16 +7,16 @@ use oms_core::{Failure, LogEvent, Position, codes};
 
 use super::IncrSync;
 use crate::{
-    Context, Live,
+    Context, LiveOption,
     components::{TableStates, repair::move_checkpoint},
 };
 
 /// Bytes of events that are read at a time.
-const BATCH: usize = 1 << 20;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// The next position of the log.
 async fn next_position(feed: &mut dyn EventFeed) -> Result<Position, Failure> {
-    while let Some(events) = feed.next(BATCH).await? {
+    while let Some(events) = feed.next(BATCH_BYTES).await? {
         for event in events {
             if let LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } = event {
                 return Ok(position);
@@ -29,7 +29,7 @@ async fn next_position(feed: &mut dyn EventFeed) -> Result<Position, Failure> {
 impl IncrSync {
     /// Whether a gap is passed now. What must settle at a position does not go beyond it.
     pub(super) fn reconciles(&self) -> bool {
-        self.settings.settle.is_none() && self.reconciling.as_ref().is_some_and(Live::now)
+        self.settings.settle.is_none() && self.reconciling.as_ref().is_some_and(LiveOption::now)
     }
 
     /// Makes a failure transient that ends when the Store has begun a new log.
@@ -69,11 +69,11 @@ impl IncrSync {
         let has_same_tables =
             matches!((from, &at), (Position::Scn(a), Position::Scn(b)) if a.shape == b.shape);
         if self.follow.is_some() && !has_same_tables {
-            let words = format!(
+            let message = format!(
                 "tables were created or redefined after {from}, and that DDL is lost with the changes. Apply it at the destination, \
                  then recopy all tables; for a reverse project use `restart-capture`, `verify` and `repair`"
             );
-            return Err(Failure::new(codes::apply::POSITION_BEHIND_STORE, words));
+            return Err(Failure::new(codes::apply::POSITION_BEHIND_STORE, message));
         }
         let reason = format!("the source has lost the changes after {from}");
         states.repair_all(&reason).await?;

@@ -11,11 +11,11 @@ use oms_core::{
 use crate::{Context, ReportedFact, components::repair::lane_state};
 
 /// Bytes of rows that are read at a time.
-const BATCH: usize = 1 << 20;
+const BATCH_BYTES: usize = 1 << 20;
 /// Between two questions to the source while the change log ends before the checkpoint.
-const PAUSE: Duration = Duration::from_secs(2);
+const SOURCE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Moves the watermark of a polled source to the end of the last applied cycle, and tells the Store of it. A new change log has other
+/// Moves the watermark of a polled source to the end of the last applied cycle, and reports it to the Store. A new change log has other
 /// cycles under the same numbers, and must begin exactly there. Cycles commit in order, so all before the last one are applied.
 pub(super) async fn end_at_cycle(
     context: &Context,
@@ -62,13 +62,13 @@ pub(super) async fn check(
     else {
         return Ok(());
     };
-    // Without an answer from the source, the log tells.
+    // Without an answer from the source, the log decides.
     if matches!(source.current_position().await, Ok(Position::Binlog(now)) if now.server == from.server) {
         return Ok(());
     }
     let (mut number, mut before) = (watermark.applied, from.clone());
     let mut feed = log.open(&watermark.position).await?;
-    while let Some(events) = feed.next(BATCH).await? {
+    while let Some(events) = feed.next(BATCH_BYTES).await? {
         for event in &events {
             let position = match event {
                 LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => position,
@@ -77,12 +77,12 @@ pub(super) async fn check(
             };
             let Position::Binlog(at) = position else { continue };
             if at.server != from.server && at.gtid != before.gtid && !is_next(&from.server, &before, at) {
-                let words = format!(
+                let message = format!(
                     "some transactions after {from} were applied from the log of server {}; that of server {} has others in \
                      their place, at {at}",
                     from.server, at.server
                 );
-                return Err(Failure::new(codes::apply::POSITION_NOT_COMPARABLE, words));
+                return Err(Failure::new(codes::apply::POSITION_NOT_COMPARABLE, message));
             }
             before = at.clone();
             number += u64::from(matches!(event, LogEvent::Commit { .. }));
@@ -100,7 +100,7 @@ async fn check_newest(end: &Position, source: &dyn Source, log: &dyn EventSource
     let has_diverged = |failure: &Failure| failure.code() == codes::src::LOG_DIVERGED;
     let asking = async {
         loop {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(SOURCE_POLL_INTERVAL).await;
             if let Some(failure) = source.check_continuity(end).await.err().filter(has_diverged) {
                 return failure;
             }

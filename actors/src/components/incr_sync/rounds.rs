@@ -9,7 +9,9 @@ use oms_transform::MergedSource;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    IncrSync, Round, table_map,
+    IncrSync,
+    apply_run::ApplyRunInput,
+    table_map,
     tables::{RunStart, RunTables, SchemaOrigin},
 };
 use crate::{
@@ -23,9 +25,9 @@ use crate::{
 };
 
 /// Between two looks at the end of the source's log while settling.
-const SETTLE: Duration = Duration::from_millis(100);
+const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// What lasts over the runs of the engine, also when a table's error has ended one.
+/// The state that outlives single runs of the apply engine, even one that a table's error ended.
 struct ApplySession {
     manual: Arc<ManualDdl>,
     coordinator: Option<TableCoordinator>,
@@ -37,7 +39,7 @@ impl IncrSync {
     /// The handler of a run's statements, under its claim.
     fn ddl_handler(
         &self,
-        round: &Round,
+        round: &ApplyRunInput,
         definitions: &SchemaOrigin,
         manual: &Arc<ManualDdl>,
     ) -> Arc<dyn DdlHandler> {
@@ -87,7 +89,7 @@ impl IncrSync {
         context: &Context,
         coordinator: &mut TableCoordinator,
         definitions: &SchemaOrigin,
-        round: &Round,
+        round: &ApplyRunInput,
     ) -> Result<bool, Failure> {
         let checkpoint = &round.checkpoint;
         let at = &checkpoint.watermark.position;
@@ -126,7 +128,7 @@ impl IncrSync {
     async fn note_added(
         &self,
         context: &Context,
-        round: &Round,
+        round: &ApplyRunInput,
         tables: &[TableName],
     ) -> Result<(), Failure> {
         let Some(states) = &self.table_states else {
@@ -164,7 +166,7 @@ impl IncrSync {
                     .await
                     .unwrap_or(Ok(()))
             }
-            // A restart of the component would interrupt the copies. Without the source it cannot go on anyway.
+            // A restart of the component would interrupt the copies. Without the source it cannot continue anyway.
             Some(_) if self.follows_catalog && failure.code() == codes::src::COLUMNS_CHANGED => {
                 self.source.current_position().await.map(drop)
             }
@@ -292,7 +294,7 @@ impl IncrSync {
                 unsaved,
             } = tables?;
             let last = settings.settle.as_ref().filter(|settle| settle.is_log_end);
-            let log_end = last.and_then(|settle| settle.behind.clone());
+            let log_end = last.and_then(|settle| settle.position.clone());
             let until = until.filter(|until| log_end.as_ref().is_none_or(|end| until <= end));
             if let Some(coordinator) = coordinator {
                 let has_keys = pairs.iter().any(|pair| !pair.source.cascades.is_empty());
@@ -304,8 +306,8 @@ impl IncrSync {
             let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
             let round = self.claim(context, pairs.clone()).await?;
             if round.checkpoint.watermark.applied < start.checkpoint.applied {
-                let words = "the checkpoint went back while the definitions were read";
-                return Err(Failure::new(codes::dst::TRANSIENT, words));
+                let message = "the checkpoint went back while the definitions were read";
+                return Err(Failure::new(codes::dst::TRANSIENT, message));
             }
             if let Some(tables) = unsaved {
                 tables.save(&*round.claim.record_writer()?).await?;
@@ -411,10 +413,10 @@ impl IncrSync {
                         checkpoint: watermark,
                     };
                 }
-                // The next claim tells whether this is where it settles.
+                // The next claim shows whether this is where it settles.
                 Some(SyncEnd::Reached(watermark)) if settings.settle.is_some() => tokio::select! {
                     () = context.cancel.cancelled() => return Ok(Some(RunCompletion::Stopped)),
-                    () = tokio::time::sleep(std::mem::replace(&mut settle_pause, SETTLE)) => start.checkpoint = watermark,
+                    () = tokio::time::sleep(std::mem::replace(&mut settle_pause, SETTLE_POLL_INTERVAL)) => start.checkpoint = watermark,
                 },
                 Some(SyncEnd::Reached(w) | SyncEnd::FeedEnded(w)) => {
                     return Ok(Some(RunCompletion::Done(format!("applied up to {}", w.position))));

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Bytes of rows that are read at a time.
-const BATCH: usize = 1 << 20;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// The origin of table definitions.
 pub(super) enum SchemaOrigin {
@@ -67,10 +67,10 @@ fn earliest(positions: impl IntoIterator<Item = Position>) -> Option<Position> {
 
 impl IncrSync {
     fn records(&self, context: &Context) -> Result<Arc<dyn RecordReader>, Failure> {
-        let words = "this destination keeps no records, which the schema history needs";
+        let message = "this destination keeps no records, which the schema history needs";
         self.sink
             .records(&context.id)
-            .ok_or_else(|| Failure::new(codes::apply::INTERNAL, words))
+            .ok_or_else(|| Failure::new(codes::apply::INTERNAL, message))
     }
 
     /// The log with all DDL and no rows.
@@ -86,7 +86,7 @@ impl IncrSync {
             .unwrap_or_default()
     }
 
-    /// The project's tables. Without DDL in the log, the metadata tells which have come and gone, and lists all that are merged.
+    /// The project's tables. Without DDL in the log, the metadata records which were added and removed, and lists all that are merged.
     pub(super) fn listed_tables(&self) -> Result<Vec<TableNameMapping>, Failure> {
         match self.table_states.as_ref().filter(|_| self.follows_catalog) {
             Some(states) => states.listed_tables(),
@@ -315,7 +315,7 @@ impl IncrSync {
 
         let stored = CatalogTables::load(&*self.records(context)?).await?;
         let present = CatalogTables::read(&history.source, &names).await;
-        // Changes are looked for after the definitions are read: of a later one, the log tells.
+        // Changes are looked for after the definitions are read: a later one shows in the log.
         if !present.as_ref().is_err_and(Failure::is_transient) && Box::pin(self.follow_catalog()).await? {
             return Ok(None);
         }
@@ -387,7 +387,7 @@ impl IncrSync {
         let Ok(mut feed) = log.open(from).await else {
             return Ok(None);
         };
-        while let Ok(Some(events)) = feed.next(BATCH).await {
+        while let Ok(Some(events)) = feed.next(BATCH_BYTES).await {
             for event in events {
                 match event {
                     LogEvent::Commit { position, .. } if position <= end => last = Some(position),

@@ -5,7 +5,7 @@ use oms_core::{PrecheckItem, PrecheckSide, PrecheckStatus, TableName, listed};
 use oms_plan::table_name;
 use oms_proto::{meta::SelectedObject, v1};
 
-use super::items::shown;
+use super::items::api_item;
 
 const KEY: &str = "DB_AUTO_INCREMENT";
 /// The least increment that is advised, so that sites can join later.
@@ -97,7 +97,7 @@ pub async fn two_way_auto_increment(
             Err(failure) => {
                 let mut unknown = PrecheckItem::failed(KEY, PrecheckSide::Both, &failure, "");
                 unknown.status = PrecheckStatus::NotChecked;
-                return Some(shown(&unknown, &[]));
+                return Some(api_item(&unknown, &[]));
             }
         }
     }
@@ -105,7 +105,7 @@ pub async fn two_way_auto_increment(
     if found.status == PrecheckStatus::Failed {
         found.status = PrecheckStatus::Warning;
     }
-    Some(shown(&found, &[]))
+    Some(api_item(&found, &[]))
 }
 
 #[cfg(test)]

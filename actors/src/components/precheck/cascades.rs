@@ -15,9 +15,9 @@ use oms_proto::{
 use oms_transform::MergedTables;
 
 pub(super) const KEY: &str = "DB_NO_FOREIGN_KEY";
-const REPRODUCED: &str =
+const REPRODUCED_MESSAGE: &str =
     "foreign keys with CASCADE or SET NULL, whose actions are reproduced at the destination";
-const REPORTED: &str =
+const REPORTED_MESSAGE: &str =
     "rows that these foreign keys change have no messages, because the source does not log them";
 
 /// Which keys the project can reproduce.
@@ -75,13 +75,13 @@ pub(super) async fn item(scope: &CascadeScope, source: &dyn Source, tables: &[Ta
         Ok(None) => "changes made by foreign keys are logged by this source".to_owned(),
         Ok(Some((0, _))) => "no foreign key changes rows by itself".to_owned(),
         Ok(Some((keys, refused))) if refused.is_empty() => {
-            format!("{REPRODUCED}: {keys}")
+            format!("{REPRODUCED_MESSAGE}: {keys}")
         }
         Ok(Some((_, unsent))) if scope.obstacle.is_some() => {
             item.status = PrecheckStatus::Warning;
             "When a key acts, the alert `oms_topic_stale` names the child table and the command that corrects its topic."
                 .clone_into(&mut item.action);
-            format!("{REPORTED}: {}", listed(&unsent))
+            format!("{REPORTED_MESSAGE}: {}", listed(&unsent))
         }
         Ok(Some((_, refused))) => {
             let code = codes::dst::CASCADE_NOT_REPRODUCIBLE;
@@ -123,11 +123,15 @@ fn unsent(scope: &CascadeScope, tables: &[TableSchema]) -> Vec<String> {
 
 /// Fails the item while the project's components may run on a node that would leave the actions out.
 pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &CascadeScope) {
-    let (needed, words, verb) = match scope.obstacle {
-        Some(_) => (Feature::TableStates.level(), REPORTED, "reported"),
-        None => (Feature::ForeignKeyActions.level(), REPRODUCED, "reproduced"),
+    let (needed, prefix, verb) = match scope.obstacle {
+        Some(_) => (Feature::TableStates.level(), REPORTED_MESSAGE, "reported"),
+        None => (
+            Feature::ForeignKeyActions.level(),
+            REPRODUCED_MESSAGE,
+            "reproduced",
+        ),
     };
-    let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(words);
+    let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(prefix);
     if let Some(item) = items
         .iter_mut()
         .find(relies)
@@ -145,7 +149,7 @@ pub(super) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &
             ),
             action: code.action().to_owned(),
         };
-        *item = super::shown(&failed, &[]);
+        *item = super::api_item(&failed, &[]);
     }
 }
 
@@ -172,9 +176,9 @@ mod tests {
             );
             items[0].status() == v1::PrecheckStatus::Passed
         };
-        assert!(!passes(REPRODUCED, 6, false));
-        assert!(passes(REPRODUCED, 7, false));
-        assert!(passes(REPRODUCED, 6, true));
+        assert!(!passes(REPRODUCED_MESSAGE, 6, false));
+        assert!(passes(REPRODUCED_MESSAGE, 7, false));
+        assert!(passes(REPRODUCED_MESSAGE, 6, true));
         assert!(passes("no foreign key changes rows by itself", 6, false));
     }
 }

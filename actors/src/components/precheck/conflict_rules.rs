@@ -13,15 +13,15 @@ fn is_exact_number(ty: &ColumnType) -> bool {
     matches!(ty, ColumnType::Integer { .. } | ColumnType::Decimal { .. })
 }
 
-/// What keeps a table from having its rule, each with the fix. `polled` names a site that is polled.
+/// The obstacles to a table's conflict rule, each with the fix. `polled` names a site that is polled.
 fn obstacles(
     table: &TableSchema,
     rule: &TableConflictRule,
     polled: Option<&str>,
 ) -> Vec<(String, &'static str)> {
-    const COUNTERS: &str =
+    const COUNTER_ADVICE: &str =
         "Name only integer or DECIMAL columns that are neither generated nor in a unique key as `counters`.";
-    const COLUMN: &str =
+    const COLUMN_ADVICE: &str =
         "Name an integer, DECIMAL, DATETIME or TIMESTAMP column that is not generated as `column`.";
     let column = |name: &str| {
         let at = table.column_index(name)?;
@@ -44,7 +44,7 @@ fn obstacles(
         if !is_ordered {
             found.push((
                 format!("{name} has no column `{}` that `newest` can compare", rule.column),
-                COLUMN,
+                COLUMN_ADVICE,
             ));
         }
     }
@@ -63,7 +63,7 @@ fn obstacles(
             Some((at, _)) if is_keyed(at) => "is part of a unique key",
             Some(_) => continue,
         };
-        found.push((format!("the counter {name}.`{counter}` {why}"), COUNTERS));
+        found.push((format!("the counter {name}.`{counter}` {why}"), COUNTER_ADVICE));
     }
     if let Some(site) = polled {
         if rule.winner() == ConflictWinner::LastWriter {
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn unsuitable_columns_and_polled_sites_are_refused_by_name() {
         use ConflictWinner::{LastWriter, Newest, Priority};
-        let told = |winner: ConflictWinner, column: &str, counters: &[&str], polled: Option<&str>| {
+        let refusal = |winner: ConflictWinner, column: &str, counters: &[&str], polled: Option<&str>| {
             let rule = TableConflictRule {
                 table: "shop.stock".to_owned(),
                 winner: winner as i32,
@@ -183,16 +183,16 @@ mod tests {
             let found = obstacles(&table(), &rule, polled).into_iter();
             found.map(|(problem, _)| problem).collect::<Vec<_>>().join("; ")
         };
-        assert_eq!(told(LastWriter, "", &["SOLD"], None), "");
-        assert_eq!(told(Newest, "sold", &[], Some("west")), "");
+        assert_eq!(refusal(LastWriter, "", &["SOLD"], None), "");
+        assert_eq!(refusal(Newest, "sold", &[], Some("west")), "");
         for (found, named) in [
-            (told(Newest, "weight", &[], None), "`weight`"),
-            (told(Newest, "gone", &[], None), "`gone`"),
-            (told(Priority, "", &["id"], None), "unique key"),
-            (told(Priority, "", &["weight"], None), "neither"),
-            (told(Priority, "", &["gone"], None), "does not exist"),
-            (told(Priority, "", &["sold"], Some("west")), "`counters`"),
-            (told(LastWriter, "", &[], Some("west")), "`last_writer`"),
+            (refusal(Newest, "weight", &[], None), "`weight`"),
+            (refusal(Newest, "gone", &[], None), "`gone`"),
+            (refusal(Priority, "", &["id"], None), "unique key"),
+            (refusal(Priority, "", &["weight"], None), "neither"),
+            (refusal(Priority, "", &["gone"], None), "does not exist"),
+            (refusal(Priority, "", &["sold"], Some("west")), "`counters`"),
+            (refusal(LastWriter, "", &[], Some("west")), "`last_writer`"),
         ] {
             assert!(found.contains(named) && found.contains("`stock`"), "{found}");
         }

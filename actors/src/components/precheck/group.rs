@@ -10,7 +10,7 @@ use oms_proto::v1::{self, GroupSpec, ProjectSpec, Steps};
 
 use super::{
     auto_increment, conflict_rules,
-    items::{plan, shown},
+    items::{api_item, plan},
 };
 use crate::components::trigger_watch::{TRIGGER_KEY, site_of, skips_triggers};
 
@@ -123,7 +123,10 @@ pub async fn group_prechecks(
         items.extend(auto_increment::item(&generated));
     }
     let skipped = spec.precheck.map(|options| options.skip).unwrap_or_default();
-    Ok((items.iter().map(|item| shown(item, &skipped)).collect(), changes))
+    Ok((
+        items.iter().map(|item| api_item(item, &skipped)).collect(),
+        changes,
+    ))
 }
 
 /// The items about tables that a group takes less well than a one-way project. `is_polled`: some site is.

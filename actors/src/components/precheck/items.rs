@@ -23,7 +23,8 @@ use oms_proto::{
 use oms_transform::CompiledTransform;
 
 use super::{
-    cascades, conflict_rules, existing_rows, formats, merged_tables, retry::PrecheckRetries, topic_rows,
+    cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables,
+    retry::PrecheckRetries, topic_rows,
 };
 
 /// Runs all prechecks that change nothing of the user's, and gives their items as the API shows them.
@@ -51,7 +52,7 @@ pub async fn precheck_items(
         .as_ref()
         .map(|p| p.skip.as_slice())
         .unwrap_or_default();
-    Ok(items.iter().map(|item| shown(item, skipped)).collect())
+    Ok(items.iter().map(|item| api_item(item, skipped)).collect())
 }
 
 async fn check_once(
@@ -107,6 +108,19 @@ async fn check_once(
             let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
             items.push(cascades::item(&cascades::scope(spec, selection), &*reader, &tables).await);
         }
+        if plan.steps.full {
+            let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
+            let is_same_product = source.capabilities().product == destination.capabilities().product;
+            let reproduces_actions = plan.steps.incr && !spec.publishes();
+            let checking = long_snapshots::item(
+                &*reader,
+                &tables,
+                reproduces_actions,
+                is_same_product,
+                !spec.publishes(),
+            );
+            items.extend(Box::pin(checking).await);
+        }
         if let Some(options) = &spec.conflicts {
             let checking = conflict_rules::project_item(options, (source, destination), &plan.tables);
             items.extend(Box::pin(checking).await);
@@ -118,6 +132,7 @@ async fn check_once(
         }
         if route.is_some() && plan.steps.full {
             items.push(existing_rows::item(spec, destination, &plan.tables).await);
+            items.extend(Box::pin(direct_load::item(spec, (source, destination), &plan)).await);
         }
         if let Some(route) = route.filter(|_| plan.steps.schema) {
             let (planned, rehearsal) = match route.rehearse_schema(spec, selection).await {
@@ -277,7 +292,7 @@ fn conversions(planned: Result<SchemaPlan, Failure>, spec: &ProjectSpec) -> Prec
 }
 
 /// An item as the API shows it.
-pub(super) fn shown(item: &PrecheckItem, skipped: &[String]) -> v1::PrecheckItem {
+pub(super) fn api_item(item: &PrecheckItem, skipped: &[String]) -> v1::PrecheckItem {
     let status = match item.status {
         PrecheckStatus::Passed => v1::PrecheckStatus::Passed,
         PrecheckStatus::Warning | PrecheckStatus::NotChecked => v1::PrecheckStatus::Warning,

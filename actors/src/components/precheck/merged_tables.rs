@@ -10,7 +10,7 @@ use oms_transform::{MergedSource, MergedTables, TransformedSource};
 
 /// The first and the last keys of each table are looked at, so many of each. Tables that were numbered on their own have
 /// common ones among them.
-const LOOKED_AT: u32 = 1_000;
+const SAMPLED_KEYS: u32 = 1_000;
 
 /// Names what keeps tables from becoming one, all at once.
 pub(super) async fn items(
@@ -39,14 +39,14 @@ pub(super) async fn items(
     };
     match looked.await {
         Ok(firsts) => {
-            let words: Vec<String> = merged
+            let groups: Vec<String> = merged
                 .iter()
                 .map(|(first, all)| format!("{first} and {} more", all.len() - 1))
                 .collect();
-            let message = if words.is_empty() {
+            let message = if groups.is_empty() {
                 "no tables become one".to_owned()
             } else {
-                format!("tables that become one fit each other: {}", listed(&words))
+                format!("tables that become one fit each other: {}", listed(&groups))
             };
             let choices = transforms(spec, selection);
             let filtered = |name: &TableName| choices.get(name).is_some_and(|c| c.filter.is_some());
@@ -91,7 +91,7 @@ async fn common_keys(
         if all.iter().any(chosen) {
             continue;
         }
-        match catalog.have_common_keys(table, all, LOOKED_AT).await {
+        match catalog.have_common_keys(table, all, SAMPLED_KEYS).await {
             Ok(false) => {}
             Ok(true) => {
                 let names: Vec<String> = all.iter().map(ToString::to_string).collect();
@@ -102,7 +102,7 @@ async fn common_keys(
     }
     if common.is_empty() {
         let message = format!(
-            "no key is in several of the tables that become one, among the first and the last {LOOKED_AT} keys of each; \
+            "no key is in several of the tables that become one, among the first and the last {SAMPLED_KEYS} keys of each; \
              full import looks at all of them"
         );
         return item(PrecheckStatus::Passed, None, message, "");

@@ -4,10 +4,12 @@ mod auto_increment;
 mod cascades;
 mod conflict_rules;
 mod cycles;
+mod direct_load;
 mod existing_rows;
 mod formats;
 mod group;
 mod items;
+mod long_snapshots;
 mod merged_tables;
 mod retry;
 mod shared_topics;
@@ -30,8 +32,8 @@ pub use auto_increment::two_way_auto_increment;
 pub(crate) use cascades::scope as cascade_scope;
 pub use cycles::refuse_cycles;
 pub use group::{CheckedSite, group_prechecks};
+use items::api_item;
 pub use items::precheck_items;
-use items::shown;
 use retry::PrecheckRetries;
 pub use shared_topics::item as shared_topics;
 
@@ -92,7 +94,7 @@ impl Precheck {
         Ok(is_link && !oms_meta::has_step(&self.spec, v1::StepKind::FullTransfer))
     }
 
-    /// Whether what either direction writes can be told at both ends.
+    /// Checks that both ends can recognize the writes of either direction.
     async fn loops(&self, context: &Context) -> Result<Vec<v1::PrecheckItem>, Failure> {
         let is_alone = follows_switchover(&*self.metadata.latest().await?, context.id.project().as_str());
         let at_source = Box::pin(self.loop_test(context, PrecheckSide::Source, is_alone));
@@ -140,7 +142,7 @@ impl Precheck {
             };
             let item = end.as_source()?.loop_test(writer, side, &tables).await;
             if !retries.should_repeat(std::slice::from_ref(&item)).await {
-                return Ok(shown(&item, &[]));
+                return Ok(api_item(&item, &[]));
             }
         }
     }

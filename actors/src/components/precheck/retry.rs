@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use oms_core::{Backoff, PrecheckItem, PrecheckStatus, codes};
 
-const RETRIES: u32 = 3;
+const MAX_RETRIES: u32 = 3;
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(1));
 
 /// Texts of the system, the drivers and the servers for a lost connection. Its error code is also that of a server that is down.
-const LOST: [&str; 12] = [
+const LOST_CONNECTION_PHRASES: [&str; 12] = [
     "connection reset",
     "connection closed",
     "connection broke",
@@ -23,7 +23,7 @@ const LOST: [&str; 12] = [
     "unexpected end of file",
 ];
 /// Causes that are reported at once, whatever text surrounds them.
-const DOWN: [&str; 2] = ["connection refused", "timed out"];
+const SERVER_DOWN_PHRASES: [&str; 2] = ["connection refused", "timed out"];
 
 /// Counts the retries of one check.
 #[derive(Default)]
@@ -33,7 +33,7 @@ impl PrecheckRetries {
     /// Whether the check that gave these items is to run again. If so, returns after the back-off.
     pub(super) async fn should_repeat(&mut self, items: &[PrecheckItem]) -> bool {
         let lost = items.iter().find(|item| lost_connection(item));
-        let Some(item) = lost.filter(|_| self.0 < RETRIES) else {
+        let Some(item) = lost.filter(|_| self.0 < MAX_RETRIES) else {
             return false;
         };
         tracing::warn!(key = item.key, "{}; repeating the precheck", item.message);
@@ -51,8 +51,10 @@ fn lost_connection(item: &PrecheckItem) -> bool {
         .any(|code| item.code == Some(code) || message.contains(code.title()));
     item.status != PrecheckStatus::Passed
         && is_unreachable
-        && LOST.into_iter().any(|text| message.contains(text))
-        && !DOWN.into_iter().any(|text| message.contains(text))
+        && LOST_CONNECTION_PHRASES
+            .into_iter()
+            .any(|text| message.contains(text))
+        && !SERVER_DOWN_PHRASES.into_iter().any(|text| message.contains(text))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{self, Connection, KafkaOptions, MessageFormat, Project, ProjectSpec, ProjectState},
 };
 
-use super::shown;
+use super::api_item;
 
 const KEY: &str = "MQ_TOPIC_SHARED";
 
@@ -65,7 +65,7 @@ pub fn item(
             .map(|p| p.parent.as_str());
         p.id == own || (!own.is_empty() && p.parent == own) || parent == Some(p.id.as_str())
     };
-    // Of two projects the later one is told: the earlier may have sent messages already.
+    // Of two projects the later one is warned: the earlier may have sent messages already.
     let place = |p: &Project| (p.created_at_ms, p.id.clone());
     let own_place = state.project(own).and_then(|r| r.public.as_ref()).map(place);
     let is_later = |p: &Project| own_place.as_ref().is_some_and(|own| place(p) > *own);
@@ -144,7 +144,7 @@ pub fn item(
         let message = "no reader can take a table's messages for another's".to_owned();
         item(PrecheckStatus::Passed, None, message, "")
     };
-    Some(shown(&found, skipped))
+    Some(api_item(&found, skipped))
 }
 
 fn format(options: &KafkaOptions) -> MessageFormat {

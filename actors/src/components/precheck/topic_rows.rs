@@ -17,13 +17,13 @@ use oms_proto::v1::{
     KafkaOptions, MessageDialect, MessageFormat, MessagePartition, OversizedMessages, ProjectSpec, StepKind,
 };
 
-const REBUILD: &str = "MQ_REBUILD";
-const COMPACTION: &str = "MQ_COMPACTION";
+const REBUILD_KEY: &str = "MQ_REBUILD";
+const COMPACTION_KEY: &str = "MQ_COMPACTION";
 
-/// What goes wrong, and what avoids it.
-type Hazard = (String, String);
+/// A risk to consumers, and the action that avoids it.
+type ConsumerRisk = (String, String);
 
-/// How well the key of a table's messages tells its rows apart.
+/// The uniqueness of a table's message key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MessageKey {
     Unique,
@@ -80,7 +80,7 @@ pub(super) async fn items(
         hazards.extend(earlier_messages(spec, queue, &topics).await);
     }
     let passed = "changed keys, TRUNCATE and new tables have messages";
-    let mut items = vec![warning_of(REBUILD, hazards, passed)];
+    let mut items = vec![warning_of(REBUILD_KEY, hazards, passed)];
     match queue.compaction(&topics).await {
         Ok(existing) => {
             let compacts_new = compacts_new_topics(options);
@@ -91,7 +91,8 @@ pub(super) async fn items(
             let action = "Let the account describe the topics' settings.";
             items.push(PrecheckItem {
                 status: PrecheckStatus::NotChecked,
-                ..PrecheckItem::failed(COMPACTION, PrecheckSide::Destination, &failure, action).skippable()
+                ..PrecheckItem::failed(COMPACTION_KEY, PrecheckSide::Destination, &failure, action)
+                    .skippable()
             });
         }
     }
@@ -113,7 +114,7 @@ fn defaulted_columns(options: &KafkaOptions, table: TableSchema) -> Vec<String> 
         .collect()
 }
 
-fn warning_of(key: &'static str, hazards: Vec<Hazard>, passed: &str) -> PrecheckItem {
+fn warning_of(key: &'static str, hazards: Vec<ConsumerRisk>, passed: &str) -> PrecheckItem {
     if hazards.is_empty() {
         return PrecheckItem::passed(key, PrecheckSide::Destination, passed);
     }
@@ -143,7 +144,7 @@ fn message_key(options: &KafkaOptions, table: &TableSchema, chosen: &[String]) -
 }
 
 /// The options that leave changes without a message.
-fn option_hazards(spec: &ProjectSpec, options: &KafkaOptions) -> Vec<Hazard> {
+fn option_hazards(spec: &ProjectSpec, options: &KafkaOptions) -> Vec<ConsumerRisk> {
     let mut hazards = Vec::new();
     if !has_step(spec, StepKind::IncrTransfer) {
         return hazards;
@@ -191,7 +192,7 @@ async fn earlier_messages(
     spec: &ProjectSpec,
     queue: &dyn Queue,
     topics: &BTreeSet<String>,
-) -> Option<Hazard> {
+) -> Option<ConsumerRisk> {
     let (sink, mut used) = (queue.sink(spec), Vec::new());
     for topic in topics {
         // Asking for the offsets of a missing topic waits for it.
@@ -237,7 +238,7 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
             .map(|table| table.name.to_string())
             .collect()
     };
-    let mut losses: Vec<Hazard> = Vec::new();
+    let mut losses: Vec<ConsumerRisk> = Vec::new();
     if options.oversized() == OversizedMessages::Split {
         losses.push((
             format!(
@@ -259,7 +260,7 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
         let failure = Failure::new(codes::message::COMPACTED, messages.join("; "));
         return Some(
             PrecheckItem::failed(
-                COMPACTION,
+                COMPACTION_KEY,
                 PrecheckSide::Destination,
                 &failure,
                 &actions.join(" "),
@@ -277,7 +278,7 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
                 .get(table.topic.as_str())
                 .is_some_and(|count| *count > 1)
     });
-    let mut hazards: Vec<Hazard> = Vec::new();
+    let mut hazards: Vec<ConsumerRisk> = Vec::new();
     if !shared.is_empty() {
         hazards.push((
             format!(
@@ -295,7 +296,7 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
         ));
     }
     Some(warning_of(
-        COMPACTION,
+        COMPACTION_KEY,
         hazards,
         "compaction keeps the last message of every row",
     ))
@@ -315,7 +316,7 @@ mod tests {
         };
         let mut options = KafkaOptions::default();
         let action = |spec: &ProjectSpec, options: &KafkaOptions| {
-            warning_of(REBUILD, option_hazards(spec, options), "").action
+            warning_of(REBUILD_KEY, option_hazards(spec, options), "").action
         };
         assert_eq!(
             action(&spec, &options),

@@ -10,12 +10,12 @@ use oms_proto::{
     v1::{self, Finding, FindingSeverity, StepKind},
 };
 
-use super::{Precheck, items::shown};
+use super::{Precheck, items::api_item};
 use crate::{Context, components::assessment::ValueScan};
 
 const KEY: &str = "DB_DATA_TYPE";
 /// An assessment reads for longer.
-const BUDGET: Duration = Duration::from_secs(15);
+const SCAN_TIME_BUDGET: Duration = Duration::from_secs(15);
 const ACTION: &str = "Correct the rows at the source, or set a rule for their type or column, for example `omsnode project set PROJECT \
     'values.rules=[{\"type\":\"numeric\",\"action\":\"clamp\"}]'`. Then resume.";
 
@@ -36,7 +36,7 @@ impl Precheck {
             findings.failed(KEY, "values that may not fit", &failure);
         }
         let skipped = self.spec.precheck.as_ref().map(|p| p.skip.as_slice());
-        Ok(Some(shown(
+        Ok(Some(api_item(
             &item(&findings.into_sorted()),
             skipped.unwrap_or_default(),
         )))
@@ -58,7 +58,7 @@ impl Precheck {
             tables: &tables,
             source: &self.source,
             destination: &self.destination,
-            budget: BUDGET,
+            budget: SCAN_TIME_BUDGET,
             with_literals: false,
         };
         Box::pin(scan.run(&planned, existing, findings)).await

@@ -1,3 +1,5 @@
+//! Tests reading a change log together with its preview.
+
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -26,12 +28,12 @@ fn position(n: usize) -> Position {
 }
 
 /// An open log, written as a Store does it.
-struct Written {
+struct WrittenLog {
     open_log: OpenLog,
     writer: Box<dyn LogWriter>,
 }
 
-impl Written {
+impl WrittenLog {
     async fn new() -> Self {
         let log = MemoryLog::new(&position(0), 1 << 20).unwrap();
         Self {
@@ -61,7 +63,7 @@ fn whole(n: usize) -> NewRecord {
 async fn each_record_comes_once_from_whichever_has_it() {
     for seed in 0..100 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut log = Written::new().await;
+        let mut log = WrittenLog::new().await;
         let durable = log.open_log.log.open_reader(ReadFrom::Start).await.unwrap();
         let mut reader = log.open_log.preview.ahead_of(durable);
         let (mut written, mut read) = (0, Vec::new());
@@ -102,7 +104,7 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
         "p_1".parse::<ProjectId>().unwrap(),
     );
     let lines = ComponentLog::new("p_1.incr-sync".parse().unwrap(), Arc::new(SystemClock));
-    let mut before = Written::new().await;
+    let mut before = WrittenLog::new().await;
     before.commit(vec![whole(1)]).await;
     let guard = log_registry.put(project.clone(), before.open_log.clone());
     let (who, from) = ((project.clone(), &project), position(0));
@@ -129,7 +131,7 @@ async fn a_preview_that_was_lost_is_continued_by_position() {
 
     drop(guard);
     before.open_log.log.close().await.unwrap();
-    let mut after = Written::new().await;
+    let mut after = WrittenLog::new().await;
     after.commit(vec![whole(1)]).await;
     let _guard = log_registry.put(project.clone(), after.open_log.clone());
     let captured = async {

@@ -21,7 +21,7 @@ pub(super) fn is(object: &SchemaObject, code: &str) -> bool {
 }
 
 /// Whether it is a table that the destination has.
-pub(super) fn is_there(object: &SchemaObject, tables: &BTreeSet<TableName>) -> bool {
+pub(super) fn exists_at_destination(object: &SchemaObject, tables: &BTreeSet<TableName>) -> bool {
     let name = TableName::new(&object.destination_database, &object.destination_table);
     object.kind() == v1::ObjectKind::Table && tables.contains(&name)
 }
@@ -88,7 +88,7 @@ pub(super) fn stop_at_losses(
     }
 }
 
-/// What nodes of an older version would forget is not recorded as long as there are some.
+/// Omits the details that nodes of an older version would drop, while the cluster has such nodes.
 pub(super) fn plain(objects: Vec<SchemaObject>) -> Vec<SchemaObject> {
     let known = |o: &SchemaObject| !matches!(o.kind(), v1::ObjectKind::Check | v1::ObjectKind::Trigger);
     let forget = |o: SchemaObject| SchemaObject {
@@ -100,7 +100,7 @@ pub(super) fn plain(objects: Vec<SchemaObject>) -> Vec<SchemaObject> {
     objects.into_iter().filter(known).map(forget).collect()
 }
 
-/// What is recorded before an edited table is created that was not there. Found with the table there, it says who
+/// The record written before an edited table is created that was not there. Found with the table there, it says who
 /// created it.
 pub(super) fn begun(object: &SchemaObject, now_ms: i64) -> SchemaObject {
     SchemaObject {
@@ -114,7 +114,7 @@ pub(super) fn begun(object: &SchemaObject, now_ms: i64) -> SchemaObject {
     }
 }
 
-/// A table or view that this run does not create keeps the definition that it was created from: the switchover tells from that what
+/// A table or view that this run does not create keeps the definition that it was created from: the switchover derives from it what
 /// has changed at the source.
 pub(super) fn keep_definition(
     fresh: &mut SchemaObject,
@@ -154,7 +154,7 @@ pub(super) fn unplanned_indexes(
         let was_created = recorded
             .get(&table)
             .is_some_and(|t| matches!(t.state(), ObjectState::Completed | ObjectState::Converted));
-        let named = format!("`{}` (", old.part.replace('`', "``"));
+        let named = format!("{} (", oms_sql::quote_identifier(&old.part));
         let is_wanted = fresh
             .get(&table)
             .is_some_and(|t| t.state() != ObjectState::Ready && t.source_definition.contains(&named));
@@ -204,7 +204,7 @@ pub(super) fn overlay(
         _ if old.edited => {
             fresh.edited = true;
             fresh.statements.clone_from(&old.statements);
-            let there = is(fresh, differs) || is_there(fresh, tables);
+            let there = is(fresh, differs) || exists_at_destination(fresh, tables);
             let created = matches!(old.state(), ObjectState::Completed | ObjectState::Converted);
             if created && there {
                 // The user's statements made it so: they ran in an earlier run and must not run again.

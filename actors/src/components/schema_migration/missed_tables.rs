@@ -10,7 +10,7 @@ use oms_proto::meta::{QualifiedName, SelectedObject, SetFollowedTables};
 use crate::{Context, Metadata};
 
 /// Tables of one metadata command.
-const BATCH: usize = 500;
+const TABLES_PER_COMMAND: usize = 500;
 
 /// Finds the tables that DDL replication would have added: a restore brought them back, or their CREATE is in the lost log.
 #[derive(Clone)]
@@ -58,7 +58,7 @@ impl MissedTables {
                 mapping.source, mapping.destination
             ));
         }
-        for batch in added.chunks(BATCH) {
+        for batch in added.chunks(TABLES_PER_COMMAND) {
             let command = SetFollowedTables {
                 project: context.id.project().to_string(),
                 epoch: self.sync_epoch,

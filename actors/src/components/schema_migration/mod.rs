@@ -11,8 +11,8 @@ use std::{
 
 use async_trait::async_trait;
 use decisions::{
-    SchemaObjectKey, begun, is, is_announced_loss, is_due, is_there, keep_definition, key_of, overlay, plain,
-    stop_at_losses, unplanned_indexes,
+    SchemaObjectKey, begun, exists_at_destination, is, is_announced_loss, is_due, keep_definition, key_of,
+    overlay, plain, stop_at_losses, unplanned_indexes,
 };
 use futures::{StreamExt as _, stream};
 pub(crate) use missed_tables::MissedTables;
@@ -29,7 +29,7 @@ use oms_proto::{
 use crate::{Behavior, Context, Metadata, RunCompletion, components::plural::counted};
 
 /// A session that was killed is looked for when a statement takes this long, and again whenever as much time has passed.
-const LOOK_EVERY: Duration = Duration::from_secs(15);
+const SESSION_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Tables whose indexes are built at the same time.
 const INDEX_SESSIONS: usize = 4;
@@ -52,9 +52,9 @@ pub(crate) struct SchemaMigration {
     pub(crate) only: Option<BTreeSet<TableName>>,
     /// Set when a project that replicates DDL copies all tables again.
     pub(crate) missed_tables: Option<MissedTables>,
-    /// What was recorded when the component was assigned.
+    /// The objects as recorded when the component was assigned.
     pub(crate) recorded: Vec<SchemaObject>,
-    /// What it creates: each object has its phase.
+    /// The phase whose objects it creates.
     pub(crate) phase: SchemaPhase,
     /// In an emergency cut-over: the plan that was kept, which takes the place of the source.
     pub(crate) kept_plan: Option<Vec<SchemaObject>>,
@@ -89,7 +89,7 @@ impl SchemaMigration {
         let waiting = self.destination.as_destination()?.wait_for_ddl(&tables, &tell);
         let ended = context
             .cancel
-            .run_until_cancelled(self.watched(context, waiting))
+            .run_until_cancelled(self.await_statement(context, waiting))
             .await;
         ended.unwrap_or(Ok(()))
     }
@@ -99,13 +99,13 @@ impl SchemaMigration {
     }
 
     /// Waits for a statement, and says what it waits for where that can be seen.
-    async fn watched<T>(&self, context: &Context, statement: impl Future<Output = T>) -> T {
+    async fn await_statement<T>(&self, context: &Context, statement: impl Future<Output = T>) -> T {
         let mut statement = std::pin::pin!(statement);
         let mut blocked = false;
         loop {
             tokio::select! {
                 ended = &mut statement => return ended,
-                () = tokio::time::sleep(LOOK_EVERY) => {}
+                () = tokio::time::sleep(SESSION_CHECK_INTERVAL) => {}
             }
             if blocked {
                 continue;
@@ -123,7 +123,7 @@ impl SchemaMigration {
     /// Whether the destination has by now what was to be created, and it is what this object would have become. A server
     /// carries out a statement to its end although the client is gone: the run before this one was cut off in the middle of
     /// it, and the plan of this run was made before it ended.
-    async fn came_meanwhile(&self, object: &SchemaObject) -> Result<bool, Failure> {
+    async fn was_created_meanwhile(&self, object: &SchemaObject) -> Result<bool, Failure> {
         // The plan is older than what an earlier run has created.
         if self.kept_plan.is_some() {
             return Ok(true);
@@ -214,7 +214,7 @@ impl SchemaMigration {
             }
             if object.state() == ObjectState::Ready {
                 // Of several statements it would not be known how many ran: those are all tried again.
-                if object.edited && object.statements.len() == 1 && !is_there(object, tables) {
+                if object.edited && object.statements.len() == 1 && !exists_at_destination(object, tables) {
                     let begun = begun(object, context.clock.now_ms());
                     self.record(context, vec![begun], false).await?;
                 }
@@ -225,18 +225,18 @@ impl SchemaMigration {
                     self.record(context, std::mem::take(&mut changed), false).await?;
                     self.record(context, vec![object.clone()], false).await?;
                 }
-                let mut executed = self.watched(context, session.create(object)).await;
+                let mut executed = self.await_statement(context, session.create(object)).await;
                 if matches!(executed, Err(CreateError::Exists(_))) {
                     self.wait_for_ddl(context).await?;
                     if context.cancel.is_cancelled() {
                         self.record(context, changed, false).await?;
                         return Ok(());
                     }
-                    executed = if self.came_meanwhile(object).await? {
+                    executed = if self.was_created_meanwhile(object).await? {
                         Ok(())
                     } else {
                         // What was in the way may have been taken back.
-                        self.watched(context, session.create(object)).await
+                        self.await_statement(context, session.create(object)).await
                     };
                 }
                 object.ended_at_ms = context.clock.now_ms();

@@ -57,15 +57,15 @@ pub(crate) async fn note_capture(metadata: &Metadata, context: &Context) -> Resu
     metadata.propose(MetaCommand::ReportComponent(report)).await
 }
 
-fn missing(words: String) -> Failure {
-    Failure::new(codes::switchover::CHANGE_LOG_MISSING, words)
+fn missing(message: String) -> Failure {
+    Failure::new(codes::switchover::CHANGE_LOG_MISSING, message)
 }
 
 impl CapturedLog {
     async fn serve(&self, context: &Context, open_log: OpenLog) -> Result<RunCompletion, Failure> {
         let log = open_log.log.clone();
         if let Some(needed) = self.settings.applied.as_ref().or(self.settings.start.as_ref())
-            && let Some(why) = store_log::misses(&*log, needed).await?
+            && let Some(why) = store_log::missing_reason(&*log, needed).await?
         {
             return Err(missing(format!(
                 "the change log {why}: the changes after {needed}"

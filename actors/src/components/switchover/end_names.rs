@@ -1,4 +1,4 @@
-//! Rewords a reverse project's texts for the user of its forward project.
+//! Swaps "source" and "destination" in a reverse project's messages, for the user of its forward project.
 
 const SWAPS: [(&str, &str); 4] = [
     ("the source", "the destination"),

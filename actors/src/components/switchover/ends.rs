@@ -27,7 +27,7 @@ pub struct SwitchoverDatabases {
 }
 
 impl SwitchoverDatabases {
-    /// Those that a project's record names.
+    /// Opens the databases that a project's record names.
     pub fn of(
         metadata: &dyn MetadataStore,
         state: &MetaState,
@@ -54,7 +54,7 @@ impl SwitchoverDatabases {
         new_tables(&self.source, record).await
     }
 
-    /// What the switchover moves besides rows.
+    /// Access to the objects that the switchover moves besides rows.
     pub fn server_objects(&self) -> Result<Box<dyn ServerObjects>, Failure> {
         Ok(self
             .source
@@ -100,7 +100,7 @@ impl SwitchoverDatabases {
         Ok((log, tables, folds))
     }
 
-    /// Where the destination's log ends, as its readers would begin there.
+    /// The end of the destination's log, as a start position for its readers.
     pub(super) async fn destination_end(&self) -> Result<Position, Failure> {
         self.destination_log(&self.id).await?.0.current_position().await
     }

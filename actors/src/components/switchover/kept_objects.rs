@@ -1,4 +1,4 @@
-//! Keeps what a switchover reads from the source in the metadata, and moves it from there in an emergency cut-over.
+//! Saves the source's counters and routines in the metadata, so that an emergency cut-over can apply them without the source.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -18,11 +18,11 @@ use super::SwitchoverDatabases;
 use crate::{Context, Metadata};
 
 /// The least pause between two readings, and how many times as long as a reading it is.
-const PAUSE: Duration = Duration::from_secs(300);
+const MIN_PAUSE: Duration = Duration::from_secs(300);
 const PAUSE_FACTOR: u32 = 100;
-const LONGEST_PAUSE: Duration = Duration::from_secs(3_600);
+const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 /// The pause after a transient error.
-const RETRY: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_secs(30);
 
 /// Reads the source's counters, routines and postponed constraints, beside incremental synchronization.
 pub(crate) struct ObjectKeeper {
@@ -49,10 +49,10 @@ impl ObjectKeeper {
             let mut pause = began
                 .elapsed()
                 .saturating_mul(PAUSE_FACTOR)
-                .clamp(PAUSE, LONGEST_PAUSE);
+                .clamp(MIN_PAUSE, MAX_PAUSE);
             match kept {
                 Ok(()) => {}
-                Err(failure) if failure.is_transient() || failure.is_fenced() => pause = RETRY,
+                Err(failure) if failure.is_transient() || failure.is_fenced() => pause = RETRY_PAUSE,
                 Err(failure) => context.log.warn(format!(
                     "counters and routines are not kept for an emergency cut-over: {}",
                     failure.text()

@@ -22,9 +22,9 @@ use super::SwitchoverDatabases;
 use crate::load_pairs_each;
 
 /// Tables that are named.
-const NAMED: usize = 50;
-/// The prechecks that tell whether a log holds all changes, and may be read.
-const OF_LOG: [&str; 2] = ["DB_INCR_LOG", "DB_ACCOUNT_INCR_READ_PRIVILEGE"];
+const MAX_NAMED_TABLES: usize = 50;
+/// The prechecks that verify that a log holds all changes and may be read.
+const LOG_PRECHECK_KEYS: [&str; 2] = ["DB_INCR_LOG", "DB_ACCOUNT_INCR_READ_PRIVILEGE"];
 
 /// The logs of both ends. Unlike the project, their readers leave out nobody's writes.
 pub(super) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs, Failure> {
@@ -96,7 +96,7 @@ fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TrackedTableTraits> {
     all
 }
 
-/// Why the logs would not tell all changes; `None`: they do.
+/// The reason why the logs would miss changes; `None` if they hold all.
 pub(super) async fn unusable(ends: &SwitchoverDatabases, now_ms: i64) -> Result<Option<String>, Failure> {
     if let Some(why) = ends.source.as_source()?.single_reader().await? {
         return Ok(Some(why));
@@ -127,7 +127,10 @@ pub(super) async fn unusable(ends: &SwitchoverDatabases, now_ms: i64) -> Result<
         seen: Arc::new(Ok),
     };
     let items = ends.destination.as_source()?.precheck(&plan).await;
-    let of_log: Vec<_> = items.iter().filter(|item| OF_LOG.contains(&item.key)).collect();
+    let of_log: Vec<_> = items
+        .iter()
+        .filter(|item| LOG_PRECHECK_KEYS.contains(&item.key))
+        .collect();
     let fails =
         |status: PrecheckStatus| matches!(status, PrecheckStatus::Failed | PrecheckStatus::NotChecked);
     // Keys are in every row image.
@@ -145,7 +148,7 @@ pub(super) async fn unusable(ends: &SwitchoverDatabases, now_ms: i64) -> Result<
 }
 
 /// Tables with their estimated rows and a reason, as the API shows them.
-pub(super) fn shown(mut tables: Vec<(TableName, u64, String)>) -> ChangeVerification {
+pub(super) fn untracked_report(mut tables: Vec<(TableName, u64, String)>) -> ChangeVerification {
     tables.sort_by_key(|(_, rows, _)| Reverse(*rows));
     let named = |(table, estimated_rows, reason): &(TableName, u64, String)| UntrackedTable {
         table: table.to_string(),
@@ -153,7 +156,7 @@ pub(super) fn shown(mut tables: Vec<(TableName, u64, String)>) -> ChangeVerifica
         estimated_rows: *estimated_rows,
     };
     ChangeVerification {
-        untracked: tables.iter().take(NAMED).map(named).collect(),
+        untracked: tables.iter().take(MAX_NAMED_TABLES).map(named).collect(),
         untracked_tables: tables.len() as u64,
         untracked_rows: tables.iter().map(|(_, rows, _)| rows).sum(),
         differing_rows: 0,
@@ -165,7 +168,7 @@ pub(super) fn all_untracked(tables: &[TablePair], why: &str) -> ChangeVerificati
     let listed = tables
         .iter()
         .map(|p| (p.source.name.clone(), p.source.estimated_rows, why.to_owned()));
-    shown(listed.collect())
+    untracked_report(listed.collect())
 }
 
 /// The tables that a switchover would compare completely while writes are stopped, and the estimated rows of all tables.
@@ -182,7 +185,7 @@ pub async fn untracked_plan(
     }
     let (traits, logs_cascades) = (traits(&ends.scope.record), source.logs_cascades().await?);
     Ok((
-        shown(untracked_beforehand(
+        untracked_report(untracked_beforehand(
             &pairs,
             &traits,
             logs_cascades,

@@ -46,9 +46,9 @@ pub use timings::DatabaseTimings;
 pub(crate) use verification::{ContinuousVerification, VerificationFactory};
 
 /// Between two looks at what is to be done, where nothing changes.
-const LOOK: Duration = Duration::from_secs(2);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Before trying again what the metadata refused because it had moved on.
-const MOVED_ON: Duration = Duration::from_millis(200);
+const STALE_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// Executes the database operations of a project's switchover until it is stopped.
 pub(crate) struct Switchover {
@@ -58,18 +58,18 @@ pub(crate) struct Switchover {
     reverse_check: ReverseCheck,
 }
 
-/// What is to be reported.
-struct Report {
+/// The outcome of a sub-step, to be reported to the metadata.
+struct SubStepReport {
     said: ReportOutcome,
     items: Vec<SwitchoverItem>,
     accounts: Vec<SwitchoverAccount>,
-    /// Where the destination's log ends; empty: nobody asked, or it cannot be read.
+    /// The end of the destination's log; empty: nobody asked, or it cannot be read.
     destination_end: String,
     keys_changed: bool,
 }
 
-impl Report {
-    fn of(outcome: fn(String) -> ReportOutcome, objects: ObjectsReport) -> Self {
+impl SubStepReport {
+    fn with_objects(outcome: fn(String) -> ReportOutcome, objects: ObjectsReport) -> Self {
         Self {
             items: objects.items,
             accounts: objects.accounts,
@@ -78,7 +78,7 @@ impl Report {
     }
 }
 
-impl From<ReportOutcome> for Report {
+impl From<ReportOutcome> for SubStepReport {
     fn from(said: ReportOutcome) -> Self {
         Self {
             said,
@@ -108,12 +108,12 @@ impl Switchover {
     }
 
     /// Does a piece of work, unless the destination has lost data; `None`: there is nothing to say of it yet.
-    async fn carry_out(
+    async fn execute_order(
         &self,
         context: &Context,
         ends: &SwitchoverDatabases,
         order: &SwitchoverOrder,
-    ) -> Result<Option<Report>, Failure> {
+    ) -> Result<Option<SubStepReport>, Failure> {
         let started = order.step.name().replace('_', "-");
         context.progress.update(|p| p.detail = started);
         let record = &ends.scope.record;
@@ -155,15 +155,15 @@ impl Switchover {
         context: &Context,
         ends: &SwitchoverDatabases,
         order: &SwitchoverOrder,
-    ) -> Result<Option<Report>, Failure> {
+    ) -> Result<Option<SubStepReport>, Failure> {
         let is_emergency = ends.scope.switchover().is_some_and(|s| s.emergency);
         let report = match &order.work {
             SwitchoverWork::Precheck => {
                 // If they are hidden, the user hears of it before writes stop.
                 self.open_transactions(context, ends, order).await?;
-                self.can_come_back(context, ends).await?;
-                if let Some(words) = ends.unwatched_writes() {
-                    self.note(context, order, words).await?;
+                self.require_reverse_ready(context, ends).await?;
+                if let Some(detail) = ends.unwatched_writes() {
+                    self.note(context, order, detail).await?;
                 }
                 let report = Box::pin(precheck::look(ends)).await?;
                 Box::pin(schema::add_to_precheck(report, ends)).await?
@@ -179,7 +179,7 @@ impl Switchover {
             }
             SwitchoverWork::StopWrites { set_read_only, .. } => {
                 if *set_read_only {
-                    // An event whose definer may write in spite of `read_only` would go on writing.
+                    // An event whose definer may write in spite of `read_only` would keep writing.
                     ends.server_objects()?.pause_events().await?;
                     ends.source
                         .write_freeze()?
@@ -211,12 +211,12 @@ impl Switchover {
                 let destination_end = match end {
                     Ok(end) => end.encode(),
                     Err(failure) => {
-                        let words = "the destination's log cannot be read; its changes cannot come back";
-                        context.log.warn(format!("{words}: {failure}"));
+                        let detail = "the destination's log cannot be read; its changes cannot come back";
+                        context.log.warn(format!("{detail}: {failure}"));
                         String::new()
                     }
                 };
-                Report {
+                SubStepReport {
                     destination_end,
                     ..report
                 }
@@ -235,7 +235,7 @@ impl Switchover {
                     ));
                 }
                 // After the accounts and routines, which views may need.
-                let report = Report::of(ReportOutcome::ProgramsCreated, created);
+                let report = SubStepReport::with_objects(ReportOutcome::ProgramsCreated, created);
                 Box::pin(schema::add_to(report, ends, DriftAction::AfterWriteStop)).await?
             }
             SwitchoverWork::ActivatePrograms => {
@@ -251,7 +251,7 @@ impl Switchover {
                     let set = ends.destination.write_freeze()?.restore(&before).await?;
                     activated.summary.push_str(&format!("; at the destination {set}"));
                 }
-                Report::of(ReportOutcome::ProgramsActivated, activated)
+                SubStepReport::with_objects(ReportOutcome::ProgramsActivated, activated)
             }
             SwitchoverWork::WayBack => {
                 let reverse = ReverseStep {
@@ -261,7 +261,7 @@ impl Switchover {
                     resumed: &self.resumed,
                     check: &self.reverse_check,
                 };
-                return Box::pin(reverse.go_on()).await;
+                return Box::pin(reverse.advance()).await;
             }
             SwitchoverWork::Undo { before } => {
                 ReportOutcome::Undone(undo(context, ends, before).await?).into()
@@ -271,7 +271,11 @@ impl Switchover {
     }
 
     /// Refuses a switchover whose reverse project would not start, while nothing has been stopped.
-    async fn can_come_back(&self, context: &Context, ends: &SwitchoverDatabases) -> Result<(), Failure> {
+    async fn require_reverse_ready(
+        &self,
+        context: &Context,
+        ends: &SwitchoverDatabases,
+    ) -> Result<(), Failure> {
         if !ends.scope.has_reverse() {
             return Ok(());
         }
@@ -290,16 +294,16 @@ impl Switchover {
         context: &Context,
         ends: &SwitchoverDatabases,
         stop: &Position,
-    ) -> Result<Report, Failure> {
+    ) -> Result<SubStepReport, Failure> {
         let source = ends.reads()?;
         Ok(match quiet::look(&*source, &ends.scope.tables(), stop).await? {
             quiet::SourceActivity::Quiet(until) => {
                 context.log.info(format!("the source was quiet until {until}"));
                 ReportOutcome::QuietUntil(until.encode()).into()
             }
-            quiet::SourceActivity::Written(words) => {
-                context.log.warn(words.clone());
-                ReportOutcome::Written(self.error(codes::switchover::SOURCE_WRITTEN, words)).into()
+            quiet::SourceActivity::Written(detail) => {
+                context.log.warn(detail.clone());
+                ReportOutcome::Written(self.error(codes::switchover::SOURCE_WRITTEN, detail)).into()
             }
         })
     }
@@ -318,7 +322,7 @@ impl Switchover {
         &self,
         context: &Context,
         order: &SwitchoverOrder,
-        report: Report,
+        report: SubStepReport,
     ) -> Result<bool, Failure> {
         let body = MetaCommand::ReportSwitchover(ReportSwitchover {
             project: context.id.project().to_string(),
@@ -340,27 +344,27 @@ impl Switchover {
     }
 
     /// Does what is to be done now, if anything; how long to wait for the next change at most.
-    async fn once(&self, context: &Context) -> Result<Option<Duration>, Failure> {
+    async fn run_once(&self, context: &Context) -> Result<Option<Duration>, Failure> {
         let watcher = SourceWatcher {
             metadata: &self.metadata,
             context,
         };
         if watcher.is_due()? {
-            return Box::pin(watcher.run()).await.map(|()| Some(LOOK));
+            return Box::pin(watcher.run()).await.map(|()| Some(IDLE_POLL_INTERVAL));
         }
         let Some(ends) = self.ends(&context.id).await? else {
-            return Ok(Some(LOOK));
+            return Ok(Some(IDLE_POLL_INTERVAL));
         };
         let Some(order) = switchover_order(&ends.scope.record) else {
             context.progress.update(|p| p.detail.clear());
             Box::pin(self.name_awaited_transactions(context, &ends)).await?;
             Box::pin(self.repeat_reverse_check(context, &ends)).await?;
-            return Ok(Some(LOOK));
+            return Ok(Some(IDLE_POLL_INTERVAL));
         };
         let undoes = matches!(order.work, SwitchoverWork::Undo { .. });
-        let report = match self.carry_out(context, &ends, &order).await {
+        let report = match self.execute_order(context, &ends, &order).await {
             Ok(Some(report)) => report,
-            Ok(None) => return Ok(Some(LOOK)),
+            Ok(None) => return Ok(Some(IDLE_POLL_INTERVAL)),
             // Undoing has no sub-step that could fail: the step fails with it, until it is cancelled again or resumed.
             Err(failure) if failure.is_transient() || undoes => return Err(failure),
             Err(failure) => {
@@ -373,7 +377,7 @@ impl Switchover {
             }
         };
         let taken = self.report(context, &order, report).await?;
-        Ok((!taken).then_some(MOVED_ON))
+        Ok((!taken).then_some(STALE_RETRY_PAUSE))
     }
 }
 
@@ -383,7 +387,7 @@ impl Behavior for Switchover {
         loop {
             let changed = self.metadata.next_change();
             let done = tokio::select! {
-                done = self.once(context) => done?,
+                done = self.run_once(context) => done?,
                 () = context.cancel.cancelled() => return Ok(RunCompletion::Stopped),
             };
             let Some(pause) = done else { continue };

@@ -12,15 +12,15 @@ use super::{Switchover, SwitchoverDatabases};
 use crate::Context;
 
 /// After this the sub-step fails.
-const LIMIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// After this, transactions that seem to work in another database are not waited for.
-const LIMIT_OF_OTHERS: Duration = Duration::from_secs(5);
+const OTHER_DATABASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// InnoDB refreshes its list only when nobody has read it for 100 ms.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A transaction that delays `prepared` is named after this, and looked for again as often.
-const DELAY: Duration = Duration::from_secs(1);
+const REPORT_DELAY: Duration = Duration::from_secs(1);
 /// Transactions that are named.
-const NAMED: usize = 10;
+const MAX_NAMED_TRANSACTIONS: usize = 10;
 
 impl Switchover {
     /// The open writing transactions. `None` if the account cannot see them, which the switchover's log then says.
@@ -66,7 +66,7 @@ impl Switchover {
             .unwrap_or_default();
         let (began, mut is_named) = (Instant::now(), false);
         while !open.is_empty() {
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let state = self.metadata.state()?;
             if state
                 .project(context.id.project().as_str())
@@ -86,8 +86,8 @@ impl Switchover {
                 break;
             }
             if !are_awaited(&open, began.elapsed())? {
-                let words = "not waiting for transactions that seem to work in other databases; the server does not show their tables";
-                self.note(context, order, format!("{words}: {}", named(&open)))
+                let message = "not waiting for transactions that seem to work in other databases; the server does not show their tables";
+                self.note(context, order, format!("{message}: {}", named(&open)))
                     .await?;
                 break;
             }
@@ -125,7 +125,7 @@ impl Switchover {
         let mut open = source.awaited_transactions().await.unwrap_or_default();
         let mut named_last = 0;
         while !open.is_empty() {
-            tokio::time::sleep(DELAY).await;
+            tokio::time::sleep(REPORT_DELAY).await;
             let state = self.metadata.state()?;
             let record = state.project(context.id.project().as_str());
             if !record.is_some_and(|r| opens_logs(r) && verification_order(r) == Some(preparing)) {
@@ -137,13 +137,13 @@ impl Switchover {
             now.retain(|t| is_among(t, &open));
             open = now;
             if !open.is_empty() && std::mem::replace(&mut named_last, open.len()) != open.len() {
-                let words = format!("waiting until these transactions have ended: {}", named(&open));
-                self.note(context, &order, words).await?;
+                let message = format!("waiting until these transactions have ended: {}", named(&open));
+                self.note(context, &order, message).await?;
             }
         }
         if named_last > 0 {
-            let words = "not waiting for transactions any more".to_owned();
-            self.note(context, &order, words).await?;
+            let message = "not waiting for transactions any more".to_owned();
+            self.note(context, &order, message).await?;
         }
         Ok(())
     }
@@ -153,23 +153,23 @@ impl Switchover {
         &self,
         context: &Context,
         order: &SwitchoverOrder,
-        words: String,
+        message: String,
     ) -> Result<(), Failure> {
-        context.log.warn(words.clone());
+        context.log.warn(message.clone());
         if self.metadata.state()?.supports(Feature::LateWrites) {
-            self.report(context, order, ReportOutcome::Note(words).into())
+            self.report(context, order, ReportOutcome::Note(message).into())
                 .await?;
         }
         Ok(())
     }
 }
 
-/// Whether the switchover goes on waiting for transactions that are still open after this time.
+/// Whether the switchover keeps waiting for transactions that are still open after this time.
 fn are_awaited(open: &[OpenTransaction], waited: Duration) -> Result<bool, Failure> {
-    if waited >= LIMIT_OF_OTHERS && open.iter().all(|t| t.other_database.is_some()) {
+    if waited >= OTHER_DATABASE_TIMEOUT && open.iter().all(|t| t.other_database.is_some()) {
         return Ok(false);
     }
-    if waited >= LIMIT {
+    if waited >= WAIT_TIMEOUT {
         return Err(Failure::new(codes::switchover::OPEN_TRANSACTIONS, named(open)));
     }
     Ok(true)
@@ -181,23 +181,23 @@ fn is_among(one: &OpenTransaction, all: &[OpenTransaction]) -> bool {
 
 fn named(open: &[OpenTransaction]) -> String {
     let describe = |t: &OpenTransaction| {
-        let mut words = format!("session {}", t.session);
+        let mut message = format!("session {}", t.session);
         for (label, text) in [("of", &t.user), ("from", &t.host)] {
             if !text.is_empty() {
-                words.push_str(&format!(" {label} {text}"));
+                message.push_str(&format!(" {label} {text}"));
             }
         }
-        words.extend(
+        message.extend(
             t.other_database
                 .iter()
                 .map(|database| format!(" in database {database}")),
         );
-        words.extend(t.age_seconds.map(|age| format!(", open for {age} s")));
-        words
+        message.extend(t.age_seconds.map(|age| format!(", open for {age} s")));
+        message
     };
-    let mut all: Vec<String> = open.iter().take(NAMED).map(describe).collect();
-    if open.len() > NAMED {
-        all.push(format!("and {} more", open.len() - NAMED));
+    let mut all: Vec<String> = open.iter().take(MAX_NAMED_TRANSACTIONS).map(describe).collect();
+    if open.len() > MAX_NAMED_TRANSACTIONS {
+        all.push(format!("and {} more", open.len() - MAX_NAMED_TRANSACTIONS));
     }
     all.join("; ")
 }
@@ -236,10 +236,10 @@ mod tests {
             ..ours.clone()
         };
         let open = [elsewhere, ours];
-        assert!(are_awaited(&open[..1], POLL).unwrap());
-        assert!(!are_awaited(&open[..1], LIMIT).unwrap());
-        assert!(are_awaited(&open, LIMIT - POLL).unwrap());
-        let failure = are_awaited(&open, LIMIT).unwrap_err();
+        assert!(are_awaited(&open[..1], POLL_INTERVAL).unwrap());
+        assert!(!are_awaited(&open[..1], WAIT_TIMEOUT).unwrap());
+        assert!(are_awaited(&open, WAIT_TIMEOUT - POLL_INTERVAL).unwrap());
+        let failure = are_awaited(&open, WAIT_TIMEOUT).unwrap_err();
         assert_eq!(failure.code().as_str(), "OMS-SWITCH-0013");
         assert!(failure.detail().contains("session 7"), "{failure}");
     }

@@ -8,17 +8,17 @@ use oms_plan::{deferred, items};
 use oms_proto::meta::report_switchover::Outcome as ReportOutcome;
 use tokio::time::Instant;
 
-use super::{Report, SwitchoverDatabases};
+use super::{SubStepReport, SwitchoverDatabases};
 
 /// Between two looks at what has arrived.
-const ASK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits for what the source's log holds now, for as long as the allowed lag.
 ///
 /// # Errors
 /// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when routines may be hidden from an account;
 /// `OMS-SWITCH-0010` when the source would not create its triggers again.
-pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<Report, Failure> {
+pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Failure> {
     let allowed = ends
         .scope
         .switchover()
@@ -41,7 +41,7 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<Report, Failure> 
                 ),
             ));
         }
-        tokio::time::sleep(ASK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let lag = began.elapsed();
     let deferred = deferred(&ends.scope.record.objects);
@@ -63,14 +63,14 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<Report, Failure> 
         let mut listed = objects.prepare().await?;
         items::close_unlisted(ends.scope.items(), &mut listed.items);
         let summary = format!("{said}; {}", listed.summary);
-        return Ok(Report::of(
+        return Ok(SubStepReport::with_objects(
             ReportOutcome::Done,
             ObjectsReport { summary, ..listed },
         ));
     }
     let items = objects.items_for_user().await?;
     let said = format!("{said}; items left to the user: {}", items.len());
-    Ok(Report {
+    Ok(SubStepReport {
         items,
         ..ReportOutcome::Done(said).into()
     })

@@ -8,16 +8,16 @@ use oms_core::{
 };
 
 /// Writes that are named.
-const NAMED: usize = 10;
+const MAX_NAMED_WRITES: usize = 10;
 /// Bytes of a record's rows that are looked at together.
-const PART: usize = 1 << 20;
+const DECODE_PART_BYTES: usize = 1 << 20;
 
 /// Whether the source's log holds changes of the tables after a position.
 #[derive(Debug)]
 pub(super) enum SourceActivity {
     /// No change of the tables up to here, which was the end of the log when the look began.
     Quiet(Position),
-    /// Changes, in words that name tables and positions.
+    /// There are changes. The text names their tables and positions.
     Written(String),
 }
 
@@ -56,7 +56,7 @@ impl WriteScan {
     pub(super) fn take(&mut self, record: &CapturedRecord) -> Result<Vec<LoggedWrite>, Failure> {
         let (mut events, mut writes) = (Vec::new(), Vec::new());
         loop {
-            let progress = self.decoder.decode_part(record, &mut events, PART)?;
+            let progress = self.decoder.decode_part(record, &mut events, DECODE_PART_BYTES)?;
             for event in events.drain(..) {
                 self.note(event, &mut writes);
             }
@@ -110,19 +110,19 @@ pub(super) async fn look(
             LoggedWrite::Ddl(ddl) => format!("DDL in database `{}` at {}", ddl.database, ddl.position),
         }));
         let reached = record.position.is_some_and(|p| p >= end);
-        if reached || named.len() >= NAMED {
+        if reached || named.len() >= MAX_NAMED_WRITES {
             break;
         }
     }
     if named.is_empty() {
         return Ok(SourceActivity::Quiet(end));
     }
-    let more = if named.len() >= NAMED {
+    let more = if named.len() >= MAX_NAMED_WRITES {
         ", and perhaps more"
     } else {
         ""
     };
-    named.truncate(NAMED);
+    named.truncate(MAX_NAMED_WRITES);
     Ok(SourceActivity::Written(format!(
         "after the stop position {stop} the source was written: {}{more}",
         named.join("; ")

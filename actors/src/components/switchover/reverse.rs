@@ -21,19 +21,19 @@ use oms_proto::{
     },
 };
 
-use super::{Report, SwitchoverDatabases, end_names::swapped, reverse_check::ReverseCheck};
+use super::{SubStepReport, SwitchoverDatabases, end_names::swapped, reverse_check::ReverseCheck};
 use crate::{Context, Metadata, precheck_items};
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
-pub(super) const TRIGGERS: &str = "DB_TRIGGER";
+pub(super) const TRIGGER_ITEM_KEY: &str = "DB_TRIGGER";
 /// Said of a server that is read-only and does not log what it replicates. One that a switchover has set read-only is no replica.
-const REPLICA: &str = "looks like a replica";
+const REPLICA_PHRASE: &str = "looks like a replica";
 /// Characters by which the id of a reverse project differs from those of its family.
-const OWN: usize = 7;
+const OWN_ID_CHARS: usize = 7;
 /// Characters of a project's name that its reverse project takes over.
-const NAME: usize = 100;
+const MAX_INHERITED_NAME_CHARS: usize = 100;
 
-/// What keeps a reverse project from being made or from running, as far as that can be seen while writes go on; empty: nothing.
+/// The obstacles to creating or running a reverse project that can be found before the write stop.
 pub async fn missing(state: &MetaState, ends: &SwitchoverDatabases, now_us: i64) -> Vec<String> {
     Box::pin(checked(state, ends, now_us))
         .await
@@ -41,21 +41,21 @@ pub async fn missing(state: &MetaState, ends: &SwitchoverDatabases, now_us: i64)
         .unwrap_or_default()
 }
 
-/// The reverse project with the items of its precheck, or what [`missing`] tells. `None`: there is one already.
+/// The reverse project with the items of its precheck, or the obstacles that [`missing`] lists. `None`: there is one already.
 pub(super) async fn checked(
     state: &MetaState,
     ends: &SwitchoverDatabases,
     now_us: i64,
 ) -> Result<Option<ProjectRecord>, Vec<String>> {
     let project = ends.scope.record.public.clone().unwrap_or_default();
-    if state.way_back(&project).is_some() {
+    if state.opposite_project(&project).is_some() {
         return Ok(None);
     }
     let from = match ends.destination_end().await {
         Ok(position) => ReverseStart::At(position),
         Err(failure) => return Err(vec![format!("the destination's log cannot be read: {failure}")]),
     };
-    let record = Box::pin(made(state, ends, (0, from), None, now_us)).await;
+    let record = Box::pin(build_record(state, ends, (0, from), None, now_us)).await;
     let mut record = record.map_err(|failure| vec![failure.text()])?;
     let failed = Box::pin(failed_checks(state, ends, &mut record, now_us)).await;
     match failed.is_empty() {
@@ -64,7 +64,7 @@ pub(super) async fn checked(
     }
 }
 
-/// What fails the precheck of a reverse project, of that which the switchover does not remove itself. The record keeps the items, and
+/// The failed prechecks of a reverse project, except those that the switchover resolves itself. The record keeps the items, and
 /// is not checked again.
 async fn failed_checks(
     state: &MetaState,
@@ -87,8 +87,8 @@ async fn failed_checks(
     let failed = record
         .precheck_items
         .iter()
-        .filter(|i| i.status() == PrecheckStatus::Failed && i.key != TRIGGERS)
-        .filter(|i| !(opened && i.side() == Side::Source && i.message.contains(REPLICA)));
+        .filter(|i| i.status() == PrecheckStatus::Failed && i.key != TRIGGER_ITEM_KEY)
+        .filter(|i| !(opened && i.side() == Side::Source && i.message.contains(REPLICA_PHRASE)));
     failed
         .map(|i| {
             let place = match i.side() {
@@ -132,7 +132,7 @@ pub(super) async fn loop_test(
 
 /// The record of the reverse project of a project's switchover. It replicates DDL unless the project says `stop` or the databases
 /// do not allow it: a fallback without DDL is better than none. If it is the project that was checked `earlier`, it gets those items.
-async fn made(
+async fn build_record(
     state: &MetaState,
     ends: &SwitchoverDatabases,
     (number, start): (u32, ReverseStart),
@@ -182,7 +182,7 @@ async fn made(
     let mut wanted = ReverseProjectRequest {
         name: free_name(&spec.name, |name| state.project(name).is_some()),
         labels: spec.labels,
-        own: own.chars().take(OWN).collect(),
+        own: own.chars().take(OWN_ID_CHARS).collect(),
         incremental: None,
         precheck: spec.precheck,
         start,
@@ -256,7 +256,7 @@ fn free_name(of: &str, is_taken: impl Fn(&str) -> bool) -> String {
         Some((base, word)) if word.starts_with("forward") => (base, "reverse"),
         _ => (of, "reverse"),
     };
-    let base: String = base.chars().take(NAME).collect();
+    let base: String = base.chars().take(MAX_INHERITED_NAME_CHARS).collect();
     let mut name = format!("{base} ({direction})");
     let mut number = 2u32;
     while is_taken(&name) {
@@ -281,11 +281,11 @@ impl ReverseStep<'_> {
     ///
     /// # Errors
     /// `OMS-SWITCH-0005` when it has failed, or cannot be made.
-    pub(super) async fn go_on(&self) -> Result<Option<Report>, Failure> {
+    pub(super) async fn advance(&self) -> Result<Option<SubStepReport>, Failure> {
         let state = self.metadata.latest().await?;
         let own = self.ends.scope.record.public.clone().unwrap_or_default();
         let before = writes_before(&state, &own);
-        let Some(back) = state.way_back(&own).and_then(|r| r.public.as_ref()) else {
+        let Some(back) = state.opposite_project(&own).and_then(|r| r.public.as_ref()) else {
             // Where the reverse project begins is noted: what applications write from here on comes after it.
             if let Some(before) = &before {
                 self.ends.destination.write_freeze()?.restore(before).await?;
@@ -296,7 +296,7 @@ impl ReverseStep<'_> {
                 self.metadata.now_ms().saturating_mul(1_000),
             );
             let (at, earlier) = ((switchover.number, start), self.check.valid_for(&switchover));
-            let record = Some(Box::pin(made(&state, self.ends, at, earlier.as_ref(), now_us)).await?);
+            let record = Some(Box::pin(build_record(&state, self.ends, at, earlier.as_ref(), now_us)).await?);
             let create = MetaCommand::CreateProject(CreateProject { record });
             self.metadata.propose(create).await?;
             return Ok(None);
@@ -314,12 +314,12 @@ impl ReverseStep<'_> {
                     true => "",
                     false => ", which stops at DDL",
                 };
-                let words = format!("changes of the destination come back by project {name:?}{ddl}");
+                let summary = format!("changes of the destination come back by project {name:?}{ddl}");
                 let allowed = match before {
                     Some(_) => "; the destination may be written as before it was set read-only",
                     None => "",
                 };
-                return Ok(Some(ReportOutcome::Done(format!("{words}{allowed}")).into()));
+                return Ok(Some(ReportOutcome::Done(format!("{summary}{allowed}")).into()));
             }
             ProjectState::Running => {}
             other => {
@@ -347,7 +347,7 @@ impl ReverseStep<'_> {
     }
 }
 
-/// How a reverse project's destination could be written before the switchover of its project set it read-only.
+/// The write access to a reverse project's destination before the switchover set it read-only.
 pub(super) fn writes_before(state: &MetaState, project: &Project) -> Option<SourceWrites> {
     let forward = state.project(&project.reverse_of)?;
     switched_over(forward.public.as_ref()?)?.source_writes
@@ -355,7 +355,7 @@ pub(super) fn writes_before(state: &MetaState, project: &Project) -> Option<Sour
 
 /// The state of the project's reverse project, if that is created or running and has not caught up yet.
 pub(super) fn starting(state: &MetaState, project: &Project) -> Option<ProjectState> {
-    let back = state.way_back(project)?.public.as_ref()?;
+    let back = state.opposite_project(project)?.public.as_ref()?;
     let is_starting = matches!(back.state(), ProjectState::Init | ProjectState::Running) && !is_passed(back);
     is_starting.then(|| back.state())
 }

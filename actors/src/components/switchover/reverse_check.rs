@@ -1,4 +1,4 @@
-//! Keeps the reverse project prechecked while writes go on, so that the write stop need not wait for that.
+//! Prechecks the reverse project repeatedly before the write stop, so that the write stop need not wait for it.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(300);
 /// An older check does not count.
 const VALID_FOR: Duration = Duration::from_secs(600);
 
-struct Checked {
+struct CompletedCheck {
     /// The switchover's.
     number: u32,
     at: Instant,
@@ -29,7 +29,7 @@ struct Checked {
 
 /// The last check of the reverse project. Only in memory: an owner that has none checks in the write stop.
 #[derive(Default)]
-pub(super) struct ReverseCheck(Mutex<Option<Checked>>);
+pub(super) struct ReverseCheck(Mutex<Option<CompletedCheck>>);
 
 impl ReverseCheck {
     fn is_due(&self, number: u32) -> bool {
@@ -50,7 +50,7 @@ impl ReverseCheck {
         let has_triggers = record
             .precheck_items
             .iter()
-            .any(|i| i.key == reverse::TRIGGERS && i.status() == PrecheckStatus::Failed);
+            .any(|i| i.key == reverse::TRIGGER_ITEM_KEY && i.status() == PrecheckStatus::Failed);
         if has_triggers && switchover.items.iter().all(|i| i.program.is_none()) {
             return None;
         }
@@ -84,11 +84,11 @@ impl Switchover {
             Err(missing) => (None, missing),
         };
         let number = ends.scope.switchover().map_or(0, |s| s.number);
-        *self.reverse_check.0.lock() = Some(Checked { number, at, record });
+        *self.reverse_check.0.lock() = Some(CompletedCheck { number, at, record });
         Ok(missing)
     }
 
-    /// Repeats a check that is getting old, while writes go on and there is nothing else to do.
+    /// Repeats a check that is getting old, while writes continue and there is nothing else to do.
     pub(super) async fn repeat_reverse_check(
         &self,
         context: &Context,
@@ -148,11 +148,14 @@ mod tests {
             ..Default::default()
         };
         let passed = item("DB_INCR_LOG", PrecheckStatus::Passed);
-        let check = ReverseCheck(Mutex::new(Some(Checked {
+        let check = ReverseCheck(Mutex::new(Some(CompletedCheck {
             number: 1,
             at: Instant::now(),
             record: Some(ProjectRecord {
-                precheck_items: vec![passed.clone(), item(reverse::TRIGGERS, PrecheckStatus::Failed)],
+                precheck_items: vec![
+                    passed.clone(),
+                    item(reverse::TRIGGER_ITEM_KEY, PrecheckStatus::Failed),
+                ],
                 ..Default::default()
             }),
         })));

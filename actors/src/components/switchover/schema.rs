@@ -8,7 +8,7 @@ use oms_proto::{
     v1::{SwitchStepKind, SwitchStepState, SwitchoverItem},
 };
 
-use super::{Report, SwitchoverDatabases, unwatched_writes};
+use super::{SubStepReport, SwitchoverDatabases, unwatched_writes};
 use crate::{Context, components::plural::counted};
 
 /// Applies the keys and defaults that have changed at the source since the comparison before the write stop.
@@ -20,7 +20,11 @@ pub(crate) struct LateSchemaChanges {
 
 impl LateSchemaChanges {
     /// `None` if the switchover does not compare schemas.
-    pub(crate) fn of(source: &DataSource, destination: &DataSource, scope: SwitchoverScope) -> Option<Self> {
+    pub(crate) fn between(
+        source: &DataSource,
+        destination: &DataSource,
+        scope: SwitchoverScope,
+    ) -> Option<Self> {
         let compares = scope.switchover().is_some_and(|s| s.compares_schemas);
         compares.then(|| Self {
             source: source.clone(),
@@ -61,13 +65,13 @@ impl SwitchoverDatabases {
         let programs = all.iter().filter(|item| item.program.is_some()).count() as u64;
         all.retain(SwitchoverItem::needs_user);
         all.extend(drift.items);
-        if let Some(words) = self.unwatched_writes() {
-            all.push(items::done("old-database".to_owned(), words));
+        if let Some(message) = self.unwatched_writes() {
+            all.push(items::done("old-database".to_owned(), message));
         }
         Ok((drift.changes, all, programs))
     }
 
-    /// What the watch after this switchover will not see.
+    /// Describes the writes that the watch after this switchover cannot detect.
     pub(super) fn unwatched_writes(&self) -> Option<String> {
         unwatched_writes(self.source.capabilities()).filter(|_| self.scope.has_reverse())
     }
@@ -75,17 +79,17 @@ impl SwitchoverDatabases {
 
 /// Adds the comparison to a report, if the switchover has one.
 pub(super) async fn add_to(
-    mut report: Report,
+    mut report: SubStepReport,
     ends: &SwitchoverDatabases,
     action: DriftAction,
-) -> Result<Report, Failure> {
+) -> Result<SubStepReport, Failure> {
     if !ends.scope.switchover().is_some_and(|s| s.compares_schemas) {
         return Ok(report);
     }
     let drift = ends.schema_drift(action).await?;
-    if let ReportOutcome::Done(words)
-    | ReportOutcome::SchemaApplied(words)
-    | ReportOutcome::ProgramsCreated(words) = &mut report.said
+    if let ReportOutcome::Done(message)
+    | ReportOutcome::SchemaApplied(message)
+    | ReportOutcome::ProgramsCreated(message) = &mut report.said
     {
         let verb = if action == DriftAction::List {
             "to apply"
@@ -95,7 +99,7 @@ pub(super) async fn add_to(
         let is_open =
             |i: &&SwitchoverItem| i.needs_user() && !items::is_done_by_user(ends.scope.items(), &i.name);
         let remaining = drift.items.iter().filter(is_open).count();
-        words.push_str(&format!(
+        message.push_str(&format!(
             "; {} {verb}, {} remaining",
             counted(drift.changes.len(), "schema change"),
             counted(remaining, "difference")
@@ -111,7 +115,7 @@ pub(super) async fn add_to(
 }
 
 /// Tries the triggers and events again if one was refused: it may use a view that has just been created.
-async fn rehearse_again(report: &mut Report, ends: &SwitchoverDatabases) -> Result<(), Failure> {
+async fn rehearse_again(report: &mut SubStepReport, ends: &SwitchoverDatabases) -> Result<(), Failure> {
     let mut known = report.items.iter().chain(ends.scope.items());
     if !known.any(|i| i.program.is_some() && i.needs_user()) {
         return Ok(());
@@ -126,7 +130,7 @@ async fn rehearse_again(report: &mut Report, ends: &SwitchoverDatabases) -> Resu
 }
 
 /// The first work of `prepared`. A retry also repeats the precheck's work on accounts and routines.
-pub(super) async fn apply(ends: &SwitchoverDatabases) -> Result<Report, Failure> {
+pub(super) async fn apply(ends: &SwitchoverDatabases) -> Result<SubStepReport, Failure> {
     let is_retried = ends.scope.switchover().is_some_and(|switchover| {
         let mut steps = switchover.steps.iter();
         switchover.moves_programs && steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.attempt > 1)
@@ -138,7 +142,7 @@ pub(super) async fn apply(ends: &SwitchoverDatabases) -> Result<Report, Failure>
             if objects.hidden().await?.is_empty() {
                 items::close_unlisted(ends.scope.items(), &mut listed.items);
             }
-            Report::of(ReportOutcome::SchemaApplied, listed)
+            SubStepReport::with_objects(ReportOutcome::SchemaApplied, listed)
         }
         false => ReportOutcome::SchemaApplied("the schemas were compared".to_owned()).into(),
     };
@@ -146,7 +150,10 @@ pub(super) async fn apply(ends: &SwitchoverDatabases) -> Result<Report, Failure>
 }
 
 /// The precheck only lists the changes, unless there is no `prepared` to apply them.
-pub(super) async fn add_to_precheck(report: Report, ends: &SwitchoverDatabases) -> Result<Report, Failure> {
+pub(super) async fn add_to_precheck(
+    report: SubStepReport,
+    ends: &SwitchoverDatabases,
+) -> Result<SubStepReport, Failure> {
     let is_prepared = ends.scope.switchover().is_some_and(|switchover| {
         switchover
             .steps

@@ -1,4 +1,4 @@
-//! Finds the tables that DDL of others has changed, emptied or dropped at the old database.
+//! Finds the tables that other clients' DDL has changed, emptied or dropped at the former source.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use crate::components::{definitions::ParsedDdl, table_sync::present_tables};
 const LISTING_FACTOR: u32 = 100;
 const LISTING_PAUSE: Duration = Duration::from_secs(10);
 
-/// Those of the tables that a logged statement may change, unless omsnode has executed it.
+/// The tables that a logged statement may change, unless omsnode has executed it.
 pub(super) async fn changed_by_others(
     database: &DataSource,
     log: &Arc<dyn Source>,

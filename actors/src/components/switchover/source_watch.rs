@@ -1,4 +1,4 @@
-//! Watches the old database for writes of others, while the reverse project of a switchover runs.
+//! Watches the former source for writes by other clients, while the reverse project of a switchover runs.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -29,9 +29,9 @@ const POLL_FACTOR: u32 = 9;
 const POLL_PAUSE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 /// Pauses after failures, and the length of a run after which they are short again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
-const RAN_WELL: Duration = Duration::from_secs(60);
+const HEALTHY_RUN_TIME: Duration = Duration::from_secs(60);
 /// A watch that fails while its slot keeps more WAL than this ends, so that the slot is dropped.
-const MOST_RETAINED: u64 = 1 << 30;
+const MAX_RETAINED_BYTES: u64 = 1 << 30;
 
 /// The work of the switchover's component once the switchover is done. Its position and its findings are recorded together, so the
 /// next owner misses nothing and repeats nothing.
@@ -85,7 +85,7 @@ impl SourceWatcher<'_> {
     }
 
     pub(super) fn reverse<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
-        state.way_back(self.record(state)?.public.as_ref()?)
+        state.opposite_project(self.record(state)?.public.as_ref()?)
     }
 
     /// Whether the project has a watch that has not ended.
@@ -93,7 +93,7 @@ impl SourceWatcher<'_> {
         Ok(self.watch(&*self.metadata.state()?).is_some())
     }
 
-    /// Watches until the reverse project has ended, or the watch cannot go on, and reports that.
+    /// Watches until the reverse project has ended, or the watch cannot continue, and reports that.
     ///
     /// # Errors
     /// Only those of the metadata. Those of the source are reported, and tried again.
@@ -139,7 +139,7 @@ impl SourceWatcher<'_> {
                 return Ok(found);
             }
             self.report(found).await?;
-            failures = if began.elapsed() >= RAN_WELL {
+            failures = if began.elapsed() >= HEALTHY_RUN_TIME {
                 0
             } else {
                 failures.saturating_add(1)
@@ -158,7 +158,7 @@ impl SourceWatcher<'_> {
                     .log(&database)?
                     .retained_bytes()
                     .await?
-                    .is_some_and(|bytes| bytes > MOST_RETAINED)
+                    .is_some_and(|bytes| bytes > MAX_RETAINED_BYTES)
             {
                 return Ok(Some(SourceWatch {
                     gap: Some(self.error(failure, "; the watch has ended")),
@@ -300,8 +300,8 @@ impl SourceWatcher<'_> {
             // Before the position, so that it is not lost with this owner.
             if !found.untraced.is_empty() {
                 let names: Vec<String> = found.untraced.iter().map(TableName::to_string).collect();
-                let words = format!("{}, between {from} and {}", listed(&names), found.until);
-                let failure = Failure::new(codes::switchover::DELETES_UNTRACED, words);
+                let detail = format!("{}, between {from} and {}", listed(&names), found.until);
+                let failure = Failure::new(codes::switchover::DELETES_UNTRACED, detail);
                 let gap = SourceWatch {
                     gap: Some(self.error(&failure, "")),
                     ..Default::default()

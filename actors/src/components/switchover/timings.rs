@@ -10,9 +10,9 @@ use super::SwitchoverDatabases;
 use crate::load_pairs_each;
 
 /// A polling cycle is not waited for any longer.
-const LONGEST_CYCLE: Duration = Duration::from_secs(15);
+const MAX_CYCLE_TIME: Duration = Duration::from_secs(15);
 
-/// What the databases of a project take now, in milliseconds.
+/// The measured durations of operations on a project's databases, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseTimings {
     /// To connect and ask one question: the mean of both ends.
@@ -21,7 +21,7 @@ pub struct DatabaseTimings {
     pub definitions_ms: u64,
     /// One polling cycle at the source; 0 if it has a log.
     pub source_cycle_ms: u64,
-    /// The same at the destination.
+    /// The duration of a polling cycle at the destination.
     pub destination_cycle_ms: u64,
     /// A cycle had not ended after the time given for it.
     pub has_longer_cycle: bool,
@@ -35,7 +35,7 @@ fn ms_since(began: Instant) -> u64 {
 async fn cycle(source: &dyn Source) -> Result<(u64, bool), Failure> {
     let (from, began) = (source.current_position().await?, Instant::now());
     let mut capture = source.open_capture(&from).await?;
-    while let Ok(record) = timeout(LONGEST_CYCLE.saturating_sub(began.elapsed()), capture.next()).await {
+    while let Ok(record) = timeout(MAX_CYCLE_TIME.saturating_sub(began.elapsed()), capture.next()).await {
         if record?.position.is_some_and(|at| at > from) {
             return Ok((ms_since(began), true));
         }

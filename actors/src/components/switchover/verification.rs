@@ -20,9 +20,9 @@ use crate::{
 };
 
 /// Between two rounds at least. They also pause twice as long as the logs took to read, which matters where these are polled.
-const PAUSE: Duration = Duration::from_millis(250);
+const MIN_PAUSE: Duration = Duration::from_millis(250);
 /// Between two rounds at most.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_PAUSE: Duration = Duration::from_secs(60);
 /// Between two reports of what is not tracked.
 const REPORT_PAUSE: Duration = Duration::from_secs(1);
 
@@ -38,30 +38,30 @@ pub(crate) struct ContinuousVerification {
     pub(crate) sink: Arc<dyn Sink>,
 }
 
-/// What the metadata asks for now.
-struct Asked {
+/// The verification that the metadata currently orders, with its databases.
+struct OrderedVerification {
     order: VerificationOrder,
     ends: SwitchoverDatabases,
     verification: FullVerification,
 }
 
 /// A tracker at work.
-struct Following<'a> {
+struct TrackingSession<'a> {
     owner: &'a ContinuousVerification,
     context: &'a Context,
-    asked: &'a Asked,
+    asked: &'a OrderedVerification,
     tracker: ChangeTracker,
     reported: Option<(ChangeVerification, Instant)>,
 }
 
-impl Following<'_> {
+impl TrackingSession<'_> {
     /// One round and the pause after it. Cancel safe.
     async fn round(&mut self) -> Result<(), Failure> {
         // First, so that a polling cycle shows every row that was applied before it is compared.
         let applied = self.owner.sink.applied(&self.asked.ends.incr_sync()).await?;
         let began = Instant::now();
         self.tracker.read_logs().await?;
-        let pause = (began.elapsed() * 2).clamp(PAUSE, LONGEST_PAUSE);
+        let pause = (began.elapsed() * 2).clamp(MIN_PAUSE, MAX_PAUSE);
         if let Some(applied) = applied {
             self.tracker.compare_applied(&applied.watermark.position).await?;
         }
@@ -92,7 +92,7 @@ impl Following<'_> {
         }
     }
 
-    async fn for_ever(&mut self) -> Result<Infallible, Failure> {
+    async fn run_forever(&mut self) -> Result<Infallible, Failure> {
         loop {
             self.round().await?;
         }
@@ -110,7 +110,7 @@ impl Following<'_> {
         let untracked = self.tracker.untracked().into_iter();
         ChangeVerification {
             differing_rows: self.differing().iter().map(|(_, rows)| *rows as u64).sum(),
-            ..logs::shown(
+            ..logs::untracked_report(
                 untracked
                     .map(|(table, rows, why)| (table.clone(), rows, why.to_string()))
                     .collect(),
@@ -186,26 +186,26 @@ impl Following<'_> {
                 .iter()
                 .take(10)
                 .map(|(table, rows)| format!("{table} ({})", counted(*rows, "row")));
-            let words = format!(
+            let message = format!(
                 "rows that changed during the verification differ: {}; after `retry`, `omsnode project diff` lists them",
                 named.collect::<Vec<_>>().join(", ")
             );
-            return Err(Failure::new(codes::switchover::DIFFERENT, words));
+            return Err(Failure::new(codes::switchover::DIFFERENT, message));
         }
         self.report().await?;
         let rows: u64 = verified.tables.iter().map(|t| t.rows).sum();
-        let words = format!(
+        let message = format!(
             "{} in {} were verified under load; changed rows are verified continuously",
             counted(rows, "row"),
             counted(verified.tables.len(), "table")
         );
         self.owner
-            .report(self.context, asked.order, ReportOutcome::Prepared(words))
+            .report(self.context, asked.order, ReportOutcome::Prepared(message))
             .await?;
         Ok(None)
     }
 
-    /// What an earlier attempt has compared need not be read again, but for its differences and the rows that changed since.
+    /// The rows to compare again after an earlier attempt: its differences and the rows that changed since.
     async fn left_by_last_attempt(
         &mut self,
         plan: &VerifyPlan,
@@ -244,13 +244,13 @@ impl Following<'_> {
 }
 
 impl ContinuousVerification {
-    async fn asked(&self, context: &Context) -> Result<Option<Asked>, Failure> {
+    async fn current_order(&self, context: &Context) -> Result<Option<OrderedVerification>, Failure> {
         let state = self.metadata.latest().await?;
         let record = state.project(context.id.project().as_str());
         let Some((record, order)) = record.and_then(|r| Some((r, verification_order(r)?))) else {
             return Ok(None);
         };
-        Ok(Some(Asked {
+        Ok(Some(OrderedVerification {
             order,
             ends: SwitchoverDatabases::of(&*self.metadata, &state, record)?,
             verification: (self.verification_of)(&state, record)?,
@@ -300,7 +300,7 @@ impl ContinuousVerification {
     async fn tracker(
         &self,
         context: &Context,
-        asked: &Asked,
+        asked: &OrderedVerification,
         plan: &VerifyPlan,
     ) -> Result<Option<ChangeTracker>, Failure> {
         let (order, preparing) = (asked.order, asked.order.work == VerificationWork::Prepare);
@@ -318,12 +318,12 @@ impl ContinuousVerification {
             return Err(Failure::new(codes::switchover::CHANGES_NOT_TRACKED, why));
         }
         if let Some(why) = logs::unusable(&asked.ends, self.metadata.now_ms()).await? {
-            let words = format!("all rows will be compared while writes are stopped: {why}");
-            context.log.warn(words.clone());
+            let message = format!("all rows will be compared while writes are stopped: {why}");
+            context.log.warn(message.clone());
             let known = logs::all_untracked(&plan.tables, &why);
             self.report(context, order, ReportOutcome::ChangeVerification(known))
                 .await?;
-            self.report(context, order, ReportOutcome::Prepared(words))
+            self.report(context, order, ReportOutcome::Prepared(message))
                 .await?;
             return Ok(None);
         }
@@ -331,7 +331,7 @@ impl ContinuousVerification {
     }
 
     async fn work(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        let Some(asked) = self.asked(context).await? else {
+        let Some(asked) = self.current_order(context).await? else {
             // It is about to be stopped.
             return std::future::pending().await;
         };
@@ -361,7 +361,7 @@ impl ContinuousVerification {
             // The Store has kept its replication slot from advancing until now.
             context.reporter.facts(ReportedFact::CaughtUp).await?;
         }
-        let mut following = Following {
+        let mut following = TrackingSession {
             owner: self,
             context,
             asked: &asked,
@@ -374,7 +374,7 @@ impl ContinuousVerification {
         tokio::select! {
             biased;
             begun = self.until_asked_to_conclude(context) => begun?,
-            Err(failure) = following.for_ever() => return Err(failure),
+            Err(failure) = following.run_forever() => return Err(failure),
         }
         self.conclude(context, Some(following)).await
     }
@@ -383,9 +383,9 @@ impl ContinuousVerification {
     async fn conclude(
         &self,
         context: &Context,
-        mut following: Option<Following<'_>>,
+        mut following: Option<TrackingSession<'_>>,
     ) -> Result<RunCompletion, Failure> {
-        let Some(Asked { verification, .. }) = self.asked(context).await? else {
+        let Some(OrderedVerification { verification, .. }) = self.current_order(context).await? else {
             return std::future::pending().await;
         };
         let last_keys = async {
@@ -396,7 +396,7 @@ impl ContinuousVerification {
         };
         let (found, keys) = tokio::try_join!(verification.compare_schemas(context), last_keys)?;
         let mut plan = verification.plan(context, &found).await?;
-        let mut words = String::new();
+        let mut message = String::new();
         if let Some(following) = &mut following {
             following.report().await?;
             let rows = rows_compared(&plan).await?;
@@ -404,18 +404,18 @@ impl ContinuousVerification {
                 let rows = rows.get(&table).copied().unwrap_or_default();
                 plan.narrowed.insert(table, RemainingRows { keys, rows });
             }
-            words = format!(
+            message = format!(
                 "; read in the write stop: {}, and all rows of {}",
                 counted(keys, "changed row"),
                 counted(plan.tables.len().saturating_sub(plan.narrowed.len()), "table")
             );
         }
         let verified = verification.verify(context, plan, &found).await?;
-        Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line + &words)))
+        Ok(verified.map_or(RunCompletion::Stopped, |v| RunCompletion::Done(v.line + &message)))
     }
 }
 
-/// How many rows of each table the runs before the plan's have compared.
+/// The row count of each table in the runs before the plan's.
 async fn rows_compared(plan: &VerifyPlan) -> Result<BTreeMap<TableName, u64>, Failure> {
     let mut rows = BTreeMap::new();
     for run in plan

@@ -1,4 +1,4 @@
-//! Tells which tables are being added to the project. What goes wrong with them fails their addition, and leaves the other
+//! Identifies the tables that are being added to the project. Their errors fail their addition, and leave the other
 //! tables alone.
 
 use std::collections::BTreeSet;

@@ -192,7 +192,7 @@ impl SkipPolicy {
         }
         let skipped = SkippedChange {
             table: name.clone(),
-            change: FailedChange::of(op, pair, &*self.dialect, &*server_charsets()),
+            change: FailedChange::describe(op, pair, &*self.dialect, &*server_charsets()),
             cause: refusal.to_string(),
         };
         self.states
@@ -237,8 +237,13 @@ impl Claim for SkippingClaim {
         self.claim.chunk_writer().await
     }
 
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
-        self.claim.receipts(table).await
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure> {
+        self.claim.receipts(table, first, limit).await
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {

@@ -59,10 +59,10 @@ impl TableStates {
                     (own, Some(leader))
                         if leader.is_parked() && !own.is_some_and(DetachedTable::is_parked) =>
                     {
-                        let words = format!("its parent {parent} is parked");
+                        let message = format!("its parent {parent} is parked");
                         let cause = ParkCause {
                             parent: Some(parent.clone()),
-                            ..ParkCause::from(&Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
+                            ..ParkCause::from(&Failure::new(codes::apply::TABLE_NOT_STREAMING, message))
                         };
                         let table = own.cloned().or_else(|| follower(child, (parent, leader)))?;
                         let phase = TablePhase::Parked(cause);
@@ -85,7 +85,7 @@ impl TableStates {
         self.detach_all(tied).await
     }
 
-    /// Those of the waiting tables that the destination lacks, and the added ones whose rows there are accepted.
+    /// The waiting tables that the destination lacks, and the added ones whose rows there are accepted.
     ///
     /// # Errors
     /// With [`Failure::table`] for a new one whose name is taken, or an added one that has rows there.
@@ -107,14 +107,14 @@ impl TableStates {
             let is_twin =
                 table.is_new && !self.settings.merges && !taken.insert(to.to_string().to_lowercase());
             if table.is_new && (existing.is_some() || is_twin) {
-                let words = format!("{name} is new, and its name at the destination, {to}, is taken");
-                return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words).of_table(name));
+                let message = format!("{name} is new, and its name at the destination, {to}, is taken");
+                return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message).of_table(name));
             } else if existing.is_none() {
                 missing.insert(TableName::clone(name));
             } else if table.must_be_empty && sink.has_rows(to).await? {
                 if !self.accepts_rows()? {
-                    let words = format!("{to} holds rows");
-                    return Err(Failure::new(codes::import::DESTINATION_NOT_EMPTY, words).of_table(name));
+                    let message = format!("{to} holds rows");
+                    return Err(Failure::new(codes::import::DESTINATION_NOT_EMPTY, message).of_table(name));
                 }
                 kept.push(TableName::clone(name));
             }
@@ -168,12 +168,12 @@ impl TableStates {
             keeps_rows && record.needs_unrequested_repair(table) && has_key.get(*name) == Some(&false)
         };
         if let Some((name, _)) = present.iter().find(would_lose_rows) {
-            let words = format!(
+            let message = format!(
                 "{name} has missed changes and has no key; only `project recopy` copies it, because that deletes the destination's own rows"
             );
-            return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words).of_table(name));
+            return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message).of_table(name));
         }
-        let behind: BTreeSet<TableName> = present
+        let needing_repair: BTreeSet<TableName> = present
             .iter()
             .filter(|(_, table)| record.needs_unrequested_repair(table))
             .map(|(name, _)| TableName::clone(name))
@@ -223,7 +223,7 @@ impl TableStates {
                 // Consumers can match rows only by a key, and only if they have got all changes. Of an added table they
                 // have none.
                 let needs_truncate = publishes && !(table.must_be_empty || has_key && table.is_streamed);
-                if behind.contains(name) {
+                if needing_repair.contains(name) {
                     table.mode = CopyMode::Repair;
                 }
                 if dropped.contains(name) || created.contains(name) || needs_truncate {
@@ -243,7 +243,7 @@ impl TableStates {
                     record.repaired_next.insert(name.clone());
                 }
                 (table.phase, table.is_streamed, table.must_be_empty) = (TablePhase::Copying, false, false);
-                // Consumers get rows of it now, so they must be told if it is dropped.
+                // Consumers get rows of it now, so they must be notified if it is dropped.
                 table.is_new &= !publishes;
             }
             if !has_key.is_empty() || !dropped.is_empty() {

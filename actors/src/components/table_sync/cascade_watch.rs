@@ -1,4 +1,4 @@
-//! To a queue: notices the actions of foreign keys that the source does not log, and that therefore have no messages.
+//! For a queue destination: detects the foreign key actions that the source does not log, and that therefore have no messages.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -126,7 +126,7 @@ impl ReferringKey {
 struct ReferringKeys(BTreeMap<u32, Vec<ReferringKey>>);
 
 impl ReferringKeys {
-    fn of<'t>(
+    fn by_parent<'t>(
         keys: &UnloggedKeys,
         parent_named: impl Fn(&TableName) -> Option<(u32, &'t TableSchema)>,
     ) -> Self {
@@ -240,7 +240,7 @@ impl EventFeed for WatchedFeed {
         let record = self.states.record();
         if !Arc::ptr_eq(&record, &self.record) {
             let tables = &self.tables;
-            self.keys = ReferringKeys::of(&record.unlogged_keys, |name| {
+            self.keys = ReferringKeys::by_parent(&record.unlogged_keys, |name| {
                 let number = tables.find(name)?;
                 Some((number, &**tables.get(number)?))
             });

@@ -7,7 +7,7 @@ use oms_core::{Failure, Position, TableName, TableNameMapping, codes};
 use oms_plan::all_mappings;
 
 use super::{
-    Refusal, TableStates,
+    SchemaChangeRefusal, TableStates,
     policy::{edited_objects, not_rebuilt},
     record::{CopyMode, DetachedTable, ParkCause, TablePhase, TableStateRecord},
     selection::TableSelection,
@@ -106,7 +106,7 @@ impl TableStates {
         Ok(change.position.clone())
     }
 
-    /// Has the rows of a changed table sent to a queue again, while its changes go on. Says whether that is allowed.
+    /// Has the rows of a changed table sent to a queue again, while its changes continue. Returns whether that is allowed.
     async fn resend(&self, change: &SchemaChange, name: &TableName, mode: CopyMode) -> Result<bool, Failure> {
         let destination = self.settings.selection()?.destination(name);
         let Some(destination) = destination.filter(|_| self.settings.publishes()) else {
@@ -148,16 +148,19 @@ impl TableStates {
             };
             SchemaChange::of_table(name, effect, format!("{name} is new"))
         });
-        let refusal = Refusal {
+        let refusal = SchemaChangeRefusal {
             obstacle: (is_new && may_expose && !table.is_gone)
                 .then_some("it may be a renamed table that had a filter"),
-            ..Refusal::default()
+            ..SchemaChangeRefusal::default()
         };
         if let Some(obstacle) = table.obstacle.as_ref().filter(|_| !table.is_gone) {
             // Whatever the policy: it comes back by itself once the cause is removed.
-            let words = format!("its changes cannot be captured: {obstacle}");
+            let message = format!("its changes cannot be captured: {obstacle}");
             return self
-                .detach(&change, Some(ParkCause::from(&Failure::new(refusal.code, words))))
+                .detach(
+                    &change,
+                    Some(ParkCause::from(&Failure::new(refusal.code, message))),
+                )
                 .await;
         }
         if is_due(&change) || !is_listed && detached.is_none() {
@@ -194,17 +197,17 @@ impl TableStates {
         {
             match self.rebuild_obstacle(&change.objects).await? {
                 Some(obstacle) if !is_new => {
-                    let words = format!(
+                    let message = format!(
                         "{}, which the destination lacks; it is not rebuilt: {obstacle}",
                         change.description
                     );
-                    self.owner()?.0.log.warn(words);
+                    self.owner()?.0.log.warn(message);
                 }
                 _ => return self.detach(change, None).await,
             }
         }
         let from = record.batch.as_ref().map(|batch| &batch.from);
-        // To a queue the worker goes on with the new columns.
+        // For a queue, the worker continues with the new columns.
         let columns = table
             .last(SchemaEffect::Columns)
             .filter(|_| !self.settings.publishes());

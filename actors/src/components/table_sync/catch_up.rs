@@ -22,7 +22,7 @@ use crate::{
 /// The main stream waits for the last round. After a round as short as this, or no shorter than the one before, that is the next.
 const SHORT_ROUND: Duration = Duration::from_secs(2);
 /// Lanes and bytes beside those of the main stream.
-const LANES: u32 = 4;
+const APPLY_WORKERS: u32 = 4;
 const MEMORY_BYTES: usize = 32 << 20;
 
 /// The copies of a batch, complete but for the changes since its start.
@@ -122,7 +122,7 @@ impl CatchUp {
     pub(super) async fn run_to(&self, target: &Position) -> Result<Position, Failure> {
         let settings = &self.states.settings;
         let config = SyncConfig {
-            lanes: settings.apply.lanes.min(LANES),
+            lanes: settings.apply.lanes.min(APPLY_WORKERS),
             adaptive: None,
             memory_bytes: MEMORY_BYTES,
             ..settings.apply.clone()

@@ -1,4 +1,4 @@
-//! Runs the table worker beside the main stream, and says when that must pause for it.
+//! Runs the table worker concurrently with the main apply stream, and pauses that stream when the worker needs it.
 
 use std::{
     collections::BTreeSet,
@@ -22,9 +22,9 @@ use super::{
 use crate::{Context, components::plural::counted};
 
 /// Between two looks at requests and at the worker.
-const TICK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For the source to say where its log ends.
-const ASK_SOURCE: Duration = Duration::from_secs(10);
+const SOURCE_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct RunningWorker {
     members: Option<BatchMembers>,
@@ -68,7 +68,7 @@ impl TableCoordinator {
 
     /// Notes the tables of the next run. Says whether some must leave it, because cascades tie them to detached ones.
     pub(crate) async fn detach_tied(&self, pairs: &[TablePair], has_ties: bool) -> Result<bool, Failure> {
-        let streaming = StreamingTables::of(pairs, has_ties && !self.states.settings.publishes());
+        let streaming = StreamingTables::from_pairs(pairs, has_ties && !self.states.settings.publishes());
         let ties = streaming.ties.clone();
         *self.states.streaming.lock() = streaming;
         if self.states.begin_replay(pairs, &ties).await? {
@@ -89,7 +89,7 @@ impl TableCoordinator {
     ) -> Result<bool, Failure> {
         self.states.report().await?;
         let (record, at) = (self.states.record(), &checkpoint.watermark.position);
-        let members = BatchMembers::of(&record);
+        let members = BatchMembers::from_record(&record);
         if let Some(outdated) = self.worker.take_if(|worker| worker.members != members) {
             outdated.task.abort();
             drop(outdated.task.await);
@@ -161,8 +161,8 @@ impl TableCoordinator {
             return *at >= start;
         }
         let asking = async { (self.states.settings.source)(None)?.current_position().await };
-        let Ok(Ok(start)) = tokio::time::timeout(ASK_SOURCE, asking).await else {
-            tokio::time::sleep(10 * TICK).await;
+        let Ok(Ok(start)) = tokio::time::timeout(SOURCE_QUERY_TIMEOUT, asking).await else {
+            tokio::time::sleep(10 * POLL_INTERVAL).await;
             return false;
         };
         let is_there = *at >= start;
@@ -220,7 +220,7 @@ impl TableCoordinator {
         match Box::pin(reached).await {
             Ok(true) => return Ok(Some(tables)),
             Ok(false) => {}
-            // The next worker goes on with the new columns.
+            // The next worker continues with the new columns.
             Err(failure) if settings.publishes() && failure.code() == codes::src::COLUMNS_CHANGED => {}
             Err(failure) if is_outdated(&failure) || is_followed(&failure) => {
                 self.states
@@ -239,9 +239,9 @@ impl TableCoordinator {
                     _ => failure,
                 };
                 let again = failure.table().filter(|name| !added.contains(*name));
-                let words = again.map(|name| format!("copying {name} again"));
+                let activity = again.map(|name| format!("copying {name} again"));
                 self.states
-                    .park(words.into_iter().fold(failure, Failure::context))
+                    .park(activity.into_iter().fold(failure, Failure::context))
                     .await?;
                 let (context, record) = (self.states.owner()?.0, self.states.record());
                 self.clean_up(&context, &record).await?;
@@ -256,7 +256,7 @@ impl TableCoordinator {
         self.states.update(restart).await.map(drop)
     }
 
-    /// Those of the tables that the user has asked for, perhaps after DDL that was not logged.
+    /// The tables that the user has asked for, perhaps after DDL that was not logged.
     pub(crate) fn requested(&self, tables: &[TableName]) -> BTreeSet<TableName> {
         let record = self.states.record();
         let is_requested =
@@ -302,7 +302,7 @@ impl TableCoordinator {
         Some(applied.unwrap_or(from))
     }
 
-    /// What the worker does, after a comma; empty if there is none.
+    /// Describes the worker's activity, with a leading comma; empty without a worker.
     pub(crate) fn describe(&self) -> String {
         let Some(worker) = &self.worker else {
             return String::new();
@@ -320,15 +320,15 @@ impl TableCoordinator {
         }
     }
 
-    /// Tells the worker how far the main stream is, and cancels `drain` when that must pause. Runs until it is dropped.
-    pub(crate) async fn attend(
+    /// Passes the main stream's position to the worker, and cancels `drain` when that must pause. Runs until it is dropped.
+    pub(crate) async fn watch_main_stream(
         &self,
         progress: watch::Receiver<ApplyProgress>,
         drain: &CancellationToken,
     ) -> Result<(), Failure> {
         let mut was_catching_up = self.states.is_catching_up.load(Ordering::Relaxed);
         loop {
-            tokio::time::sleep(TICK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let now = progress.borrow().clone();
             if let Some((worker, durable)) = self.worker.as_ref().zip(now.durable) {
                 worker.main.send_replace(durable.position);

@@ -1,4 +1,4 @@
-//! Notices DDL on tables that the main stream leaves out: their copies must begin again.
+//! Detects DDL on tables that are detached from the main apply stream, whose copies must then restart.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -7,7 +7,7 @@ use oms_apply::{AfterDdl, DdlHandler};
 use oms_connector::{SchemaChange, SourceFacts};
 use oms_core::{Failure, LoggedDdl, TableName, Watermark};
 
-use super::{Refusal, TableStates, policy::not_rebuilt};
+use super::{SchemaChangeRefusal, TableStates, policy::not_rebuilt};
 use crate::components::definitions::{ParsedDdl, shortened};
 
 /// Wraps the handler of a schema history, which treats detached tables as not selected.
@@ -63,7 +63,7 @@ impl DetachedTableDdl {
         if change.objects.is_empty() {
             return Ok(());
         }
-        let refusal = Refusal::of(&ParsedDdl::new(ddl.clone(), self.facts.as_ref()));
+        let refusal = SchemaChangeRefusal::from_ddl(&ParsedDdl::new(ddl.clone(), self.facts.as_ref()));
         let Some(obstacle) = self.states.take_over(&change, refusal).await? else {
             return Ok(());
         };

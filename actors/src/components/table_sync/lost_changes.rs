@@ -12,8 +12,8 @@ impl TableStates {
     /// Lets all tables wait for a repair, unless they are parked or need more. The checkpoint may pass the gap afterwards.
     pub(crate) async fn repair_all(&self, reason: &str) -> Result<(), Failure> {
         if !self.settings.metadata.state()?.supports(Feature::TableStates) {
-            let words = format!("{reason}; rows are compared once all nodes are upgraded");
-            return Err(Failure::new(codes::src::TRANSIENT, words));
+            let message = format!("{reason}; rows are compared once all nodes are upgraded");
+            return Err(Failure::new(codes::src::TRANSIENT, message));
         }
         let (listed, now_ms) = (self.settings.selection()?.listed, self.settings.metadata.now_ms());
         self.update(|record| {

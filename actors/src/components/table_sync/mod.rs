@@ -29,7 +29,7 @@ pub use bad_values::SkippedChange;
 pub(crate) use batch::present_tables;
 pub(crate) use coordinator::TableCoordinator;
 pub(crate) use ddl::DetachedTableDdl;
-pub(crate) use policy::{Refusal, edited_objects};
+pub(crate) use policy::{SchemaChangeRefusal, edited_objects};
 pub(crate) use record::restart_table_copies;
 pub(crate) use settings::{CopySourceFactory, TableSyncSettings, copy_component};
 pub(crate) use states::TableStates;

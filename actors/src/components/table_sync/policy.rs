@@ -19,19 +19,19 @@ use crate::components::definitions::ParsedDdl;
 
 /// Why a schema change is not executed at the destination.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Refusal {
+pub(crate) struct SchemaChangeRefusal {
     pub(crate) code: ErrorCode,
     /// Why a rebuild would not help, or is not safe.
     pub(crate) obstacle: Option<&'static str>,
 }
 
-impl Refusal {
+impl SchemaChangeRefusal {
     /// The obstacle of DROP DATABASE: a mistake at the source must not destroy the destination's copy too.
     pub(crate) const DROPPED_DATABASE: &'static str =
         "the tables of a dropped database are only dropped on request";
 
     /// The refusal of a logged statement that has no error of its own.
-    pub(crate) fn of(ddl: &ParsedDdl) -> Self {
+    pub(crate) fn from_ddl(ddl: &ParsedDdl) -> Self {
         Self {
             obstacle: ddl.drops_database().then_some(Self::DROPPED_DATABASE),
             ..Self::default()
@@ -39,7 +39,7 @@ impl Refusal {
     }
 }
 
-impl Default for Refusal {
+impl Default for SchemaChangeRefusal {
     fn default() -> Self {
         Self {
             code: codes::apply::TABLE_NOT_STREAMING,
@@ -48,16 +48,16 @@ impl Default for Refusal {
     }
 }
 
-/// What the last run of the main stream knew of its tables.
+/// The properties of the streaming tables in the main stream's last run.
 #[derive(Debug, Default)]
 pub(super) struct StreamingTables {
     pub(super) ties: Vec<CascadeTie>,
-    /// Those with columns that only the destination has.
+    /// The tables with columns that only the destination has.
     extended: BTreeSet<TableName>,
 }
 
 impl StreamingTables {
-    pub(super) fn of(pairs: &[TablePair], has_ties: bool) -> Self {
+    pub(super) fn from_pairs(pairs: &[TablePair], has_ties: bool) -> Self {
         let mut tables = Self::default();
         for pair in pairs {
             let name = &pair.source.name;
@@ -96,7 +96,7 @@ pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
 }
 
 impl TableStates {
-    /// What a rebuild of this table would lose or expose. `edited` are the project's [`edited_objects`].
+    /// The customization that a rebuild of this table would lose or expose. `edited` are the project's [`edited_objects`].
     pub(super) fn customization(
         &self,
         project: &ProjectRecord,
@@ -183,7 +183,7 @@ impl TableStates {
     pub(crate) async fn take_over(
         &self,
         change: &SchemaChange,
-        refusal: Refusal,
+        refusal: SchemaChangeRefusal,
     ) -> Result<Option<String>, Failure> {
         let record = self.record();
         let is_queued = |name: &TableName| {
@@ -206,8 +206,8 @@ impl TableStates {
         let cause = match obstacle {
             None => None,
             Some(obstacle) if parks || change.objects.iter().all(is_parked) => {
-                let words = format!("{}; it is not rebuilt: {obstacle}", change.description);
-                Some(ParkCause::from(&Failure::new(refusal.code, words)))
+                let message = format!("{}; it is not rebuilt: {obstacle}", change.description);
+                Some(ParkCause::from(&Failure::new(refusal.code, message)))
             }
             obstacle => return Ok(obstacle),
         };
@@ -280,7 +280,7 @@ impl TableStates {
             return self.park(failure).await;
         };
         let change = SchemaChange::of_table(name, SchemaEffect::Definition, failure.detail().to_owned());
-        let refusal = Refusal {
+        let refusal = SchemaChangeRefusal {
             code: failure.code(),
             obstacle: (failure.code() == codes::dst::PRIVILEGE_MISSING).then_some("that would not help"),
         };
@@ -293,6 +293,6 @@ impl TableStates {
 
 /// The stop for a change that needs the user's decision.
 pub(super) fn not_rebuilt(change: &SchemaChange, obstacle: &str) -> Failure {
-    let words = format!("{}; it is not rebuilt: {obstacle}", change.description);
-    Failure::new(codes::apply::TABLE_NOT_STREAMING, words)
+    let message = format!("{}; it is not rebuilt: {obstacle}", change.description);
+    Failure::new(codes::apply::TABLE_NOT_STREAMING, message)
 }

@@ -1,4 +1,4 @@
-//! What keeps the copies to a queue safe: messages cannot be taken back.
+//! Orders table copies to a queue after the main stream's DDL, because messages cannot be taken back.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::{
 };
 
 /// How long a worker waits for a main stream that does not move. The worker's hold on a full change log may be the cause.
-const STALLED: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl TableStates {
     /// The tables that the main stream leaves out, at the source and in messages.
@@ -36,15 +36,17 @@ impl TableWorker {
             if at >= read_at {
                 break;
             }
-            let has_moved = tokio::time::timeout(STALLED, self.main.wait_for(|now| *now != at))
+            let has_moved = tokio::time::timeout(STALL_TIMEOUT, self.main.wait_for(|now| *now != at))
                 .await
                 .is_ok_and(|moved| moved.is_ok());
             if !has_moved {
-                let words = format!("the main stream stays at {at}, and the copy waits for it at {read_at}");
-                return Err(Failure::new(codes::apply::POSITION_BEHIND_STORE, words));
+                let message =
+                    format!("the main stream stays at {at}, and the copy waits for it at {read_at}");
+                return Err(Failure::new(codes::apply::POSITION_BEHIND_STORE, message));
             }
         }
-        let is_replaced = BatchMembers::of(&self.states.record()) != BatchMembers::of(&self.record);
+        let is_replaced =
+            BatchMembers::from_record(&self.states.record()) != BatchMembers::from_record(&self.record);
         if is_replaced {
             // The coordinator drops this task.
             std::future::pending::<()>().await;

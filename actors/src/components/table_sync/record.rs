@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::components::definitions::{compressed_parts, joined, pairs};
 
 /// The list of incremental synchronization's records that holds it.
-const LIST: &str = "tables";
+const RECORD_LIST: &str = "tables";
 
-/// How a table's rows are brought up to date. Later ones include the earlier.
+/// The method that brings a table's rows up to date. Later variants include the earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum CopyMode {
@@ -135,7 +135,7 @@ pub(super) struct CopyBatch {
     /// The main stream's position before any definition or row was read.
     pub(super) from: Position,
     pub(super) ties: Vec<CascadeTie>,
-    /// Those that the source no longer has.
+    /// The tables that the source no longer has.
     pub(super) dropped: BTreeSet<TableName>,
     /// Merged tables that another one of the batch stands for.
     #[serde(default)]
@@ -155,7 +155,7 @@ pub(super) struct TableStateRecord {
     /// For a source that logs no DDL: each table's last schema change that was acted on.
     #[serde(with = "pairs")]
     pub(super) seen_changes: BTreeMap<TableName, Position>,
-    /// The same of views.
+    /// Likewise, each view's last change that was acted on.
     #[serde(default, with = "pairs")]
     pub(super) seen_views: BTreeMap<TableName, Position>,
     /// Tables of which changes were skipped, with the first cause and its time. They stay in the main stream.
@@ -183,11 +183,11 @@ pub(super) struct TableStateRecord {
 
 impl TableStateRecord {
     pub(super) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
-        joined(reader, LIST, 0).await
+        joined(reader, RECORD_LIST, 0).await
     }
 
     pub(super) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
-        writer.put(&compressed_parts(LIST, self)?).await
+        writer.put(&compressed_parts(RECORD_LIST, self)?).await
     }
 
     pub(super) fn in_phase(&self, phase: TablePhase) -> impl Iterator<Item = (&TableName, &DetachedTable)> {

@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Looks at whether the Store captures added tables, and the pause after each.
-const AWAIT_CAPTURE: (u32, Duration) = (100, Duration::from_millis(200));
+const CAPTURE_POLLING: (u32, Duration) = (100, Duration::from_millis(200));
 
 impl TableStates {
     pub(super) fn pending_requests(&self) -> Result<Vec<TableRequest>, Failure> {
@@ -29,7 +29,7 @@ impl TableStates {
 
     /// Returns once the change log has all later changes of these tables. The Store restarts when they are added.
     async fn await_capture(&self, tables: &[TableName]) -> Result<(), Failure> {
-        for _ in 0..AWAIT_CAPTURE.0 {
+        for _ in 0..CAPTURE_POLLING.0 {
             let is_running = self.settings.with_project(|project| {
                 let mut stores = project
                     .components
@@ -44,7 +44,7 @@ impl TableStates {
             if is_captured {
                 return Ok(());
             }
-            tokio::time::sleep(AWAIT_CAPTURE.1).await;
+            tokio::time::sleep(CAPTURE_POLLING.1).await;
         }
         Err(Failure::new(
             codes::src::TRANSIENT,

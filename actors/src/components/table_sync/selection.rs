@@ -18,7 +18,11 @@ pub(super) struct TableSelection<'a> {
 }
 
 impl<'a> TableSelection<'a> {
-    pub(super) fn of(project: &ProjectRecord, new_tables: Option<&'a NewTables>, merges: bool) -> Self {
+    pub(super) fn from_project(
+        project: &ProjectRecord,
+        new_tables: Option<&'a NewTables>,
+        merges: bool,
+    ) -> Self {
         let selected = project.selection.iter().filter_map(|object| {
             Some((
                 table_name(object.source.as_ref()?),
@@ -41,7 +45,7 @@ impl<'a> TableSelection<'a> {
         }
     }
 
-    /// Where a table or view goes; `None` if it is not selected.
+    /// The destination name of a table or view; `None` if it is not selected.
     pub(super) fn destination(&self, name: &TableName) -> Option<TableName> {
         match self.named.get(name) {
             Some(destination) => destination.clone(),

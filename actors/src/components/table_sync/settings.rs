@@ -1,4 +1,4 @@
-//! What copying single tables needs of its project.
+//! The project's connections and options for copying single tables.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -11,7 +11,7 @@ use oms_plan::{NewTables, RemovalMessages, server_id};
 use oms_proto::meta::ProjectRecord;
 
 use super::selection::TableSelection;
-use crate::{Live, LogRegistry, Metadata, SafeModeTables};
+use crate::{LiveOption, LogRegistry, Metadata, SafeModeTables};
 
 /// Opens the source with its present definitions and the project's filters, merging nothing. Each copy needs its own: a standby is only as
 /// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
@@ -23,7 +23,7 @@ pub(crate) struct TableSyncSettings {
     pub(crate) metadata: Metadata,
     pub(crate) project: ProjectId,
     pub(crate) log_registry: Arc<LogRegistry>,
-    /// Whose change log it reads.
+    /// The project whose change log it reads.
     pub(crate) log_project: ProjectId,
     pub(crate) source: CopySourceFactory,
     /// `None` unless the source logs no DDL.
@@ -32,14 +32,16 @@ pub(crate) struct TableSyncSettings {
     pub(crate) sink: Arc<dyn Sink>,
     /// For claims of the [`copy_component`].
     pub(crate) copy_sink: Arc<dyn Sink>,
-    /// The same if the destination is a queue, for repairs, with the directory of their temporary files.
+    /// The sink for repairs if the destination is a queue, with the directory of their temporary files.
     pub(crate) topics: Option<(oms_publish::TopicSink, std::path::PathBuf)>,
     /// `None` if the destination's tables cannot be replaced.
     pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
     pub(crate) import: ImportConfig,
-    pub(crate) tuning: Live<ImportTuning>,
+    pub(crate) tuning: LiveOption<ImportTuning>,
     pub(crate) apply: SyncConfig,
     pub(crate) cascades: CascadeScope,
+    /// The source and the destination are the same database product.
+    pub(crate) is_same_product: bool,
     pub(crate) always_safe: SafeModeTables,
     /// The first changes may be in the destination's tables already (`incremental.start_at`).
     pub(crate) replays_onto_backup: bool,
@@ -53,7 +55,7 @@ pub(crate) struct TableSyncSettings {
     pub(crate) automatic_rebuild: Result<u64, String>,
     /// Tables with a filter or a choice of columns. These name columns, so after a change they may no longer hide what they should.
     pub(crate) filtered: BTreeSet<TableName>,
-    /// Those of them that are sent to a queue again unasked, unless a statement may have renamed something.
+    /// The tables that are sent to a queue again unasked, unless a statement may have renamed something.
     pub(crate) resendable: BTreeSet<TableName>,
     /// The name of the queue's format, if it has no message that makes consumers forget a table's rows.
     pub(crate) format_without_truncate: Option<&'static str>,
@@ -75,7 +77,9 @@ impl TableSyncSettings {
 
     /// The selection as this node's copy of the project's record has it now.
     pub(super) fn selection(&self) -> Result<TableSelection<'_>, Failure> {
-        self.with_project(|project| TableSelection::of(project, self.new_tables.as_ref(), self.merges))
+        self.with_project(|project| {
+            TableSelection::from_project(project, self.new_tables.as_ref(), self.merges)
+        })
     }
 
     /// Whether the destination is a queue.
@@ -84,10 +88,10 @@ impl TableSyncSettings {
     }
 
     pub(super) fn rebuilder(&self) -> Result<&dyn TableRebuilder, Failure> {
-        let words = "tables of this destination cannot be replaced; alter the table there and recopy it";
+        let message = "tables of this destination cannot be replaced; alter the table there and recopy it";
         self.rebuilder
             .as_deref()
-            .ok_or_else(|| Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
+            .ok_or_else(|| Failure::new(codes::apply::TABLE_NOT_STREAMING, message))
     }
 }
 

@@ -10,7 +10,7 @@ use oms_transform::{common_backfill, merge_problems, merged_schema};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Refusal, TableStates,
+    SchemaChangeRefusal, TableStates,
     batch::present_tables,
     edited_objects,
     policy::not_rebuilt,
@@ -147,8 +147,8 @@ impl TableStates {
         let mut parked = Vec::new();
         for (destination, (name, table, shards)) in groups {
             if let Some(problem) = Box::pin(self.shard_problem((destination, &shards), table.mode)).await? {
-                let words = format!("{AWAIT_EQUALITY}: {problem}");
-                let cause = ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, words));
+                let message = format!("{AWAIT_EQUALITY}: {problem}");
+                let cause = ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, message));
                 let table = DetachedTable {
                     phase: TablePhase::Parked(cause),
                     ..table.clone()
@@ -179,7 +179,7 @@ impl TableStates {
         &self,
         name: &TableName,
         change: &SchemaChange,
-        refusal: Refusal,
+        refusal: SchemaChangeRefusal,
     ) -> Result<bool, Failure> {
         let (record, selection) = (self.record(), self.settings.selection()?);
         let group = Vec::from_iter(selection.with_shards(&record, &change.objects));
@@ -250,8 +250,9 @@ impl TableStates {
             match found {
                 Ok(found) => partial.extend(found),
                 Err(why) => {
-                    let words = format!("the tables that are merged into {destination} have changed: {why}");
-                    let failure = Failure::new(codes::apply::DDL_NOT_FOLLOWED, words).of_table(&first.name);
+                    let message =
+                        format!("the tables that are merged into {destination} have changed: {why}");
+                    let failure = Failure::new(codes::apply::DDL_NOT_FOLLOWED, message).of_table(&first.name);
                     Box::pin(self.rebuild(failure)).await?;
                 }
             }

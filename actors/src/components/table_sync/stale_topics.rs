@@ -155,7 +155,7 @@ impl TableStates {
         self.report_topics(stale, corrected).await
     }
 
-    /// Those of these new tables whose topics have the rows of a dropped table, if no TRUNCATE message can precede theirs.
+    /// The new tables whose topics have the rows of a dropped table, if no TRUNCATE message can precede theirs.
     pub(super) fn reused_topics(&self, new: &[TableNameMapping]) -> Result<StaleTables, Failure> {
         if !self.settings.publishes() || self.settings.removals.rebuilds {
             return Ok(StaleTables::new());

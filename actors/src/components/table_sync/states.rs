@@ -36,7 +36,7 @@ pub(crate) struct TableStates {
     pub(super) is_catching_up: AtomicBool,
     /// A value was refused, so that writes need savepoints.
     pub(super) expects_bad_values: AtomicBool,
-    /// Held by the lane that records a skipped change.
+    /// Held by the apply worker that records a skipped change.
     pub(super) skipping: tokio::sync::Mutex<()>,
     /// The last report of this run; locked while one is made.
     reported: tokio::sync::Mutex<Option<ReportTableStates>>,
@@ -139,7 +139,7 @@ impl TableStates {
         self.update(|record| selection.detach(record, tables)).await
     }
 
-    /// Tells the metadata of the states and of new tables. It must know them before the checkpoint moves on, or the project would
+    /// Reports the states and new tables to the metadata. It must know them before the checkpoint moves on, or the project would
     /// count as caught up.
     pub(crate) async fn report(&self) -> Result<(), Failure> {
         let mut reported = self.reported.lock().await;

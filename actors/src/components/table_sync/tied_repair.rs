@@ -22,12 +22,12 @@ use crate::components::{pairs::load_pairs, repair::move_checkpoint};
 #[derive(Debug, Default)]
 pub(super) struct TiedTables {
     all: BTreeSet<TableName>,
-    /// Those that actions change, and that need more than their changes.
+    /// The tables that foreign key actions change, and that need more than their changes.
     pub(super) children: BTreeSet<TableName>,
 }
 
 impl TiedTables {
-    pub(super) fn of(record: &TableStateRecord) -> Self {
+    pub(super) fn from_record(record: &TableStateRecord) -> Self {
         let Some(batch) = &record.batch else {
             return Self::default();
         };
@@ -198,7 +198,7 @@ mod tests {
             }),
             ..Default::default()
         };
-        let tied = TiedTables::of(&record);
+        let tied = TiedTables::from_record(&record);
         assert_eq!(
             tied.all,
             BTreeSet::from(["users", "orders", "items", "tags"].map(name))

@@ -28,8 +28,8 @@ impl TableWorker {
             let token = self.token()?;
             let sent = Box::pin(topics.repair(source, pair, &token, spill_dir)).await;
             let sent = sent.map_err(|failure| failure.of_table(name))?;
-            let words = format!("the topic of {name} is repaired by {}", counted(sent, "change"));
-            self.context.log.info(words);
+            let message = format!("the topic of {name} is repaired by {}", counted(sent, "change"));
+            self.context.log.info(message);
             self.repaired.insert(name.clone());
         }
         Ok(())

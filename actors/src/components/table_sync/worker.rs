@@ -26,6 +26,7 @@ use super::{
 use crate::{
     Context,
     components::{
+        ImportLogSettings,
         full_import::verdict,
         pairs::{load_pairs, with_reproduced_keys},
         plural::counted,
@@ -34,20 +35,20 @@ use crate::{
 };
 
 /// Attempts in a row that may end with an expired snapshot and no progress.
-const EXPIRIES: u32 = 3;
-/// A batch's transactions are numbered from its own number shifted by this, so that consumers can tell them from the main stream's.
+const MAX_SNAPSHOT_EXPIRIES: u32 = 3;
+/// A batch's transactions are numbered from its own number shifted by this, so that consumers can distinguish them from the main stream's.
 const NUMBER_BITS: u32 = 40;
 /// The list of the worker's records. Each names the last batch that has passed a step.
-const LIST: &str = "prepared";
+const STEP_LIST: &str = "prepared";
 /// Their numbers.
 const PREPARED: u64 = 0;
 const TIED_REPAIRED: u64 = 1;
 /// Pauses after transient errors.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
 /// How often the tuning is passed on and the rows are counted.
-const TICK: Duration = Duration::from_millis(250);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How far a worker is, for the main stream.
+/// A worker's progress, as the main stream sees it.
 #[derive(Debug, Default)]
 pub(super) struct WorkerProgress {
     pub(super) rows: u64,
@@ -79,7 +80,7 @@ pub(super) struct BatchMembers {
 }
 
 impl BatchMembers {
-    pub(super) fn of(record: &TableStateRecord) -> Option<Self> {
+    pub(super) fn from_record(record: &TableStateRecord) -> Option<Self> {
         let members = || record.in_phase(TablePhase::Copying);
         Some(Self {
             number: record.batch.as_ref()?.number,
@@ -144,7 +145,7 @@ impl TableWorker {
                 } else {
                     0
                 };
-                if expiries >= EXPIRIES {
+                if expiries >= MAX_SNAPSHOT_EXPIRIES {
                     return Err(failure);
                 }
                 // Changes are right over the rows of any position of the main stream.
@@ -205,10 +206,10 @@ impl TableWorker {
         states.is_catching_up.store(false, Ordering::Relaxed);
         let claim = self.claim(Arc::default()).await?;
         let passed = match settings.copy_sink.records(&self.token()?.component) {
-            Some(records) => records.read(LIST, PREPARED, 2).await?,
+            Some(records) => records.read(STEP_LIST, PREPARED, 2).await?,
             None => Vec::new(),
         };
-        let tied = TiedTables::of(&self.record);
+        let tied = TiedTables::from_record(&self.record);
         if !passed.contains(&self.step_record(PREPARED)) {
             Box::pin(self.prepare(&source, &*claim, &tied)).await?;
         }
@@ -256,7 +257,7 @@ impl TableWorker {
 
     fn step_record(&self, number: u64) -> Record {
         Record {
-            list: LIST.to_owned(),
+            list: STEP_LIST.to_owned(),
             number,
             content: self.batch.number.to_string().into(),
         }
@@ -345,7 +346,7 @@ impl TableWorker {
         Ok(())
     }
 
-    /// Tells a queue's consumers to forget the rows of these tables.
+    /// Instructs a queue's consumers to forget the rows of these tables.
     async fn announce(&self, claim: &dyn Claim, tables: &[RebuiltTable]) -> Result<(), Failure> {
         claim.forget_announcements().await?;
         for (part, RebuiltTable { names, is_dropped }) in (0..).zip(tables) {
@@ -387,9 +388,19 @@ impl TableWorker {
         let config = ImportConfig {
             tuning: settings.tuning.now(),
             optional_snapshots: settings.cascades.accepted,
+            range_copies: true,
             ..settings.import.clone()
         };
+        let log = ImportLogSettings {
+            metadata: settings.metadata.clone(),
+            log_registry: settings.log_registry.clone(),
+            log_project: settings.log_project.clone(),
+            is_same_product: settings.is_same_product,
+            start: self.batch.from.clone(),
+        }
+        .open(&self.context, source.clone(), self.batch.from.clone());
         let importer = Importer::new(source, settings.copy_sink.clone(), self.token()?, pairs, config);
+        let importer = importer.with_log(Some(log));
         let mut importing = std::pin::pin!(importer.run(&self.context.cancel));
         loop {
             tokio::select! {
@@ -398,7 +409,7 @@ impl TableWorker {
                     // The main stream ends, too, and drops this task.
                     ImportEnd::Cancelled => std::future::pending().await,
                 },
-                () = tokio::time::sleep(TICK) => {}
+                () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
             }
             importer.tune(settings.tuning.now());
             self.progress.lock().rows = importer.progress().read().iter().map(|table| table.rows).sum();

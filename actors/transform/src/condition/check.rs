@@ -29,12 +29,12 @@ const FUNCTIONS: &[(&str, std::ops::RangeInclusive<usize>)] = &[
     ("REGEXP_REPLACE", 3..=3),
 ];
 
-fn made(at: usize, ty: ValueType, op: ExpressionKind) -> Expression {
+fn typed_expression(at: usize, ty: ValueType, op: ExpressionKind) -> Expression {
     Expression { at, ty, op }
 }
 
 fn constant(at: usize, ty: ValueType, value: ScalarValue<'static>) -> Expression {
-    made(at, ty, ExpressionKind::Constant(value))
+    typed_expression(at, ty, ExpressionKind::Constant(value))
 }
 
 fn is_utf8(charset: &str) -> bool {
@@ -47,7 +47,7 @@ fn holds_ascii(charset: &str) -> bool {
 }
 
 impl TypeChecker<'_> {
-    fn wrong(&mut self, at: usize, what: impl Into<String>) -> Option<Expression> {
+    fn report_error(&mut self, at: usize, what: impl Into<String>) -> Option<Expression> {
         self.mistakes.push(ExpressionError::new(at, what));
         None
     }
@@ -58,8 +58,8 @@ impl TypeChecker<'_> {
         match found.ty {
             ValueType::Truth | ValueType::Integer | ValueType::Null => Some(found),
             other => {
-                let words = format!("{} is not a condition: compare it with something", other.words());
-                self.wrong(node.at, words)
+                let message = format!("{} is not a condition: compare it with something", other.words());
+                self.report_error(node.at, message)
             }
         }
     }
@@ -72,7 +72,7 @@ impl TypeChecker<'_> {
     /// An expression of any kind.
     pub(super) fn expression(&mut self, node: &Node) -> Option<Expression> {
         let at = node.at;
-        let made = |ty, op| Some(made(at, ty, op));
+        let made = |ty, op| Some(typed_expression(at, ty, op));
         match &node.kind {
             NodeKind::Null => Some(constant(at, ValueType::Null, ScalarValue::Null)),
             NodeKind::Truth(truth) => Some(constant(at, ValueType::Truth, ScalarValue::Truth(*truth))),
@@ -139,12 +139,12 @@ impl TypeChecker<'_> {
                 }?;
                 Some(negate(
                     *negated,
-                    self::made(at, ValueType::Truth, ExpressionKind::IsNull(Box::new(inner))),
+                    typed_expression(at, ValueType::Truth, ExpressionKind::IsNull(Box::new(inner))),
                 ))
             }
             NodeKind::IsTruth(inner, wanted, negated) => {
                 let inner = self.condition(inner)?;
-                let is = self::made(
+                let is = typed_expression(
                     at,
                     ValueType::Truth,
                     ExpressionKind::IsTruth(Box::new(inner), *wanted),
@@ -164,19 +164,19 @@ impl TypeChecker<'_> {
                 let (inner, low, high) = (inner?, low?, high?);
                 let least = self.compare(at, Comparison::GreaterOrEqual, inner.clone(), low);
                 let most = self.compare(at, Comparison::LessOrEqual, inner, high);
-                let both = self::made(at, ValueType::Truth, ExpressionKind::And(vec![least?, most?]));
+                let both = typed_expression(at, ValueType::Truth, ExpressionKind::And(vec![least?, most?]));
                 Some(negate(*negated, both))
             }
             NodeKind::In(inner, list, negated) => {
                 let inner = self.expression(inner);
                 let list: Vec<_> = list.iter().map(|n| self.expression(n)).collect();
                 let list: Vec<Expression> = list.into_iter().collect::<Option<_>>()?;
-                Some(negate(*negated, self.among(at, inner?, list)?))
+                Some(negate(*negated, self.in_list(at, inner?, list)?))
             }
             NodeKind::Like(text, pattern, negated) => {
                 let text = self.text(text, "LIKE");
                 let pattern = like::compile(at, pattern).map_err(|m| self.mistakes.push(m)).ok();
-                let like = self::made(
+                let like = typed_expression(
                     at,
                     ValueType::Truth,
                     ExpressionKind::Like(Box::new(text?), pattern?),
@@ -222,14 +222,14 @@ impl TypeChecker<'_> {
             },
             None => "it cannot be used".to_owned(),
         };
-        self.wrong(at, format!("column `{name}`: {why}"))
+        self.report_error(at, format!("column `{name}`: {why}"))
     }
 
     /// Any column, if only to test it for NULL.
     fn any_column(&mut self, at: usize, name: &str) -> Option<Expression> {
         let Some(index) = self.table.column_index(name) else {
-            let words = format!("{} has no column `{name}`", self.table.name);
-            return self.wrong(at, words);
+            let message = format!("{} has no column `{name}`", self.table.name);
+            return self.report_error(at, message);
         };
         let column = self.table.columns.get(index)?;
         let (ty, text) = kind(column, self.texts);
@@ -249,15 +249,15 @@ impl TypeChecker<'_> {
                 ColumnType::Integer { .. } | ColumnType::Date | ColumnType::DateTime { .. }
             ),
         };
-        Some(made(at, ty, ExpressionKind::Column(read)))
+        Some(typed_expression(at, ty, ExpressionKind::Column(read)))
     }
 
     fn numeric(&mut self, inner: Expression, symbol: &str) -> Option<Expression> {
         match inner.ty {
             ValueType::Integer | ValueType::Decimal | ValueType::Null => Some(inner),
             other => {
-                let words = format!("{symbol} takes a number, not {}", other.words());
-                self.wrong(inner.at, words)
+                let message = format!("{symbol} takes a number, not {}", other.words());
+                self.report_error(inner.at, message)
             }
         }
     }
@@ -267,11 +267,11 @@ impl TypeChecker<'_> {
         match inner.ty {
             ValueType::Integer | ValueType::Null => Some(inner),
             other => {
-                let words = format!(
+                let message = format!(
                     "{symbol} takes integers, not {}; CAST(… AS SIGNED) makes one",
                     other.words()
                 );
-                self.wrong(node.at, words)
+                self.report_error(node.at, message)
             }
         }
     }
@@ -281,16 +281,16 @@ impl TypeChecker<'_> {
         match inner.ty {
             ValueType::Text | ValueType::Null => Some(inner),
             other => {
-                let words = format!(
+                let message = format!(
                     "{function} takes texts, not {}; CAST(… AS CHAR) makes one",
                     other.words()
                 );
-                self.wrong(node.at, words)
+                self.report_error(node.at, message)
             }
         }
     }
 
-    fn among(&mut self, at: usize, inner: Expression, list: Vec<Expression>) -> Option<Expression> {
+    fn in_list(&mut self, at: usize, inner: Expression, list: Vec<Expression>) -> Option<Expression> {
         let integer = |e: &Expression| match &e.op {
             ExpressionKind::Constant(ScalarValue::Integer(n)) => Some(Some(*n)),
             ExpressionKind::Constant(ScalarValue::Null) => Some(None),
@@ -301,7 +301,7 @@ impl TypeChecker<'_> {
         {
             let mut constants: Vec<i128> = constants.into_iter().flatten().collect();
             constants.sort_unstable();
-            return Some(made(
+            return Some(typed_expression(
                 at,
                 ValueType::Truth,
                 ExpressionKind::Among(Box::new(inner), constants),
@@ -312,7 +312,7 @@ impl TypeChecker<'_> {
             .map(|one| self.compare(one.at, Comparison::Equal, inner.clone(), one))
             .collect();
         let each: Vec<Expression> = each.into_iter().collect::<Option<_>>()?;
-        Some(made(at, ValueType::Truth, ExpressionKind::Or(each)))
+        Some(typed_expression(at, ValueType::Truth, ExpressionKind::Or(each)))
     }
 
     fn compare(
@@ -323,14 +323,14 @@ impl TypeChecker<'_> {
         right: Expression,
     ) -> Option<Expression> {
         let Some((to_left, to_right)) = common(&left, &right) else {
-            let mut words = format!("{} cannot be compared with {}", left.ty.words(), right.ty.words());
+            let mut message = format!("{} cannot be compared with {}", left.ty.words(), right.ty.words());
             if [left.ty, right.ty].contains(&ValueType::Text) {
-                words.push_str("; use CAST");
+                message.push_str("; use CAST");
             }
-            return self.wrong(at, words);
+            return self.report_error(at, message);
         };
         let (left, right) = (self.converted(left, to_left), self.converted(right, to_right));
-        Some(made(
+        Some(typed_expression(
             at,
             ValueType::Truth,
             ExpressionKind::Compare(comparison, Box::new(left?), Box::new(right?)),
@@ -355,13 +355,13 @@ impl TypeChecker<'_> {
                         Conversion::ToTime => "; a time is written 'HH:mm:ss'",
                         _ => "",
                     };
-                    self.wrong(at, format!("{why}{expected}"))
+                    self.report_error(at, format!("{why}{expected}"))
                 }
             },
-            op => Some(made(
+            op => Some(typed_expression(
                 at,
                 ty,
-                ExpressionKind::Convert(conversion, Box::new(made(at, inner.ty, op))),
+                ExpressionKind::Convert(conversion, Box::new(typed_expression(at, inner.ty, op))),
             )),
         }
     }
@@ -369,11 +369,11 @@ impl TypeChecker<'_> {
     fn call(&mut self, at: usize, name: &str, arguments: &[Node]) -> Option<Expression> {
         let Some((_, counts)) = FUNCTIONS.iter().find(|(known, _)| *known == name) else {
             let known: Vec<_> = FUNCTIONS.iter().map(|(name, _)| *name).collect();
-            let words = format!(
+            let message = format!(
                 "the function {name} is not supported; there are {} and CAST",
                 known.join(", ")
             );
-            return self.wrong(at, words);
+            return self.report_error(at, message);
         };
         if !counts.contains(&arguments.len()) {
             let (least, most) = (counts.start(), counts.end());
@@ -382,12 +382,12 @@ impl TypeChecker<'_> {
             } else {
                 format!("{least} or {most}")
             };
-            return self.wrong(
+            return self.report_error(
                 at,
                 format!("{name} takes {wanted} arguments, not {}", arguments.len()),
             );
         }
-        let made = |op| Some(made(at, ValueType::Text, op));
+        let made = |op| Some(typed_expression(at, ValueType::Text, op));
         match (name, arguments) {
             ("CONCAT", [a, b]) => {
                 let (a, b) = (self.text(a, name), self.text(b, name));
@@ -425,7 +425,7 @@ impl TypeChecker<'_> {
 
     fn pattern(&mut self, node: &Node) -> Option<regex::Regex> {
         let NodeKind::Text(text) = &node.kind else {
-            self.wrong(node.at, "the pattern must be a text in quotes");
+            self.report_error(node.at, "the pattern must be a text in quotes");
             return None;
         };
         let built = regex::RegexBuilder::new(text).size_limit(1 << 20).build();
@@ -439,7 +439,7 @@ impl TypeChecker<'_> {
                     .unwrap_or_default()
                     .trim()
                     .to_owned();
-                self.wrong(
+                self.report_error(
                     node.at,
                     format!("the pattern is not a regular expression: {line}"),
                 );
@@ -451,7 +451,7 @@ impl TypeChecker<'_> {
     /// `$1` stands for the first group, `\$` for a dollar sign.
     fn replacement(&mut self, node: &Node) -> Option<String> {
         let NodeKind::Text(text) = &node.kind else {
-            self.wrong(node.at, "the replacement must be a text in quotes");
+            self.report_error(node.at, "the replacement must be a text in quotes");
             return None;
         };
         let mut out = String::new();
@@ -530,18 +530,18 @@ impl TypeChecker<'_> {
         } else {
             ""
         };
-        let words = format!(
+        let message = format!(
             "{} cannot be cast to {}{zone}",
             inner.ty.words(),
             result(conversion).words()
         );
-        self.wrong(at, words)
+        self.report_error(at, message)
     }
 }
 
 fn negate(negated: bool, inner: Expression) -> Expression {
     if negated {
-        made(inner.at, ValueType::Truth, ExpressionKind::Not(Box::new(inner)))
+        typed_expression(inner.at, ValueType::Truth, ExpressionKind::Not(Box::new(inner)))
     } else {
         inner
     }
@@ -589,7 +589,7 @@ fn result(conversion: Conversion) -> ValueType {
     }
 }
 
-/// How two sides become of one kind; `None`: they cannot.
+/// The conversions that give both operands one type; `None` if there are none.
 fn common(left: &Expression, right: &Expression) -> Option<(Option<Conversion>, Option<Conversion>)> {
     if left.ty == right.ty && left.ty != ValueType::Opaque {
         return Some((None, None));
@@ -597,11 +597,14 @@ fn common(left: &Expression, right: &Expression) -> Option<(Option<Conversion>, 
     if left.ty == ValueType::Null || right.ty == ValueType::Null {
         return Some((None, None));
     }
-    one_way(left, right).or_else(|| one_way(right, left).map(|(r, l)| (l, r)))
+    ordered_conversions(left, right).or_else(|| ordered_conversions(right, left).map(|(r, l)| (l, r)))
 }
 
 /// As [`common`], for one order of the kinds.
-fn one_way(left: &Expression, right: &Expression) -> Option<(Option<Conversion>, Option<Conversion>)> {
+fn ordered_conversions(
+    left: &Expression,
+    right: &Expression,
+) -> Option<(Option<Conversion>, Option<Conversion>)> {
     use Conversion as C;
     let literal = matches!(right.op, ExpressionKind::Constant(_));
     Some(match (left.ty, right.ty) {
@@ -610,7 +613,7 @@ fn one_way(left: &Expression, right: &Expression) -> Option<(Option<Conversion>,
         (ValueType::Integer, ValueType::Truth) if literal => (None, Some(C::TruthToInteger)),
         (ValueType::DateTime, ValueType::Date) => (None, Some(C::ToDateTime)),
         (ValueType::DateTime, ValueType::Text) if literal => (None, Some(C::ToDateTime)),
-        // A date beside a text with a time is a moment: midnight.
+        // A date beside a text with a time is a date and time: midnight.
         (ValueType::Date, ValueType::Text) if literal => (Some(C::ToDateTime), Some(C::ToDateTime)),
         (ValueType::Time, ValueType::Text) if literal => (None, Some(C::ToTime)),
         (ValueType::Instant, ValueType::Integer) => (None, Some(C::ToInstant)),
@@ -619,7 +622,7 @@ fn one_way(left: &Expression, right: &Expression) -> Option<(Option<Conversion>,
     })
 }
 
-/// Of which kind the values of a column are, and how characters are read.
+/// Returns the type of a column's values, and how its characters are decoded.
 fn kind(column: &Column, texts: &dyn Charsets) -> (ValueType, TextForm) {
     let plain = TextForm::Utf8;
     match &column.ty {

@@ -59,7 +59,7 @@ pub(super) enum ExpressionKind {
     Convert(Conversion, Box<Expression>),
 }
 
-/// How a column is read.
+/// A reference to a column, with the decoding of its values.
 #[derive(Clone, Debug)]
 pub(super) struct ColumnRead {
     /// Index into the row.
@@ -74,12 +74,12 @@ pub(super) struct ColumnRead {
     pub(super) plain: bool,
 }
 
-/// How bytes of a column become characters.
+/// The decoding of a column's bytes to characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum TextForm {
     /// They are UTF-8.
     Utf8,
-    /// Those below 128 are ASCII, others need a table.
+    /// Bytes below 128 are ASCII, others need a table.
     AsciiAndMore(String),
     /// All need a table.
     Other(String),
@@ -164,7 +164,7 @@ impl Expression {
             ExpressionKind::Constant(value) => value.borrowed(),
             ExpressionKind::Column(column) => self.read(column, r)?,
             ExpressionKind::Not(inner) => ScalarValue::Truth(!inner.is_true(r)?),
-            // What comes after the part that decides is not computed.
+            // Evaluation short-circuits.
             ExpressionKind::And(parts) => ScalarValue::Truth(decides(parts, r, false)?),
             ExpressionKind::Or(parts) => ScalarValue::Truth(decides(parts, r, true)?),
             ExpressionKind::Xor(left, right) => ScalarValue::Truth(left.is_true(r)? != right.is_true(r)?),
@@ -260,7 +260,7 @@ impl Expression {
             Value::Year(n) => ScalarValue::Integer(n.into()),
             Value::Decimal(n) => ScalarValue::Decimal(Cow::Borrowed(n)),
             Value::Date(date) => ScalarValue::Date(date),
-            Value::DateTime(moment) => ScalarValue::DateTime(moment),
+            Value::DateTime(date_time) => ScalarValue::DateTime(date_time),
             Value::Time(Duration(all)) => ScalarValue::Time(all),
             Value::Timestamp(micros) => ScalarValue::Instant(micros),
             Value::Bytes(bytes) => ScalarValue::Bytes(Cow::Borrowed(bytes)),

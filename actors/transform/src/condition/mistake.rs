@@ -7,7 +7,7 @@ use std::fmt;
 pub struct ExpressionError {
     /// The character at which it is, from 1.
     pub at: usize,
-    /// What is wrong.
+    /// The description of the error.
     pub what: String,
 }
 

@@ -92,7 +92,7 @@ impl Condition {
     /// A condition that a server understands, and that is true for every row for which this one is. `None`: nothing of
     /// it can be said to a server so that it certainly means the same.
     pub fn push_down(&self) -> Option<RowCondition> {
-        push_down::weaker(&self.root)
+        push_down::implied_condition(&self.root)
     }
 
     /// Indexes of the columns it reads, sorted.
@@ -201,8 +201,8 @@ impl ComputedColumn {
                 | ColumnType::Timestamp { .. }
         );
         if root.ty != ValueType::Null && !takes.contains(&root.ty) && !(literal && is_time) {
-            let words = format!("{} cannot be stored in this column", root.ty.words());
-            return Err(vec![ExpressionError::new(node.at, words)]);
+            let message = format!("{} cannot be stored in this column", root.ty.words());
+            return Err(vec![ExpressionError::new(node.at, message)]);
         }
         let computed = Self {
             root,

@@ -7,16 +7,16 @@ use super::{
 };
 
 /// Most levels of nesting.
-const DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 /// Most operators of one kind in a row, besides AND and OR, of which there may be any number.
-const CHAIN: usize = 200;
+const MAX_CHAIN: usize = 200;
 /// Most bytes of a condition.
-const LENGTH: usize = 64 << 10;
+const MAX_BYTES: usize = 64 << 10;
 
 /// Reads a condition or an expression.
 pub(super) fn parse(text: &str) -> Result<Node, ExpressionError> {
-    if text.len() > LENGTH {
-        return Err(ExpressionError::new(1, format!("longer than {LENGTH} bytes")));
+    if text.len() > MAX_BYTES {
+        return Err(ExpressionError::new(1, format!("longer than {MAX_BYTES} bytes")));
     }
     let tokens = tokenize(text)?;
     let mut parser = Parser {
@@ -31,7 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Node, ExpressionError> {
     }
 }
 
-/// What makes a node of its operand.
+/// The constructor of a unary operator's node.
 type Unary = fn(Box<Node>) -> NodeKind;
 
 struct Parser<'t> {
@@ -105,14 +105,14 @@ impl Parser<'_> {
     }
 
     /// Runs a part one level deeper.
-    fn deeper<R>(
+    fn nested<R>(
         &mut self,
         part: impl FnOnce(&mut Self) -> Result<R, ExpressionError>,
     ) -> Result<R, ExpressionError> {
-        if self.depth >= DEPTH {
+        if self.depth >= MAX_DEPTH {
             return Err(ExpressionError::new(
                 self.at(),
-                format!("nested more than {DEPTH} levels deep"),
+                format!("nested more than {MAX_DEPTH} levels deep"),
             ));
         }
         self.depth += 1;
@@ -122,17 +122,17 @@ impl Parser<'_> {
     }
 
     /// Counts the operators of a chain.
-    fn longer(&self, chain: &mut usize) -> Result<(), ExpressionError> {
+    fn count_operator(&self, chain: &mut usize) -> Result<(), ExpressionError> {
         *chain += 1;
-        if *chain > CHAIN {
-            let words = format!("more than {CHAIN} operators in a row: put parts between parentheses");
-            return Err(ExpressionError::new(self.at(), words));
+        if *chain > MAX_CHAIN {
+            let message = format!("more than {MAX_CHAIN} operators in a row: put parts between parentheses");
+            return Err(ExpressionError::new(self.at(), message));
         }
         Ok(())
     }
 
     fn or(&mut self) -> Result<Node, ExpressionError> {
-        self.deeper(|p| {
+        self.nested(|p| {
             let at = p.at();
             let mut parts = vec![p.xor()?];
             while p.word("or") {
@@ -150,7 +150,7 @@ impl Parser<'_> {
             if !self.word("xor") {
                 return Ok(left);
             }
-            self.longer(&mut chain)?;
+            self.count_operator(&mut chain)?;
             left = binary(NodeKind::Xor, at, left, self.and()?);
         }
     }
@@ -167,7 +167,7 @@ impl Parser<'_> {
     fn not(&mut self) -> Result<Node, ExpressionError> {
         let at = self.at();
         if self.word("not") {
-            let inner = self.deeper(Self::not)?;
+            let inner = self.nested(Self::not)?;
             return Ok(node(at, NodeKind::Not(Box::new(inner))));
         }
         self.predicate()
@@ -178,7 +178,7 @@ impl Parser<'_> {
         let mut chain = 0;
         loop {
             let at = self.at();
-            self.longer(&mut chain)?;
+            self.count_operator(&mut chain)?;
             if self.word("is") {
                 left = self.is(at, left)?;
                 continue;
@@ -278,7 +278,7 @@ impl Parser<'_> {
             let at = self.at();
             for (symbol, operator) in operators {
                 if self.symbol(symbol) {
-                    self.longer(&mut chain)?;
+                    self.count_operator(&mut chain)?;
                     let right = tighter(self)?;
                     left = binary(|l, r| NodeKind::Arithmetic(*operator, l, r), at, left, right);
                     continue 'again;
@@ -328,7 +328,7 @@ impl Parser<'_> {
         ];
         for (symbol, make) in makes {
             if self.symbol(symbol) {
-                let inner = self.deeper(Self::unary)?;
+                let inner = self.nested(Self::unary)?;
                 return Ok(node(at, make(Box::new(inner))));
             }
         }
@@ -375,7 +375,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What begins with a word: a constant, a function, or a column.
+    /// Parses an operand that begins with a word: a constant, a function, or a column.
     fn named(&mut self, at: usize, word: String) -> Result<Node, ExpressionError> {
         let upper = word.to_ascii_uppercase();
         match upper.as_str() {
@@ -385,8 +385,8 @@ impl Parser<'_> {
             "AND" | "OR" | "XOR" | "NOT" | "IS" | "IN" | "BETWEEN" | "LIKE" | "CASE" | "SELECT"
             | "EXISTS" | "INTERVAL" | "BINARY" | "DISTINCT" => {
                 self.next -= 1;
-                let words = "a value";
-                let mistake = self.unexpected(words);
+                let message = "a value";
+                let mistake = self.unexpected(message);
                 let hint = "; put a column of this name between `";
                 return Err(ExpressionError::new(mistake.at, mistake.what + hint));
             }

@@ -13,16 +13,16 @@ use super::{
 };
 
 /// A condition that is true wherever the expression is.
-pub(super) fn weaker(expression: &Expression) -> Option<RowCondition> {
+pub(super) fn implied_condition(expression: &Expression) -> Option<RowCondition> {
     if let Some(exact) = exact(expression) {
         return Some(exact);
     }
     match &expression.op {
         ExpressionKind::And(parts) => {
-            let parts: Vec<_> = parts.iter().filter_map(weaker).collect();
+            let parts: Vec<_> = parts.iter().filter_map(implied_condition).collect();
             (!parts.is_empty()).then_some(RowCondition::And(parts))
         }
-        ExpressionKind::Or(parts) => all(parts, weaker).map(RowCondition::Or),
+        ExpressionKind::Or(parts) => all(parts, implied_condition).map(RowCondition::Or),
         _ => None,
     }
 }
@@ -91,7 +91,7 @@ fn compare(comparison: Comparison, a: &Expression, b: &Expression) -> Option<Row
     let ExpressionKind::Constant(constant) = &b.op else {
         return None;
     };
-    // A date that is compared as a moment, with midnight.
+    // A date that is compared as a date and time, at midnight.
     let date = match &a.op {
         ExpressionKind::Convert(Conversion::ToDateTime, inner) => plain(inner, ValueType::Date),
         _ => None,

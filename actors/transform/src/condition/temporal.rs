@@ -61,14 +61,14 @@ pub(super) fn date_time(text: &str) -> Option<(CivilDateTime, bool)> {
         return Some((midnight, false));
     };
     let (hour, minute, second, micros) = clock(time.trim_start_matches(' '))?;
-    let moment = CivilDateTime {
+    let civil = CivilDateTime {
         date: date(day)?,
         hour: u8::try_from(hour).ok().filter(|h| *h < 24)?,
         minute,
         second,
         micros,
     };
-    Some((moment, true))
+    Some((civil, true))
 }
 
 /// `-838:59:59.000000`, in microseconds.
@@ -105,11 +105,11 @@ fn zone(text: &str) -> Option<i64> {
 /// `2024-02-29 10:20:30 +08:00`, as microseconds since the epoch. Without a zone: +08:00.
 pub(super) fn instant(text: &str) -> Option<i64> {
     let text = text.trim_matches(' ');
-    let (moment, minutes) = match text.rsplit_once(' ').map(|(before, z)| (before, zone(z))) {
+    let (local, minutes) = match text.rsplit_once(' ').map(|(before, z)| (before, zone(z))) {
         Some((before, Some(minutes))) => (before, minutes),
         _ => (text, DEFAULT_ZONE_MINUTES),
     };
-    let (civil, _) = date_time(moment)?;
+    let (civil, _) = date_time(local)?;
     if civil == CivilDateTime::default() {
         // The zero timestamp, which has no zone.
         return Some(0);
@@ -129,15 +129,15 @@ fn digits_of(micros: u32, digits: Option<u8>) -> u8 {
 }
 
 /// The text of a date and time. Without `digits` the fraction is shown if there is one.
-pub(super) fn show_date_time(moment: CivilDateTime, digits: Option<u8>) -> String {
+pub(super) fn show_date_time(value: CivilDateTime, digits: Option<u8>) -> String {
     let mut text = format!(
         "{} {:02}:{:02}:{:02}",
-        show_date(moment.date),
-        moment.hour,
-        moment.minute,
-        moment.second
+        show_date(value.date),
+        value.hour,
+        value.minute,
+        value.second
     );
-    format_fraction(&mut text, moment.micros, digits_of(moment.micros, digits));
+    format_fraction(&mut text, value.micros, digits_of(value.micros, digits));
     text
 }
 

@@ -1,3 +1,5 @@
+//! Tests parsing, type-checking and evaluating expressions.
+
 use std::sync::Arc;
 
 use oms_core::{

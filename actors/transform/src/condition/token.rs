@@ -62,7 +62,7 @@ pub(super) fn tokenize(text: &str) -> Result<Vec<Token>, ExpressionError> {
         tokenizer.at += text.get(counted..start).map_or(0, |read| read.chars().count());
         counted = start;
         let mut kind = tokenizer.next()?;
-        // In a pattern the backslashes stay: they tell `\%` from `%`.
+        // In a pattern the backslashes stay: they distinguish `\%` from `%`.
         if let TokenKind::Text(decoded) = &mut kind
             && tokens.last().is_some_and(Token::is_like)
         {
@@ -147,12 +147,12 @@ impl Tokenizer<'_> {
             .next()
             .filter(|c| c.is_alphanumeric() || *c == '_')
         {
-            let words = if c.eq_ignore_ascii_case(&'e') {
+            let message = if c.eq_ignore_ascii_case(&'e') {
                 "floating point numbers are not exact and cannot be used; write all digits".to_owned()
             } else {
                 "a number ends in letters; put a name that begins with a digit between `".to_owned()
             };
-            return Err(ExpressionError::new(at, words));
+            return Err(ExpressionError::new(at, message));
         }
         Ok(match fraction {
             None => TokenKind::Integer(whole.to_owned()),

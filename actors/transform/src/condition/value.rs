@@ -25,14 +25,14 @@ pub(super) enum ValueType {
     DateTime,
     /// A span of time.
     Time,
-    /// A moment: TIMESTAMP.
+    /// A point in time: TIMESTAMP.
     Instant,
     /// Values that can only be tested for NULL.
     Opaque,
 }
 
 impl ValueType {
-    /// The kind in words.
+    /// The type's name in error messages.
     pub(super) fn words(self) -> &'static str {
         match self {
             Self::Null => "NULL",
@@ -68,7 +68,7 @@ pub(super) enum ScalarValue<'v> {
 }
 
 impl ScalarValue<'_> {
-    /// The same value, borrowed.
+    /// Borrows the value.
     pub(super) fn borrowed(&self) -> ScalarValue<'_> {
         match self {
             ScalarValue::Decimal(v) => ScalarValue::Decimal(Cow::Borrowed(v)),

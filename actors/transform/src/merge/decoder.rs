@@ -4,7 +4,7 @@ use oms_core::{CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, Ro
 
 use super::layout::RowLayout;
 
-/// How the rows of a table become those of its group.
+/// The mapping of a table's rows to those of its group.
 pub(super) struct MergedMember {
     pub(super) group: u32,
     pub(super) layout: Option<RowLayout>,

@@ -8,12 +8,12 @@ use oms_core::{ColumnType, Key, TableName, TableSchema};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MergedTables {
     groups: BTreeMap<TableName, Vec<TableName>>,
-    /// Those that others stand for.
+    /// The members that their group's representative table stands for.
     hidden: BTreeSet<TableName>,
 }
 
 impl MergedTables {
-    /// From tables and where they go. Tables that go somewhere alone are not among them.
+    /// Groups (source, destination) pairs by destination. Tables that share it with no other are omitted.
     pub fn of<'t>(mappings: impl IntoIterator<Item = (&'t TableName, &'t TableName)>) -> Self {
         let mut by_destination: BTreeMap<&TableName, Vec<TableName>> = BTreeMap::new();
         for (source, destination) in mappings {
@@ -56,7 +56,7 @@ impl MergedTables {
 /// Why these tables cannot be one, all reasons at once; the first is what the others are compared with.
 ///
 /// They must have the same columns in the same order and the same unique keys, whatever the keys' names, and a key whose
-/// equality the bytes of its values tell: else a key that is in several of them could not be found.
+/// equality the bytes of its values decide: else a key that is in several of them could not be found.
 pub fn merge_problems(tables: &[TableSchema]) -> Vec<String> {
     let mut problems = Vec::new();
     let Some((first, others)) = tables.split_first() else {
@@ -129,7 +129,7 @@ fn is_exact(ty: &ColumnType) -> bool {
     }
 }
 
-/// What of another table is not as the first has it.
+/// Lists the differences between another table and the first.
 fn differences(first: &TableSchema, other: &TableSchema) -> Vec<String> {
     let mut found = Vec::new();
     for (place, column) in first.columns.iter().enumerate() {

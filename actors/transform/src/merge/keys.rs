@@ -9,7 +9,7 @@ use std::{
 use oms_core::{Row, RowBuilder, RowError, Value};
 
 /// Most keys that are looked at again; more than these need not be known to stop.
-const SUSPECTS: usize = 500;
+const MAX_SUSPECTS: usize = 500;
 
 /// Finds possible duplicates among the keys read from merged tables. Stores an eight-byte hash for each key.
 #[derive(Debug, Default)]
@@ -20,12 +20,12 @@ pub(super) struct DuplicateKeyDetector {
 
 impl DuplicateKeyDetector {
     /// Takes a row's key, given by its columns. A key that may have been there before is suspected.
-    pub(super) fn see(&mut self, row: &Row, columns: &[usize]) -> Result<(), RowError> {
+    pub(super) fn add_key(&mut self, row: &Row, columns: &[usize]) -> Result<(), RowError> {
         let mut hasher = DefaultHasher::new();
         for column in columns {
             identity(row.get(*column)).hash(&mut hasher);
         }
-        if !self.hashes.insert(hasher.finish()) && self.suspects.len() < SUSPECTS {
+        if !self.hashes.insert(hasher.finish()) && self.suspects.len() < MAX_SUSPECTS {
             self.suspects.push(key_of(row, columns)?);
         }
         Ok(())
@@ -43,7 +43,7 @@ fn key_of(row: &Row, columns: &[usize]) -> Result<Row, RowError> {
     RowBuilder::build(values.into_iter())
 }
 
-/// What tells a row's key from others, of the types that keys of merged tables may have.
+/// The bytes that identify a row's key, for the key types that merged tables may have.
 pub(super) fn key_bytes(row: &Row, columns: &[usize]) -> Vec<Vec<u8>> {
     columns.iter().map(|c| identity(row.get(*c))).collect()
 }
@@ -62,7 +62,7 @@ fn identity(value: Value<'_>) -> Vec<u8> {
     }
 }
 
-/// How two keys are ordered, where that is known here without asking the server.
+/// Orders two keys, where that is possible without asking the server.
 pub(super) fn order(a: &Row, b: &Row) -> Option<Ordering> {
     for (x, y) in a.iter().zip(b.iter()) {
         let order = match (x, y) {
@@ -91,14 +91,15 @@ mod tests {
     fn a_key_that_comes_twice_is_suspected() {
         let mut seen = DuplicateKeyDetector::default();
         for n in 0..1_000 {
-            seen.see(&row(&[Value::Text(b"x"), Value::Int(n)]), &[1]).unwrap();
+            seen.add_key(&row(&[Value::Text(b"x"), Value::Int(n)]), &[1])
+                .unwrap();
         }
         assert!(seen.suspects().is_empty());
-        seen.see(&row(&[Value::Null, Value::Int(7)]), &[1]).unwrap();
+        seen.add_key(&row(&[Value::Null, Value::Int(7)]), &[1]).unwrap();
         assert_eq!(seen.suspects(), [row(&[Value::Int(7)])]);
         let mut seen = DuplicateKeyDetector::default();
         for text in ["a", "a  ", "A", " a"] {
-            seen.see(&row(&[Value::Text(text.as_bytes())]), &[0]).unwrap();
+            seen.add_key(&row(&[Value::Text(text.as_bytes())]), &[0]).unwrap();
         }
         assert_eq!(seen.suspects().len(), 1);
     }

@@ -13,7 +13,7 @@ pub(super) struct RowLayout {
 
 impl RowLayout {
     /// `None` if the rows need no conversion.
-    pub(super) fn of(member: &TableSchema, group: &TableSchema, defaults: &Row) -> Option<Self> {
+    pub(super) fn for_member(member: &TableSchema, group: &TableSchema, defaults: &Row) -> Option<Self> {
         let places: Vec<Option<usize>> = group
             .columns
             .iter()

@@ -8,8 +8,9 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkRange, ColumnType, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch,
-    RowBuilder, RowCondition, RowDigest, RowError, SnapshotReader, TableName, TableRead, TableSchema, codes,
+    ChunkDigest, ChunkDigester, ChunkRange, ColumnType, DigestColumn, Failure, KeyEstimator, KeyOrder,
+    Position, RangeReader, Row, RowBatch, RowBuilder, RowCondition, RowDigest, RowError, SnapshotReader,
+    TableName, TableRead, TableSchema, codes,
 };
 use tokio::sync::Semaphore;
 
@@ -20,29 +21,29 @@ use super::{
 
 /// How often a key must be found in several tables. Orders alternate, so that a row that moves from one table to another
 /// meanwhile is not taken for two.
-const ROUNDS: usize = 3;
+const CONFIRMATION_ROUNDS: usize = 3;
 /// Bytes of a batch when keys are looked at again.
-const BATCH: usize = 1 << 20;
+const BATCH_BYTES: usize = 1 << 20;
 
 /// Reads the tables of a merge group one after another, over a single connection.
 pub(super) struct MergedReader {
     inner: Box<dyn SnapshotReader>,
     known: Arc<MergeGroupRegistry>,
-    reading: Option<Reading>,
+    reading: Option<GroupRead>,
 }
 
-/// What is being read of merged tables.
-struct Reading {
+/// The state of a read over the tables of a merge group.
+struct GroupRead {
     members: MergeGroupSchemas,
     /// The columns of the key.
     key: Vec<usize>,
     /// The table that comes next.
     next: usize,
-    what: What,
+    what: ReadTarget,
     seen: DuplicateKeyDetector,
 }
 
-enum What {
+enum ReadTarget {
     Chunk(ChunkRange),
     Keys(Vec<Row>),
 }
@@ -82,13 +83,13 @@ impl MergedReader {
         }
     }
 
-    async fn begin(&mut self, members: MergeGroupSchemas, what: What) -> Result<(), Failure> {
+    async fn begin(&mut self, members: MergeGroupSchemas, what: ReadTarget) -> Result<(), Failure> {
         let key = members
             .own
             .first()
             .and_then(|first| first.row_key_columns())
             .unwrap_or_default();
-        self.reading = Some(Reading {
+        self.reading = Some(GroupRead {
             members,
             key,
             next: 0,
@@ -108,17 +109,17 @@ impl MergedReader {
         };
         reading.next += 1;
         match &reading.what {
-            What::Chunk(range) => self.inner.read_chunk(member, range, KeyOrder::Any).await?,
-            What::Keys(keys) => self.inner.read_keys(member, keys).await?,
+            ReadTarget::Chunk(range) => self.inner.read_chunk(member, range, KeyOrder::Any).await?,
+            ReadTarget::Keys(keys) => self.inner.read_keys(member, keys).await?,
         }
         Ok(true)
     }
 
-    /// Stops if keys that were read are in several of the tables.
-    async fn judge(&mut self, mut reading: Reading) -> Result<(), Failure> {
+    /// Fails if a key that was read occurs in several of the tables.
+    async fn check_duplicate_keys(&mut self, mut reading: GroupRead) -> Result<(), Failure> {
         let mut keys = reading.seen.suspects();
         let mut places = BTreeSet::new();
-        for round in 0..ROUNDS {
+        for round in 0..CONFIRMATION_ROUNDS {
             if keys.is_empty() {
                 return Ok(());
             }
@@ -132,7 +133,7 @@ impl MergedReader {
                     continue;
                 };
                 self.inner.read_keys(member.clone(), &keys).await?;
-                while let Some(mut batch) = self.inner.next_batch(BATCH).await? {
+                while let Some(mut batch) = self.inner.next_batch(BATCH_BYTES).await? {
                     convert(&reading.members, number, &mut batch)?;
                     for row in &batch.rows {
                         found
@@ -176,6 +177,7 @@ impl MergedReader {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl SnapshotReader for MergedReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
@@ -203,42 +205,6 @@ impl SnapshotReader for MergedReader {
             });
         }
         Ok(span)
-    }
-
-    /// Tells nothing of merged tables whose keys are not one integer: keys of several tables cannot be ordered here, so nothing but
-    /// reading them finds where chunks end.
-    async fn estimate_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-    ) -> Result<Option<u64>, Failure> {
-        let Some(members) = self.known.find(table)? else {
-            return self.inner.estimate_rows(table, range).await;
-        };
-        if !key_is_one_integer(table) {
-            return Ok(None);
-        }
-        let mut sum = 0_u64;
-        for member in members.read.iter() {
-            match self.inner.estimate_rows(member, range).await? {
-                Some(rows) => sum = sum.saturating_add(rows),
-                None => return Ok(None),
-            }
-        }
-        Ok(Some(sum))
-    }
-
-    async fn key_near(
-        &mut self,
-        table: &TableSchema,
-        after: &Row,
-        before: &Row,
-        guess: &Row,
-    ) -> Result<Option<Row>, Failure> {
-        match self.known.find(table)? {
-            None => self.inner.key_near(table, after, before, guess).await,
-            Some(_) => Ok(None),
-        }
     }
 
     /// The least of the tables' ends. Where keys cannot be ordered here it is the first table's that has one: a chunk then
@@ -279,56 +245,18 @@ impl SnapshotReader for MergedReader {
         if order == KeyOrder::Ordered {
             return Err(self.not_merged(&table.name));
         }
-        self.begin(members, What::Chunk(range.clone())).await
+        self.begin(members, ReadTarget::Chunk(range.clone())).await
     }
 
     fn restrict(&mut self, table: &TableName, condition: Option<&RowCondition>) {
         self.inner.restrict(table, condition);
     }
 
-    async fn digest_chunk(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<ChunkDigest>, Failure> {
-        match self.known.find(table)? {
-            None => self.inner.digest_chunk(table, range, columns).await,
-            // A digest of several tables is none of their union in key order.
-            Some(_) => Ok(None),
-        }
-    }
-
-    async fn digest_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<Vec<RowDigest>>, Failure> {
-        match self.known.find(table)? {
-            None => self.inner.digest_rows(table, range, columns).await,
-            Some(_) => Ok(None),
-        }
-    }
-
-    async fn digested_key(
-        &mut self,
-        table: &TableSchema,
-        after: Option<&Row>,
-        rows: u64,
-        columns: &[DigestColumn],
-    ) -> Result<Option<(Row, RowDigest)>, Failure> {
-        match self.known.find(table)? {
-            None => self.inner.digested_key(table, after, rows, columns).await,
-            Some(_) => Ok(None),
-        }
-    }
-
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
         self.reading = None;
         match self.known.find(&table)? {
             None => self.inner.read_keys(table, keys).await,
-            Some(members) => self.begin(members, What::Keys(keys.to_vec())).await,
+            Some(members) => self.begin(members, ReadTarget::Keys(keys.to_vec())).await,
         }
     }
 
@@ -366,13 +294,13 @@ impl SnapshotReader for MergedReader {
             if let Some(mut batch) = batch {
                 convert(&reading.members, reading.next.saturating_sub(1), &mut batch)?;
                 for row in &batch.rows {
-                    reading.seen.see(row, &reading.key).map_err(unreadable)?;
+                    reading.seen.add_key(row, &reading.key).map_err(unreadable)?;
                 }
                 return Ok(Some(batch));
             }
             if !self.start_next().await? {
                 if let Some(reading) = self.reading.take() {
-                    self.judge(reading).await?;
+                    self.check_duplicate_keys(reading).await?;
                 }
                 return Ok(None);
             }
@@ -388,5 +316,103 @@ impl SnapshotReader for MergedReader {
             sum = sum.saturating_add(self.inner.count(member).await?);
         }
         Ok(sum)
+    }
+
+    fn has_expired(&self, table: &TableSchema, key: &Row) -> bool {
+        self.inner.has_expired(table, key)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        Some(self)
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        Some(self)
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        // Merged tables have a key, so the next rows are those of a table that is not merged.
+        self.reading = None;
+        self.inner.range_reader()
+    }
+}
+
+#[async_trait]
+impl KeyEstimator for MergedReader {
+    /// Gives no estimate for merged tables whose keys are not one integer: keys of several tables cannot be ordered here, so only
+    /// a scan finds chunk boundaries.
+    async fn estimate_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+    ) -> Result<Option<u64>, Failure> {
+        let Some(members) = self.known.find(table)? else {
+            return self.inner.estimate_rows(table, range).await;
+        };
+        if !key_is_one_integer(table) {
+            return Ok(None);
+        }
+        let mut sum = 0_u64;
+        for member in members.read.iter() {
+            match self.inner.estimate_rows(member, range).await? {
+                Some(rows) => sum = sum.saturating_add(rows),
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(sum))
+    }
+
+    async fn key_near(
+        &mut self,
+        table: &TableSchema,
+        after: &Row,
+        before: &Row,
+        guess: &Row,
+    ) -> Result<Option<Row>, Failure> {
+        match self.known.find(table)? {
+            None => self.inner.key_near(table, after, before, guess).await,
+            Some(_) => Ok(None),
+        }
+    }
+}
+
+#[async_trait]
+impl ChunkDigester for MergedReader {
+    async fn digest_chunk(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<ChunkDigest>, Failure> {
+        match self.known.find(table)? {
+            None => self.inner.digest_chunk(table, range, columns).await,
+            // A digest of several tables is none of their union in key order.
+            Some(_) => Ok(None),
+        }
+    }
+
+    async fn digest_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<Vec<RowDigest>>, Failure> {
+        match self.known.find(table)? {
+            None => self.inner.digest_rows(table, range, columns).await,
+            Some(_) => Ok(None),
+        }
+    }
+
+    async fn digested_key(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+        columns: &[DigestColumn],
+    ) -> Result<Option<(Row, RowDigest)>, Failure> {
+        match self.known.find(table)? {
+            None => self.inner.digested_key(table, after, rows, columns).await,
+            Some(_) => Ok(None),
+        }
     }
 }

@@ -9,7 +9,7 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     BackfillValues, Capture, Column, Failure, LogDecoder, Position, Row, RowBuilder, SnapshotReader, Source,
-    TableMap, TableName, TableSchema, Value, codes,
+    SourceExtensions, TableMap, TableName, TableSchema, Value, codes,
 };
 
 use super::{
@@ -34,16 +34,16 @@ pub struct MergedSource {
 }
 
 /// Definitions of tables that are seen as one, the first first.
-type Definitions = Arc<Vec<Arc<TableSchema>>>;
+type MemberSchemas = Arc<Vec<Arc<TableSchema>>>;
 
 /// The schemas of the tables in one merge group.
 #[derive(Clone)]
 pub(super) struct MergeGroupSchemas {
     /// As they are defined.
-    pub(super) own: Definitions,
+    pub(super) own: MemberSchemas,
     /// As they are to be read: verification reads by views, which have one key and maybe take its values in another
     /// character set.
-    pub(super) read: Definitions,
+    pub(super) read: MemberSchemas,
     pub(super) layouts: Arc<Vec<Option<RowLayout>>>,
 }
 
@@ -51,8 +51,8 @@ pub(super) struct MergeGroupSchemas {
 #[derive(Clone)]
 struct MergeGroup {
     table: Arc<TableSchema>,
-    members: Definitions,
-    /// Of each member.
+    members: MemberSchemas,
+    /// The row layout of each member.
     layouts: Arc<Vec<Option<RowLayout>>>,
 }
 
@@ -64,11 +64,11 @@ impl MergeGroup {
         default: &dyn Fn(&TableName, &Column) -> Option<Row>,
     ) -> Result<Self, Failure> {
         let differs = |why: &str| {
-            let words = format!(
+            let message = format!(
                 "the tables that are merged with {} have different columns{why}",
                 table.name
             );
-            Failure::new(codes::schema::DEFINITION_DIFFERS, words).of_table(&table.name)
+            Failure::new(codes::schema::DEFINITION_DIFFERS, message).of_table(&table.name)
         };
         let mut defaults = RowBuilder::new();
         defaults.begin(
@@ -93,7 +93,7 @@ impl MergeGroup {
         let defaults = defaults.finish().map_err(|_| differs(", with large defaults"))?;
         let layouts = members
             .iter()
-            .map(|member| RowLayout::of(member, table, &defaults));
+            .map(|member| RowLayout::for_member(member, table, &defaults));
         let layouts = Arc::new(layouts.collect());
         Ok(Self {
             table: Arc::new(table.clone()),
@@ -122,7 +122,7 @@ impl MergeGroup {
 pub(super) struct MergeGroupRegistry {
     tables: Mutex<Arc<MergedTables>>,
     known: Mutex<BTreeMap<TableName, MergeGroup>>,
-    /// Those given to [`MergedSource::follow`]. Decoders prefer them.
+    /// The groups given to [`MergedSource::follow`]. Decoders prefer them.
     followed: Mutex<BTreeMap<TableName, MergeGroup>>,
 }
 
@@ -188,11 +188,11 @@ impl MergedSource {
                 }
             }
             if !fits {
-                let words = format!(
+                let message = format!(
                     "{} is merged with {}, which has other types or another key",
                     member.name, union.name
                 );
-                return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, words).of_table(&member.name));
+                return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message).of_table(&member.name));
             }
         }
         let group = MergeGroup::new(&union, members, default)?;
@@ -245,7 +245,7 @@ impl MergeGroupRegistry {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What of the inner source the table stands for; `None`: only for itself.
+    /// The merge group that the table represents; `None` if it is not merged.
     pub(super) fn find(&self, table: &TableSchema) -> Result<Option<MergeGroupSchemas>, Failure> {
         if self.tables().members(&table.name).is_none() {
             return Ok(None);
@@ -256,11 +256,11 @@ impl MergeGroupRegistry {
             names.eq(table.columns.iter().map(|c| &c.name))
         };
         let Some(group) = group.filter(alike) else {
-            let words = format!(
+            let message = format!(
                 "{} is defined otherwise than when its tables were compared",
                 table.name
             );
-            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, words));
+            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message));
         };
         let read = if group.table.columns == table.columns && group.table.keys == table.keys {
             group.members.clone()
@@ -279,6 +279,7 @@ impl MergeGroupRegistry {
     }
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl Source for MergedSource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
@@ -332,26 +333,6 @@ impl Source for MergedSource {
         self.inner.start_position().await
     }
 
-    async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
-        self.inner.position_at(time_us).await
-    }
-
-    async fn kept_for(&self, position: &Position) -> Result<Option<std::time::Duration>, Failure> {
-        self.inner.kept_for(position).await
-    }
-
-    async fn prepare(&self) -> Result<(), Failure> {
-        self.inner.prepare().await
-    }
-
-    async fn release(&self) -> Result<(), Failure> {
-        self.inner.release().await
-    }
-
-    fn keeps(&self) -> Option<String> {
-        self.inner.keeps()
-    }
-
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         self.inner.check_position(position).await
     }
@@ -396,5 +377,24 @@ impl Source for MergedSource {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let inner = self.inner.open_snapshot().await?;
         Ok(Box::new(MergedReader::new(inner, self.known.clone())))
+    }
+
+    async fn log_end(&self) -> Result<Position, Failure> {
+        self.inner.log_end().await
+    }
+
+    /// Merged tables have none in common: each got its columns at its own time.
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let merged = self.tables();
+        let is_single = |table: &&TableSchema| merged.members(&table.name).is_none_or(|all| all.len() < 2);
+        let single: Vec<TableSchema> = tables.iter().filter(is_single).cloned().collect();
+        if single.is_empty() {
+            return Ok(BackfillValues::new());
+        }
+        self.inner.backfill_values(&single).await
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        self.inner.extensions()
     }
 }

@@ -44,7 +44,7 @@ impl TableTransforms {
         }
     }
 
-    /// The same, with this transform for every table that is not among the `known` ones.
+    /// Sets the transform for every table that is not among the `known` ones.
     #[must_use]
     pub fn for_new_tables(self, transform: TableTransform, known: BTreeSet<TableName>) -> Self {
         Self {
@@ -58,7 +58,7 @@ impl TableTransforms {
         self.tables.is_empty() && self.of_new_tables.is_none()
     }
 
-    /// What is chosen of a table; `None`: everything.
+    /// A table's transform; `None` if it has none.
     pub fn of(&self, table: &TableName) -> Option<&TableTransform> {
         self.tables.get(table).or_else(|| {
             let (transform, known) = self.of_new_tables.as_deref()?;

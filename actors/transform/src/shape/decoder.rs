@@ -35,11 +35,11 @@ impl TransformedDecoder {
         }
     }
 
-    /// Rows share blocks of memory. One that waits for a lane would keep those alive that are left out, which no bound counts.
-    fn set_apart(&mut self, row: &mut Row) -> Result<(), Failure> {
-        /// A larger row is most of its block.
-        const SMALL: usize = 32 << 10;
-        if row.size() <= SMALL {
+    /// Rows share blocks of memory. One that waits for an apply worker would keep those alive that are left out, which no bound counts.
+    fn unshare_memory(&mut self, row: &mut Row) -> Result<(), Failure> {
+        /// A larger row fills most of its block, so copying it frees little.
+        const MAX_COPIED_ROW_BYTES: usize = 32 << 10;
+        if row.size() <= MAX_COPIED_ROW_BYTES {
             self.kept.begin(u16::try_from(row.len()).unwrap_or(u16::MAX));
             (0..row.len()).for_each(|column| self.kept.push_cell(row.cell(column)));
             *row = self
@@ -51,7 +51,7 @@ impl TransformedDecoder {
     }
 
     /// Goes over the events after the first `known`.
-    fn see(&mut self, out: &mut Vec<LogEvent>, known: usize) -> Result<(), Failure> {
+    fn transform_events(&mut self, out: &mut Vec<LogEvent>, known: usize) -> Result<(), Failure> {
         if !self.any_shaped {
             return Ok(());
         }
@@ -68,7 +68,7 @@ impl TransformedDecoder {
             };
             if let Some(mut change) = seen {
                 for row in [&mut change.before, &mut change.after].into_iter().flatten() {
-                    self.set_apart(row)?;
+                    self.unshare_memory(row)?;
                 }
                 out.push(LogEvent::Row(change));
             }
@@ -82,7 +82,7 @@ impl LogDecoder for TransformedDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let known = out.len();
         self.inner.decode(record, out)?;
-        self.see(out, known)
+        self.transform_events(out, known)
     }
 
     fn decode_part(
@@ -93,7 +93,7 @@ impl LogDecoder for TransformedDecoder {
     ) -> Result<DecodeProgress, Failure> {
         let known = out.len();
         let progress = self.inner.decode_part(record, out, max_bytes)?;
-        self.see(out, known)?;
+        self.transform_events(out, known)?;
         Ok(progress)
     }
 }
@@ -109,9 +109,9 @@ mod tests {
 
     use crate::{ChangeKinds, TableTransform};
 
-    struct Silent;
+    struct NoopDecoder;
 
-    impl LogDecoder for Silent {
+    impl LogDecoder for NoopDecoder {
         fn decode(&mut self, _: &CapturedRecord, _: &mut Vec<LogEvent>) -> Result<(), Failure> {
             Ok(())
         }
@@ -148,7 +148,7 @@ mod tests {
         let texts: Arc<dyn Charsets> = Arc::new(Utf8Charsets);
         let shape = CompiledTransform::new(&no_inserts, Arc::new(table), &texts).unwrap();
         let mut decoder = TransformedDecoder::new(
-            Box::new(Silent),
+            Box::new(NoopDecoder),
             vec![Some(Arc::new(shape)), None],
             Arc::default(),
         );
@@ -164,7 +164,7 @@ mod tests {
             })
         };
         let mut events = (0..100_000).map(insert).collect();
-        decoder.see(&mut events, 0).unwrap();
+        decoder.transform_events(&mut events, 0).unwrap();
         assert_eq!(events.len(), 100);
         let mut pages = BTreeSet::new();
         for (n, event) in (0..).zip(&events) {

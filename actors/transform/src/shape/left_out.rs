@@ -40,7 +40,13 @@ impl FilterCounters {
         }
     }
 
-    pub(super) fn add(&self, counts: FilterCounts) {
+    /// Returns the count of [`FilterCounts::rows`] and resets it, for a shard that passes it on.
+    pub fn take_rows(&self) -> u64 {
+        self.rows.swap(0, Ordering::Relaxed)
+    }
+
+    /// Adds to the totals.
+    pub fn add(&self, counts: FilterCounts) {
         for (total, n) in [
             (&self.rows, counts.rows),
             (&self.filtered, counts.filtered),
@@ -56,7 +62,7 @@ impl FilterCounters {
 }
 
 impl FilterCounts {
-    /// The counts in words; empty if there are none.
+    /// Summarizes the counts; empty if there are none.
     pub fn words(&self) -> String {
         let parts = [
             (self.rows, "rows filtered out"),
@@ -65,11 +71,11 @@ impl FilterCounts {
             (self.entered, "updates that brought a row into the filter"),
             (self.left, "updates that took a row out of the filter"),
         ];
-        let words: Vec<_> = parts
+        let phrases: Vec<_> = parts
             .iter()
             .filter(|(n, _)| *n > 0)
             .map(|(n, what)| format!("{n} {what}"))
             .collect();
-        words.join(", ")
+        phrases.join(", ")
     }
 }

@@ -29,12 +29,12 @@ pub(super) struct RowTransform {
     /// The layout of the rows that go in.
     pub(super) layout: Arc<TableSchema>,
     pub(super) filter: Option<Condition>,
-    /// What a row that comes out has; `None`: the same as the one that went in.
-    cells: Option<Vec<Cell>>,
+    /// The columns of an output row; `None` if they are those of the input row.
+    cells: Option<Vec<OutputColumn>>,
 }
 
 #[derive(Debug)]
-enum Cell {
+enum OutputColumn {
     /// A column of the row that goes in.
     Copied(usize),
     /// An added column: its name and value.
@@ -52,7 +52,7 @@ impl CompiledTransform {
         texts: &Arc<dyn Charsets>,
     ) -> Result<Self, Vec<String>> {
         let mut problems = Vec::new();
-        let chosen = chosen(shape, &plain, &mut problems);
+        let chosen = projected_columns(shape, &plain, &mut problems);
         let mut seen = subset(&plain, &chosen);
         for (from, to) in &shape.renamed {
             match plain.column_index(from) {
@@ -109,11 +109,11 @@ impl CompiledTransform {
             return Err(problems);
         };
         for (column, cell) in seen.columns.iter_mut().zip(log.cells.iter().flatten()) {
-            if let Cell::Computed(_, computed) = cell {
+            if let OutputColumn::Computed(_, computed) = cell {
                 column.nullable = !computed.is_never_null();
             }
         }
-        // What the snapshot reads: what moves, what the filter looks at, what is computed from.
+        // The snapshot reads the replicated columns, those of the filter, and the inputs of computed columns.
         let mut read: Vec<usize> = chosen.clone();
         read.extend(log.inputs());
         read.sort_unstable();
@@ -153,7 +153,7 @@ impl CompiledTransform {
         &self.seen
     }
 
-    /// What of the filter the source is told.
+    /// The part of the filter that the source evaluates.
     pub fn push_down(&self) -> Option<&RowCondition> {
         self.push_down.as_ref()
     }
@@ -176,7 +176,7 @@ fn same(a: &str, b: &str) -> bool {
 }
 
 /// Indexes of the columns that move, in the order of the table.
-fn chosen(shape: &TableTransform, plain: &TableSchema, problems: &mut Vec<String>) -> Vec<usize> {
+fn projected_columns(shape: &TableTransform, plain: &TableSchema, problems: &mut Vec<String>) -> Vec<usize> {
     if !shape.columns.is_empty() && !shape.omitted.is_empty() {
         problems
             .push("columns: name those that move here, or those that do not in `omit_columns`".to_owned());
@@ -266,13 +266,13 @@ impl RowTransform {
                 .map_err(|mistakes| problems.extend(mistakes.iter().map(|m| format!("filter: {m}"))))
                 .ok()
         });
-        let mut cells: Vec<Cell> = places.iter().map(|i| Cell::Copied(*i)).collect();
+        let mut cells: Vec<OutputColumn> = places.iter().map(|i| OutputColumn::Copied(*i)).collect();
         for added in &shape.added {
             let Some(column) = seen.columns.iter().find(|c| c.name == added.name) else {
                 continue;
             };
             match ComputedColumn::new(&added.value, &column.ty, &layout, texts.clone()) {
-                Ok(computed) => cells.push(Cell::Computed(added.name.clone(), Box::new(computed))),
+                Ok(computed) => cells.push(OutputColumn::Computed(added.name.clone(), Box::new(computed))),
                 Err(mistakes) => problems.extend(
                     mistakes
                         .iter()
@@ -296,7 +296,7 @@ impl RowTransform {
     fn inputs(&self) -> Vec<usize> {
         let mut columns = self.filter.as_ref().map(Condition::columns).unwrap_or_default();
         for cell in self.cells.iter().flatten() {
-            if let Cell::Computed(_, computed) = cell {
+            if let OutputColumn::Computed(_, computed) = cell {
                 columns.extend(computed.columns());
             }
         }
@@ -321,8 +321,8 @@ impl RowTransform {
         builder.begin(u16::try_from(cells.len()).unwrap_or(u16::MAX));
         for cell in cells {
             match cell {
-                Cell::Copied(index) => builder.push_cell(row.cell(*index)),
-                Cell::Computed(name, computed) => computed
+                OutputColumn::Copied(index) => builder.push_cell(row.cell(*index)),
+                OutputColumn::Computed(name, computed) => computed
                     .push(&row, builder)
                     .map_err(|e| failure(&self.layout.name, &format!("the value of column `{name}`"), e))?,
             }
@@ -337,7 +337,7 @@ impl RowTransform {
         match &self.cells {
             None => Some(seen),
             Some(cells) => match cells.get(seen) {
-                Some(Cell::Copied(index)) => Some(*index),
+                Some(OutputColumn::Copied(index)) => Some(*index),
                 _ => None,
             },
         }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkRange, DigestColumn, Failure, KeyOrder, Position, Row, RowBatch, RowBuilder,
-    RowCondition, RowDigest, SnapshotReader, TableName, TableRead, TableSchema,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, KeyEstimator, KeyOrder, Position,
+    RangeReader, Row, RowBatch, RowBuilder, RowCondition, RowDigest, SnapshotReader, TableName, TableRead,
+    TableSchema,
 };
 use tokio::sync::Semaphore;
 
@@ -16,7 +17,7 @@ use super::{CompiledTransform, FilterCounts, source::TransformRegistry};
 pub(super) struct TransformedReader {
     inner: Box<dyn SnapshotReader>,
     seen: Arc<TransformRegistry>,
-    /// What is chosen of the table that is being read.
+    /// The transform of the table that is being read.
     reading: Option<Arc<CompiledTransform>>,
     builder: RowBuilder,
 }
@@ -58,39 +59,13 @@ fn digested(shape: &CompiledTransform, columns: &[DigestColumn]) -> Option<Vec<D
     columns.iter().map(copied).collect()
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl SnapshotReader for TransformedReader {
     async fn key_span(&mut self, table: &TableSchema) -> Result<Option<(Row, Row)>, Failure> {
         match self.seen.view(table)? {
             None => self.inner.key_span(table).await,
             Some((_, layout)) => self.inner.key_span(&layout).await,
-        }
-    }
-
-    async fn estimate_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-    ) -> Result<Option<u64>, Failure> {
-        match self.seen.view(table)? {
-            None => self.inner.estimate_rows(table, range).await,
-            Some((_, layout)) => self.inner.estimate_rows(&layout, range).await,
-        }
-    }
-
-    async fn key_near(
-        &mut self,
-        table: &TableSchema,
-        after: &Row,
-        before: &Row,
-        guess: &Row,
-    ) -> Result<Option<Row>, Failure> {
-        match self.seen.find(table)? {
-            None => self.inner.key_near(table, after, before, guess).await,
-            Some(shape) => {
-                let layout = &shape.snapshot().layout;
-                self.inner.key_near(layout, after, before, guess).await
-            }
         }
     }
 
@@ -118,52 +93,6 @@ impl SnapshotReader for TransformedReader {
 
     fn restrict(&mut self, _: &TableName, _: Option<&RowCondition>) {
         // The filter of the table is all that is asked of the server.
-    }
-
-    async fn digest_chunk(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<ChunkDigest>, Failure> {
-        let Some((shape, layout)) = self.seen.view(table)? else {
-            return self.inner.digest_chunk(table, range, columns).await;
-        };
-        match digested(&shape, columns) {
-            Some(columns) => self.inner.digest_chunk(&layout, range, &columns).await,
-            None => Ok(None),
-        }
-    }
-
-    async fn digest_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<Vec<RowDigest>>, Failure> {
-        let Some((shape, layout)) = self.seen.view(table)? else {
-            return self.inner.digest_rows(table, range, columns).await;
-        };
-        match digested(&shape, columns) {
-            Some(columns) => self.inner.digest_rows(&layout, range, &columns).await,
-            None => Ok(None),
-        }
-    }
-
-    async fn digested_key(
-        &mut self,
-        table: &TableSchema,
-        after: Option<&Row>,
-        rows: u64,
-        columns: &[DigestColumn],
-    ) -> Result<Option<(Row, RowDigest)>, Failure> {
-        let Some((shape, layout)) = self.seen.view(table)? else {
-            return self.inner.digested_key(table, after, rows, columns).await;
-        };
-        match digested(&shape, columns) {
-            Some(columns) => self.inner.digested_key(&layout, after, rows, &columns).await,
-            None => Ok(None),
-        }
     }
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
@@ -234,5 +163,145 @@ impl SnapshotReader for TransformedReader {
             rows += batch.rows.len() as u64;
         }
         Ok(rows)
+    }
+
+    fn has_expired(&self, table: &TableSchema, key: &Row) -> bool {
+        self.inner.has_expired(table, key)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        Some(self)
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        Some(self)
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        self.inner.range_reader()?;
+        Some(self)
+    }
+}
+
+#[async_trait]
+impl KeyEstimator for TransformedReader {
+    async fn estimate_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+    ) -> Result<Option<u64>, Failure> {
+        match self.seen.view(table)? {
+            None => self.inner.estimate_rows(table, range).await,
+            Some((_, layout)) => self.inner.estimate_rows(&layout, range).await,
+        }
+    }
+
+    async fn key_near(
+        &mut self,
+        table: &TableSchema,
+        after: &Row,
+        before: &Row,
+        guess: &Row,
+    ) -> Result<Option<Row>, Failure> {
+        match self.seen.find(table)? {
+            None => self.inner.key_near(table, after, before, guess).await,
+            Some(shape) => {
+                let layout = &shape.snapshot().layout;
+                self.inner.key_near(layout, after, before, guess).await
+            }
+        }
+    }
+}
+
+#[async_trait]
+impl ChunkDigester for TransformedReader {
+    async fn digest_chunk(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<ChunkDigest>, Failure> {
+        let Some((shape, layout)) = self.seen.view(table)? else {
+            return self.inner.digest_chunk(table, range, columns).await;
+        };
+        match digested(&shape, columns) {
+            Some(columns) => self.inner.digest_chunk(&layout, range, &columns).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn digest_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<Vec<RowDigest>>, Failure> {
+        let Some((shape, layout)) = self.seen.view(table)? else {
+            return self.inner.digest_rows(table, range, columns).await;
+        };
+        match digested(&shape, columns) {
+            Some(columns) => self.inner.digest_rows(&layout, range, &columns).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn digested_key(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+        columns: &[DigestColumn],
+    ) -> Result<Option<(Row, RowDigest)>, Failure> {
+        let Some((shape, layout)) = self.seen.view(table)? else {
+            return self.inner.digested_key(table, after, rows, columns).await;
+        };
+        match digested(&shape, columns) {
+            Some(columns) => self.inner.digested_key(&layout, after, rows, &columns).await,
+            None => Ok(None),
+        }
+    }
+}
+
+impl TransformedReader {
+    fn inner_ranges(&mut self) -> Result<&mut dyn RangeReader, Failure> {
+        let missing = || Failure::new(oms_core::codes::apply::INTERNAL, "the source reads no ranges");
+        self.inner.range_reader().ok_or_else(missing)
+    }
+}
+
+#[async_trait]
+impl RangeReader for TransformedReader {
+    fn has_durable_handles(&mut self) -> bool {
+        self.inner_ranges()
+            .is_ok_and(|ranges| ranges.has_durable_handles())
+    }
+
+    async fn share_snapshot(&mut self, table: &TableSchema, rows: u64) -> Result<Option<Row>, Failure> {
+        let layout = self.seen.view(table)?.map(|(_, layout)| layout);
+        self.inner_ranges()?
+            .share_snapshot(layout.as_deref().unwrap_or(table), rows)
+            .await
+    }
+
+    async fn range_end(
+        &mut self,
+        table: &TableSchema,
+        handle: &Row,
+        after: Option<&Row>,
+        rows: u64,
+    ) -> Result<Option<Row>, Failure> {
+        let layout = self.seen.view(table)?.map(|(_, layout)| layout);
+        let table = layout.as_deref().unwrap_or(table);
+        self.inner_ranges()?.range_end(table, handle, after, rows).await
+    }
+
+    async fn read_range(
+        &mut self,
+        table: Arc<TableSchema>,
+        handle: &Row,
+        range: &ChunkRange,
+    ) -> Result<(), Failure> {
+        let layout = self.begin(table)?;
+        self.inner_ranges()?.read_range(layout, handle, range).await
     }
 }

@@ -8,8 +8,8 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    BackfillValues, Capture, Failure, Key, KeyPart, LogDecoder, Position, SnapshotReader, Source, TableMap,
-    TableName, TableSchema, codes,
+    BackfillValues, Capture, Failure, Key, KeyPart, LogDecoder, Position, SnapshotReader, Source,
+    SourceExtensions, TableMap, TableName, TableSchema, codes,
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Most definitions of one table that are remembered: as it is, and as statements of the log changed it.
-const REMEMBERED: usize = 64;
+const MAX_SCHEMA_VERSIONS: usize = 64;
 
 /// A source that exposes only the selected rows, columns and changes.
 ///
@@ -60,7 +60,7 @@ impl TransformedSource {
         }
     }
 
-    /// What it leaves out, counted.
+    /// The counters of excluded rows and changes.
     pub fn left_out(&self) -> Arc<FilterCounters> {
         self.seen.left_out.clone()
     }
@@ -83,15 +83,15 @@ impl TransformRegistry {
         let seen = TableSchema::clone(shape.seen());
         let mut known = self.known();
         let list = known.entry(name).or_default();
-        list.retain(|old| !(is_alike(old.seen(), &seen) && is_alike(old.plain(), shape.plain())));
-        if list.len() >= REMEMBERED {
+        list.retain(|old| !(is_same_schema(old.seen(), &seen) && is_same_schema(old.plain(), shape.plain())));
+        if list.len() >= MAX_SCHEMA_VERSIONS {
             list.remove(0);
         }
         list.push(Arc::new(shape));
         Ok(seen)
     }
 
-    /// What is chosen of a table that was given out; `None`: all of it.
+    /// The transform of a schema that this source returned; `None` if it has none.
     pub(super) fn find(&self, table: &TableSchema) -> Result<Option<Arc<CompiledTransform>>, Failure> {
         if self.choice.of(&table.name).is_none() {
             return Ok(None);
@@ -99,26 +99,26 @@ impl TransformRegistry {
         let known = self.known();
         let shape = known
             .get(&table.name)
-            .and_then(|list| list.iter().rev().find(|s| is_alike(s.seen(), table)));
+            .and_then(|list| list.iter().rev().find(|s| is_same_schema(s.seen(), table)));
         shape.cloned().map(Some).ok_or_else(|| {
-            let words = format!(
+            let message = format!(
                 "{} is defined otherwise than when its filter was checked",
                 table.name
             );
-            Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+            Failure::new(codes::schema::DEFINITION_DIFFERS, message)
         })
     }
 }
 
-/// What is chosen of a table, and how that is read.
-type Viewed = (Arc<CompiledTransform>, Arc<TableSchema>);
+/// A table's transform, and the schema with which the inner source reads it.
+type TransformedView = (Arc<CompiledTransform>, Arc<TableSchema>);
 
 impl TransformRegistry {
-    /// What is chosen of a table that is to be read, and how that is to be read; `None`: all of it.
+    /// The transform of a table to read, and the schema to read it with; `None` if it has no transform.
     ///
     /// Verification reads by views of what was given out: with one key only, whose values may come in another character
     /// set. The columns of the key move as they are, so the view is one of the table itself, too.
-    pub(super) fn view(&self, table: &TableSchema) -> Result<Option<Viewed>, Failure> {
+    pub(super) fn view(&self, table: &TableSchema) -> Result<Option<TransformedView>, Failure> {
         if self.choice.of(&table.name).is_none() {
             return Ok(None);
         }
@@ -127,7 +127,7 @@ impl TransformRegistry {
             let mut shapes = known.get(&table.name).into_iter().flatten().rev();
             shapes.find(|s| is_view(s.seen(), table)).cloned()
         };
-        let Some(shape) = viewed.filter(|s| !is_alike(s.seen(), table)) else {
+        let Some(shape) = viewed.filter(|s| !is_same_schema(s.seen(), table)) else {
             return Ok(self.find(table)?.map(|shape| {
                 let layout = shape.snapshot().layout.clone();
                 (shape, layout)
@@ -160,8 +160,8 @@ impl TransformRegistry {
         };
         let keys: Option<Vec<Key>> = table.keys.iter().map(key).collect();
         layout.keys = keys.ok_or_else(|| {
-            let words = format!("{}: a column of the key does not move as it is", table.name);
-            Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+            let message = format!("{}: a column of the key does not move as it is", table.name);
+            Failure::new(codes::schema::DEFINITION_DIFFERS, message)
         })?;
         Ok(Some((shape, Arc::new(layout))))
     }
@@ -182,11 +182,12 @@ fn is_view(table: &TableSchema, view: &TableSchema) -> bool {
             .all(|(i, (a, b))| a == b || (a.name == b.name && in_key(i)))
 }
 
-/// Whether two definitions say the same, but for estimates.
-fn is_alike(a: &TableSchema, b: &TableSchema) -> bool {
+/// Whether two schemas are equal, ignoring estimates.
+fn is_same_schema(a: &TableSchema, b: &TableSchema) -> bool {
     a.columns == b.columns && a.keys == b.keys
 }
 
+#[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl Source for TransformedSource {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
@@ -202,8 +203,8 @@ impl Source for TransformedSource {
         match problems.len() {
             0 => Ok(seen),
             _ => {
-                let words: Vec<_> = problems.iter().map(Failure::detail).collect();
-                Err(Failure::new(codes::filter::NOT_USABLE, words.join("; ")))
+                let details: Vec<_> = problems.iter().map(Failure::detail).collect();
+                Err(Failure::new(codes::filter::NOT_USABLE, details.join("; ")))
             }
         }
     }
@@ -226,26 +227,6 @@ impl Source for TransformedSource {
 
     async fn start_position(&self) -> Result<Position, Failure> {
         self.inner.start_position().await
-    }
-
-    async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
-        self.inner.position_at(time_us).await
-    }
-
-    async fn kept_for(&self, position: &Position) -> Result<Option<std::time::Duration>, Failure> {
-        self.inner.kept_for(position).await
-    }
-
-    async fn prepare(&self) -> Result<(), Failure> {
-        self.inner.prepare().await
-    }
-
-    async fn release(&self) -> Result<(), Failure> {
-        self.inner.release().await
-    }
-
-    fn keeps(&self) -> Option<String> {
-        self.inner.keeps()
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
@@ -287,5 +268,13 @@ impl Source for TransformedSource {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let inner = self.inner.open_snapshot().await?;
         Ok(Box::new(TransformedReader::new(inner, self.seen.clone())))
+    }
+
+    async fn log_end(&self) -> Result<Position, Failure> {
+        self.inner.log_end().await
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        self.inner.extensions()
     }
 }

@@ -28,7 +28,7 @@ pub struct AddedColumn {
     pub name: String,
     /// Its type as SQL.
     pub ty: String,
-    /// What it holds.
+    /// The expression that computes its value.
     pub value: String,
 }
 

@@ -115,7 +115,7 @@ impl ColumnRule {
     }
 }
 
-/// What a pair of types means; `None` when nothing is defined.
+/// The comparison form of a pair of types; `None` if none is defined.
 pub(crate) fn form(a: &ColumnType, b: &ColumnType) -> Option<ComparisonForm> {
     use ColumnType::*;
     Some(match (a, b) {

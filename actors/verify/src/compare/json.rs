@@ -1,4 +1,4 @@
-//! A form of JSON documents that is equal for equal documents.
+//! Canonicalizes JSON documents, so that equal documents have equal bytes.
 //!
 //! Servers print one document in several ways: spaces, order of members, `2.50` or `2.5`, escapes.
 //! Members are sorted and of a repeated one the last counts (as MySQL 8 stores it); numbers are

@@ -67,7 +67,7 @@ pub(super) fn push(
             .and_then(|t| json::canonical(&t, form == ComparisonForm::JsonDigits))
             .map(|c| put(out, &c))
             .is_some(),
-        ComparisonForm::Moment => moment(value)
+        ComparisonForm::Moment => date_time(value)
             .map(|m| put_value(out, Value::DateTime(m)))
             .is_some(),
     };
@@ -127,7 +127,7 @@ fn real(value: Value<'_>) -> Option<f64> {
     }
 }
 
-fn moment(value: Value<'_>) -> Option<CivilDateTime> {
+fn date_time(value: Value<'_>) -> Option<CivilDateTime> {
     match value {
         Value::Date(date) => Some(CivilDateTime {
             date,
@@ -216,7 +216,7 @@ pub(super) fn convert(
             _ => None,
         },
         ComparisonForm::Moment => match (value, to) {
-            (Value::Date(_), ColumnType::DateTime { .. }) => moment(value).map(Value::DateTime),
+            (Value::Date(_), ColumnType::DateTime { .. }) => date_time(value).map(Value::DateTime),
             (Value::DateTime(v), ColumnType::Date)
                 if v == (CivilDateTime {
                     date: v.date,

@@ -71,8 +71,8 @@ impl TableRule {
                 for ty in [&from.ty, &to.ty] {
                     let charset = text_charset(ty);
                     if !oms_charset::is_utf8_family(charset) && !charsets.is_known(charset) {
-                        let words = format!("character set {charset} of column `{}` is unknown", to.name);
-                        return Err(refuse(words));
+                        let message = format!("character set {charset} of column `{}` is unknown", to.name);
+                        return Err(refuse(message));
                     }
                 }
             }
@@ -152,7 +152,7 @@ impl TableRule {
         self.digest_of(&self.columns, side, row, scratch)
     }
 
-    /// The same of some columns.
+    /// The checksum of some of a row's columns.
     pub(crate) fn digest_of(
         &self,
         columns: &[ColumnRule],

@@ -1,4 +1,4 @@
-//! Which values are equal.
+//! Tests which values compare as equal.
 
 use oms_core::{CivilDate, CivilDateTime, ColumnType, RowBuilder, Value};
 
@@ -199,10 +199,10 @@ fn documents_and_times() {
         date,
         ..Default::default()
     };
-    let moment = ColumnType::DateTime { fraction: 0 };
+    let date_time = ColumnType::DateTime { fraction: 0 };
     assert!(equal(
         (&ColumnType::Date, Value::Date(date)),
-        (&moment, Value::DateTime(midnight))
+        (&date_time, Value::DateTime(midnight))
     ));
     let later = CivilDateTime {
         micros: 1,
@@ -210,15 +210,15 @@ fn documents_and_times() {
     };
     assert!(!equal(
         (&ColumnType::Date, Value::Date(date)),
-        (&moment, Value::DateTime(later))
+        (&date_time, Value::DateTime(later))
     ));
     let fine = ColumnType::DateTime { fraction: 6 };
     assert!(equal(
-        (&moment, Value::DateTime(midnight)),
+        (&date_time, Value::DateTime(midnight)),
         (&fine, Value::DateTime(midnight))
     ));
     assert!(!equal(
-        (&moment, Value::DateTime(midnight)),
+        (&date_time, Value::DateTime(midnight)),
         (&fine, Value::DateTime(later))
     ));
     let uuid = b"00000000-0000-0000-0000-0000000000ff";

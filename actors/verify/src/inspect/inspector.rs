@@ -39,7 +39,7 @@ pub struct InspectedDifference {
     pub recorded: Difference,
     /// The row's key; empty in a table without one.
     pub key: Vec<KeyValue>,
-    /// How the sides differ now; `None`: they no longer do.
+    /// The current kind of difference; `None`: the sides are equal now.
     pub now: Option<DifferenceKind>,
     /// The columns that differ, or all columns when one side has no such row.
     pub columns: Vec<ColumnValues>,
@@ -48,9 +48,9 @@ pub struct InspectedDifference {
     pub correction: Option<String>,
     /// Why there is no statement although one is needed.
     pub no_correction: Option<String>,
-    /// How often the row is at the source now.
+    /// The current number of copies of the row at the source.
     pub source_count: u64,
-    /// How often the row is at the destination now.
+    /// The current number of copies of the row at the destination.
     pub destination_count: u64,
 }
 
@@ -299,7 +299,7 @@ async fn one(
     Ok(found)
 }
 
-/// How often the side has the rows, and one of each.
+/// Counts the side's copies of the rows, and returns one of each.
 async fn counted(
     rule: &TableRule,
     reader: &mut dyn SnapshotReader,

@@ -55,8 +55,8 @@ impl CorrectionWriter<'_> {
             names.join(", "),
             values?.join(", ")
         );
-        const MOST: u64 = 1_000;
-        if times > MOST {
+        const MAX_ROWS: u64 = 1_000;
+        if times > MAX_ROWS {
             return Err(format!(
                 "{times} rows are missing, more than a statement is written for"
             ));

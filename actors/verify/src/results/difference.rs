@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Side;
 
-/// How the sides differ in a row.
+/// The way in which a row differs between the sides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DifferenceKind {
@@ -20,11 +20,11 @@ pub enum DifferenceKind {
 
 /// Which row differs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Stored", into = "Stored")]
+#[serde(try_from = "StoredKey", into = "StoredKey")]
 pub enum DifferenceKey {
     /// The row with this key, in the columns of the side.
     Key {
-        /// Whose columns the values are of.
+        /// The side whose column types the values have.
         side: Side,
         /// The values of the key's columns, in key order.
         key: Row,
@@ -36,28 +36,28 @@ pub enum DifferenceKey {
 /// A difference that was found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// How.
+    /// The kind of difference.
     pub kind: DifferenceKind,
     /// Which row.
     pub key: DifferenceKey,
     /// Whether it was proven. `false`: the source row changed in every round, so that the rounds
     /// ended without a proof; verify the differences again when the row is quieter.
     pub settled: bool,
-    /// How often the row is at the source: 0 or 1 in tables with a key.
+    /// The number of copies of the row at the source: 0 or 1 in tables with a key.
     pub source_count: u64,
-    /// How often the row is at the destination.
+    /// The number of copies of the row at the destination.
     pub destination_count: u64,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Stored {
+enum StoredKey {
     Source(String),
     Destination(String),
     Digest(String),
 }
 
-impl From<DifferenceKey> for Stored {
+impl From<DifferenceKey> for StoredKey {
     fn from(key: DifferenceKey) -> Self {
         match key {
             DifferenceKey::Key {
@@ -73,20 +73,20 @@ impl From<DifferenceKey> for Stored {
     }
 }
 
-impl TryFrom<Stored> for DifferenceKey {
+impl TryFrom<StoredKey> for DifferenceKey {
     type Error = String;
 
-    fn try_from(stored: Stored) -> Result<Self, String> {
+    fn try_from(stored: StoredKey) -> Result<Self, String> {
         Ok(match stored {
-            Stored::Source(text) => Self::Key {
+            StoredKey::Source(text) => Self::Key {
                 side: Side::Source,
                 key: row(&text)?,
             },
-            Stored::Destination(text) => Self::Key {
+            StoredKey::Destination(text) => Self::Key {
                 side: Side::Destination,
                 key: row(&text)?,
             },
-            Stored::Digest(text) => {
+            StoredKey::Digest(text) => {
                 let mut digest = [0; 32];
                 hex::decode_to_slice(text, &mut digest).map_err(|e| e.to_string())?;
                 Self::Digest(digest)
@@ -101,18 +101,18 @@ fn row(text: &str) -> Result<Row, String> {
 }
 
 /// Rows of keys as text.
-pub(super) mod key_text {
+pub(crate) mod key_text {
     use oms_core::Row;
     use serde::{Deserialize, Deserializer, Serializer, de::Error};
 
-    pub(in crate::results) fn serialize<S: Serializer>(row: &Option<Row>, s: S) -> Result<S::Ok, S::Error> {
+    pub(crate) fn serialize<S: Serializer>(row: &Option<Row>, s: S) -> Result<S::Ok, S::Error> {
         match row {
             None => s.serialize_none(),
             Some(row) => s.serialize_some(&hex::encode(row.as_bytes())),
         }
     }
 
-    pub(in crate::results) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Row>, D::Error> {
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Option<Row>, D::Error> {
         match Option::<String>::deserialize(d)? {
             None => Ok(None),
             Some(text) => super::row(&text).map(Some).map_err(D::Error::custom),

@@ -9,14 +9,14 @@ use tokio::time::Instant;
 use super::{
     difference::{Difference, DifferenceKey, key_text},
     packing::{self, encode, pack},
-    recorder::{TOGETHER, put},
+    recorder::{RECORDS_PER_TRANSACTION, put},
 };
 use crate::{Side, VerifyError};
 
 /// A chunk that was compared.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct DoneChunk {
-    /// Whose chunk it is: destination chunks exist where keys are looked up.
+    /// The side that was scanned: destination chunks exist where keys are looked up.
     pub(crate) side: Side,
     /// Number in the order of keys.
     pub(crate) number: u64,
@@ -52,7 +52,7 @@ impl DoneChunk {
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Entry {
+enum JournalEntry {
     /// First: by which definitions, and how, the table is compared.
     Begin { fingerprint: String },
     /// A chunk is done; its candidates were noted before.
@@ -79,7 +79,7 @@ pub(crate) struct JournalState {
 pub(crate) struct CandidateMark(u64);
 
 /// A chunk that is done so long after the last ones were noted is noted at once, and does not wait for others.
-const PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Appends to a table's journal. Candidates are durable before the chunk in which they were found, and their re-check
 /// results are durable before they are removed. An interruption at any point therefore loses no result and only repeats
@@ -114,8 +114,8 @@ impl TableJournal {
             waiting: Vec::new(),
             written: Instant::now(),
         };
-        let first: Option<Entry> = packing::one(reader, &journal.entries, 0).await?;
-        if !matches!(&first, Some(Entry::Begin { fingerprint: other }) if other == fingerprint) {
+        let first: Option<JournalEntry> = packing::one(reader, &journal.entries, 0).await?;
+        if !matches!(&first, Some(JournalEntry::Begin { fingerprint: other }) if other == fingerprint) {
             journal.begin(fingerprint).await?;
             return Ok((journal, JournalState::default()));
         }
@@ -125,16 +125,16 @@ impl TableJournal {
         for (number, entry) in packing::all(reader, &journal.entries, 1).await? {
             journal.next_entry = number;
             match entry {
-                Entry::Begin { .. } => {
+                JournalEntry::Begin { .. } => {
                     return Err(VerifyError::Damaged {
                         list: journal.entries,
                         number,
                         detail: "a second beginning".into(),
                     });
                 }
-                Entry::Chunk { chunk } => state.chunks.push(chunk),
-                Entry::Found { differences } => found.extend(differences),
-                Entry::Drained { below: b } => {
+                JournalEntry::Chunk { chunk } => state.chunks.push(chunk),
+                JournalEntry::Found { differences } => found.extend(differences),
+                JournalEntry::Drained { below: b } => {
                     below = below.max(b);
                     state.differences.append(&mut found);
                 }
@@ -157,11 +157,11 @@ impl TableJournal {
             removed.map_err(VerifyError::Records)?;
         }
         let fingerprint = fingerprint.to_owned();
-        self.append(&Entry::Begin { fingerprint })?;
+        self.append(&JournalEntry::Begin { fingerprint })?;
         self.write().await
     }
 
-    fn append(&mut self, entry: &Entry) -> Result<(), VerifyError> {
+    fn append(&mut self, entry: &JournalEntry) -> Result<(), VerifyError> {
         self.waiting.push(Record {
             list: self.entries.clone(),
             number: self.next_entry,
@@ -194,8 +194,8 @@ impl TableJournal {
             self.next_candidates += 1;
         }
         let chunk = chunk.clone();
-        self.append(&Entry::Chunk { chunk })?;
-        if self.waiting.len() < TOGETHER && self.written.elapsed() < PATIENCE {
+        self.append(&JournalEntry::Chunk { chunk })?;
+        if self.waiting.len() < RECORDS_PER_TRANSACTION && self.written.elapsed() < FLUSH_INTERVAL {
             return Ok(());
         }
         self.write().await
@@ -214,11 +214,11 @@ impl TableJournal {
     ) -> Result<(), VerifyError> {
         // Some 25 KiB each: keys of usual size.
         for part in found.chunks(100) {
-            self.append(&Entry::Found {
+            self.append(&JournalEntry::Found {
                 differences: part.to_vec(),
             })?;
         }
-        self.append(&Entry::Drained { below: mark.0 })?;
+        self.append(&JournalEntry::Drained { below: mark.0 })?;
         self.write().await?;
         let removed = self.writer.remove_below(&self.candidates, mark.0).await;
         removed.map_err(VerifyError::Records)

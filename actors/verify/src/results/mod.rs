@@ -9,7 +9,7 @@
 //! | `<run>/differences/<table>` | kind and key of each difference, no row values |
 //! | `<run>/result` | the tables' results, by table; a table is complete when its result is there |
 //! | `runs/done` | the runs' results, by number; a run is complete when its result is there |
-//! | `tracking/<switchover>/tables`, `…/checkpoint` | what [`crate::ChangeTracker`] needs to go on |
+//! | `tracking/<switchover>/tables`, `…/checkpoint` | what [`crate::ChangeTracker`] needs to resume |
 
 mod difference;
 mod journal;
@@ -18,6 +18,7 @@ mod recorder;
 mod run;
 mod table_result;
 
+pub(crate) use difference::key_text;
 pub use difference::{Difference, DifferenceKey, DifferenceKind};
 pub(crate) use journal::{DoneChunk, JournalState, TableJournal};
 pub(crate) use recorder::ResultRecorder;

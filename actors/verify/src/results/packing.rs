@@ -10,7 +10,7 @@ use crate::VerifyError;
 const RECORD_BYTES: usize = 48 << 10;
 
 /// Records that are read together.
-pub(super) const PAGE: u32 = 200;
+pub(super) const PAGE_RECORDS: u32 = 200;
 
 /// A value as the content of a record.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, VerifyError> {
@@ -68,14 +68,14 @@ pub(crate) async fn all<T: DeserializeOwned>(
     let mut values = Vec::new();
     loop {
         let page = reader
-            .read(list, from, PAGE)
+            .read(list, from, PAGE_RECORDS)
             .await
             .map_err(VerifyError::Records)?;
         for record in &page {
             values.push((record.number, decode(record)?));
         }
         match page.last() {
-            Some(last) if page.len() == PAGE as usize => from = last.number.saturating_add(1),
+            Some(last) if page.len() == PAGE_RECORDS as usize => from = last.number.saturating_add(1),
             _ => return Ok(values),
         }
     }

@@ -8,15 +8,15 @@ use super::{
     difference::Difference,
     journal::{JournalState, TableJournal},
     packing::{encode, pack},
-    run::{DONE, RUNS, RunManifest, RunResults, VERSION, VerifyResults, list, table_list},
+    run::{DONE_LIST, RUNS_LIST, RunManifest, RunResults, VERSION, VerifyResults, list, table_list},
     table_result::{RunSummary, TableResult},
 };
 use crate::{RunScope, VerifyError};
 
 /// Records that are written in one transaction: some hundred KiB.
-pub(super) const TOGETHER: usize = 8;
-/// The same of the results of tables, which are small.
-const RESULTS_TOGETHER: usize = 500;
+pub(super) const RECORDS_PER_TRANSACTION: usize = 8;
+/// Table results, which are small, that are written in one transaction.
+const RESULTS_PER_TRANSACTION: usize = 500;
 
 /// Writes the results of a run, under the claim of its component.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct ResultRecorder {
 
 /// Puts records, some at a time.
 pub(super) async fn put(writer: &dyn RecordWriter, records: &[Record]) -> Result<(), VerifyError> {
-    for part in records.chunks(TOGETHER) {
+    for part in records.chunks(RECORDS_PER_TRANSACTION) {
         writer.put(part).await.map_err(VerifyError::Records)?;
     }
     Ok(())
@@ -63,8 +63,9 @@ impl ResultRecorder {
     ) -> Result<Self, VerifyError> {
         if let Some(run) = results.find(number).await? {
             if run.scope != scope || !same(&run.tables, &tables) {
-                let words = format!("verification run {number} was begun with another scope or other tables");
-                return Err(VerifyError::Unknown(words));
+                let message =
+                    format!("verification run {number} was begun with another scope or other tables");
+                return Err(VerifyError::Unknown(message));
             }
             return Ok(Self { run, writer });
         }
@@ -85,7 +86,7 @@ impl ResultRecorder {
             tables: tables.len(),
         };
         let record = Record {
-            list: RUNS.to_owned(),
+            list: RUNS_LIST.to_owned(),
             number: u64::from(number),
             content: encode(&manifest)?,
         };
@@ -99,7 +100,7 @@ impl ResultRecorder {
         Ok(Self { run, writer })
     }
 
-    /// What was written so far.
+    /// The results written so far.
     pub(crate) fn results(&self) -> &RunResults {
         &self.run
     }
@@ -149,7 +150,7 @@ impl ResultRecorder {
 
     /// Ends tables of which nothing had to be read.
     pub(crate) async fn end_equal_tables(&self, tables: &[(usize, TableResult)]) -> Result<(), VerifyError> {
-        for part in tables.chunks(RESULTS_TOGETHER) {
+        for part in tables.chunks(RESULTS_PER_TRANSACTION) {
             let record = |(table, result): &(usize, TableResult)| {
                 Ok(Record {
                     list: list(self.run.number, "result"),
@@ -163,12 +164,12 @@ impl ResultRecorder {
         Ok(())
     }
 
-    /// Ends the run. What no later run can ask for is removed: journals, and behind a run over all rows the
+    /// Ends the run. What no later run can ask for is removed: journals, and after a run over all rows the
     /// runs before it.
     pub(crate) async fn end(&self, summary: &RunSummary) -> Result<(), VerifyError> {
         let (run, writer) = (self.run.number, self.writer.as_ref());
         let done = Record {
-            list: DONE.to_owned(),
+            list: DONE_LIST.to_owned(),
             number: u64::from(run),
             content: encode(summary)?,
         };
@@ -185,7 +186,7 @@ impl ResultRecorder {
             writer.remove_group(&group).await.map_err(VerifyError::Records)?;
         }
         if self.run.scope == RunScope::All {
-            for runs in [DONE, RUNS] {
+            for runs in [DONE_LIST, RUNS_LIST] {
                 let removed = writer.remove_below(runs, u64::from(run)).await;
                 removed.map_err(VerifyError::Records)?;
             }

@@ -16,8 +16,8 @@ use super::{
 use crate::{RunScope, VerifyError};
 
 pub(super) const VERSION: u32 = 1;
-pub(super) const RUNS: &str = "runs";
-pub(super) const DONE: &str = "runs/done";
+pub(super) const RUNS_LIST: &str = "runs";
+pub(super) const DONE_LIST: &str = "runs/done";
 
 /// The list of a run.
 pub(super) fn list(run: u32, what: &str) -> String {
@@ -64,7 +64,7 @@ impl VerifyResults {
     /// Numbers of the runs that are kept, ascending. When a run over all rows is complete, those before it
     /// are no longer kept.
     pub async fn runs(&self) -> Result<Vec<u32>, VerifyError> {
-        let all: Vec<(u64, RunManifest)> = packing::all(self.records.as_ref(), RUNS, 0).await?;
+        let all: Vec<(u64, RunManifest)> = packing::all(self.records.as_ref(), RUNS_LIST, 0).await?;
         Ok(all
             .into_iter()
             .filter_map(|(number, _)| u32::try_from(number).ok())
@@ -83,10 +83,10 @@ impl VerifyResults {
 
     pub(super) async fn find(&self, number: u32) -> Result<Option<RunResults>, VerifyError> {
         let records = self.records.as_ref();
-        let manifest: Option<RunManifest> = packing::one(records, RUNS, u64::from(number)).await?;
+        let manifest: Option<RunManifest> = packing::one(records, RUNS_LIST, u64::from(number)).await?;
         let Some(manifest) = manifest else { return Ok(None) };
         let damaged = |detail: String| VerifyError::Damaged {
-            list: RUNS.to_owned(),
+            list: RUNS_LIST.to_owned(),
             number: u64::from(number),
             detail,
         };
@@ -97,8 +97,8 @@ impl VerifyResults {
             packing::all(records, &list(number, "tables"), 0).await?;
         let tables: Vec<_> = packed.into_iter().flat_map(|(_, names)| names).collect();
         if tables.len() != manifest.tables {
-            let words = format!("{} of {} tables are named", tables.len(), manifest.tables);
-            return Err(damaged(words));
+            let message = format!("{} of {} tables are named", tables.len(), manifest.tables);
+            return Err(damaged(message));
         }
         Ok(Some(RunResults {
             records: self.records.clone(),
@@ -125,7 +125,7 @@ impl RunResults {
         self.number
     }
 
-    /// What it looks at.
+    /// The tables and rows that the run compares.
     pub fn scope(&self) -> RunScope {
         self.scope
     }
@@ -149,7 +149,7 @@ impl RunResults {
 
     /// The run's result, when it is complete.
     pub async fn summary(&self) -> Result<Option<RunSummary>, VerifyError> {
-        packing::one(self.records.as_ref(), DONE, u64::from(self.number)).await
+        packing::one(self.records.as_ref(), DONE_LIST, u64::from(self.number)).await
     }
 
     /// The differences of a table, when it has ended; none before.
@@ -174,7 +174,7 @@ impl RunResults {
         self.tables.iter().any(|(s, _)| s == source)
     }
 
-    /// Where each table stands among those of this run, by its source.
+    /// Each table's index in this run, by its source name.
     pub(crate) fn places(&self) -> HashMap<&TableName, usize> {
         let tables = self.tables.iter().enumerate();
         tables.map(|(place, (source, _))| (source, place)).collect()

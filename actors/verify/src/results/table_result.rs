@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::RunScope;
 
-/// How a table ended.
+/// The verdict on a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TableVerdict {
@@ -26,7 +26,7 @@ pub struct TableResult {
     pub source: TableName,
     /// The destination table.
     pub destination: TableName,
-    /// How it ended.
+    /// The verdict.
     pub verdict: TableVerdict,
     /// Rows compared: rows of the source, and rows that only the destination had.
     pub rows: u64,
@@ -72,7 +72,7 @@ impl TableResult {
 pub struct RunSummary {
     /// Number of the run.
     pub run: u32,
-    /// What it looked at.
+    /// The tables and rows that the run compared.
     pub scope: RunScope,
     /// Tables.
     pub tables: u64,
@@ -92,7 +92,7 @@ pub struct RunSummary {
 
 impl RunSummary {
     /// Adds the tables up.
-    pub fn of(run: u32, scope: RunScope, tables: &[TableResult]) -> Self {
+    pub fn from_tables(run: u32, scope: RunScope, tables: &[TableResult]) -> Self {
         let sum = |value: fn(&TableResult) -> u64| tables.iter().map(value).sum();
         Self {
             run,

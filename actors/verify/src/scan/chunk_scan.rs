@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use oms_core::{ChunkRange, KeyOrder, Row, RowBuilder, Value};
+use serde::{Deserialize, Serialize};
 
 use super::{
     ChecksumHeuristic, NextChunk, ReadThrottle, ReaderPair,
@@ -39,7 +40,7 @@ pub(crate) enum ChunkScanResult {
 }
 
 /// How the rows of a chunk are compared when checksums do not prove them equal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ChunkScanMethod {
     /// Both sides are read by range.
     Merge,
@@ -49,8 +50,8 @@ pub(crate) enum ChunkScanMethod {
     LookUpBoth,
 }
 
-/// What digests tell.
-enum Told {
+/// The result of comparing both sides' checksums.
+enum DigestVerdict {
     /// This many rows, and all equal.
     Equal(u64),
     /// Something differs, by content or by order. The source has this many rows.
@@ -112,9 +113,13 @@ impl ChunkScan<'_> {
     }
 
     /// Lets both servers digest the range, at the same time.
-    async fn digests(&self, readers: &mut ReaderPair, range: &ChunkRange) -> Result<Told, VerifyError> {
+    async fn digests(
+        &self,
+        readers: &mut ReaderPair,
+        range: &ChunkRange,
+    ) -> Result<DigestVerdict, VerifyError> {
         let (Some(plan), Some(there)) = (&self.rule.digests, self.at_destination(range)?) else {
-            return Ok(Told::Unknown);
+            return Ok(DigestVerdict::Unknown);
         };
         let (source, destination) = futures::try_join!(
             readers.source.digest_chunk(
@@ -129,18 +134,18 @@ impl ChunkScan<'_> {
             ),
         )?;
         let (Some(a), Some(b)) = (source, destination) else {
-            return Ok(Told::Unknown);
+            return Ok(DigestVerdict::Unknown);
         };
-        self.pay(a.rows + b.rows).await;
+        self.throttle_digested(a.rows + b.rows).await;
         Ok(if a == b {
-            Told::Equal(a.rows)
+            DigestVerdict::Equal(a.rows)
         } else {
-            Told::Different(a.rows)
+            DigestVerdict::Different(a.rows)
         })
     }
 
     /// Waits for rows that servers digested. They read as many bytes as if the rows had been fetched.
-    async fn pay(&self, rows: u64) {
+    async fn throttle_digested(&self, rows: u64) {
         let source = &self.rule.pair.source;
         let estimated = source.estimated_bytes / source.estimated_rows.max(1);
         self.pace.digested(rows, rows.saturating_mul(estimated)).await;
@@ -158,20 +163,20 @@ impl ChunkScan<'_> {
         let mut ranges = None;
         if self.rule.digests.is_some() && self.digesting.is_wanted() {
             match self.digests(readers, range).await? {
-                Told::Equal(rows) => {
-                    self.digesting.helped();
+                DigestVerdict::Equal(rows) => {
+                    self.digesting.record_hit();
                     outcome.rows += rows;
                     outcome.held += rows;
                     return Ok(true);
                 }
-                Told::Different(rows) if rows > self.options.undivided_rows => {
+                DigestVerdict::Different(rows) if rows > self.options.undivided_rows => {
                     ranges = self.differing_ranges(readers, range, outcome).await?;
                 }
-                Told::Different(_) | Told::Unknown => {}
+                DigestVerdict::Different(_) | DigestVerdict::Unknown => {}
             }
             match ranges {
-                Some(_) => self.digesting.helped(),
-                None => self.digesting.missed(),
+                Some(_) => self.digesting.record_hit(),
+                None => self.digesting.record_miss(),
             }
         }
         for range in ranges.as_deref().unwrap_or(std::slice::from_ref(range)) {
@@ -190,7 +195,7 @@ impl ChunkScan<'_> {
     /// The parts of a range in which rows differ, each from an equal row to an equal row or to an end of the range. The rows
     /// between them are counted as compared. `None`: all of it has to be read, or most of it.
     ///
-    /// The digest of a row tells its key, too. So whatever was written meanwhile, a key that is found with the digest of an equal row is
+    /// The digest of a row covers its key, too. So whatever was written meanwhile, a key that is found with the digest of an equal row is
     /// the bound that both sides had there.
     async fn differing_ranges(
         &self,
@@ -216,7 +221,8 @@ impl ChunkScan<'_> {
             return Ok(None);
         };
         // Where the digests were not kept, the rows were read once more.
-        self.pay((source.len() + destination.len()) as u64).await;
+        self.throttle_digested((source.len() + destination.len()) as u64)
+            .await;
         let apart = usize::try_from(self.options.undivided_rows).unwrap_or(usize::MAX);
         let Some(places) = differing(&source, &destination, apart.max(1)) else {
             return Ok(None);
@@ -242,9 +248,9 @@ impl ChunkScan<'_> {
                 let Some((at, digest)) = at.and_then(|at| Some((at, source.get(at)?))) else {
                     continue;
                 };
-                // A row near it may be found without counting, and its digest tells where it is in the list.
-                if at >= passed + FAR
-                    && let Some(before) = key_before(range, at - NEAR, source.len())
+                // A row near it may be found without counting, and its digest shows where it is in the list.
+                if at >= passed + MAX_COUNTED_ROWS
+                    && let Some(before) = key_before(range, at - KEY_ESTIMATE_MARGIN, source.len())
                     && let Some((key, found)) = readers
                         .source
                         .digested_key(near, Some(&before), 1, columns)
@@ -256,10 +262,10 @@ impl ChunkScan<'_> {
                     (known, passed) = (Some(key), passed + place + 1);
                 }
                 if at >= passed {
-                    let behind = (at + 1 - passed) as u64;
+                    let distance = (at + 1 - passed) as u64;
                     let found = readers
                         .source
-                        .digested_key(near, known.as_ref(), behind, columns)
+                        .digested_key(near, known.as_ref(), distance, columns)
                         .await?;
                     let Some((key, _)) = found.filter(|(_, found)| found == digest) else {
                         return Ok(None);
@@ -324,8 +330,8 @@ impl ChunkScan<'_> {
             bytes,
         );
         let mut order = [
-            Ascending::new(self.key, range),
-            Ascending::new(self.key, &at_destination),
+            KeyOrderCheck::new(self.key, range),
+            KeyOrderCheck::new(self.key, &at_destination),
         ];
         let [left_order, right_order] = &mut order;
         let (mut left_key, mut right_key): (Option<Row>, Option<Row>) = (None, None);
@@ -478,9 +484,9 @@ impl ChunkScan<'_> {
 }
 
 /// Rows that are rather counted than looked for by the number that their key may be.
-const FAR: usize = 100;
+const MAX_COUNTED_ROWS: usize = 100;
 /// How many rows too early a key is looked for, so that rows which come or are missing do not put it too late.
-const NEAR: usize = 3;
+const KEY_ESTIMATE_MARGIN: usize = 3;
 
 /// A number before which so many of the rows of a range lie if its keys are numbers and lie evenly. `None`: they are no numbers, or the
 /// range is open.
@@ -501,13 +507,13 @@ fn key_before(range: &ChunkRange, place: usize, rows: usize) -> Option<Row> {
 }
 
 /// Checks that keys come as the order says: within the range, each greater than the one before.
-struct Ascending<'a> {
+struct KeyOrderCheck<'a> {
     rule: &'a KeyRule,
     last: Option<Row>,
     through: Option<Row>,
 }
 
-impl<'a> Ascending<'a> {
+impl<'a> KeyOrderCheck<'a> {
     fn new(rule: &'a KeyRule, range: &oms_core::ChunkRange) -> Self {
         Self {
             rule,

@@ -19,11 +19,11 @@ pub(crate) struct ChunkCursor {
     /// Parts that were planned before and not finished.
     holes: Vec<NextChunk>,
     /// The scans to do, each with where it is.
-    scans: Vec<Scan>,
+    scans: Vec<SideScan>,
 }
 
 #[derive(Debug)]
-struct Scan {
+struct SideScan {
     side: Side,
     number: u64,
     after: Option<Row>,
@@ -33,8 +33,8 @@ struct Scan {
 pub(crate) enum ChunkPlan {
     /// A range that is known.
     Known(NextChunk),
-    /// The chunk behind this key, whose end is to be asked for.
-    Behind {
+    /// The chunk after this key, whose end is to be asked for.
+    OpenEnded {
         side: Side,
         number: u64,
         after: Option<Row>,
@@ -77,7 +77,7 @@ impl ChunkCursor {
                 after = range.through;
             }
             if !open_end {
-                cursor.scans.push(Scan {
+                cursor.scans.push(SideScan {
                     side: *side,
                     number,
                     after,
@@ -87,13 +87,13 @@ impl ChunkCursor {
         cursor
     }
 
-    /// What comes next.
+    /// Plans the next step.
     pub(crate) fn plan(&mut self) -> ChunkPlan {
         if let Some(hole) = self.holes.pop() {
             return ChunkPlan::Known(hole);
         }
         match self.scans.last() {
-            Some(scan) => ChunkPlan::Behind {
+            Some(scan) => ChunkPlan::OpenEnded {
                 side: scan.side,
                 number: scan.number,
                 after: scan.after.clone(),
@@ -102,7 +102,7 @@ impl ChunkCursor {
         }
     }
 
-    /// The chunk that [`ChunkPlan::Behind`] asked for ends here; `None`: it is the last.
+    /// The chunk that [`ChunkPlan::OpenEnded`] asked for ends here; `None`: it is the last.
     pub(crate) fn planned(&mut self, through: Option<Row>) {
         match (self.scans.last_mut(), through) {
             (Some(scan), Some(key)) => {
@@ -137,7 +137,7 @@ mod tests {
         match cursor.plan() {
             ChunkPlan::Known(chunk) => Some(chunk),
             ChunkPlan::Exhausted => None,
-            ChunkPlan::Behind { side, number, after } => {
+            ChunkPlan::OpenEnded { side, number, after } => {
                 let start = after.as_ref().map_or(0, |k| match k.get(0) {
                     Value::Int(n) => n + 1,
                     _ => unreachable!(),

@@ -16,15 +16,15 @@ pub(super) fn differing(
     let before = source.iter().zip(destination).take_while(equal).count();
     let rests = (source.get(before..)?, destination.get(before..)?);
     // Most often one row differs: what is equal at the end is not looked up either.
-    let behind = rests
+    let equal_suffix = rests
         .0
         .iter()
         .rev()
         .zip(rests.1.iter().rev())
         .take_while(equal)
         .count();
-    let source_rest = rests.0.get(..rests.0.len() - behind)?;
-    let destination_rest = rests.1.get(..rests.1.len() - behind)?;
+    let source_rest = rests.0.get(..rests.0.len() - equal_suffix)?;
+    let destination_rest = rests.1.get(..rests.1.len() - equal_suffix)?;
     let places: HashMap<_, _> = destination_rest.iter().zip(0..).collect();
     let mut found: Vec<Range<usize>> = Vec::new();
     // The first row of either side that no equal row was found for yet.
@@ -70,28 +70,28 @@ mod tests {
     #[test]
     fn places_are_told() {
         let all: Vec<(u8, u8)> = (0..20).map(|key| (key, 0)).collect();
-        let told = |rows: &[(u8, u8)], apart| -> Vec<(usize, usize)> {
+        let ranges = |rows: &[(u8, u8)], apart| -> Vec<(usize, usize)> {
             let places = differing(&digests(&all), &digests(rows), apart).unwrap();
             places.into_iter().map(|place| (place.start, place.end)).collect()
         };
-        assert!(told(&all, 1).is_empty());
-        assert_eq!(told(&[], 1), [(0, 20)]);
-        assert_eq!(told(&all[1..], 1), [(0, 1)]);
-        assert_eq!(told(&all[..19], 1), [(19, 20)]);
+        assert!(ranges(&all, 1).is_empty());
+        assert_eq!(ranges(&[], 1), [(0, 20)]);
+        assert_eq!(ranges(&all[1..], 1), [(0, 1)]);
+        assert_eq!(ranges(&all[..19], 1), [(19, 20)]);
         let mut changed = all.clone();
         changed[5].1 = 1;
         changed.remove(12);
-        assert_eq!(told(&changed, 1), [(5, 6), (12, 13)]);
-        assert_eq!(told(&changed, 6), [(5, 6), (12, 13)]);
-        assert_eq!(told(&changed, 7), [(5, 13)]);
+        assert_eq!(ranges(&changed, 1), [(5, 6), (12, 13)]);
+        assert_eq!(ranges(&changed, 6), [(5, 6), (12, 13)]);
+        assert_eq!(ranges(&changed, 7), [(5, 13)]);
         changed.push((20, 0));
-        assert_eq!(told(&changed, 1), [(5, 6), (12, 13), (20, 20)]);
+        assert_eq!(ranges(&changed, 1), [(5, 6), (12, 13), (20, 20)]);
         changed.swap(1, 2);
         assert_eq!(differing(&digests(&all), &digests(&changed), 1), None);
     }
 
     proptest! {
-        /// What lies between the places is equal at both sides, in the same order and by the same bounds.
+        /// The rows between the differing ranges are equal at both sides, in the same order and by the same bounds.
         #[test]
         fn outside_all_is_equal(
             source in prop::collection::btree_map(0..40u8, 0..3u8, 0..30),
@@ -102,7 +102,7 @@ mod tests {
             let (source, destination) = (rows(&source), rows(&destination));
             let places = differing(&digests(&source), &digests(&destination), apart).unwrap();
             let key = |at: usize| source.get(at).map(|row| row.0);
-            // As chunks are bounded: behind the last equal row before a place, through the first one behind it.
+            // As chunks are bounded: after the last equal row before a place, through the first one after it.
             let inside = |k: u8| {
                 places.iter().any(|place| {
                     let after = place.start.checked_sub(1).and_then(key);

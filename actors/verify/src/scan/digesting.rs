@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicI32, Ordering};
 
 /// Chunks in a row that may have to be read all the same before digests are left out for a while.
-const PATIENCE: i32 = 16;
+const MAX_MISSES: i32 = 16;
 /// Chunks that are then read at once.
-const REST: i32 = 64;
+const SUSPENDED_CHUNKS: i32 = 64;
 
 /// Tracks whether checksums have recently saved reads for one table. Shared by concurrent workers. It affects speed
 /// only.
@@ -22,7 +22,7 @@ impl ChecksumHeuristic {
             // At the end of the rest one more miss brings the next one.
             let rested = self.missed.fetch_add(1, Ordering::Relaxed) + 1;
             if rested >= 0 {
-                self.missed.store(PATIENCE - 1, Ordering::Relaxed);
+                self.missed.store(MAX_MISSES - 1, Ordering::Relaxed);
             }
             return false;
         }
@@ -30,7 +30,7 @@ impl ChecksumHeuristic {
     }
 
     /// Digests spared reading most rows of a chunk.
-    pub(crate) fn helped(&self) {
+    pub(crate) fn record_hit(&self) {
         let down = |missed: i32| (missed > 0).then(|| missed - 1);
         let _ = self
             .missed
@@ -38,9 +38,9 @@ impl ChecksumHeuristic {
     }
 
     /// They did not, so that the rows had to be read as well.
-    pub(crate) fn missed(&self) {
-        if self.missed.fetch_add(1, Ordering::Relaxed) + 1 >= PATIENCE {
-            self.missed.store(-REST, Ordering::Relaxed);
+    pub(crate) fn record_miss(&self) {
+        if self.missed.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_MISSES {
+            self.missed.store(-SUSPENDED_CHUNKS, Ordering::Relaxed);
         }
     }
 }
@@ -52,25 +52,25 @@ mod tests {
     #[test]
     fn differing_chunks_bring_a_rest_and_equal_ones_end_it() {
         let digesting = ChecksumHeuristic::default();
-        for _ in 0..PATIENCE {
+        for _ in 0..MAX_MISSES {
             assert!(digesting.is_wanted());
-            digesting.missed();
+            digesting.record_miss();
         }
-        for _ in 0..REST {
+        for _ in 0..SUSPENDED_CHUNKS {
             assert!(!digesting.is_wanted());
         }
         assert!(digesting.is_wanted());
-        digesting.missed();
+        digesting.record_miss();
         assert!(!digesting.is_wanted());
-        for _ in 1..REST {
+        for _ in 1..SUSPENDED_CHUNKS {
             assert!(!digesting.is_wanted());
         }
-        for _ in 0..2 * PATIENCE {
+        for _ in 0..2 * MAX_MISSES {
             assert!(digesting.is_wanted());
-            digesting.helped();
+            digesting.record_hit();
         }
-        for _ in 1..PATIENCE {
-            digesting.missed();
+        for _ in 1..MAX_MISSES {
+            digesting.record_miss();
             assert!(digesting.is_wanted());
         }
     }

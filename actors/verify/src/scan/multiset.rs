@@ -91,7 +91,7 @@ pub(crate) async fn compare_multisets(
     limit: u64,
     seen: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<MultisetOutcome, VerifyError> {
-    let compare = Compare {
+    let compare = MultisetComparison {
         rule,
         pace,
         rounds,
@@ -109,21 +109,21 @@ pub(crate) async fn compare_multisets(
     Ok(MultisetOutcome { rows, differences })
 }
 
-/// How often a row is on each side.
+/// The number of copies of a row on each side.
 #[derive(Clone, Copy, Default)]
-struct Counts {
+struct SideCounts {
     source: u64,
     destination: u64,
 }
 
 /// A set of buckets, or a slice of one, that one pass looks into.
-struct Pass {
+struct BucketPass {
     buckets: Vec<bool>,
     /// Of how many slices which one.
     slice: (u16, u16),
 }
 
-struct Compare<'c> {
+struct MultisetComparison<'c> {
     rule: &'c TableRule,
     pace: &'c ReadThrottle,
     rounds: RecheckRounds<'c>,
@@ -131,8 +131,8 @@ struct Compare<'c> {
     seen: &'c (dyn Fn(u64) + Send + Sync),
 }
 
-impl Compare<'_> {
-    async fn each(
+impl MultisetComparison<'_> {
+    async fn for_each_digest(
         &self,
         readers: &mut ReaderPair,
         side: Side,
@@ -161,7 +161,7 @@ impl Compare<'_> {
     ) -> Result<Vec<RowSum>, VerifyError> {
         let mut sums = vec![RowSum::default(); BUCKETS];
         let mut unseen = 0u64;
-        self.each(readers, side, &mut |digest| {
+        self.for_each_digest(readers, side, &mut |digest| {
             if let Some(sum) = sums.get_mut(bucket(&digest)) {
                 sum.add(&digest);
             }
@@ -187,7 +187,7 @@ impl Compare<'_> {
         let last = self.rounds.options.recheck_rounds.clamp(1, SUM_ROUNDS);
         for round in 1..=last {
             if round > 1 {
-                self.rounds.rest().await;
+                self.rounds.pause_between_rounds().await;
             }
             let source = self.sums(readers, Side::Source, round == 1).await?;
             self.rounds.settle().await?;
@@ -209,7 +209,7 @@ impl Compare<'_> {
         Ok((rows, differing))
     }
 
-    fn passes(&self, differing: &[u64]) -> Result<Vec<Pass>, VerifyError> {
+    fn passes(&self, differing: &[u64]) -> Result<Vec<BucketPass>, VerifyError> {
         let options = self.rounds.options;
         let room = (options.memory_bytes / options.workers.max(1) / 2 / BYTES_PER_ENTRY).max(1_024) as u64;
         let mut passes = Vec::new();
@@ -225,7 +225,7 @@ impl Compare<'_> {
                 for slice in 0..slices {
                     let mut buckets = vec![false; BUCKETS];
                     only(&mut buckets);
-                    passes.push(Pass {
+                    passes.push(BucketPass {
                         buckets,
                         slice: (slices, slice),
                     });
@@ -237,7 +237,7 @@ impl Compare<'_> {
             }
             let (filled, mut buckets) = open.take().unwrap_or_else(|| (0, vec![false; BUCKETS]));
             if filled + rows > room {
-                passes.push(Pass {
+                passes.push(BucketPass {
                     buckets,
                     slice: (1, 0),
                 });
@@ -249,7 +249,7 @@ impl Compare<'_> {
                 open = Some((filled + rows, buckets));
             }
         }
-        passes.extend(open.map(|(_, buckets)| Pass {
+        passes.extend(open.map(|(_, buckets)| BucketPass {
             buckets,
             slice: (1, 0),
         }));
@@ -277,12 +277,12 @@ impl Compare<'_> {
         let most = self.rounds.options.max_candidates.max(1);
         let mut suspects = Vec::new();
         for pass in self.passes(&differing)? {
-            let mut counts: HashMap<RowDigest, Counts> = HashMap::new();
+            let mut counts: HashMap<RowDigest, SideCounts> = HashMap::new();
             for side in [Side::Source, Side::Destination] {
                 if side == Side::Destination {
                     self.rounds.settle().await?;
                 }
-                self.each(readers, side, &mut |digest| {
+                self.for_each_digest(readers, side, &mut |digest| {
                     let (of, which) = pass.slice;
                     if pass.buckets.get(bucket(&digest)) == Some(&true) && slice_of(&digest) % of == which {
                         let entry = counts.entry(digest).or_default();
@@ -315,7 +315,7 @@ impl Compare<'_> {
         suspects: &[RowDigest],
     ) -> Result<HashMap<RowDigest, u64>, VerifyError> {
         let mut counts: HashMap<RowDigest, u64> = suspects.iter().map(|d| (*d, 0)).collect();
-        self.each(readers, side, &mut |digest| {
+        self.for_each_digest(readers, side, &mut |digest| {
             if let Some(count) = counts.get_mut(&digest) {
                 *count += 1;
             }
@@ -339,7 +339,7 @@ impl Compare<'_> {
         let last = self.rounds.options.recheck_rounds.clamp(1, COUNT_ROUNDS);
         for round in 1..=last {
             if round > 1 {
-                self.rounds.rest().await;
+                self.rounds.pause_between_rounds().await;
             }
             let settled = self.rounds.settle().await?;
             let destination = self.count(readers, Side::Destination, &suspects).await?;

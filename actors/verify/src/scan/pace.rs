@@ -6,8 +6,12 @@ use std::{
 };
 
 use oms_core::ProgressCounters;
-use tokio::time::{Instant, sleep_until};
+use tokio::{
+    sync::mpsc,
+    time::{Instant, sleep_until},
+};
 
+use super::relay::{ReadAmount, ThrottleRequest, await_permit};
 use crate::{ReadRateLimit, VerifyProgress};
 
 /// Counts the rows and bytes read, and delays readers that exceed the rate limit.
@@ -16,6 +20,8 @@ pub struct ReadThrottle {
     pacing: ReadRateLimit,
     /// When what was read so far is paid for.
     free_at: Mutex<Option<Instant>>,
+    /// In a shard: leads to the coordinator's throttle, which replaces `pacing`.
+    relay: Option<mpsc::Sender<ThrottleRequest>>,
     progress: std::sync::Arc<VerifyProgress>,
 }
 
@@ -25,7 +31,24 @@ impl ReadThrottle {
         Self {
             pacing,
             free_at: Mutex::new(None),
+            relay: None,
             progress,
+        }
+    }
+
+    /// A shard's throttle, which asks for a permit after each read.
+    pub(crate) fn relayed(relay: mpsc::Sender<ThrottleRequest>) -> Self {
+        Self {
+            relay: Some(relay),
+            ..Self::new(ReadRateLimit::default(), std::sync::Arc::default())
+        }
+    }
+
+    /// Counts a shard's read and waits until it fits the rate.
+    pub(crate) async fn pass_relayed(&self, amount: ReadAmount) {
+        match amount.is_digested {
+            true => self.digested(amount.rows, amount.bytes).await,
+            false => self.took(amount.rows, amount.bytes).await,
         }
     }
 
@@ -41,17 +64,25 @@ impl ReadThrottle {
     /// Counts a batch and waits until it fits the rate.
     pub async fn took(&self, rows: u64, bytes: u64) {
         self.counters().add_rows(rows, bytes);
-        self.wait(rows, bytes).await;
+        self.wait(rows, bytes, false).await;
     }
 
     /// Counts rows that servers digested and waits until they, with about these bytes, fit the rate. The bytes are
     /// no bytes read: they never left the servers.
     pub(crate) async fn digested(&self, rows: u64, bytes: u64) {
         self.counters().add_rows(rows, 0);
-        self.wait(rows, bytes).await;
+        self.wait(rows, bytes, true).await;
     }
 
-    async fn wait(&self, rows: u64, bytes: u64) {
+    async fn wait(&self, rows: u64, bytes: u64, is_digested: bool) {
+        if let Some(relay) = &self.relay {
+            let amount = ReadAmount {
+                rows,
+                bytes,
+                is_digested,
+            };
+            return Box::pin(await_permit(relay, amount)).await;
+        }
         let cost = |amount: u64, rate: Option<u64>| match rate {
             Some(rate) => Duration::from_secs_f64(amount as f64 / rate.max(1) as f64),
             None => Duration::ZERO,

@@ -81,7 +81,7 @@ impl<'r> RowStream<'r> {
         self.rows.as_slice().first()
     }
 
-    /// Goes on to the row after.
+    /// Advances to the next row.
     pub(crate) fn advance(&mut self) {
         self.rows.next();
     }

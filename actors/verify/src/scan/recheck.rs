@@ -38,7 +38,7 @@ impl RecheckRounds<'_> {
         }
     }
 
-    pub(crate) async fn rest(&self) {
+    pub(crate) async fn pause_between_rounds(&self) {
         self.pause.pause(self.options.recheck_pause).await;
     }
 
@@ -60,7 +60,7 @@ pub(crate) struct CandidateRechecker<'r> {
     pub(crate) rounds: RecheckRounds<'r>,
 }
 
-struct Suspect {
+struct SuspectRow {
     key: DifferenceKey,
     side: Side,
     at_source: LookupKey,
@@ -69,8 +69,8 @@ struct Suspect {
     streak: u32,
 }
 
-/// What a round saw of a suspect.
-enum Seen {
+/// The result of re-checking a suspect in one round.
+enum RecheckResult {
     Agrees,
     Differs { difference: Difference },
 }
@@ -104,7 +104,7 @@ impl CandidateRechecker<'_> {
                 break;
             }
             if round > 1 {
-                self.rounds.rest().await;
+                self.rounds.pause_between_rounds().await;
             }
             self.look_before(readers, &mut suspects).await?;
             let settled = self.rounds.settle().await?;
@@ -112,13 +112,13 @@ impl CandidateRechecker<'_> {
             let mut all = std::mem::take(&mut suspects).into_iter();
             // What is beyond the limit need not be looked at: the table ends with what was found.
             while (real.len() as u64) < limit {
-                let batch: Vec<Suspect> = all.by_ref().take(options.lookup_keys.max(1)).collect();
+                let batch: Vec<SuspectRow> = all.by_ref().take(options.lookup_keys.max(1)).collect();
                 if batch.is_empty() {
                     break;
                 }
-                let seen = self.look(readers, &batch).await?;
+                let seen = self.reread(readers, &batch).await?;
                 for (mut suspect, seen) in batch.into_iter().zip(seen) {
-                    let Seen::Differs { difference } = seen else {
+                    let RecheckResult::Differs { difference } = seen else {
                         continue;
                     };
                     let proven = settled && difference.settled;
@@ -135,11 +135,11 @@ impl CandidateRechecker<'_> {
         Ok(real)
     }
 
-    fn suspect(&self, key: DifferenceKey) -> Result<Suspect, VerifyError> {
+    fn suspect(&self, key: DifferenceKey) -> Result<SuspectRow, VerifyError> {
         let DifferenceKey::Key { side, key: row } = &key else {
             return Err(VerifyError::Internal("a checksum where a key was expected"));
         };
-        Ok(Suspect {
+        Ok(SuspectRow {
             side: *side,
             at_source: LookupKey::new(self.rule, self.key, *side, row, Side::Source)?,
             at_destination: LookupKey::new(self.rule, self.key, *side, row, Side::Destination)?,
@@ -163,7 +163,7 @@ impl CandidateRechecker<'_> {
     async fn look_before(
         &self,
         readers: &mut ReaderPair,
-        suspects: &mut [Suspect],
+        suspects: &mut [SuspectRow],
     ) -> Result<(), VerifyError> {
         for batch in suspects.chunks_mut(self.rounds.options.lookup_keys.max(1)) {
             let wanted: Vec<LookupKey> = batch.iter().map(|s| s.at_source.clone()).collect();
@@ -179,7 +179,11 @@ impl CandidateRechecker<'_> {
     }
 
     /// Destination, then source again.
-    async fn look(&self, readers: &mut ReaderPair, batch: &[Suspect]) -> Result<Vec<Seen>, VerifyError> {
+    async fn reread(
+        &self,
+        readers: &mut ReaderPair,
+        batch: &[SuspectRow],
+    ) -> Result<Vec<RecheckResult>, VerifyError> {
         let wanted: Vec<LookupKey> = batch.iter().map(|s| s.at_destination.clone()).collect();
         let at_destination = self
             .fetch()
@@ -200,14 +204,14 @@ impl CandidateRechecker<'_> {
     async fn judge(
         &self,
         readers: &mut ReaderPair,
-        suspect: &Suspect,
+        suspect: &SuspectRow,
         destination: Option<FetchedRow>,
         source: Option<FetchedRow>,
-    ) -> Result<Seen, VerifyError> {
+    ) -> Result<RecheckResult, VerifyError> {
         let digest = |found: &Option<FetchedRow>| found.as_ref().map(|f| f.digest);
         let unchanged = suspect.before == digest(&source);
         if digest(&destination) == digest(&source) || digest(&destination) == suspect.before {
-            return Ok(Seen::Agrees);
+            return Ok(RecheckResult::Agrees);
         }
         // A row of the destination whose key only the source's collation takes for that of a source
         // row belongs to that row only if the destination, too, finds it under that row's key.
@@ -233,7 +237,7 @@ impl CandidateRechecker<'_> {
             ),
             (None, Some(d)) => {
                 if self.rounds.options.ignore_destination_only {
-                    return Ok(Seen::Agrees);
+                    return Ok(RecheckResult::Agrees);
                 }
                 let key = DifferenceKey::Key {
                     side: Side::Destination,
@@ -257,6 +261,6 @@ impl CandidateRechecker<'_> {
             source_count: u64::from(kind != DifferenceKind::DestinationOnly),
             destination_count: u64::from(kind != DifferenceKind::SourceOnly),
         };
-        Ok(Seen::Differs { difference })
+        Ok(RecheckResult::Differs { difference })
     }
 }

@@ -6,7 +6,7 @@ use oms_core::{ConflictCause, Failure, Row};
 use super::{foreign_keys::ForeignKey, table::SharedTable};
 use crate::VerifyError;
 
-/// What a correction does to a site's row.
+/// The effect of a correction on a site's row.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CorrectedRow {
     /// It becomes this row, which has the columns of that site.

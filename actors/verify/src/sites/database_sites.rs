@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use super::{
     LinkCheckpoint, SiteConnection, TableScanner, TopologyTable,
     correction::{CorrectedRow, corrected_row, recorded_cause},
-    definitions::Definitions,
-    foreign_keys::{ForeignKey, Reference, ReferenceQueue},
+    definitions::TopologySchemas,
+    foreign_keys::{ForeignKey, ParentReference, ReferenceQueue},
     log::SiteLog,
     reader::{LOOKUP_KEYS, RowId, SiteReader, row_id},
 };
@@ -30,9 +30,9 @@ use crate::VerifyError;
 const ROW_BYTES: usize = 64 << 20;
 /// One call stops looking for children after this many lookups, or once it has this many.
 const LOOKUPS_PER_READ: usize = 16;
-const ENOUGH_SUSPECTS: usize = 10_000;
+const SUSPECTS_PER_READ: usize = 10_000;
 /// Between two checks of the tables that are left out, whose DDL no decoder reports.
-const RECHECK: Duration = Duration::from_secs(5);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The positions to which all logs were read.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ impl Barrier {
 }
 
 /// The connections to one site.
-struct Site {
+struct OpenSite {
     log: SiteLog,
     /// The serial of the last barrier before a gap in the log, and the position after the gap. The log may never reach earlier
     /// barriers again, so this position stands for them.
@@ -70,9 +70,9 @@ type BrokenReference = (usize, usize, Row);
 /// A table that the sites define differently is left out: its rows are reported as absent everywhere, so none is corrected, and the
 /// table is reported as untracked.
 pub struct DatabaseSites {
-    definitions: Arc<Definitions>,
+    definitions: Arc<TopologySchemas>,
     links: Vec<LinkCheckpoint>,
-    sites: Vec<Site>,
+    sites: Vec<OpenSite>,
     references: ReferenceQueue,
     follows_references: bool,
     /// The rows of the last [`Sites::read_rows`], by site.
@@ -81,7 +81,7 @@ pub struct DatabaseSites {
     untracked: BTreeSet<u32>,
     /// Of the last barrier.
     serial: u64,
-    /// By table: the first barrier behind its last writes that no key names.
+    /// By table: the first barrier after its last writes that no key names.
     unnamed_writes: HashMap<u32, u64>,
     /// The last barrier that all links are known to have applied: now, and before `rows` were read.
     applied: u64,
@@ -127,9 +127,9 @@ async fn first_position(
     }
 }
 
-impl Site {
+impl OpenSite {
     async fn open(
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         links: &[LinkCheckpoint],
         site: SiteId,
         token: ClaimToken,
@@ -178,10 +178,10 @@ impl DatabaseSites {
             return Err(VerifyError::Internal("a link names an unknown site").into());
         }
         let from = from.map(Barrier::decode).transpose()?.unwrap_or_default();
-        let definitions = Box::pin(Definitions::load(sites, tables)).await?;
+        let definitions = Box::pin(TopologySchemas::load(sites, tables)).await?;
         let mut opening = Vec::new();
         for site in 0..definitions.sites.len() {
-            opening.push(Site::open(&definitions, &links, site, token.clone(), &from));
+            opening.push(OpenSite::open(&definitions, &links, site, token.clone(), &from));
         }
         let sites = try_join_all(opening).await?;
         Ok(Self {
@@ -258,8 +258,12 @@ impl DatabaseSites {
         }
     }
 
-    /// Reads on in all logs. Returns whether they tell that tables may have been redefined.
-    async fn read_writes(&mut self, definitions: &Definitions, read: &mut LogRead) -> Result<bool, Failure> {
+    /// Continues reading all logs. Returns whether tables may have been redefined.
+    async fn read_writes(
+        &mut self,
+        definitions: &TopologySchemas,
+        read: &mut LogRead,
+    ) -> Result<bool, Failure> {
         let mut reads = Vec::new();
         for site in &mut self.sites {
             reads.push(site.log.read(definitions));
@@ -289,7 +293,11 @@ impl DatabaseSites {
 
     /// Asks every site for the children of waiting references, and for theirs in turn. A child that a cascade changed at some sites
     /// only still has the old or the new values at one of them.
-    async fn find_suspects(&mut self, definitions: &Definitions, read: &mut LogRead) -> Result<(), Failure> {
+    async fn find_suspects(
+        &mut self,
+        definitions: &TopologySchemas,
+        read: &mut LogRead,
+    ) -> Result<(), Failure> {
         let mut named = HashSet::new();
         for _ in 0..LOOKUPS_PER_READ {
             let Some((number, values)) = self.references.take(LOOKUP_KEYS) else {
@@ -315,7 +323,7 @@ impl DatabaseSites {
                     }
                 }
             }
-            if read.suspects.len() >= ENOUGH_SUSPECTS {
+            if read.suspects.len() >= SUSPECTS_PER_READ {
                 break;
             }
         }
@@ -330,14 +338,14 @@ impl DatabaseSites {
         self.positions()
     }
 
-    async fn read_on(&mut self, definitions: &Definitions) -> Result<LogRead, Failure> {
+    async fn read_on(&mut self, definitions: &TopologySchemas) -> Result<LogRead, Failure> {
         let mut read = LogRead::default();
         if !self.is_outdated {
             let mut doubted = BTreeSet::new();
             // The logs wait for the lookups, which bounds the queue.
             if self.references.is_empty() && self.read_writes(definitions, &mut read).await? {
                 doubted = definitions.numbers();
-            } else if self.checked.elapsed() > RECHECK {
+            } else if self.checked.elapsed() > RECHECK_INTERVAL {
                 doubted.extend(definitions.left_out().into_iter().map(|(table, _)| table));
                 self.checked = Instant::now();
             }
@@ -355,16 +363,16 @@ impl DatabaseSites {
         }
         definitions.foreign_keys.add_descendants(&mut self.untracked);
         read.untracked = std::mem::take(&mut self.untracked).into_iter().collect();
-        let behind = self.serial + u64::from(read.barrier.is_none());
+        let barrier_serial = self.serial + u64::from(read.barrier.is_none());
         self.unnamed_writes
-            .extend(read.untracked.iter().map(|table| (*table, behind)));
+            .extend(read.untracked.iter().map(|table| (*table, barrier_serial)));
         Ok(read)
     }
 
     /// Reads some keys at all sites. `None` if their rows at one site take more than `most_bytes`.
     async fn fetch(
         &mut self,
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         keys: &[RowKey],
         most_bytes: usize,
     ) -> Result<Option<Vec<HashMap<RowId, Row>>>, Failure> {
@@ -389,7 +397,7 @@ impl DatabaseSites {
 
     async fn read_versions(
         &mut self,
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         keys: &[RowKey],
     ) -> Result<Vec<Vec<Option<RowVersion>>>, Failure> {
         self.rows.clear();
@@ -430,7 +438,7 @@ impl DatabaseSites {
     /// Finds the parents that a site's rows of the last read lack now, through the foreign keys that all sites have.
     async fn broken_references(
         &mut self,
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         site: SiteId,
         keys: &[RowKey],
     ) -> Result<Vec<BrokenReference>, Failure> {
@@ -468,7 +476,7 @@ impl DatabaseSites {
 
     async fn replace(
         &mut self,
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         site: SiteId,
         corrections: &[Correction],
     ) -> Result<CorrectionOutcome, Failure> {
@@ -501,7 +509,7 @@ impl DatabaseSites {
             broken.entry(row_id(&orphans[index])).or_default().push(key);
         }
         let (mut replacements, mut keys) = (Vec::new(), Vec::new());
-        let mut references: Vec<Reference> = Vec::new();
+        let mut references: Vec<ParentReference> = Vec::new();
         for correction in corrections {
             let (id, table) = (row_id(&correction.key), definitions.table(correction.key.table)?);
             let rows = self.rows.get(&id);

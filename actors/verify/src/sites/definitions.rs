@@ -13,7 +13,7 @@ use crate::{Charsets, VerifyError};
 /// Definitions by site, then by table; `None` where a site lacks the table.
 pub(super) type SiteSchemas = Vec<Vec<Option<TableSchema>>>;
 
-pub(super) struct Definitions {
+pub(super) struct TopologySchemas {
     pub(super) sites: Vec<SiteConnection>,
     pub(super) foreign_keys: ForeignKeys,
     wanted: Vec<TopologyTable>,
@@ -78,7 +78,7 @@ pub(super) fn shared_table(
     SharedTable::new(number, table, &by_site, charsets)
 }
 
-impl Definitions {
+impl TopologySchemas {
     pub(super) async fn load(
         sites: Vec<SiteConnection>,
         wanted: Vec<TopologyTable>,

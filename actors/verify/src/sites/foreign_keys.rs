@@ -9,7 +9,7 @@ use super::table::SharedTable;
 use crate::compare::ComparisonForm;
 
 /// The number of a foreign key, and common values of its columns.
-pub(super) type Reference = (usize, Row);
+pub(super) type ParentReference = (usize, Row);
 
 /// A foreign key between two shared tables.
 #[derive(Clone, Debug)]
@@ -146,7 +146,11 @@ impl ForeignKeys {
     }
 
     /// The references to a row, which comes with the site whose columns it has.
-    pub(super) fn references_to(&self, table: &SharedTable, (site, row): (SiteId, &Row)) -> Vec<Reference> {
+    pub(super) fn references_to(
+        &self,
+        table: &SharedTable,
+        (site, row): (SiteId, &Row),
+    ) -> Vec<ParentReference> {
         self.referring_to(table.number)
             .filter_map(|(number, key)| Some((number, table.values(site, &key.referenced, row)?)))
             .collect()
@@ -188,7 +192,7 @@ impl ForeignKeys {
         before: (SiteId, &Row),
         after: Option<(SiteId, &Row)>,
         untracked: &mut BTreeSet<u32>,
-    ) -> Vec<Reference> {
+    ) -> Vec<ParentReference> {
         let mut references = Vec::new();
         for (number, key) in self.referring_to(table.number) {
             let lacks = |(site, row): (SiteId, &Row)| table.lacks(site, &key.referenced, row);
@@ -217,18 +221,18 @@ impl ForeignKeys {
 #[derive(Debug, Default)]
 pub(super) struct ReferenceQueue {
     waiting: BTreeMap<usize, Vec<Row>>,
-    /// Those that lookups have added since the queue was empty. A cycle of rows would never end otherwise.
-    followed: HashSet<Reference>,
+    /// The references that lookups have added since the queue was empty. A cycle of rows would never end otherwise.
+    followed: HashSet<ParentReference>,
 }
 
 impl ReferenceQueue {
-    const MOST_FOLLOWED: usize = 100_000;
+    const MAX_FOLLOWED: usize = 100_000;
 
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    pub(super) fn extend(&mut self, references: Vec<Reference>) {
+    pub(super) fn extend(&mut self, references: Vec<ParentReference>) {
         if self.is_empty() {
             self.followed.clear();
         }
@@ -238,8 +242,8 @@ impl ReferenceQueue {
     }
 
     /// Adds a reference to a child that a lookup found. `false`: there is no room.
-    pub(super) fn follow(&mut self, reference: Reference) -> bool {
-        if self.followed.len() >= Self::MOST_FOLLOWED {
+    pub(super) fn follow(&mut self, reference: ParentReference) -> bool {
+        if self.followed.len() >= Self::MAX_FOLLOWED {
             return false;
         }
         if self.followed.insert(reference.clone()) {

@@ -11,26 +11,26 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     SiteConnection,
-    definitions::Definitions,
-    foreign_keys::{ForeignKeys, Reference},
+    definitions::TopologySchemas,
+    foreign_keys::{ForeignKeys, ParentReference},
     table::{SharedTable, completed},
 };
 use crate::track::ddl_targets;
 
 /// Bytes of a record's rows that are decoded together.
-const PART: usize = 1 << 20;
+const DECODE_PART_BYTES: usize = 1 << 20;
 /// One call ends after this time, or once it has this many writes.
-const LONGEST: Duration = Duration::from_secs(1);
-const ENOUGH_WRITES: usize = 10_000;
+const MAX_READ_TIME: Duration = Duration::from_secs(1);
+const WRITES_PER_READ: usize = 10_000;
 /// The tables of a transaction whose keys take more are scanned instead.
 const TRANSACTION_BYTES: usize = 32 << 20;
-/// What a reference takes beside its values.
+/// The memory overhead of a reference, beside its values.
 const REFERENCE_BYTES: usize = 320;
 
 /// The site may have lost commits.
-const REWOUND: [ErrorCode; 2] = [codes::src::LOG_DIVERGED, codes::src::SERVER_CHANGED];
+const REWOUND_CODES: [ErrorCode; 2] = [codes::src::LOG_DIVERGED, codes::src::SERVER_CHANGED];
 /// The log does not name the rows that changed after the position.
-const UNREADABLE: [ErrorCode; 5] = [
+const UNREADABLE_CODES: [ErrorCode; 5] = [
     codes::src::LOG_PURGED,
     codes::src::DDL_NOT_LOGGED,
     codes::src::REDEFINED,
@@ -38,17 +38,17 @@ const UNREADABLE: [ErrorCode; 5] = [
     codes::src::ROW_IMAGE,
 ];
 
-/// What one call has read.
+/// The result of one read of a site's log.
 #[derive(Debug, Default)]
 pub(super) struct LogPart {
     pub(super) writes: Vec<RowWrite>,
-    pub(super) references: Vec<Reference>,
+    pub(super) references: Vec<ParentReference>,
     /// Rows whose new parents the server has checked.
     pub(super) checked_children: Vec<RowKey>,
     pub(super) untracked: BTreeSet<u32>,
     /// Tables may have been redefined.
     pub(super) has_ddl: bool,
-    /// Reading went on at the present, without what lay between.
+    /// Reading skipped ahead to the present.
     pub(super) has_gap: bool,
     pub(super) is_rewound: bool,
 }
@@ -57,14 +57,14 @@ pub(super) struct LogPart {
 #[derive(Debug, Default)]
 pub(super) struct OpenTransaction {
     writes: Vec<RowWrite>,
-    references: Vec<Reference>,
+    references: Vec<ParentReference>,
     checked_children: Vec<RowKey>,
     untracked: BTreeSet<u32>,
     bytes: usize,
 }
 
 impl OpenTransaction {
-    /// `has_checks`: whether the session had foreign key checks on; `None` if the log does not tell.
+    /// `has_checks`: whether the session had foreign key checks on; `None` if the log does not record it.
     pub(super) fn add(
         &mut self,
         site: SiteId,
@@ -147,28 +147,28 @@ impl OpenTransaction {
 }
 
 /// A connection to the log.
-struct Stream {
+struct LogConnection {
     capture: Box<dyn Capture>,
     decoder: Box<dyn LogDecoder>,
     /// The topology's numbers of the decoder's tables, and their names.
     tables: Vec<(u32, TableName)>,
     transaction: OpenTransaction,
-    /// [`RowChange::cascades`] tells whether the session had foreign key checks on.
+    /// [`RowChange::cascades`] records whether the session had foreign key checks on.
     tells_checks: bool,
 }
 
-impl Stream {
+impl LogConnection {
     /// Decodes a record. Returns the tables that can no longer be decoded; if there are any, the stream must be dropped.
     fn decode(
         &mut self,
         record: &CapturedRecord,
         (site, is_polled): (SiteId, bool),
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         part: &mut LogPart,
     ) -> Result<Vec<u32>, Failure> {
         let mut events = Vec::new();
         loop {
-            let progress = match self.decoder.decode_part(record, &mut events, PART) {
+            let progress = match self.decoder.decode_part(record, &mut events, DECODE_PART_BYTES) {
                 Err(failure) if failure.code() == codes::schema::DEFINITION_DIFFERS => {
                     return Ok(self.named_in(&failure));
                 }
@@ -237,11 +237,11 @@ pub(super) struct SiteLog {
     connection: SiteConnection,
     /// All writes up to here were returned.
     pub(super) position: Position,
-    /// Where the next barrier is at the earliest; `None` until the first read after a barrier.
+    /// The earliest position of the next barrier; `None` until the first read after a barrier.
     end: Option<Position>,
     /// Tables that are not decoded up to that barrier, because their definitions there are unknown.
     skipped: BTreeSet<u32>,
-    stream: Option<Stream>,
+    stream: Option<LogConnection>,
 }
 
 impl SiteLog {
@@ -270,14 +270,14 @@ impl SiteLog {
     }
 
     /// Reads a bounded amount towards the end.
-    pub(super) async fn read(&mut self, definitions: &Definitions) -> Result<LogPart, Failure> {
+    pub(super) async fn read(&mut self, definitions: &TopologySchemas) -> Result<LogPart, Failure> {
         let mut part = LogPart::default();
         let Err(failure) = self.read_on(definitions, &mut part).await else {
             return Ok(part);
         };
         let failure = failure.context(&self.connection.name);
-        part.is_rewound = REWOUND.contains(&failure.code());
-        if !part.is_rewound && !UNREADABLE.contains(&failure.code()) {
+        part.is_rewound = REWOUND_CODES.contains(&failure.code());
+        if !part.is_rewound && !UNREADABLE_CODES.contains(&failure.code()) {
             return Err(failure);
         }
         tracing::warn!("anti-entropy skips a part of a log and scans all tables: {failure}");
@@ -294,14 +294,14 @@ impl SiteLog {
         Ok(())
     }
 
-    async fn read_on(&mut self, definitions: &Definitions, part: &mut LogPart) -> Result<(), Failure> {
+    async fn read_on(&mut self, definitions: &TopologySchemas, part: &mut LogPart) -> Result<(), Failure> {
         if self.end.is_none() {
             let end = self.connection.log.log_end().await?;
             check_order(&self.position, &end)?;
             self.end = Some(end);
         }
-        let deadline = Instant::now() + LONGEST;
-        while !self.is_at_end() && part.writes.len() < ENOUGH_WRITES && Instant::now() < deadline {
+        let deadline = Instant::now() + MAX_READ_TIME;
+        while !self.is_at_end() && part.writes.len() < WRITES_PER_READ && Instant::now() < deadline {
             if self.stream.is_none() {
                 self.connect(definitions).await?;
             }
@@ -327,7 +327,7 @@ impl SiteLog {
     }
 
     /// Opens the stream, unless no table is left to decode.
-    async fn connect(&mut self, definitions: &Definitions) -> Result<(), Failure> {
+    async fn connect(&mut self, definitions: &TopologySchemas) -> Result<(), Failure> {
         let (mut schemas, mut tables) = (Vec::new(), Vec::new());
         for table in definitions.shared() {
             if !self.skipped.contains(&table.number) {
@@ -344,7 +344,7 @@ impl SiteLog {
         log.check_position(&self.position).await?;
         let tells_checks = !log.logs_cascades().await?;
         let capture = log.open_capture(&self.position).await?;
-        self.stream = Some(Stream {
+        self.stream = Some(LogConnection {
             capture,
             decoder: log.decoder(Arc::new(TableMap::new(schemas)), &self.position)?,
             tables,

@@ -45,7 +45,7 @@ pub struct TopologyTable {
     pub column: Option<String>,
 }
 
-/// Where a link's progress is read.
+/// The location of a link's checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkCheckpoint {
     /// The site whose log it applies.

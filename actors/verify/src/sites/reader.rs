@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::{
     SiteConnection,
-    definitions::Definitions,
-    foreign_keys::{ForeignKey, Reference},
+    definitions::TopologySchemas,
+    foreign_keys::{ForeignKey, ParentReference},
     table::SharedTable,
 };
 use crate::{
@@ -25,9 +25,9 @@ use crate::{
 pub(super) const LOOKUP_KEYS: usize = 400;
 const BATCH_BYTES: usize = 1 << 20;
 /// The most children that one lookup names.
-const MOST_CHILDREN: usize = 20_000;
+const MAX_CHILDREN: usize = 20_000;
 /// A connection that rested longer is not trusted to be alive.
-const REST: Duration = Duration::from_secs(20);
+const MAX_IDLE_TIME: Duration = Duration::from_secs(20);
 
 /// A row's table and the identity of its key.
 pub(super) type RowId = (u32, Vec<u8>);
@@ -38,9 +38,9 @@ pub(super) fn row_id(key: &RowKey) -> RowId {
 
 /// The rows that refer to some parents, and the references to those rows.
 #[derive(Default)]
-pub(super) struct Children {
+pub(super) struct ChildRows {
     pub(super) keys: Vec<RowKey>,
-    pub(super) references: Vec<Reference>,
+    pub(super) references: Vec<ParentReference>,
 }
 
 /// Reads a site's committed rows, on a connection that it keeps while it is used.
@@ -82,7 +82,7 @@ impl SiteReader {
         let at_site = |failure: Failure| failure.context(name);
         // Taken out while it is used, so that no unfinished read keeps the table open.
         let mut reader = match self.idle.take() {
-            Some((reader, used)) if used.elapsed() < REST => reader,
+            Some((reader, used)) if used.elapsed() < MAX_IDLE_TIME => reader,
             _ => {
                 let mut reader = sink.open_snapshot().await.map_err(at_site)?;
                 if self.marks_json {
@@ -117,7 +117,7 @@ impl SiteReader {
     /// Reads rows by table and key values. `None` if they take more than `most_bytes`.
     pub(super) async fn rows(
         &mut self,
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         keys: &BTreeMap<u32, Vec<Row>>,
         most_bytes: usize,
     ) -> Result<Option<HashMap<RowId, Row>>, Failure> {
@@ -141,12 +141,12 @@ impl SiteReader {
     /// Finds the rows that have these values of a foreign key. `None` if they are too many to name.
     pub(super) async fn children(
         &mut self,
-        definitions: &Definitions,
+        definitions: &TopologySchemas,
         key: &ForeignKey,
         values: &[Row],
-    ) -> Result<Option<Children>, Failure> {
+    ) -> Result<Option<ChildRows>, Failure> {
         let (site, table) = (self.site, definitions.table(key.child)?);
-        let mut found = Children::default();
+        let mut found = ChildRows::default();
         let mut take = |row: Row| {
             let Some(own) = table.key_of(site, &row) else {
                 return false;
@@ -158,7 +158,7 @@ impl SiteReader {
                     .references
                     .extend(values.flatten().map(|values| (number, values)));
             }
-            found.keys.len() <= MOST_CHILDREN
+            found.keys.len() <= MAX_CHILDREN
         };
         let is_complete = self.find(table, &key.columns, values, &mut take).await?;
         Ok(is_complete.then_some(found))
@@ -185,7 +185,7 @@ impl SiteReader {
         Ok(found)
     }
 
-    /// Those values of a foreign key for which the server finds no parent, by its own collations.
+    /// The values of a foreign key for which the server finds no parent, by its own collations.
     pub(super) async fn missing_parents(
         &mut self,
         parent: &SharedTable,
@@ -205,7 +205,7 @@ impl SiteReader {
                 missing.extend(unmatched);
                 continue;
             }
-            // Some parent is spelled otherwise than its child, and one answer does not tell whose it is.
+            // Some parent is spelled otherwise than its child, and one answer does not show whose it is.
             for values in unmatched {
                 if self
                     .parents(parent, key, std::slice::from_ref(&values))

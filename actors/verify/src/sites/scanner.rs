@@ -7,7 +7,7 @@ use oms_converge::{RowKey, SiteId};
 use oms_core::{Failure, Sink, SnapshotReader};
 use tokio::sync::mpsc;
 
-use super::{definitions::Definitions, table::SharedTable};
+use super::{definitions::TopologySchemas, table::SharedTable};
 use crate::{DifferenceKey, ReadRateLimit, ReaderFactory, Reconciler, Side, VerifyError, VerifyOptions};
 
 /// Reads site 0 as the source and another site as the destination.
@@ -25,7 +25,7 @@ impl ReaderFactory for SitePair {
 /// Finds the keys whose rows may differ between sites, on connections of its own.
 #[derive(Clone)]
 pub struct TableScanner {
-    pub(super) definitions: Arc<Definitions>,
+    pub(super) definitions: Arc<TopologySchemas>,
 }
 
 impl std::fmt::Debug for TableScanner {

@@ -1,4 +1,4 @@
-//! Keys, digests, log events and corrected rows, without a server.
+//! Tests keys, checksums, log events and corrected rows, without a server.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -54,7 +54,7 @@ fn row(id: i64, u: i64, t: &'static str) -> Row {
     TableShape::row(id, Some(u), Some(t))
 }
 
-fn of(values: [Value<'_>; 3]) -> Row {
+fn row_of(values: [Value<'_>; 3]) -> Row {
     RowBuilder::build(values.into_iter()).unwrap()
 }
 
@@ -74,7 +74,7 @@ fn keys_and_digests_do_not_depend_on_a_sites_charset_or_column_order() {
     let (table, _) = shared(vec![utf8.clone(), latin1, utf8]).unwrap();
     let (here, there) = (
         row(1, 2, "é"),
-        of([Value::Text(b"\xe9"), Value::Int(2), Value::Int(1)]),
+        row_of([Value::Text(b"\xe9"), Value::Int(2), Value::Int(1)]),
     );
     let key = table.key_of(0, &here).unwrap();
     assert_eq!(table.key_of(1, &there), Some(key.clone()));
@@ -134,12 +134,12 @@ fn logged_changes_become_writes_and_references() {
 
     let partial = logged(
         row(1, 5, "x"),
-        Some(of([Value::Absent, Value::Absent, Value::Text(b"y")])),
+        Some(row_of([Value::Absent, Value::Absent, Value::Text(b"y")])),
     );
     assert_eq!(partial.writes[0].after, Some(table.version(0, &row(1, 5, "y"))));
     assert!(partial.writes.len() == 1 && partial.references.is_empty());
 
-    let keyless = logged(of([Value::Absent, Value::Int(5), Value::Null]), None);
+    let keyless = logged(row_of([Value::Absent, Value::Int(5), Value::Null]), None);
     assert!(keyless.writes.is_empty());
     assert_eq!(keyless.untracked, BTreeSet::from([0]));
 }

@@ -112,7 +112,7 @@ impl MemoryTable {
     }
 }
 
-/// Appends an encoding whose byte order is the order of the stored column. `given` tells the
+/// Appends an encoding whose byte order is the order of the stored column. `given` has the
 /// character set of the value.
 fn encode(given: &ColumnType, stored: &ColumnType, value: Value<'_>, out: &mut Vec<u8>) {
     let number = |n: i128, out: &mut Vec<u8>| out.extend((n + (1 << 64)).to_be_bytes());
@@ -122,7 +122,7 @@ fn encode(given: &ColumnType, stored: &ColumnType, value: Value<'_>, out: &mut V
         Value::Year(v) | Value::Enum(v) => number(v.into(), out),
         Value::Timestamp(v) => number(v.into(), out),
         Value::Decimal(text) => {
-            // Two digits behind the point are enough for tests.
+            // Two digits after the point are enough for tests.
             let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
             let digits = format!("{whole}{fraction:0<2}");
             number(digits.parse().unwrap_or(0), out);
@@ -136,7 +136,7 @@ fn encode(given: &ColumnType, stored: &ColumnType, value: Value<'_>, out: &mut V
             };
             let binary = stored.collation().is_none_or(|c| c.ends_with("_bin"));
             let text = if binary { text } else { text.to_lowercase() };
-            // Padding: what is behind the end compares as a space.
+            // Padding: what is past the end compares as a space.
             out.extend(text.trim_end_matches(' ').bytes().flat_map(|b| [b.max(1), 0]));
             out.extend([b' ', 0, 0]);
         }

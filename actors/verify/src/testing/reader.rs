@@ -4,8 +4,9 @@ use std::{collections::VecDeque, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkDigest, ChunkRange, DigestColumn, DigestForm, Failure, KeyOrder, Position, Row, RowBatch,
-    RowBuilder, RowDigest, SnapshotReader, TableName, TableRead, TableSchema, Value, codes,
+    ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, DigestForm, Failure, KeyEstimator, KeyOrder,
+    Position, RangeReader, Row, RowBatch, RowBuilder, RowDigest, SnapshotReader, TableName, TableRead,
+    TableSchema, Value, codes,
 };
 
 use super::world::MemoryDatabases;
@@ -125,56 +126,6 @@ impl SnapshotReader for MemoryReader {
         Ok(())
     }
 
-    async fn digest_chunk(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<ChunkDigest>, Failure> {
-        if !self.world.can_digest() {
-            return Ok(None);
-        }
-        let rows = self.in_range(table, range)?;
-        // A real reader waits for its server here.
-        tokio::task::yield_now().await;
-        let digests: Vec<_> = rows.iter().map(|row| digest(row, columns)).collect();
-        let all = ring::digest::digest(&ring::digest::SHA256, digests.as_flattened());
-        Ok(Some(ChunkDigest {
-            rows: rows.len() as u64,
-            digest: all.as_ref().iter().map(|b| format!("{b:02x}")).collect(),
-        }))
-    }
-
-    async fn digest_rows(
-        &mut self,
-        table: &TableSchema,
-        range: &ChunkRange,
-        columns: &[DigestColumn],
-    ) -> Result<Option<Vec<RowDigest>>, Failure> {
-        let rows = self.in_range(table, range)?;
-        tokio::task::yield_now().await;
-        Ok(Some(rows.iter().map(|row| digest(row, columns)).collect()))
-    }
-
-    async fn digested_key(
-        &mut self,
-        table: &TableSchema,
-        after: Option<&Row>,
-        rows: u64,
-        columns: &[DigestColumn],
-    ) -> Result<Option<(Row, RowDigest)>, Failure> {
-        let behind = ChunkRange {
-            after: after.cloned(),
-            through: None,
-        };
-        let found = self.in_range(table, &behind)?;
-        tokio::task::yield_now().await;
-        let at = usize::try_from(rows.saturating_sub(1)).unwrap_or(usize::MAX);
-        Ok(found
-            .get(at)
-            .map(|row| (key_row(table, row), digest(row, columns))))
-    }
-
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
         self.world.tick()?;
         let rows = self.world.with(self.side, &table.name, |stored| {
@@ -228,5 +179,70 @@ impl SnapshotReader for MemoryReader {
     async fn count(&mut self, table: &TableSchema) -> Result<u64, Failure> {
         self.world
             .with(self.side, &table.name, |stored| stored.rows().count() as u64)
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        None
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        Some(self)
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        None
+    }
+}
+
+#[async_trait]
+impl ChunkDigester for MemoryReader {
+    async fn digest_chunk(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<ChunkDigest>, Failure> {
+        if !self.world.can_digest() {
+            return Ok(None);
+        }
+        let rows = self.in_range(table, range)?;
+        // A real reader waits for its server here.
+        tokio::task::yield_now().await;
+        let digests: Vec<_> = rows.iter().map(|row| digest(row, columns)).collect();
+        let all = ring::digest::digest(&ring::digest::SHA256, digests.as_flattened());
+        Ok(Some(ChunkDigest {
+            rows: rows.len() as u64,
+            digest: all.as_ref().iter().map(|b| format!("{b:02x}")).collect(),
+        }))
+    }
+
+    async fn digest_rows(
+        &mut self,
+        table: &TableSchema,
+        range: &ChunkRange,
+        columns: &[DigestColumn],
+    ) -> Result<Option<Vec<RowDigest>>, Failure> {
+        let rows = self.in_range(table, range)?;
+        tokio::task::yield_now().await;
+        Ok(Some(rows.iter().map(|row| digest(row, columns)).collect()))
+    }
+
+    async fn digested_key(
+        &mut self,
+        table: &TableSchema,
+        after: Option<&Row>,
+        rows: u64,
+        columns: &[DigestColumn],
+    ) -> Result<Option<(Row, RowDigest)>, Failure> {
+        let remainder = ChunkRange {
+            after: after.cloned(),
+            through: None,
+        };
+        let found = self.in_range(table, &remainder)?;
+        tokio::task::yield_now().await;
+        let at = usize::try_from(rows.saturating_sub(1)).unwrap_or(usize::MAX);
+        Ok(found
+            .get(at)
+            .map(|row| (key_row(table, row), digest(row, columns))))
     }
 }

@@ -21,10 +21,10 @@ pub type WriteGenerator =
 /// reaches the destination in order, `lag` accesses later.
 #[derive(Clone)]
 pub struct MemoryDatabases {
-    inner: Arc<Mutex<Inner>>,
+    inner: Arc<Mutex<DatabaseState>>,
 }
 
-struct Inner {
+struct DatabaseState {
     source: BTreeMap<TableName, MemoryTable>,
     destination: BTreeMap<TableName, MemoryTable>,
     names: BTreeMap<TableName, TableName>,
@@ -48,7 +48,7 @@ impl MemoryDatabases {
             .collect();
         let (source, destination): (Vec<_>, Vec<_>) = tables.into_iter().unzip();
         let map = |tables: Vec<MemoryTable>| tables.into_iter().map(|t| (t.schema.name.clone(), t)).collect();
-        let inner = Inner {
+        let inner = DatabaseState {
             source: map(source),
             destination: map(destination),
             names,
@@ -65,7 +65,7 @@ impl MemoryDatabases {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, DatabaseState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -81,7 +81,7 @@ impl MemoryDatabases {
         self.lock().fail_in = accesses;
     }
 
-    /// Whether the servers can digest; they can unless told otherwise.
+    /// Whether the servers can digest; by default they can.
     pub fn set_digests(&self, able: bool) {
         self.lock().digests = able;
     }
@@ -158,7 +158,7 @@ impl MemoryDatabases {
     }
 }
 
-impl Inner {
+impl DatabaseState {
     /// Time passes: a write at the source, and what is due at the destination.
     fn step(&mut self) {
         self.now += 1;

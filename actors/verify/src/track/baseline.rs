@@ -17,18 +17,18 @@ use crate::{
 };
 
 /// The logs are not read while a snapshot's position is sought.
-const SNAPSHOT_WITHIN: Duration = Duration::from_secs(15);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A snapshot precedes what was read of the log only while a logged transaction is committing.
 const SNAPSHOT_ATTEMPTS: usize = 3;
 /// Missing parents of one table that are kept.
-const MOST_ORPHANED: usize = 100_000;
+const MAX_ORPHANED: usize = 100_000;
 
 /// A scan that [`ChangeTracker::begin_baseline`] starts.
 #[derive(Clone, Copy, Debug)]
-pub struct BaselineTask(Task);
+pub struct BaselineTask(BaselineKind);
 
 #[derive(Clone, Copy, Debug)]
-enum Task {
+enum BaselineKind {
     /// Of the table at this place.
     Sum(usize),
     /// Of the foreign key with this number.
@@ -37,22 +37,22 @@ enum Task {
 
 /// The outcome of a scan, for [`ChangeTracker::finish_baseline`].
 #[derive(Debug)]
-pub struct Baseline(Scanned);
+pub struct Baseline(BaselineResult);
 
 #[derive(Debug)]
-enum Scanned {
+enum BaselineResult {
     Sum(usize, Result<RowSum, VerifyError>),
     Orphans(usize, Result<HashSet<Row>, VerifyError>),
 }
 
 /// A table in a consistent snapshot.
-struct Snapshot {
+struct TableSnapshot {
     reader: Box<dyn SnapshotReader>,
     table: Arc<TableSchema>,
     position: Position,
 }
 
-impl Snapshot {
+impl TableSnapshot {
     /// At or after the position that the log is read to: earlier changes cannot be added any more.
     async fn open((source, name, read): (Arc<dyn Source>, TableName, Position)) -> Result<Self, Failure> {
         let names = [name];
@@ -90,15 +90,15 @@ impl Snapshot {
     }
 }
 
-fn no_position(words: String) -> Failure {
-    Failure::new(codes::import::SNAPSHOT_POSITION_UNKNOWN, words)
+fn no_position(message: String) -> Failure {
+    Failure::new(codes::import::SNAPSHOT_POSITION_UNKNOWN, message)
 }
 
 /// The source's sum less the destination's.
 async fn difference(
     plan: VerifyPlan,
     rule: TableRule,
-    [source, destination]: [Snapshot; 2],
+    [source, destination]: [TableSnapshot; 2],
 ) -> Result<RowSum, VerifyError> {
     let pace = ReadThrottle::new(plan.options.pacing, Arc::default());
     let reading = (&pace, plan.options.batch_bytes());
@@ -154,10 +154,10 @@ async fn missing_parents(
                 missing.insert(values);
             }
         }
-        if missing.len() > MOST_ORPHANED {
+        if missing.len() > MAX_ORPHANED {
             return Err(VerifyError::NotComparable {
                 table: child.pair.source.name.clone(),
-                detail: format!("more than {MOST_ORPHANED} of its parents are missing"),
+                detail: format!("more than {MAX_ORPHANED} of its parents are missing"),
             });
         }
         if row.is_none() {
@@ -182,9 +182,9 @@ impl ChangeTracker {
             .cascades
             .by_deleted_key()
             .filter(|(_, key)| self.keys.has_unlogged_deletes(key.parent) && self.keys.is_tracked(key.child));
-        let tasks = keyless.map(|(place, _)| Task::Sum(place));
+        let tasks = keyless.map(|(place, _)| BaselineKind::Sum(place));
         tasks
-            .chain(below_cascades.map(|(number, _)| Task::Orphans(number)))
+            .chain(below_cascades.map(|(number, _)| BaselineKind::Orphans(number)))
             .map(BaselineTask)
             .collect()
     }
@@ -193,15 +193,16 @@ impl ChangeTracker {
     pub async fn begin_baseline(&mut self, task: BaselineTask) -> BoxFuture<'static, Baseline> {
         let plan = self.plan.clone();
         match task.0 {
-            Task::Sum(place) => {
+            BaselineKind::Sum(place) => {
                 let opened = self.open_snapshots(place).await;
                 let scan = async move {
                     let (rule, snapshots) = opened?;
                     difference(plan, rule, snapshots).await
                 };
-                scan.map(move |sum| Baseline(Scanned::Sum(place, sum))).boxed()
+                scan.map(move |sum| Baseline(BaselineResult::Sum(place, sum)))
+                    .boxed()
             }
-            Task::Orphans(number) => {
+            BaselineKind::Orphans(number) => {
                 let tables = self.cascades.get(number).and_then(|key| {
                     let rules = [self.rule(key.parent)?.clone(), self.rule(key.child)?.clone()];
                     Some((rules, key.lookup.clone()?))
@@ -210,13 +211,13 @@ impl ChangeTracker {
                     let (rules, lookup) = tables.ok_or(VerifyError::Internal("an unknown foreign key"))?;
                     missing_parents(plan, rules, lookup).await
                 };
-                scan.map(move |missing| Baseline(Scanned::Orphans(number, missing)))
+                scan.map(move |missing| Baseline(BaselineResult::Orphans(number, missing)))
                     .boxed()
             }
         }
     }
 
-    async fn open_snapshots(&mut self, place: usize) -> Result<(TableRule, [Snapshot; 2]), VerifyError> {
+    async fn open_snapshots(&mut self, place: usize) -> Result<(TableRule, [TableSnapshot; 2]), VerifyError> {
         let (rule, source, destination) = match (self.rule(place), self.logs.as_slice()) {
             (Some(rule), [source, destination]) => (
                 rule.clone(),
@@ -225,11 +226,11 @@ impl ChangeTracker {
             ),
             _ => return Err(VerifyError::Internal("the logs are not read any more")),
         };
-        let both = futures::future::try_join(Snapshot::open(source), Snapshot::open(destination));
-        let (source, destination) = tokio::time::timeout(SNAPSHOT_WITHIN, both).await.map_err(|_| {
+        let both = futures::future::try_join(TableSnapshot::open(source), TableSnapshot::open(destination));
+        let (source, destination) = tokio::time::timeout(SNAPSHOT_TIMEOUT, both).await.map_err(|_| {
             no_position(format!(
                 "no snapshot with a known position within {} s",
-                SNAPSHOT_WITHIN.as_secs()
+                SNAPSHOT_TIMEOUT.as_secs()
             ))
         })??;
         self.sums
@@ -237,25 +238,25 @@ impl ChangeTracker {
         Ok((rule, [source, destination]))
     }
 
-    /// Takes a scan's outcome. `Some` tells why a table may have to be compared completely after all.
+    /// Takes a scan's outcome. `Some` gives the reason why a table may have to be compared completely after all.
     ///
     /// # Errors
     /// Transient failures of a scan for orphans.
     pub fn finish_baseline(&mut self, baseline: Baseline) -> Result<Option<String>, Failure> {
         let (place, error) = match baseline.0 {
-            Scanned::Sum(place, Ok(difference)) => {
+            BaselineResult::Sum(place, Ok(difference)) => {
                 if self.sums.complete(place, difference) {
                     self.keys.track_by_sum(place);
                 }
                 return Ok(None);
             }
             // Also after a transient error: a server may have no slot or connection to spare.
-            Scanned::Sum(place, Err(error)) => {
+            BaselineResult::Sum(place, Err(error)) => {
                 self.sums.remove(place);
                 (place, error)
             }
-            Scanned::Orphans(_, Err(error)) if error.ends_run() => return Err(error.into()),
-            Scanned::Orphans(number, missing) => {
+            BaselineResult::Orphans(_, Err(error)) if error.ends_run() => return Err(error.into()),
+            BaselineResult::Orphans(number, missing) => {
                 let Some((parent, child)) = self.cascades.get(number).map(|key| (key.parent, key.child))
                 else {
                     return Ok(None);

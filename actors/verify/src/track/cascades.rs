@@ -36,7 +36,7 @@ pub(super) struct ForeignKey {
     pub(super) lookup: Option<ChildLookup>,
 }
 
-/// How the destination is asked for the children of a parent.
+/// The lookup that finds a parent's children at the destination.
 #[derive(Clone, Debug)]
 pub(super) struct ChildLookup {
     /// The child at the destination, with the foreign key as its only key.
@@ -49,7 +49,7 @@ pub(super) struct ChildLookup {
 
 /// The tables that one action can change, through all levels.
 #[derive(Debug, Default)]
-struct Reach {
+struct AffectedTables {
     /// Their changed rows cannot be found.
     untracked: Vec<usize>,
     /// They may lose rows.
@@ -155,7 +155,7 @@ impl ForeignKey {
         })
     }
 
-    /// Where its columns are in the key of a deleted parent, if that key finds the children.
+    /// The positions of its columns in the key of a deleted parent, if that key finds the children.
     fn in_deleted_key(&self) -> Option<&[usize]> {
         self.on_delete?;
         self.lookup.as_ref()?.in_parent_key.as_deref()
@@ -164,7 +164,7 @@ impl ForeignKey {
 
 impl ForeignKeyCascades {
     /// Among tables with their places. Every action makes its child untracked, until [`Self::track_children`].
-    pub(super) fn of(
+    pub(super) fn among(
         tables: &[(usize, Arc<TableSchema>)],
         traits: &BTreeMap<TableName, TrackedTableTraits>,
     ) -> Self {
@@ -248,8 +248,8 @@ impl ForeignKeyCascades {
     }
 
     /// Of an action that deletes the key's children, or else updates them.
-    fn reach(&self, number: usize, deletes: bool) -> Reach {
-        let (mut reach, mut open) = (Reach::default(), vec![(number, deletes)]);
+    fn reach(&self, number: usize, deletes: bool) -> AffectedTables {
+        let (mut reach, mut open) = (AffectedTables::default(), vec![(number, deletes)]);
         while let Some((number, deletes)) = open.pop() {
             let Some(key) = self.keys.get(number) else {
                 continue;

@@ -8,16 +8,16 @@ use super::UntrackedReason;
 use crate::{DifferenceKey, Side};
 
 /// Bytes that all keys may take.
-const MOST_BYTES: usize = 64 << 20;
-/// What a key takes beside its bytes.
-const OVERHEAD: usize = 128;
+const MAX_BYTES: usize = 64 << 20;
+/// The memory overhead of a key, beside its bytes.
+const KEY_OVERHEAD_BYTES: usize = 128;
 /// Comparisons in a row, with no change in between, after which a row counts as different.
-const PROVING: u32 = 3;
+const CONFIRMATIONS: u32 = 3;
 
 /// A changed key.
 #[derive(Clone, Debug)]
 pub(super) struct ChangedKey {
-    /// Whose columns the values are of.
+    /// The side whose column types the values have.
     pub(super) side: Side,
     pub(super) key: Row,
     /// The round in which it was last seen in a log.
@@ -43,7 +43,7 @@ impl ChangedKey {
     }
 
     pub(super) fn differs(&self) -> bool {
-        self.misses >= PROVING
+        self.misses >= CONFIRMATIONS
     }
 
     pub(super) fn difference_key(&self) -> DifferenceKey {
@@ -75,7 +75,7 @@ pub(super) struct ChangedKeys {
 }
 
 fn weight(identity: &[u8]) -> usize {
-    2 * identity.len() + OVERHEAD
+    2 * identity.len() + KEY_OVERHEAD_BYTES
 }
 
 impl ChangedKeys {
@@ -83,7 +83,7 @@ impl ChangedKeys {
         Self {
             tables: std::iter::repeat_with(TableKeys::default).take(tables).collect(),
             bytes: 0,
-            most_bytes: MOST_BYTES,
+            most_bytes: MAX_BYTES,
         }
     }
 
@@ -228,7 +228,7 @@ mod tests {
     fn a_change_voids_the_comparisons_before_it() {
         let mut keys = ChangedKeys::new(1);
         note(&mut keys, 0, 1);
-        for _ in 0..PROVING {
+        for _ in 0..CONFIRMATIONS {
             keys.compared(0, &[1], false, 0);
         }
         assert!(keys.tables[0].keys[&vec![1]].differs());

@@ -34,7 +34,7 @@ pub(super) struct Checkpoint {
     pub(super) entries: Vec<CheckpointEntry>,
 }
 
-/// What a checkpoint holds of a table, with its index.
+/// One item of a checkpoint, with its table's index.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum CheckpointEntry {
@@ -49,7 +49,7 @@ pub(super) enum CheckpointEntry {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct CheckpointHeader {
     first_run: u32,
     positions: Option<[Position; 2]>,
     /// Records with entries that follow. Those beyond are of earlier checkpoints.
@@ -92,7 +92,7 @@ impl CheckpointStore {
     /// Replaces the checkpoint, in one transaction.
     pub(super) async fn save(&self, checkpoint: &Checkpoint) -> Result<(), VerifyError> {
         let parts = pack(&checkpoint.entries)?;
-        let head = encode(&Head {
+        let head = encode(&CheckpointHeader {
             first_run: checkpoint.first_run,
             positions: checkpoint.positions.clone(),
             parts: parts.len() as u64,
@@ -109,10 +109,10 @@ impl CheckpointStore {
         self.writer.put(&records).await.map_err(VerifyError::Records)
     }
 
-    /// What was saved last. Nobody else may write meanwhile.
+    /// Loads the last checkpoint. Nobody else may write meanwhile.
     pub(super) async fn load(&self) -> Result<Option<(Vec<TrackedTable>, Checkpoint)>, VerifyError> {
         let (reader, list) = (self.reader.as_ref(), self.list("checkpoint"));
-        let Some(head) = one::<Head>(reader, &list, 0).await? else {
+        let Some(head) = one::<CheckpointHeader>(reader, &list, 0).await? else {
             return Ok(None);
         };
         let mut parts: Vec<(u64, Vec<CheckpointEntry>)> = all(reader, &list, 1).await?;

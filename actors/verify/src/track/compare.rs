@@ -73,7 +73,7 @@ async fn compare(
 }
 
 impl ChangeTracker {
-    /// Compares the keys noted up to a round, and the children of the parents among them; tells how many these were.
+    /// Compares the keys noted up to a round, and the children of the parents among them; returns their number.
     pub(super) async fn compare_through(&mut self, round: u64) -> Result<usize, Failure> {
         let due = |(place, table): (usize, &TableKeys)| {
             let keys = table
@@ -125,7 +125,7 @@ impl ChangeTracker {
     }
 
     /// Untracks a table whose rows cannot be read, and opens new readers. Most likely its DDL is still to come in the log; the
-    /// verification at rest will tell.
+    /// verification at rest will decide.
     async fn give_up(&mut self, place: usize, error: VerifyError) -> Result<ReaderPair, VerifyError> {
         if error.ends_run() {
             return Err(error);

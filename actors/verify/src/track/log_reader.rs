@@ -16,10 +16,10 @@ use super::{
 use crate::{Side, VerifyError, compare::TableRule, scan::RowSum};
 
 /// Bytes of a record's rows that are decoded together.
-const PART: usize = 1 << 20;
+const DECODE_PART_BYTES: usize = 1 << 20;
 
 /// A table as the decoder numbers it.
-struct Decoded {
+struct DecodedTable {
     /// Its place among the tracked tables.
     place: usize,
     schema: Arc<TableSchema>,
@@ -28,7 +28,7 @@ struct Decoded {
 }
 
 /// A connection to the log.
-struct Open {
+struct LogConnection {
     capture: Box<dyn Capture>,
     decoder: Box<dyn LogDecoder>,
 }
@@ -39,13 +39,13 @@ pub(super) struct LogReader {
     log: Arc<dyn Source>,
     /// Its changes are found by comparing snapshots, which begins with each connection.
     polled: bool,
-    tables: Vec<Decoded>,
+    tables: Vec<DecodedTable>,
     pub(super) cascades: ForeignKeyCascades,
     /// The keys of all transactions up to here are noted.
     pub(super) position: Position,
-    /// What the transaction under way has done to tables without a key, by place.
+    /// The open transaction's effect on the sums of tables without a key, by place.
     uncommitted: BTreeMap<usize, RowSum>,
-    open: Option<Open>,
+    open: Option<LogConnection>,
 }
 
 impl LogReader {
@@ -62,7 +62,7 @@ impl LogReader {
         let tables: Vec<(usize, Arc<TableSchema>)> = places.into_iter().zip(schemas).collect();
         let cascades = match log.logs_cascades().await? {
             true => ForeignKeyCascades::default(),
-            false => ForeignKeyCascades::of(&tables, traits),
+            false => ForeignKeyCascades::among(&tables, traits),
         };
         let decoded = |(place, schema): (usize, Arc<TableSchema>)| {
             let mut names = traits
@@ -70,7 +70,7 @@ impl LogReader {
                 .map(|t| t.members.clone())
                 .unwrap_or_default();
             names.push(schema.name.clone());
-            Decoded { place, schema, names }
+            DecodedTable { place, schema, names }
         };
         Ok(Self {
             side,
@@ -86,7 +86,7 @@ impl LogReader {
 
     /// The places of the tables that the log defines otherwise than they are compared.
     pub(super) fn redefined(&self, rules: &[Option<TableRule>]) -> Vec<usize> {
-        let differs = |table: &&Decoded| {
+        let differs = |table: &&DecodedTable| {
             let compared = rules
                 .get(table.place)
                 .and_then(Option::as_ref)
@@ -103,7 +103,7 @@ impl LogReader {
             .collect()
     }
 
-    /// Where a table's snapshot comes from, its name there, and the position that the log is read to. A polling cycle cannot be
+    /// The source of a table's snapshot, its name there, and the position that the log is read to. A polling cycle cannot be
     /// divided, so that snapshot is as of this position.
     pub(super) fn snapshot_source(
         &self,
@@ -128,9 +128,9 @@ impl LogReader {
         Ok(())
     }
 
-    async fn opened(&mut self) -> Result<Open, Failure> {
+    async fn opened(&mut self) -> Result<LogConnection, Failure> {
         let map = TableMap::new(self.tables.iter().map(|t| t.schema.clone()).collect());
-        Ok(Open {
+        Ok(LogConnection {
             decoder: self.log.decoder(Arc::new(map), &self.position)?,
             capture: self.log.open_capture(&self.position).await?,
         })
@@ -149,8 +149,8 @@ impl LogReader {
         if let (Position::Binlog(read), Position::Binlog(now)) = (&self.position, &end)
             && read.server != now.server
         {
-            let words = format!("server {} has taken the place of {}", now.server, read.server);
-            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+            let message = format!("server {} has taken the place of {}", now.server, read.server);
+            return Err(Failure::new(codes::src::SERVER_CHANGED, message));
         }
         // A connection of its own, which ends with this call: a polled source would pause before its next cycle.
         let mut cycle = None;
@@ -165,7 +165,9 @@ impl LogReader {
             };
             let record = open.capture.next().await?;
             let ddl = loop {
-                let progress = open.decoder.decode_part(&record, &mut events, PART)?;
+                let progress = open
+                    .decoder
+                    .decode_part(&record, &mut events, DECODE_PART_BYTES)?;
                 let mut ddl = None;
                 for event in events.drain(..) {
                     match event {
@@ -280,7 +282,7 @@ fn add_change(sum: &mut RowSum, side: Side, rule: &TableRule, change: &RowChange
 
 fn note_keys(
     side: Side,
-    table: &Decoded,
+    table: &DecodedTable,
     rule: Option<&TableRule>,
     cascades: &ForeignKeyCascades,
     change: &RowChange,

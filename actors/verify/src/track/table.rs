@@ -103,7 +103,7 @@ pub fn untracked_beforehand(
         .collect();
     let mut cascades = match logs_cascades {
         true => ForeignKeyCascades::default(),
-        false => ForeignKeyCascades::of(&sources, traits),
+        false => ForeignKeyCascades::among(&sources, traits),
     };
     if let Some(indirect) = indirect {
         cascades.track_children(&rules, indirect);

@@ -25,13 +25,13 @@ use crate::{
 };
 
 /// Rounds whose positions are remembered while incremental synchronization has not reached them.
-const MOST_MARKS: usize = 1_024;
+const MAX_MARKS: usize = 1_024;
 /// Keys in a checkpoint.
-const MOST_SAVED: usize = 10_000;
+const MAX_SAVED: usize = 10_000;
 /// Rows that may differ before their tables are given up.
-const MOST_DIFFERING: usize = MOST_SAVED / 2;
+const MAX_DIFFERING: usize = MAX_SAVED / 2;
 /// How often a checkpoint is saved when nothing changes.
-const SAVE_EVERY: Duration = Duration::from_secs(10);
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Opens a polled side so that its rows are read as of a position of its log.
 pub type SourceAsOf = Arc<dyn Fn(Side, &Position) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
@@ -55,9 +55,9 @@ pub struct ChangeLogs {
     pub traits: BTreeMap<TableName, TrackedTableTraits>,
 }
 
-/// How far both logs were read in a round.
+/// The positions of both logs after a round.
 #[derive(Clone)]
-struct Mark {
+struct RoundMark {
     round: u64,
     positions: [Position; 2],
     /// The running sums there, by place.
@@ -89,15 +89,15 @@ pub struct ChangeTracker {
     lost: Option<String>,
     pub(super) readers: Option<ReaderPair>,
     pub(super) round: u64,
-    marks: VecDeque<Mark>,
+    marks: VecDeque<RoundMark>,
     /// The last mark whose keys were all compared.
-    compared: Option<Mark>,
+    compared: Option<RoundMark>,
     saved: (u64, Instant),
     /// The round up to which a checkpoint is waited for.
     awaited: u64,
 }
 
-fn defined(rule: &TableRule) -> TrackedTable {
+fn tracked_table(rule: &TableRule) -> TrackedTable {
     TrackedTable {
         source: rule.pair.source.name.clone(),
         destination: rule.pair.destination.name.clone(),
@@ -114,11 +114,11 @@ fn store(plan: &VerifyPlan, number: u32) -> CheckpointStore {
 }
 
 impl ChangeTracker {
-    /// Begins to track the plan's tables at the ends of both logs. The plan's run must not have begun. `number` tells this tracking
+    /// Begins to track the plan's tables at the ends of both logs. The plan's run must not have begun. `number` distinguishes this tracking
     /// from earlier ones, which are forgotten.
     pub async fn begin(plan: &VerifyPlan, logs: &ChangeLogs, number: u32) -> Result<Self, Failure> {
         let rules = plan.tables.iter().filter_map(|pair| rule_of(plan, pair));
-        let tables: Vec<TrackedTable> = rules.map(|rule| defined(&rule)).collect();
+        let tables: Vec<TrackedTable> = rules.map(|rule| tracked_table(&rule)).collect();
         store(plan, number).begin(&tables).await?;
         let ends = futures::try_join!(logs.source.start_position(), logs.destination.start_position());
         let (positions, failure) = match ends {
@@ -135,7 +135,7 @@ impl ChangeTracker {
         Ok(tracker)
     }
 
-    /// Goes on where an earlier owner ended; `None`: tracking has not begun under this number.
+    /// Resumes where an earlier owner ended; `None`: tracking has not begun under this number.
     pub async fn resume(plan: &VerifyPlan, logs: &ChangeLogs, number: u32) -> Result<Option<Self>, Failure> {
         let Some((tables, checkpoint)) = store(plan, number).load().await? else {
             return Ok(None);
@@ -155,8 +155,9 @@ impl ChangeTracker {
     ) -> Result<Self, Failure> {
         let pairs: HashMap<&TableName, &TablePair> =
             plan.tables.iter().map(|p| (&p.source.name, p)).collect();
-        let rule =
-            |table: &TrackedTable| rule_of(plan, pairs.get(&table.source)?).filter(|r| defined(r) == *table);
+        let rule = |table: &TrackedTable| {
+            rule_of(plan, pairs.get(&table.source)?).filter(|r| tracked_table(r) == *table)
+        };
         let mut tracker = Self {
             plan: plan.clone(),
             change_logs: logs.clone(),
@@ -214,11 +215,11 @@ impl ChangeTracker {
             }
         }
         match (checkpoint.positions, failure) {
-            (_, Some(failure)) => tracker.lose(failure).await?,
+            (_, Some(failure)) => tracker.abandon_tracking(failure).await?,
             (None, None) => tracker.untrack_all("a log could not be read on".to_owned()),
             (Some(positions), None) => {
                 if let Err(failure) = tracker.open_logs(logs, positions).await {
-                    tracker.lose(failure).await?;
+                    tracker.abandon_tracking(failure).await?;
                 }
             }
         }
@@ -239,8 +240,8 @@ impl ChangeTracker {
     }
 
     /// Of the present round, in which the logs are read to these positions.
-    fn mark(&self, positions: [Position; 2]) -> Mark {
-        Mark {
+    fn mark(&self, positions: [Position; 2]) -> RoundMark {
+        RoundMark {
             round: self.round,
             sums: self.sums.at(&positions),
             positions,
@@ -337,7 +338,7 @@ impl ChangeTracker {
     }
 
     /// Gives all tables up for a failure that will not pass.
-    async fn lose(&mut self, failure: Failure) -> Result<(), Failure> {
+    async fn abandon_tracking(&mut self, failure: Failure) -> Result<(), Failure> {
         if failure.is_transient() {
             return Err(failure);
         }
@@ -382,19 +383,19 @@ impl ChangeTracker {
             }
         }
         if let Err(failure) = read {
-            return self.lose(failure).await;
+            return self.abandon_tracking(failure).await;
         }
         self.untrack_children();
         if let Some(mark) = self.positions().map(|positions| self.mark(positions)) {
-            self.marks.truncate(MOST_MARKS - 1);
+            self.marks.truncate(MAX_MARKS - 1);
             self.marks.push_back(mark);
         }
         Ok(())
     }
 
-    /// Compares the keys of earlier rounds whose changes are applied, as far as `applied` tells.
+    /// Compares the keys of earlier rounds whose changes are applied, according to `applied`.
     pub async fn compare_applied(&mut self, applied: &Position) -> Result<(), Failure> {
-        let passed = |mark: &Mark| {
+        let passed = |mark: &RoundMark| {
             let [at_source, _] = &mark.positions;
             mark.round < self.round && applied >= at_source
         };
@@ -404,7 +405,7 @@ impl ChangeTracker {
         self.compare_through(mark.round).await?;
         self.marks.retain(|later| later.round > mark.round);
         self.compared = Some(mark);
-        if self.differing().iter().map(|(_, rows)| rows).sum::<usize>() > MOST_DIFFERING {
+        if self.differing().iter().map(|(_, rows)| rows).sum::<usize>() > MAX_DIFFERING {
             let fullest = self
                 .keys
                 .iter()
@@ -413,13 +414,13 @@ impl ChangeTracker {
                 self.keys.untrack(place, &UntrackedReason::TooManyDifferences);
             }
         }
-        if self.saved.0 < self.awaited || self.saved.1.elapsed() > SAVE_EVERY {
+        if self.saved.0 < self.awaited || self.saved.1.elapsed() > SAVE_INTERVAL {
             self.save().await?;
         }
         Ok(())
     }
 
-    /// Reads both logs to their ends and compares all keys that are left; tells how many these were.
+    /// Reads both logs to their ends and compares all keys that are left; returns their number.
     pub async fn conclude(&mut self) -> Result<usize, Failure> {
         self.read_logs().await?;
         self.compare_through(u64::MAX).await
@@ -457,7 +458,7 @@ impl ChangeTracker {
                 );
             }
         }
-        if keys.len() > MOST_SAVED {
+        if keys.len() > MAX_SAVED {
             return Ok(());
         }
         entries.append(&mut keys);
@@ -517,7 +518,7 @@ impl ChangeTracker {
     }
 
     /// Of the plan's tables that are tracked and defined as they were: the keys that are left. A table whose running sums differ is
-    /// not among them, because only reading it tells the rows.
+    /// not among them, because only reading it identifies the rows.
     pub fn left(&self, plan: &VerifyPlan) -> BTreeMap<TableName, Vec<DifferenceKey>> {
         let sums = self.positions().map(|at| self.sums.at(&at)).unwrap_or_default();
         let agrees =
@@ -532,7 +533,7 @@ impl ChangeTracker {
             .collect();
         let left = plan.tables.iter().filter_map(|pair| {
             let (table, keys) = tracked.get(&pair.source.name)?;
-            rule_of(plan, pair).filter(|rule| defined(rule) == **table)?;
+            rule_of(plan, pair).filter(|rule| tracked_table(rule) == **table)?;
             Some((
                 table.source.clone(),
                 keys.keys.values().map(ChangedKey::difference_key).collect(),

@@ -24,29 +24,30 @@ use crate::{
     progress::TableProgressCell,
     results::ResultRecorder,
     scan::{ReadThrottle, ReaderPair},
+    shards::{RunShards, WorkerShard, request_shards},
 };
 
 /// How long the end of an interrupted run may take.
-const NOTED_WITHIN: Duration = Duration::from_secs(1);
+const INTERRUPTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tables with chunks left, and how many workers are at each. A table is opened when the first worker comes to it and
 /// dropped when it has ended, so that a run over many tables keeps little of each.
-struct Queue {
-    tables: Mutex<Vec<Slot>>,
+struct TableQueue {
+    tables: Mutex<Vec<TableSlot>>,
     /// Tables whose chunks are all compared, or that could not be opened.
-    scanned: mpsc::Sender<Ready>,
+    scanned: mpsc::Sender<FinishedTable>,
 }
 
-/// A table to end.
-enum Ready {
+/// A table whose verification can be finished.
+enum FinishedTable {
     /// All of its chunks are compared.
     Scanned(Arc<TableRun>),
     /// It cannot be compared.
-    Refused(Arc<Opening>, VerifyError),
+    Refused(Arc<TableInput>, VerifyError),
 }
 
-struct Slot {
-    opening: Arc<Opening>,
+struct TableSlot {
+    opening: Arc<TableInput>,
     /// Opened once; workers that come meanwhile wait.
     run: Arc<OnceCell<Arc<TableRun>>>,
     workers: usize,
@@ -55,8 +56,8 @@ struct Slot {
     refused: bool,
 }
 
-/// What a table is opened with.
-struct Opening {
+/// The inputs for opening a table's run.
+struct TableInput {
     number: usize,
     pair: TablePair,
     cell: Arc<TableProgressCell>,
@@ -64,15 +65,15 @@ struct Opening {
 }
 
 /// A table that a worker has taken.
-struct Taken {
+struct TakenTable {
     at: usize,
-    opening: Arc<Opening>,
+    opening: Arc<TableInput>,
     run: Arc<OnceCell<Arc<TableRun>>>,
 }
 
-impl Queue {
+impl TableQueue {
     /// The table with the fewest workers.
-    fn take(&self) -> Option<Taken> {
+    fn take(&self) -> Option<TakenTable> {
         let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
         let (at, slot) = tables
             .iter_mut()
@@ -80,7 +81,7 @@ impl Queue {
             .filter(|(_, s)| !s.exhausted)
             .min_by_key(|(_, s)| s.workers)?;
         slot.workers += 1;
-        Some(Taken {
+        Some(TakenTable {
             at,
             opening: slot.opening.clone(),
             run: slot.run.clone(),
@@ -108,7 +109,7 @@ impl Queue {
         };
         if let Some(run) = passed {
             // There is room for every table; an error means that the run is over.
-            let _ = self.scanned.send(Ready::Scanned(run)).await;
+            let _ = self.scanned.send(FinishedTable::Scanned(run)).await;
         }
     }
 
@@ -125,7 +126,7 @@ impl Queue {
             Ok::<(), VerifyError>(())
         };
         // The end has another cause already, and it must not wait for a destination that is away.
-        match tokio::time::timeout(NOTED_WITHIN, all).await {
+        match tokio::time::timeout(INTERRUPTION_TIMEOUT, all).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(%error, "the last chunks are compared again"),
             Err(_) => tracing::debug!("the last chunks are compared again: the destination does not answer"),
@@ -134,7 +135,7 @@ impl Queue {
 
     /// Gives up a table that could not be opened. Other workers that waited for it try again; only the first one
     /// passes it on.
-    async fn give_up(&self, taken: &Taken, error: VerifyError) {
+    async fn give_up(&self, taken: &TakenTable, error: VerifyError) {
         let first = {
             let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
             tables.get_mut(taken.at).is_some_and(|slot| {
@@ -146,7 +147,7 @@ impl Queue {
         if first {
             let _ = self
                 .scanned
-                .send(Ready::Refused(taken.opening.clone(), error))
+                .send(FinishedTable::Refused(taken.opening.clone(), error))
                 .await;
         }
     }
@@ -165,10 +166,10 @@ pub(super) async fn run(
     for (number, table) in chosen.into_iter().enumerate() {
         let (source, destination) = table.names();
         let estimate = match &table {
-            Chosen::Pair(pair, recorded) => recorded
+            SelectedTable::Pair(pair, recorded) => recorded
                 .as_ref()
                 .map_or(pair.source.estimated_rows, |r| r.len() as u64),
-            Chosen::Refused(..) => 0,
+            SelectedTable::Refused(..) => 0,
         };
         let cell = progress.add_table(source.clone(), destination.clone(), estimate);
         let known = ended.get(number);
@@ -177,13 +178,15 @@ pub(super) async fn run(
             continue;
         }
         match table {
-            Chosen::Refused(_, _, failure) => {
+            SelectedTable::Refused(_, _, failure) => {
                 let copy = oms_core::Failure::new(failure.code(), failure.detail().to_owned());
                 let names = (source, destination);
                 refuse(&recorder, number, &cell, names, VerifyError::Database(copy)).await?;
             }
-            Chosen::Pair(pair, _) if plan.comparer.is_some() => delegated.push((number, pair, cell)),
-            Chosen::Pair(_, Some(keys)) if keys.is_empty() && !plan.misdefined.contains_key(&source) => {
+            SelectedTable::Pair(pair, _) if plan.comparer.is_some() => delegated.push((number, pair, cell)),
+            SelectedTable::Pair(_, Some(keys))
+                if keys.is_empty() && !plan.misdefined.contains_key(&source) =>
+            {
                 let result = TableResult {
                     verdict: TableVerdict::Consistent,
                     rows: plan.narrowed.get(&source).map_or(0, |n| n.rows),
@@ -192,8 +195,8 @@ pub(super) async fn run(
                 cell.end(result.clone());
                 equal.push((number, result));
             }
-            Chosen::Pair(pair, recorded) => slots.push(Slot {
-                opening: Arc::new(Opening {
+            SelectedTable::Pair(pair, recorded) => slots.push(TableSlot {
+                opening: Arc::new(TableInput {
                     number,
                     pair,
                     cell,
@@ -215,7 +218,17 @@ pub(super) async fn run(
             .ok_or(VerifyError::Cancelled)??;
     }
     let open = slots.len();
-    let queue = Arc::new(Queue {
+    let by_chunks = slots
+        .iter()
+        .filter(|s| s.opening.recorded.is_none() && s.opening.pair.key.is_some());
+    let estimated = by_chunks
+        .map(|s| s.opening.pair.source.estimated_bytes)
+        .fold(0, u64::saturating_add);
+    let shards = plan
+        .shards
+        .clone()
+        .map(|settings| RunShards::new(settings, estimated, progress.clone()));
+    let queue = Arc::new(TableQueue {
         tables: Mutex::new(slots),
         scanned: sender,
     });
@@ -223,14 +236,15 @@ pub(super) async fn run(
     let outcome = tokio::select! {
         biased;
         () = cancel.cancelled() => Err(VerifyError::Cancelled),
-        outcome = work(plan, &recorder, &pace, &queue, receiver, open, &mut workers) => outcome,
+        never = request_shards(shards.as_deref()) => match never {},
+        outcome = work(plan, &recorder, &pace, shards.as_ref(), &queue, receiver, open, &mut workers) => outcome,
     };
     workers.shutdown().await;
     if outcome.is_err() {
         queue.note().await;
     }
     outcome?;
-    let summary = RunSummary::of(plan.run, plan.scope, &recorder.results().tables().await?);
+    let summary = RunSummary::from_tables(plan.run, plan.scope, &recorder.results().tables().await?);
     recorder.end(&summary).await?;
     Ok(summary)
 }
@@ -240,20 +254,22 @@ async fn work(
     plan: &Arc<VerifyPlan>,
     recorder: &ResultRecorder,
     pace: &Arc<ReadThrottle>,
-    queue: &Arc<Queue>,
-    mut scanned: mpsc::Receiver<Ready>,
+    shards: Option<&Arc<RunShards>>,
+    queue: &Arc<TableQueue>,
+    mut scanned: mpsc::Receiver<FinishedTable>,
     open: usize,
     workers: &mut JoinSet<Result<bool, VerifyError>>,
 ) -> Result<(), VerifyError> {
     let count = plan.options.workers.max(1);
     for _ in 0..count {
-        let worker = Worker {
+        let worker = VerifyWorker {
             plan: plan.clone(),
             recorder: recorder.clone(),
             pace: pace.clone(),
             queue: queue.clone(),
         };
-        workers.spawn(async move { worker.compare_chunks().await.map(|()| false) });
+        let shard = shards.map(RunShards::add_worker);
+        workers.spawn(async move { worker.compare_chunks(shard).await.map(|()| false) });
     }
     let room = Arc::new(Semaphore::new(count));
     let mut ended = 0;
@@ -269,8 +285,8 @@ async fn work(
                 workers.spawn(async move {
                     let _permit = room.acquire().await.map_err(|_| VerifyError::Cancelled)?;
                     match ready {
-                        Ready::Scanned(run) => end_table(&plan, run).await?,
-                        Ready::Refused(opening, error) => {
+                        FinishedTable::Scanned(run) => end_table(&plan, run).await?,
+                        FinishedTable::Refused(opening, error) => {
                             let names = (opening.pair.source.name.clone(), opening.pair.destination.name.clone());
                             refuse(&recorder, opening.number, &opening.cell, names, error).await?;
                         }
@@ -283,15 +299,15 @@ async fn work(
     Ok(())
 }
 
-struct Worker {
+struct VerifyWorker {
     plan: Arc<VerifyPlan>,
     recorder: ResultRecorder,
     pace: Arc<ReadThrottle>,
-    queue: Arc<Queue>,
+    queue: Arc<TableQueue>,
 }
 
-impl Worker {
-    async fn compare_chunks(&self) -> Result<(), VerifyError> {
+impl VerifyWorker {
+    async fn compare_chunks(&self, mut shard: Option<WorkerShard>) -> Result<(), VerifyError> {
         let mut readers = None;
         while let Some(taken) = self.queue.take() {
             let run = match taken.run.get_or_try_init(|| self.open(&taken.opening)).await {
@@ -302,7 +318,7 @@ impl Worker {
                     continue;
                 }
             };
-            let exhausted = match step(&self.plan, &run, &mut readers).await {
+            let exhausted = match step(&self.plan, &run, &mut readers, shard.as_mut()).await {
                 Ok(TableStepOutcome::Worked) => false,
                 Ok(TableStepOutcome::Exhausted) => true,
                 Err(error) if error.ends_run() => return Err(error),
@@ -318,8 +334,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Goes on where an earlier run of the table ended.
-    async fn open(&self, opening: &Opening) -> Result<Arc<TableRun>, VerifyError> {
+    /// Resumes where an earlier run of the table ended.
+    async fn open(&self, opening: &TableInput) -> Result<Arc<TableRun>, VerifyError> {
         let run = TableRun::open(
             opening.number,
             self.plan.clone(),
@@ -353,12 +369,13 @@ async fn step(
     plan: &VerifyPlan,
     run: &TableRun,
     readers: &mut Option<ReaderPair>,
+    shard: Option<&mut WorkerShard>,
 ) -> Result<TableStepOutcome, VerifyError> {
     let open = match readers {
         Some(open) => open,
         None => readers.insert(ReaderPair::open(plan.sides.as_ref()).await?),
     };
-    run.step(open).await
+    run.step(open, shard).await
 }
 
 async fn end_table(plan: &VerifyPlan, run: Arc<TableRun>) -> Result<(), VerifyError> {
@@ -378,13 +395,13 @@ async fn end_table(plan: &VerifyPlan, run: Arc<TableRun>) -> Result<(), VerifyEr
 }
 
 /// A table of this run.
-enum Chosen {
+enum SelectedTable {
     /// With what an earlier run recorded, if only that is to be read.
     Pair(TablePair, Option<Vec<DifferenceKey>>),
     Refused(TableName, TableName, Arc<oms_core::Failure>),
 }
 
-impl Chosen {
+impl SelectedTable {
     fn names(&self) -> (TableName, TableName) {
         match self {
             Self::Pair(pair, _) => (pair.source.name.clone(), pair.destination.name.clone()),
@@ -394,15 +411,15 @@ impl Chosen {
 }
 
 /// Begins or takes up the run, and chooses the tables of its scope.
-async fn begin(plan: &VerifyPlan) -> Result<(ResultRecorder, Vec<Chosen>), VerifyError> {
+async fn begin(plan: &VerifyPlan) -> Result<(ResultRecorder, Vec<SelectedTable>), VerifyError> {
     let all = plan.tables.iter().map(|pair| {
         let narrowed = plan.narrowed.get(&pair.source.name);
-        Chosen::Pair(pair.clone(), narrowed.map(|n| n.keys.clone()))
+        SelectedTable::Pair(pair.clone(), narrowed.map(|n| n.keys.clone()))
     });
     let refused = plan
         .unpaired
         .iter()
-        .map(|(s, d, f)| Chosen::Refused(s.clone(), d.clone(), f.clone()));
+        .map(|(s, d, f)| SelectedTable::Refused(s.clone(), d.clone(), f.clone()));
     let all = all.chain(refused);
     let (of, only_recorded) = match plan.scope {
         RunScope::All => (None, false),
@@ -419,17 +436,17 @@ async fn begin(plan: &VerifyPlan) -> Result<(ResultRecorder, Vec<Chosen>), Verif
                 let (source, _) = table.names();
                 match (verdicts.get(&source), table) {
                     (Some(TableVerdict::Consistent), _) => {}
-                    (Some(TableVerdict::Different), Chosen::Pair(pair, _)) if only_recorded => {
+                    (Some(TableVerdict::Different), SelectedTable::Pair(pair, _)) if only_recorded => {
                         let found = earlier.differences(&source).await?.take(usize::MAX).await?;
                         let keys = found.into_iter().map(|d| d.key).collect();
-                        chosen.push(Chosen::Pair(pair, Some(keys)));
+                        chosen.push(SelectedTable::Pair(pair, Some(keys)));
                     }
                     (_, table) => chosen.push(table),
                 }
             }
         }
     }
-    let names = chosen.iter().map(Chosen::names).collect();
+    let names = chosen.iter().map(SelectedTable::names).collect();
     let recorder =
         ResultRecorder::begin(&plan.results, plan.recorder.clone(), plan.run, plan.scope, names).await?;
     // What could be paired when the run was begun may not be now, or the other way round: a statement may have changed the
@@ -440,7 +457,7 @@ async fn begin(plan: &VerifyPlan) -> Result<(ResultRecorder, Vec<Chosen>), Verif
     Ok((recorder, chosen))
 }
 
-/// How tables ended last: in this run, or, where it did not look at them, in the runs it followed.
+/// Each table's latest verdict: in this run, or, where it did not look at them, in the runs it followed.
 async fn verdicts(
     plan: &VerifyPlan,
     last: &RunResults,

@@ -1,4 +1,4 @@
-//! Running a verification.
+//! The verifier: executes one verification run from its plan.
 
 mod comparer;
 mod engine;
@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Charsets, DifferenceKey, ReaderFactory, ReplicationBarrier, RoundPause, RunScope, RunSummary,
     TableResult, TableVerdict, TokioPause, Utf8Charsets, VerifyError, VerifyOptions, VerifyProgress,
-    VerifyResults,
+    VerifyResults, VerifyShards,
 };
 
 pub use comparer::{TableComparer, TableComparison};
@@ -23,13 +23,13 @@ pub use comparer::{TableComparer, TableComparison};
 /// The inputs of a verification run: tables, databases, options and result storage.
 #[derive(Clone)]
 pub struct VerifyPlan {
-    /// Where results are read, also those of earlier runs.
+    /// The stored results, including those of earlier runs.
     pub results: VerifyResults,
     /// Writes results, under the claim of the component that [`Self::results`] belongs to.
     pub recorder: Arc<dyn RecordWriter>,
     /// Number of the run, from 1. Starting a number again that has begun continues it.
     pub run: u32,
-    /// What to look at.
+    /// The tables and rows to compare.
     pub scope: RunScope,
     /// All tables of the project.
     pub tables: Vec<TablePair>,
@@ -44,11 +44,13 @@ pub struct VerifyPlan {
     pub options: VerifyOptions,
     /// The databases.
     pub sides: Arc<dyn ReaderFactory>,
+    /// Other nodes that compare chunks, if the run is large.
+    pub shards: Option<VerifyShards>,
     /// Decodes texts where both sides use different character sets.
     pub charsets: Arc<dyn Charsets>,
     /// Tables that the source does not give in the order of their keys, nor digests: keys are looked up.
     pub unordered: BTreeSet<TableName>,
-    /// What incremental synchronization can promise; `None` when it does not run or cannot tell.
+    /// The barrier that waits for incremental synchronization; `None` if that does not run or cannot report its position.
     pub barrier: Option<Arc<dyn ReplicationBarrier>>,
     /// Waits between rounds.
     pub pause: Arc<dyn RoundPause>,
@@ -85,6 +87,7 @@ impl VerifyPlan {
             narrowed: BTreeMap::new(),
             options: VerifyOptions::default(),
             sides,
+            shards: None,
             charsets: Arc::new(Utf8Charsets),
             unordered: BTreeSet::new(),
             barrier: None,
@@ -94,7 +97,7 @@ impl VerifyPlan {
     }
 }
 
-/// How a run ended without an error.
+/// The outcome of a run that ended without an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VerifyOutcome {
     /// All tables have ended; differences are a result, not an error.
@@ -118,7 +121,7 @@ impl Verifier {
         }
     }
 
-    /// What can be seen while it runs. Tables appear when the run begins.
+    /// The live progress. Tables appear when the run begins.
     pub fn progress(&self) -> Arc<VerifyProgress> {
         self.progress.clone()
     }

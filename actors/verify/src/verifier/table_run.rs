@@ -18,14 +18,15 @@ use crate::{
         ChunkScanMethod, ChunkScanResult, NextChunk, ReadThrottle, ReaderPair, RecheckRounds,
         compare_multisets,
     },
+    shards::{WorkerShard, shared_chunk_rows},
 };
 
-/// How the table is compared.
+/// The method by which the table is compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
+enum ComparisonMode {
     /// Both sides by ranges of the key.
     Merge,
-    /// Ranges that the servers' digests do not tell equal: rows of each side by key at the other.
+    /// Ranges that the servers' digests do not prove equal: rows of each side by key at the other.
     Digests,
     /// Rows of one side by key at the other.
     LookUp,
@@ -47,16 +48,16 @@ pub(super) struct TableRun {
     digesting: ChecksumHeuristic,
     /// Held while a chunk is planned, and while candidates are re-checked in the middle of a scan.
     cursor: tokio::sync::Mutex<ChunkCursor>,
-    /// Where chunks of the source and of the destination end. Locked behind `cursor`.
+    /// Where chunks of the source and of the destination end. Locked after `cursor`.
     ends: [tokio::sync::Mutex<ChunkEnds>; 2],
     /// Locked before `inner`. Held while an entry is made, so that what is in memory and what is noted
     /// change in the same order. `None`: the table has none, or has ended.
     journal: tokio::sync::Mutex<Option<TableJournal>>,
-    inner: Mutex<Inner>,
+    inner: Mutex<TableRunState>,
 }
 
-struct Inner {
-    mode: Mode,
+struct TableRunState {
+    mode: ComparisonMode,
     /// Raised when the table starts over; chunks of before do not count.
     attempt: u32,
     candidates: BTreeMap<Vec<u8>, DifferenceKey>,
@@ -89,12 +90,12 @@ impl TableRun {
         let rule = TableRule::new(pair, plan.charsets.clone(), both_ways)?;
         let unordered = plan.unordered.contains(&rule.pair.source.name);
         let mode = match (&recorded, &rule.key) {
-            (_, None) => Mode::Multiset,
-            (Some(_), Some(_)) => Mode::Recorded,
-            (None, Some(_)) if unordered => Mode::LookUp,
-            (None, Some(key)) if key.is_ordered() => Mode::Merge,
-            (None, Some(key)) if key.has_common_ranges() && rule.digests.is_some() => Mode::Digests,
-            (None, Some(_)) => Mode::LookUp,
+            (_, None) => ComparisonMode::Multiset,
+            (Some(_), Some(_)) => ComparisonMode::Recorded,
+            (None, Some(_)) if unordered => ComparisonMode::LookUp,
+            (None, Some(key)) if key.is_ordered() => ComparisonMode::Merge,
+            (None, Some(key)) if key.has_common_ranges() && rule.digests.is_some() => ComparisonMode::Digests,
+            (None, Some(_)) => ComparisonMode::LookUp,
         };
         let ends = [Side::Source, Side::Destination].map(|side| {
             let view = match &rule.key {
@@ -115,7 +116,7 @@ impl TableRun {
             cursor: tokio::sync::Mutex::new(ChunkCursor::exhausted()),
             ends,
             journal: tokio::sync::Mutex::new(None),
-            inner: Mutex::new(Inner {
+            inner: Mutex::new(TableRunState {
                 mode,
                 attempt: 0,
                 candidates: BTreeMap::new(),
@@ -127,7 +128,7 @@ impl TableRun {
         Ok(run)
     }
 
-    /// Reads what an interrupted run left and decides where to go on. `true`: there are chunks.
+    /// Reads what an interrupted run left and decides where to resume. `true`: there are chunks.
     pub(super) async fn resume(&self) -> Result<bool, VerifyError> {
         let mut cursor = self.cursor.lock().await;
         *cursor = self.restart().await?;
@@ -143,7 +144,7 @@ impl TableRun {
             inner.rows = 0;
             inner.mode
         };
-        if mode == Mode::Multiset {
+        if mode == ComparisonMode::Multiset {
             return Ok(ChunkCursor::exhausted());
         }
         let fingerprint = format!("{} {mode:?}", self.rule.fingerprint());
@@ -155,7 +156,7 @@ impl TableRun {
             candidates,
             differences,
         } = state;
-        if inner.mode == Mode::Recorded {
+        if inner.mode == ComparisonMode::Recorded {
             let recorded = self.recorded.clone().unwrap_or_default();
             let before = self.plan.narrowed.get(&self.rule.pair.source.name);
             inner.rows = before.map_or(0, |n| n.rows).max(recorded.len() as u64);
@@ -171,9 +172,11 @@ impl TableRun {
         Ok(ChunkCursor::new(self.scanned_sides(inner.mode), &chunks))
     }
 
-    fn scanned_sides(&self, mode: Mode) -> &'static [Side] {
+    fn scanned_sides(&self, mode: ComparisonMode) -> &'static [Side] {
         match mode {
-            Mode::LookUp if !self.plan.options.ignore_destination_only => &[Side::Source, Side::Destination],
+            ComparisonMode::LookUp if !self.plan.options.ignore_destination_only => {
+                &[Side::Source, Side::Destination]
+            }
             _ => &[Side::Source],
         }
     }
@@ -186,7 +189,7 @@ impl TableRun {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, TableRunState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -200,7 +203,7 @@ impl TableRun {
         }
     }
 
-    fn add_candidates(&self, inner: &mut Inner, keys: Vec<DifferenceKey>) {
+    fn add_candidates(&self, inner: &mut TableRunState, keys: Vec<DifferenceKey>) {
         for key in keys {
             inner.candidates.entry(self.identity(&key)).or_insert(key);
         }
@@ -225,10 +228,17 @@ impl TableRun {
     }
 
     /// Plans and compares the next chunk.
-    pub(super) async fn step(&self, readers: &mut ReaderPair) -> Result<TableStepOutcome, VerifyError> {
+    pub(super) async fn step(
+        &self,
+        readers: &mut ReaderPair,
+        shard: Option<&mut WorkerShard>,
+    ) -> Result<TableStepOutcome, VerifyError> {
         let Some(key) = &self.rule.key else {
             return Ok(TableStepOutcome::Exhausted);
         };
+        let (table, compared) = (&self.rule.pair.source, self.cell.rows());
+        let shard = shard.filter(|shard| shard.shares(table, compared));
+        let is_shared = shard.is_some();
         let (chunk, mode, attempt) = {
             let mut cursor = self.cursor.lock().await;
             let (mode, attempt) = {
@@ -242,9 +252,12 @@ impl TableRun {
             let chunk = match cursor.plan() {
                 ChunkPlan::Exhausted => return Ok(TableStepOutcome::Exhausted),
                 ChunkPlan::Known(chunk) => chunk,
-                ChunkPlan::Behind { side, number, after } => {
+                ChunkPlan::OpenEnded { side, number, after } => {
                     let view = key.scan_view(side);
-                    let rows = self.plan.options.chunk_rows.max(1);
+                    let rows = match is_shared {
+                        true => shared_chunk_rows(table, compared, &self.plan.options),
+                        false => self.plan.options.chunk_rows.max(1),
+                    };
                     let mut ends = self.ends_of(side).lock().await;
                     let through = ends.next(readers.get(side), view, after.as_ref(), rows).await?;
                     cursor.planned(through.clone());
@@ -258,9 +271,11 @@ impl TableRun {
             (chunk, mode, attempt)
         };
         let way = match mode {
-            Mode::Merge => ChunkScanMethod::Merge,
-            Mode::Digests => ChunkScanMethod::LookUpBoth,
-            Mode::LookUp | Mode::Multiset | Mode::Recorded => ChunkScanMethod::LookUp,
+            ComparisonMode::Merge => ChunkScanMethod::Merge,
+            ComparisonMode::Digests => ChunkScanMethod::LookUpBoth,
+            ComparisonMode::LookUp | ComparisonMode::Multiset | ComparisonMode::Recorded => {
+                ChunkScanMethod::LookUp
+            }
         };
         let scan = ChunkScan {
             rule: &self.rule,
@@ -269,7 +284,17 @@ impl TableRun {
             pace: &self.pace,
             digesting: &self.digesting,
         };
-        let outcome = match scan.run(readers, &chunk, way).await? {
+        let remote = match shard {
+            Some(shard) => {
+                Box::pin(shard.compare(&scan, &chunk, way, self.plan.sides.as_ref(), readers)).await?
+            }
+            None => None,
+        };
+        let scanned = match remote {
+            Some(scanned) => scanned,
+            None => scan.run(readers, &chunk, way).await?,
+        };
+        let outcome = match scanned {
             ChunkScanResult::Done(outcome) => outcome,
             ChunkScanResult::Disordered => {
                 self.start_over(attempt).await?;
@@ -291,7 +316,7 @@ impl TableRun {
                 return Ok(());
             }
             inner.attempt += 1;
-            inner.mode = Mode::LookUp;
+            inner.mode = ComparisonMode::LookUp;
         }
         tracing::info!(table = %self.rule.pair.source.name, "keys are ordered differently: looking keys up");
         *cursor = self.restart().await?;
@@ -380,7 +405,7 @@ impl TableRun {
         self.check_limit(&inner)
     }
 
-    fn check_limit(&self, inner: &Inner) -> Result<(), VerifyError> {
+    fn check_limit(&self, inner: &TableRunState) -> Result<(), VerifyError> {
         let (found, limit) = (inner.found.len() as u64, self.plan.options.max_differences);
         if found < limit {
             return Ok(());
@@ -395,7 +420,7 @@ impl TableRun {
     /// Whether [`TableRun::complete`] has anything to read.
     pub(super) fn is_incomplete(&self) -> bool {
         let inner = self.lock();
-        inner.error.is_none() && (inner.mode == Mode::Multiset || !inner.candidates.is_empty())
+        inner.error.is_none() && (inner.mode == ComparisonMode::Multiset || !inner.candidates.is_empty())
     }
 
     /// The last re-check, or the whole comparison of a multiset.
@@ -407,7 +432,7 @@ impl TableRun {
             }
             inner.mode
         };
-        if mode != Mode::Multiset {
+        if mode != ComparisonMode::Multiset {
             return self.drain(readers, false).await;
         }
         self.cell.set_stage(TableStage::Comparing);

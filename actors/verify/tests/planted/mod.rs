@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Kinds of tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum TableKind {
     /// Integer key: merged.
     Integer,
     /// Composite key of DECIMAL and binary text: merged.
@@ -31,13 +31,13 @@ pub(crate) enum Kind {
     Keyless,
 }
 
-pub(crate) const KINDS: [Kind; 6] = [
-    Kind::Integer,
-    Kind::Composite,
-    Kind::FoldedText,
-    Kind::Latin1Text,
-    Kind::Enum,
-    Kind::Keyless,
+pub(crate) const KINDS: [TableKind; 6] = [
+    TableKind::Integer,
+    TableKind::Composite,
+    TableKind::FoldedText,
+    TableKind::Latin1Text,
+    TableKind::Enum,
+    TableKind::Keyless,
 ];
 
 fn text(charset: &str, collation: &str) -> ColumnType {
@@ -92,7 +92,7 @@ pub(crate) fn schema(
     })
 }
 
-fn definitions(kind: Kind, name: &str) -> (Arc<TableSchema>, Arc<TableSchema>) {
+fn definitions(kind: TableKind, name: &str) -> (Arc<TableSchema>, Arc<TableSchema>) {
     let int = || ColumnType::Integer {
         bytes: 8,
         unsigned: false,
@@ -113,24 +113,24 @@ fn definitions(kind: Kind, name: &str) -> (Arc<TableSchema>, Arc<TableSchema>) {
         unsigned: false,
     };
     match kind {
-        Kind::Integer => two(vec![("k", int())], vec![("k", int())]),
-        Kind::Composite => two(
+        TableKind::Integer => two(vec![("k", int())], vec![("k", int())]),
+        TableKind::Composite => two(
             vec![("k", decimal()), ("l", text("utf8mb4", "utf8mb4_bin"))],
             vec![("k", decimal()), ("l", text("utf8mb4", "utf8mb4_bin"))],
         ),
-        Kind::FoldedText => two(
+        TableKind::FoldedText => two(
             vec![("k", text("utf8mb4", "utf8mb4_general_ci"))],
             vec![("k", text("utf8mb4", "utf8mb4_general_ci"))],
         ),
-        Kind::Latin1Text => two(
+        TableKind::Latin1Text => two(
             vec![("k", text("latin1", "latin1_swedish_ci"))],
             vec![("k", text("utf8mb4", "utf8mb4_bin"))],
         ),
-        Kind::Enum => two(
+        TableKind::Enum => two(
             vec![("k", members(["x", "y", "z"])), ("l", int())],
             vec![("k", members(["z", "x", "y"])), ("l", int())],
         ),
-        Kind::Keyless => {
+        TableKind::Keyless => {
             let columns = || {
                 vec![
                     ("k", int()),
@@ -147,7 +147,7 @@ fn definitions(kind: Kind, name: &str) -> (Arc<TableSchema>, Arc<TableSchema>) {
 }
 
 /// A row with key number `n` and payload `v`, as each side has it.
-pub(crate) fn row(kind: Kind, n: i64, v: i64, destination: bool) -> Row {
+pub(crate) fn row(kind: TableKind, n: i64, v: i64, destination: bool) -> Row {
     let word = format!("w{v}");
     let payload = [
         Value::Int(v),
@@ -161,8 +161,8 @@ pub(crate) fn row(kind: Kind, n: i64, v: i64, destination: bool) -> Row {
         RowBuilder::build(key.into_iter().chain(payload).collect::<Vec<_>>().into_iter()).unwrap()
     };
     match kind {
-        Kind::Integer => all(vec![Value::Int(n)]),
-        Kind::Composite => {
+        TableKind::Integer => all(vec![Value::Int(n)]),
+        TableKind::Composite => {
             let decimal = format!(
                 "{}{}.{:02}",
                 if n < 0 { "-" } else { "" },
@@ -176,10 +176,10 @@ pub(crate) fn row(kind: Kind, n: i64, v: i64, destination: bool) -> Row {
                 Value::Text(format!("{sign}{label}").as_bytes()),
             ])
         }
-        Kind::FoldedText => all(vec![Value::Text(
+        TableKind::FoldedText => all(vec![Value::Text(
             format!("{}{n}", if n % 2 == 0 { "Key" } else { "kez" }).as_bytes(),
         )]),
-        Kind::Latin1Text => {
+        TableKind::Latin1Text => {
             let text = format!("é{n}");
             let latin: Vec<u8> = text.chars().map(|c| u32::from(c) as u8).collect();
             all(vec![Value::Text(if destination {
@@ -188,7 +188,7 @@ pub(crate) fn row(kind: Kind, n: i64, v: i64, destination: bool) -> Row {
                 &latin
             })])
         }
-        Kind::Enum => {
+        TableKind::Enum => {
             let at = n.rem_euclid(3) as u16;
             let number = if destination {
                 [2, 3, 1][usize::from(at)]
@@ -197,12 +197,12 @@ pub(crate) fn row(kind: Kind, n: i64, v: i64, destination: bool) -> Row {
             };
             all(vec![Value::Enum(number), Value::Int(n.div_euclid(3))])
         }
-        Kind::Keyless => all(vec![Value::Int(n)]),
+        TableKind::Keyless => all(vec![Value::Int(n)]),
     }
 }
 
-pub(crate) struct Planted {
-    pub(crate) kind: Kind,
+pub(crate) struct PlantedTable {
+    pub(crate) kind: TableKind,
     pub(crate) pair: TablePair,
     pub(crate) source: MemoryTable,
     pub(crate) destination: MemoryTable,
@@ -214,10 +214,16 @@ pub(crate) struct Planted {
 }
 
 /// A table of random rows; differences are planted at random rows and at the first and last.
-pub(crate) fn plant(kind: Kind, number: usize, rng: &mut StdRng, rows: usize, share: f64) -> Planted {
+pub(crate) fn plant(
+    kind: TableKind,
+    number: usize,
+    rng: &mut StdRng,
+    rows: usize,
+    share: f64,
+) -> PlantedTable {
     let (source, destination) = definitions(kind, &format!("t{number}"));
     let pair = TablePair::by_name(source.clone(), destination.clone()).unwrap();
-    let mut planted = Planted {
+    let mut planted = PlantedTable {
         kind,
         pair,
         source: MemoryTable::new(source),
@@ -258,8 +264,8 @@ pub(crate) fn plant(kind: Kind, number: usize, rng: &mut StdRng, rows: usize, sh
     planted
 }
 
-/// What was found, by number of the key.
-pub(crate) fn found(planted: &Planted, differences: &[Difference]) -> [BTreeSet<i64>; 3] {
+/// The differences found, by number of the key.
+pub(crate) fn found(planted: &PlantedTable, differences: &[Difference]) -> [BTreeSet<i64>; 3] {
     let mut out = [BTreeSet::new(), BTreeSet::new(), BTreeSet::new()];
     for difference in differences {
         let DifferenceKey::Key { side, key } = &difference.key else {
@@ -288,14 +294,14 @@ pub(crate) fn found(planted: &Planted, differences: &[Difference]) -> [BTreeSet<
     out
 }
 
-pub(crate) struct Setup {
+pub(crate) struct RunSetup {
     pub(crate) options: VerifyOptions,
     pub(crate) scope: RunScope,
     pub(crate) barrier: bool,
     pub(crate) run: u32,
 }
 
-impl Setup {
+impl RunSetup {
     pub(crate) fn new() -> Self {
         let options = VerifyOptions {
             workers: 3,
@@ -342,7 +348,7 @@ pub(crate) fn verification(
     records: &MemoryRecords,
     world: &MemoryDatabases,
     pairs: Vec<TablePair>,
-    setup: &Setup,
+    setup: &RunSetup,
 ) -> VerifyPlan {
     let recorder = records.claim(&component());
     let sides = Arc::new(world.clone());
@@ -362,7 +368,7 @@ pub(crate) async fn verify(
     records: &MemoryRecords,
     world: &MemoryDatabases,
     pairs: Vec<TablePair>,
-    setup: &Setup,
+    setup: &RunSetup,
 ) -> (RunSummary, Vec<(TableResult, Vec<Difference>)>) {
     let verifier = Verifier::new(verification(records, world, pairs, setup));
     let VerifyOutcome::Completed(summary) = verifier.run(&CancellationToken::new()).await.unwrap() else {

@@ -1,4 +1,4 @@
-//! Applied to the destination, what a comparison gives makes it equal.
+//! Tests that the reconciler's corrections make the destination equal to the source.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -11,7 +11,7 @@ use super::planted::*;
 
 async fn changes(world: &MemoryDatabases, pair: &TablePair) -> Result<Vec<RowCorrection>, oms_core::Failure> {
     let reconciler = Reconciler::new(pair.clone(), Arc::new(world.clone()), Arc::new(Latin1), true)
-        .with_options(Setup::new().options);
+        .with_options(RunSetup::new().options);
     let (sender, mut given) = tokio::sync::mpsc::channel(1);
     let taking = async {
         let mut all = Vec::new();
@@ -25,7 +25,7 @@ async fn changes(world: &MemoryDatabases, pair: &TablePair) -> Result<Vec<RowCor
 }
 
 /// Numbers of keys by the cells of a source row's key.
-fn numbers(kind: Kind, key: usize) -> BTreeMap<Vec<u8>, i64> {
+fn numbers(kind: TableKind, key: usize) -> BTreeMap<Vec<u8>, i64> {
     let cells = |n| {
         let row = row(kind, n, 0, false);
         (0..key).flat_map(|i| [row.cell(i), b"/"].concat()).collect()
@@ -36,7 +36,7 @@ fn numbers(kind: Kind, key: usize) -> BTreeMap<Vec<u8>, i64> {
 /// Applies a change strictly: what it expects must be there.
 fn apply(
     world: &MemoryDatabases,
-    planted: &Planted,
+    planted: &PlantedTable,
     numbers: &BTreeMap<Vec<u8>, i64>,
     change: &RowCorrection,
 ) {
@@ -69,8 +69,8 @@ proptest! {
     fn the_destination_becomes_equal(seed in any::<u64>(), rows in 0usize..150, share in 0.0f64..1.0) {
         let mut rng = rng(seed);
         let share = if rng.random_bool(0.1) { 0.0 } else { share };
-        let kinds = KINDS.into_iter().filter(|kind| ![Kind::Latin1Text, Kind::Keyless].contains(kind));
-        let planted: Vec<Planted> = kinds.enumerate().map(|(i, k)| plant(k, i, &mut rng, rows, share)).collect();
+        let kinds = KINDS.into_iter().filter(|kind| ![TableKind::Latin1Text, TableKind::Keyless].contains(kind));
+        let planted: Vec<PlantedTable> = kinds.enumerate().map(|(i, k)| plant(k, i, &mut rng, rows, share)).collect();
         let tables = planted.iter().map(|p| (p.source.clone(), p.destination.clone())).collect();
         let world = MemoryDatabases::new(tables);
         let pairs: Vec<TablePair> = planted.iter().map(|p| p.pair.clone()).collect();
@@ -87,7 +87,7 @@ proptest! {
                 }
                 assert!(changes(&world, &planted.pair).await.unwrap().is_empty());
             }
-            let (summary, _) = verify(&MemoryRecords::default(), &world, pairs, &Setup::new()).await;
+            let (summary, _) = verify(&MemoryRecords::default(), &world, pairs, &RunSetup::new()).await;
             assert!(summary.consistent, "{summary:?}");
         });
     }
@@ -96,7 +96,7 @@ proptest! {
 /// A key that the source writes in a character set of its own can be found by a row of the source, but not without one.
 #[test]
 fn rows_that_cannot_be_named_are_not_passed_over() {
-    for kind in [Kind::Latin1Text, Kind::Keyless] {
+    for kind in [TableKind::Latin1Text, TableKind::Keyless] {
         let planted = plant(kind, 0, &mut rng(7), 100, 0.5);
         assert!(!planted.destination_only.is_empty());
         let world = MemoryDatabases::new(vec![(planted.source.clone(), planted.destination.clone())]);

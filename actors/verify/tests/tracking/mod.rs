@@ -1,10 +1,10 @@
-//! The change tracker leaves exactly the rows that differ, also where no log names them.
+//! Tests that the change tracker reports exactly the rows that differ, also where no log names them.
 
 mod model;
 
 use std::collections::BTreeSet;
 
-use model::{JOURNAL, LEAF, MIDDLE, Model, NOTE, TABLES, TOP, id, name};
+use model::{JOURNAL, LEAF, MIDDLE, NOTE, ReplicationModel, TABLES, TOP, id, name};
 use oms_core::{
     Row,
     testing::{MemoryRecords, TableShape},
@@ -13,14 +13,14 @@ use oms_verify::{ChangeTracker, DifferenceKey, Side, VerifyPlan};
 use proptest::prelude::*;
 use rand::{Rng as _, rngs::StdRng};
 
-use crate::planted::{Setup, rng, runtime, verification};
+use crate::planted::{RunSetup, rng, runtime, verification};
 
 /// So few that keys are used again.
 const IDS: i64 = 6;
 const ALL: usize = usize::MAX;
 
-struct Tracked {
-    model: Model,
+struct TrackerFixture {
+    model: ReplicationModel,
     plan: VerifyPlan,
     tracker: ChangeTracker,
 }
@@ -29,10 +29,15 @@ fn row(id: i64, parent: Option<i64>) -> Option<Row> {
     Some(TableShape::row(id, parent, None))
 }
 
-impl Tracked {
-    async fn begin(model: Model) -> Self {
+impl TrackerFixture {
+    async fn begin(model: ReplicationModel) -> Self {
         let records = MemoryRecords::default();
-        let plan = verification(&records, &model.world, Model::pairs(), &Setup::new());
+        let plan = verification(
+            &records,
+            &model.world,
+            ReplicationModel::pairs(),
+            &RunSetup::new(),
+        );
         let tracker = ChangeTracker::begin(&plan, &model.logs(), 1).await.unwrap();
         Self { model, plan, tracker }
     }
@@ -48,8 +53,8 @@ impl Tracked {
         }
     }
 
-    /// What follows the verification of all rows. `meanwhile` runs during each scan.
-    async fn prepare(&mut self, mut meanwhile: impl FnMut(&mut Model)) {
+    /// Runs the steps that follow the verification of all rows. `meanwhile` runs during each scan.
+    async fn prepare(&mut self, mut meanwhile: impl FnMut(&mut ReplicationModel)) {
         self.tracker.read_logs().await.unwrap();
         for task in self.tracker.baseline_tasks() {
             meanwhile(&mut self.model);
@@ -106,7 +111,7 @@ impl Tracked {
 }
 
 /// A write that keeps the source's foreign keys.
-fn write(model: &mut Model, rng: &mut StdRng) {
+fn write(model: &mut ReplicationModel, rng: &mut StdRng) {
     let table = rng.random_range(0..TABLES.len());
     let pick = |rng: &mut StdRng, rows: Vec<Row>| rows.get(rng.random_range(0..=rows.len())).cloned();
     if rng.random_bool(0.25) {
@@ -123,7 +128,7 @@ fn write(model: &mut Model, rng: &mut StdRng) {
 }
 
 /// Writes, and an applier that lags. With the probability `faults` it loses a change, or another client writes.
-fn work(model: &mut Model, rng: &mut StdRng, faults: f64) {
+fn work(model: &mut ReplicationModel, rng: &mut StdRng, faults: f64) {
     for _ in 0..rng.random_range(0..5) {
         write(model, rng);
     }
@@ -140,12 +145,12 @@ fn work(model: &mut Model, rng: &mut StdRng, faults: f64) {
 }
 
 async fn random_history(seed: u64, faults: f64) {
-    let (mut rng, mut model) = (rng(seed), Model::new());
+    let (mut rng, mut model) = (rng(seed), ReplicationModel::new());
     for _ in 0..60 {
         write(&mut model, &mut rng);
     }
     model.apply(ALL, |_| false);
-    let mut tracked = Tracked::begin(model).await;
+    let mut tracked = TrackerFixture::begin(model).await;
     work(&mut tracked.model, &mut rng, faults);
     tracked.prepare(|model| work(model, &mut rng, faults)).await;
     for _ in 0..rng.random_range(0..60) {
@@ -174,8 +179,8 @@ proptest! {
 }
 
 /// One row in each table below `top`.
-fn family() -> Model {
-    let mut model = Model::new();
+fn family() -> ReplicationModel {
+    let mut model = ReplicationModel::new();
     model.write(TOP, None, row(1, None));
     for table in [MIDDLE, LEAF, NOTE] {
         model.write(table, None, row(1, Some(1)));
@@ -187,7 +192,7 @@ fn family() -> Model {
 #[tokio::test]
 async fn the_children_of_a_row_that_is_gone_at_both_ends_are_found() {
     for is_inserted_again in [false, true] {
-        let mut tracked = Tracked::begin(family()).await;
+        let mut tracked = TrackerFixture::begin(family()).await;
         tracked.prepare(|_| {}).await;
         tracked.model.write(TOP, row(1, None), None);
         if is_inserted_again {
@@ -204,7 +209,7 @@ async fn the_children_of_a_row_that_is_gone_at_both_ends_are_found() {
 async fn the_children_of_a_row_that_the_destination_never_had_are_found() {
     let model = family();
     model.write_there(MIDDLE, row(1, Some(1)), None, false);
-    let mut tracked = Tracked::begin(model).await;
+    let mut tracked = TrackerFixture::begin(model).await;
     tracked.model.write(TOP, row(1, None), None);
     tracked.model.apply(ALL, |table| table != TOP);
     tracked.rounds().await;
@@ -216,12 +221,12 @@ async fn the_children_of_a_row_that_the_destination_never_had_are_found() {
 
 #[tokio::test]
 async fn what_cannot_be_found_is_compared_completely() {
-    let untracked = |tracked: &Tracked| -> Vec<String> {
+    let untracked = |tracked: &TrackerFixture| -> Vec<String> {
         let tables = tracked.tracker.untracked().into_iter();
         tables.map(|(table, ..)| table.table.clone()).collect()
     };
     // An action at the destination leaves no row that a lookup could find, and a sum needs its snapshots.
-    let mut tracked = Tracked::begin(family()).await;
+    let mut tracked = TrackerFixture::begin(family()).await;
     tracked.model.write_there(MIDDLE, row(1, Some(1)), None, true);
     tracked.model.write(JOURNAL, None, row(1, None));
     tracked.round().await;

@@ -9,7 +9,8 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     Capture, CapturedRecord, Cascade, CascadeAction, Failure, LogDecoder, LogEvent, Position, RecordFlags,
-    Row, RowChange, SnapshotReader, Source, TableMap, TableName, TablePair, TableSchema, Value, codes,
+    Row, RowChange, SnapshotReader, Source, SourceExtensions, TableMap, TableName, TablePair, TableSchema,
+    Value, codes,
     testing::{TableShape, numbered_position},
 };
 use oms_verify::{
@@ -66,22 +67,22 @@ pub(super) fn id(row: &Row) -> i64 {
 }
 
 /// A transaction has one change, whose `table` is an index into [`TABLES`].
-type Entries = Arc<Mutex<Vec<RowChange>>>;
+type LogEntries = Arc<Mutex<Vec<RowChange>>>;
 
 #[derive(Clone)]
-struct Log {
+struct FakeLog {
     side: Side,
     world: MemoryDatabases,
-    entries: Entries,
+    entries: LogEntries,
 }
 
-impl fmt::Debug for Log {
+impl fmt::Debug for FakeLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}", self.side)
     }
 }
 
-impl Log {
+impl FakeLog {
     fn end(&self) -> Position {
         numbered_position(self.entries.lock().unwrap().len() as u64)
     }
@@ -95,7 +96,7 @@ fn offset(position: &Position) -> u64 {
 }
 
 #[async_trait]
-impl Source for Log {
+impl Source for FakeLog {
     async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
         let table = |wanted: &TableName| (0..TABLES.len()).find(|t| name(*t) == *wanted).unwrap();
         Ok(names
@@ -117,23 +118,27 @@ impl Source for Log {
     }
 
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
-        Ok(Box::new(Records(offset(from))))
+        Ok(Box::new(FakeCapture(offset(from))))
     }
 
     fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
-        Ok(Box::new(Decoder(self.entries.clone(), tables)))
+        Ok(Box::new(FakeDecoder(self.entries.clone(), tables)))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         Ok(self.world.snapshot(self.side, self.end()))
     }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions::default()
+    }
 }
 
 /// A record is only its position.
-struct Records(u64);
+struct FakeCapture(u64);
 
 #[async_trait]
-impl Capture for Records {
+impl Capture for FakeCapture {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
         self.0 += 1;
         Ok(CapturedRecord {
@@ -149,9 +154,9 @@ impl Capture for Records {
     }
 }
 
-struct Decoder(Entries, Arc<TableMap>);
+struct FakeDecoder(LogEntries, Arc<TableMap>);
 
-impl LogDecoder for Decoder {
+impl LogDecoder for FakeDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let position = record.position.clone().unwrap();
         let change = self.0.lock().unwrap()[offset(&position) as usize - 1].clone();
@@ -168,23 +173,23 @@ impl LogDecoder for Decoder {
     }
 }
 
-pub(super) struct Model {
+pub(super) struct ReplicationModel {
     pub(super) world: MemoryDatabases,
-    source: Log,
-    destination: Log,
+    source: FakeLog,
+    destination: FakeLog,
     /// The source's transactions that are not applied, each with the changes that its actions made.
     backlog: VecDeque<Vec<RowChange>>,
     applied: u64,
 }
 
-impl Model {
+impl ReplicationModel {
     pub(super) fn new() -> Self {
         let tables = (0..TABLES.len()).map(|t| (MemoryTable::new(schema(t)), MemoryTable::new(schema(t))));
         let world = MemoryDatabases::new(tables.collect());
-        let log = |side| Log {
+        let log = |side| FakeLog {
             side,
             world: world.clone(),
-            entries: Entries::default(),
+            entries: LogEntries::default(),
         };
         let (source, destination) = (log(Side::Source), log(Side::Destination));
         Self {

@@ -1,4 +1,4 @@
-//! `omsnode assess`.
+//! `omsnode assess`: reports incompatibilities that would stop a migration, or the application afterwards.
 
 mod report;
 
@@ -101,8 +101,8 @@ impl AssessArgs {
             return self.file.as_deref().map(read_spec).transpose();
         };
         if self.has_urls() {
-            let words = "this build has no node for URLs: name data sources of a daemon";
-            return Err(CliError::Usage(words.to_owned()));
+            let message = "this build has no node for URLs: name data sources of a daemon";
+            return Err(CliError::Usage(message.to_owned()));
         }
         if self.database.is_empty() {
             return Err(CliError::Usage("name what moves with --database".to_owned()));

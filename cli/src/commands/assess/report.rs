@@ -1,4 +1,4 @@
-//! An assessment as text for a terminal.
+//! Formats an assessment as text for a terminal.
 
 use oms_proto::v1::{Assessment, Finding, FindingSeverity};
 
@@ -11,8 +11,8 @@ const SECTIONS: [(FindingSeverity, &str); 4] = [
     (FindingSeverity::Note, "Notes"),
 ];
 /// Subjects of a finding, and characters of each, that are printed.
-const SUBJECTS: usize = 10;
-const CHARACTERS: usize = 200;
+const MAX_SUBJECTS: usize = 10;
+const MAX_SUBJECT_CHARACTERS: usize = 200;
 
 pub(super) fn text(report: &Assessment) -> String {
     let mut lines = vec![
@@ -51,7 +51,7 @@ pub(super) fn text(report: &Assessment) -> String {
 fn add(finding: &Finding, lines: &mut Vec<String>) {
     let key = format!("{} {}", finding.key, finding.code);
     lines.push(format!("  [{}] {}", key.trim_end(), finding.title));
-    for subject in finding.subjects.iter().take(SUBJECTS) {
+    for subject in finding.subjects.iter().take(MAX_SUBJECTS) {
         let times = match subject.executions {
             0 => String::new(),
             executions => format!("{} × ", count(executions)),
@@ -60,7 +60,7 @@ fn add(finding: &Finding, lines: &mut Vec<String>) {
         let (name, detail) = (one_line(&subject.name), one_line(&subject.detail));
         lines.push(format!("      {times}{name}{separator}{detail}"));
     }
-    let more = finding.count.saturating_sub(SUBJECTS as u64);
+    let more = finding.count.saturating_sub(MAX_SUBJECTS as u64);
     if more > 0 {
         lines.push(format!(
             "      and {} more (--html, or --output json)",
@@ -74,7 +74,7 @@ fn add(finding: &Finding, lines: &mut Vec<String>) {
 
 fn one_line(text: &str) -> String {
     let whole = text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let kept: String = whole.chars().take(CHARACTERS).collect();
+    let kept: String = whole.chars().take(MAX_SUBJECT_CHARACTERS).collect();
     if kept.len() < whole.len() {
         kept + "…"
     } else {

@@ -44,7 +44,7 @@ pub(super) async fn start(
     Ok((telemetry, daemon, node))
 }
 
-/// Does some work with the spec that `migrate` would run, on a node that has its data sources and leaves nothing behind.
+/// Runs `work` with the spec that `migrate` would use, on a temporary node that has its data sources.
 pub(crate) async fn with_temporary_node(
     urls: [&str; 2],
     databases: &[String],

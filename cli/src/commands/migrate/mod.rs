@@ -68,13 +68,13 @@ pub(crate) fn run(arguments: &MigrateArgs, context: &Context) -> Result<Exit, Cl
 async fn migrate(arguments: &MigrateArgs, context: &Context) -> Result<Exit, CliError> {
     let mut signals = ShutdownSignals::listen()?;
     let migration = tokio::select! {
-        migration = MigrationPlan::of(arguments, context) => migration?,
+        migration = MigrationPlan::from_arguments(arguments, context) => migration?,
         () = signals.next() => return Err(CliError::Interrupted),
     };
     let directory = arguments.data_dir.display();
     let (_telemetry, mut daemon, node) = Box::pin(embedded::start(&arguments.data_dir, context)).await?;
     let keeps_log = migration.keeps_log.filter(|_| !arguments.release);
-    let work = project::carry_out(&node, migration, arguments);
+    let work = project::run_migration(&node, migration, arguments);
     let ended = tokio::select! {
         ended = arguments.timeout.limit(plan::PROJECT, work) => ended,
         () = signals.next() => Err(CliError::Interrupted),

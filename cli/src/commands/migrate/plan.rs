@@ -6,7 +6,7 @@ use oms_proto::v1::{
 };
 
 use super::MigrateArgs;
-use crate::{client::Context, connection::ConnectionArgs, error::CliError, password::password_of_end};
+use crate::{client::Context, connection::ConnectionArgs, error::CliError, password::endpoint_password};
 
 /// The name of the one project.
 pub(super) const PROJECT: &str = "migration";
@@ -22,13 +22,13 @@ pub(super) struct MigrationEndpoint {
 pub(super) struct MigrationPlan {
     pub(super) ends: [MigrationEndpoint; 2],
     pub(super) spec: ProjectSpec,
-    /// What makes the source keep its log for the migration, also when no command runs.
+    /// The mechanism that makes the source retain its log for the migration, also while no command runs.
     pub(super) keeps_log: Option<&'static str>,
 }
 
 impl MigrationPlan {
     /// The plan with the options that the arguments choose.
-    pub(super) async fn of(arguments: &MigrateArgs, context: &Context) -> Result<Self, CliError> {
+    pub(super) async fn from_arguments(arguments: &MigrateArgs, context: &Context) -> Result<Self, CliError> {
         let urls = [arguments.source.as_str(), arguments.destination.as_str()];
         let mut plan = Self::between(urls, &arguments.database, !arguments.no_incremental, context).await?;
         let has_options = arguments.follow_ddl || arguments.park_tables || arguments.set_replica_identity;
@@ -73,12 +73,12 @@ impl MigrationPlan {
         names.dedup();
         let rename_to = std::mem::take(&mut destination.0.database);
         if names.is_empty() {
-            let words = "name what moves: end the source's URL with /DATABASE, or give --database";
-            return Err(CliError::Usage(words.to_owned()));
+            let message = "name what moves: end the source's URL with /DATABASE, or give --database";
+            return Err(CliError::Usage(message.to_owned()));
         }
         if names.len() > 1 && !rename_to.is_empty() {
-            let words = "the destination's URL names one database, but several move: leave it out, and they keep their names";
-            return Err(CliError::Usage(words.to_owned()));
+            let message = "the destination's URL names one database, but several move: leave it out, and they keep their names";
+            return Err(CliError::Usage(message.to_owned()));
         }
         let databases = names.into_iter().map(|name| DatabaseSelection {
             // The default schema stands for its database, whose name says more.
@@ -128,7 +128,7 @@ impl MigrationEndpoint {
             Some(password) => password,
             // HBase takes a user's name alone.
             None if connection.kind().conventions().zookeeper => String::new(),
-            None => password_of_end(name, context).await?,
+            None => endpoint_password(name, context).await?,
         };
         Ok(Self {
             name,

@@ -20,10 +20,10 @@ use crate::{
     confirm::confirm,
     error::CliError,
     exit::Exit,
-    watch::{FollowArgs, Until, follow, follow_resumed},
+    watch::{FollowArgs, WatchCondition, follow, follow_resumed},
 };
 
-pub(super) async fn carry_out(
+pub(super) async fn run_migration(
     context: &Context,
     migration: MigrationPlan,
     arguments: &MigrateArgs,
@@ -96,21 +96,21 @@ pub(super) async fn carry_out(
     }
     let switchover = switchover_of(&project).map(|switchover| switchover.state());
     if switchover == Some(SwitchoverState::Done) {
-        return replicate_back(context, &project.id, arguments).await;
+        return run_reverse_replication(context, &project.id, arguments).await;
     } else if switchover.is_some() && !arguments.switchover.switch_over {
-        let words = "a switchover is under way; go on with --switch-over. To cancel it, run `omsnode start` in the data directory, \
+        let message = "a switchover is under way; go on with --switch-over. To cancel it, run `omsnode start` in the data directory, \
                      and `omsnode project switchover cancel migration`";
-        return Err(CliError::Usage(words.to_owned()));
+        return Err(CliError::Usage(message.to_owned()));
     }
     let mut exit = Exit::Ok;
     if switchover.is_none() {
-        let ended = follow_resumed(context, &project, &until(Until::Verified)).await;
+        let ended = follow_resumed(context, &project, &until(WatchCondition::Verified)).await;
         exit = explain_prechecks(context, &project.id, ended).await?;
         print_warnings(context, &project.id).await?;
     }
     if exit == Exit::Ok && arguments.switchover.switch_over {
         return match Box::pin(switch_over(context, &arguments.switchover)).await? {
-            Exit::Ok => replicate_back(context, &project.id, arguments).await,
+            Exit::Ok => run_reverse_replication(context, &project.id, arguments).await,
             other => Ok(other),
         };
     }
@@ -119,7 +119,7 @@ pub(super) async fn carry_out(
         return Ok(exit);
     }
     if arguments.keep_running {
-        return follow(context, &project.id, 0, &until(Until::Finished)).await;
+        return follow(context, &project.id, 0, &until(WatchCondition::Finished)).await;
     }
     if !context.out.is_json() {
         context.out.note(
@@ -139,7 +139,11 @@ pub(super) async fn current(context: &Context, name: &str) -> Result<Project, Cl
 }
 
 /// After the switchover: reports, and applies the destination's changes to the source.
-async fn replicate_back(context: &Context, id: &str, arguments: &MigrateArgs) -> Result<Exit, CliError> {
+async fn run_reverse_replication(
+    context: &Context,
+    id: &str,
+    arguments: &MigrateArgs,
+) -> Result<Exit, CliError> {
     print_report(context, id).await?;
     let listed = context
         .projects()
@@ -154,16 +158,22 @@ async fn replicate_back(context: &Context, id: &str, arguments: &MigrateArgs) ->
         reverse = resume_confirmed(context, reverse.id, ResumeDecisionArgs::default()).await?;
     }
     if arguments.keep_running {
-        return follow(context, &reverse.id, reverse.version, &until(Until::Finished)).await;
+        return follow(
+            context,
+            &reverse.id,
+            reverse.version,
+            &until(WatchCondition::Finished),
+        )
+        .await;
     }
-    let exit = follow_resumed(context, &reverse, &until(Until::Monitoring)).await?;
+    let exit = follow_resumed(context, &reverse, &until(WatchCondition::Monitoring)).await?;
     context.out.warning(
         "reverse replication runs only with this command; add --keep-running for as long as you need the fallback",
     )?;
     Ok(exit)
 }
 
-fn until(until: Until) -> FollowArgs {
+fn until(until: WatchCondition) -> FollowArgs {
     FollowArgs {
         until,
         ..FollowArgs::default()
@@ -333,5 +343,5 @@ async fn release(context: &Context, project: &Project) -> Result<Exit, CliError>
             .into_inner()
             .version;
     }
-    follow(context, &project.id, version, &until(Until::Released)).await
+    follow(context, &project.id, version, &until(WatchCondition::Released)).await
 }

@@ -1,4 +1,4 @@
-//! The warnings and the closing report of `omsnode migrate`: what has moved, what has changed on the way, and what remains.
+//! Prints the warnings and the closing report of `omsnode migrate`: migrated, converted and remaining objects.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +11,9 @@ use serde::Serialize;
 use crate::{client::Context, error::CliError, output::amount};
 
 /// Names that a line gives as examples.
-const EXAMPLES: usize = 3;
+const MAX_EXAMPLES: usize = 3;
 
-/// Lines for people, in three sections.
+/// The lines of the closing report, in three sections.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 struct ClosingReport {
     moved: Vec<String>,
@@ -32,8 +32,8 @@ fn name_of(object: &SchemaObject) -> String {
 }
 
 fn examples(names: &[String]) -> String {
-    let shown = names.get(..EXAMPLES).unwrap_or(names).join(", ");
-    match names.len().saturating_sub(EXAMPLES) {
+    let shown = names.get(..MAX_EXAMPLES).unwrap_or(names).join(", ");
+    match names.len().saturating_sub(MAX_EXAMPLES) {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
@@ -75,7 +75,7 @@ fn items_by_kind(switchover: &Switchover, automatic: bool, suffix: &str) -> Vec<
 }
 
 impl ClosingReport {
-    fn of(project: &Project, objects: &[SchemaObject]) -> Self {
+    fn for_project(project: &Project, objects: &[SchemaObject]) -> Self {
         let done = project
             .switchovers
             .last()
@@ -135,8 +135,8 @@ impl ClosingReport {
                 .remains
                 .push("the source's routines, events, accounts and counters, if it has any".to_owned());
             if lacks_definers {
-                let words = "the definers of views: they have this migration's account, and on MySQL and MariaDB fail once it is dropped";
-                report.remains.push(words.to_owned());
+                let message = "the definers of views: they have this migration's account, and on MySQL and MariaDB fail once it is dropped";
+                report.remains.push(message.to_owned());
             }
             return report;
         };
@@ -182,7 +182,8 @@ pub(super) async fn print_report(context: &Context, id: &str) -> Result<(), CliE
         ..ListObjectsRequest::default()
     };
     let listed = context.projects().await?.list_objects(request).await;
-    let report = ClosingReport::of(&project, &listed.map_err(context.failed())?.into_inner().objects);
+    let report =
+        ClosingReport::for_project(&project, &listed.map_err(context.failed())?.into_inner().objects);
     if context.out.is_json() {
         return context
             .out
@@ -235,7 +236,7 @@ mod tests {
             ..table(1)
         });
         let mut project = Project::default();
-        let before = ClosingReport::of(&project, &objects);
+        let before = ClosingReport::for_project(&project, &objects);
         assert_eq!(
             before.changed,
             ["left out: default: d.t1 (column `a`), d.t2 (column `a`), d.t3 (column `a`) and 2 more"]
@@ -251,7 +252,7 @@ mod tests {
             }],
             ..Switchover::default()
         });
-        let after = ClosingReport::of(&project, &objects);
+        let after = ClosingReport::for_project(&project, &objects);
         assert_eq!(
             (after.moved, after.remains),
             (vec!["1 trigger: d.audit".to_owned()], vec![])

@@ -9,7 +9,7 @@ use oms_proto::v1::{
 use super::{plan::PROJECT, project::current};
 use crate::{
     client::Context,
-    commands::project::{SwitchoverGoal, follow_switchover, present_step, print_switchover_plan},
+    commands::project::{SwitchoverGoal, current_step, follow_switchover, print_switchover_plan},
     confirm::confirm,
     error::CliError,
     exit::Exit,
@@ -139,7 +139,7 @@ pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -
     if let Some(switchover) = switchover_of(&project) {
         refuse_new_options(arguments, switchover)?;
     }
-    match switchover_of(&project).map(present_step) {
+    match switchover_of(&project).map(current_step) {
         None if !begin(context, arguments).await? => return Ok(Exit::Failure),
         // Its cause may have been removed.
         Some(Some(step)) if step.state() == SwitchStepState::Failed => {
@@ -154,7 +154,7 @@ pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -
         let Some(switchover) = switchover_of(&project).filter(|_| exit == Exit::NeedsUser) else {
             return Ok(exit);
         };
-        let Some(step) = present_step(switchover).filter(|step| step.state() == SwitchStepState::NeedsUser)
+        let Some(step) = current_step(switchover).filter(|step| step.state() == SwitchStepState::NeedsUser)
         else {
             continue;
         };
@@ -163,11 +163,11 @@ pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -
                 return Ok(exit);
             }
         } else if std::mem::replace(&mut has_confirmed, true) {
-            // The source was written again. Confirming until it is quiet for a moment would leave that writer behind.
+            // The source was written again. Confirming until it is briefly idle would strand that writer.
             return Ok(exit);
         } else {
-            let words = "Stop everything that writes to the source; later writes there are not replicated";
-            confirm(context, words, PROJECT).await?;
+            let message = "Stop everything that writes to the source; later writes there are not replicated";
+            confirm(context, message, PROJECT).await?;
             decide(context, SwitchoverDecision::Confirm, "").await?;
         }
     }

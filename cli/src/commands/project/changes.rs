@@ -17,7 +17,7 @@ use crate::{
     exit::Exit,
     output::{Table, TimeFormatter, amount},
     timeout::Timeout,
-    watch::{FollowArgs, Until, follow},
+    watch::{FollowArgs, WatchCondition, follow},
 };
 
 #[derive(Subcommand, Debug)]
@@ -183,10 +183,10 @@ async fn add(context: &Context, arguments: AddArgs) -> Result<Exit, CliError> {
     // A project that has not started has the objects at once.
     let open = project.changes.last().filter(|c| c.finished_at_ms == 0);
     let Some(change) = open.filter(|_| arguments.watch) else {
-        return done(context, &project);
+        return report_change(context, &project);
     };
     let until = FollowArgs {
-        until: Until::Added(change.number),
+        until: WatchCondition::Added(change.number),
         ..FollowArgs::default()
     };
     let following = follow(context, &project.id, project.version, &until);
@@ -223,7 +223,7 @@ async fn remove(context: &Context, arguments: RemoveArgs) -> Result<Exit, CliErr
         .await
         .map_err(context.failed())?
         .into_inner();
-    done(context, &project)
+    report_change(context, &project)
 }
 
 async fn decide(
@@ -241,12 +241,12 @@ async fn decide(
         .await
         .map_err(context.failed())?
         .into_inner();
-    done(context, &project)
+    report_change(context, &project)
 }
 
-fn done(context: &Context, project: &Project) -> Result<Exit, CliError> {
+fn report_change(context: &Context, project: &Project) -> Result<Exit, CliError> {
     let change = project.changes.last();
-    let words = change.map_or_else(String::new, |c| {
+    let message = change.map_or_else(String::new, |c| {
         let verb = match c.kind() {
             ObjectChangeKind::Remove => "removal",
             ObjectChangeKind::Add | ObjectChangeKind::Unspecified => "addition",
@@ -257,12 +257,12 @@ fn done(context: &Context, project: &Project) -> Result<Exit, CliError> {
             c.state().name()
         )
     });
-    let words = format!(
-        "project {} is {}{words}",
+    let message = format!(
+        "project {} is {}{message}",
         name_of(project),
         project.state().name()
     );
-    context.out.done(project, &words)?;
+    context.out.done(project, &message)?;
     Ok(Exit::Ok)
 }
 
@@ -285,7 +285,7 @@ async fn changes(context: &Context, name: String) -> Result<Exit, CliError> {
                 change.number.to_string(),
                 change.kind().name().to_owned(),
                 change.state().name().to_owned(),
-                listed(change),
+                name_list(change),
                 human.ago(change.requested_at_ms),
                 human.span(change.requested_at_ms, change.finished_at_ms),
                 remarks(change),
@@ -297,7 +297,7 @@ async fn changes(context: &Context, name: String) -> Result<Exit, CliError> {
 }
 
 /// The first objects by name.
-fn listed(change: &ObjectChange) -> String {
+fn name_list(change: &ObjectChange) -> String {
     let shown: Vec<String> = change
         .objects
         .iter()

@@ -31,7 +31,7 @@ pub(super) async fn run(context: &Context, name: String, timeout: Timeout) -> Re
     }
 }
 
-/// What the destination has after a cut-over that is done.
+/// Describes the destination's state after a completed cut-over.
 pub(super) fn outcome(switchover: &Switchover) -> String {
     let is_drained =
         |s: &SwitchStep| s.kind() == SwitchStepKind::Drained && s.state() == SwitchStepState::Done;

@@ -1,4 +1,4 @@
-//! `omsnode project from-debezium`.
+//! `omsnode project from-debezium`: writes a project spec from a Debezium connector's configuration and offset.
 
 use std::path::{Path, PathBuf};
 

@@ -7,7 +7,7 @@ use oms_proto::v1::{
     TableState,
 };
 
-use super::{lifecycle::name_of, state_parser, tune::full_of};
+use super::{lifecycle::name_of, state_parser, tune::full_import_text};
 use crate::{
     client::Context,
     error::CliError,
@@ -17,7 +17,7 @@ use crate::{
     watch::step_name,
 };
 
-/// Which projects are listed, and how.
+/// The filter and paging options of the project list.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ListArgs {
     /// Only projects that carry this label; may be repeated
@@ -103,7 +103,7 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
                 human.ago(judged.map_or(0, |h| h.since_ms)),
                 judged.map(health::lag).unwrap_or_default(),
                 judged.map_or("", health::verdict).to_owned(),
-                present_steps(project),
+                current_steps(project),
                 judged.map(health::completion).unwrap_or_default(),
                 spec.source,
                 spec.destination,
@@ -121,7 +121,7 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
 }
 
 /// The steps that are being done or have failed.
-fn present_steps(project: &Project) -> String {
+fn current_steps(project: &Project) -> String {
     let present = |s: StepState| matches!(s, StepState::Running | StepState::Monitoring | StepState::Failed);
     let names: Vec<_> = project
         .steps
@@ -150,8 +150,8 @@ pub(super) async fn show(context: &Context, name: String) -> Result<Exit, CliErr
     let human = TimeFormatter::now();
     let mut about = properties(&project, &human);
     if let Some(reverse) = reverse_of(context, &project).await? {
-        let words = format!("project {}: {}", name_of(&reverse), reverse.state().name());
-        about.property("Changes come back by", words);
+        let message = format!("project {}: {}", name_of(&reverse), reverse.state().name());
+        about.property("Changes come back by", message);
     }
     super::source_watch::describe(context, &project, &mut about).await?;
     context.out.table(&about)?;
@@ -282,13 +282,13 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
         table.property("Brings back changes of", &project.reverse_of);
     }
     if let Some(change) = project.changes.last() {
-        let words = format!(
+        let message = format!(
             "{} of {}: {}",
             change.kind().name(),
             amount(change.objects.len() as u64, "object"),
             change.state().name()
         );
-        table.property("Last change", words);
+        table.property("Last change", message);
     }
     if !project.safe_mode_until.is_empty() {
         table.property("Safe mode", format!("up to {}", project.safe_mode_until));
@@ -308,7 +308,7 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
     table.property("Destination", &spec.destination);
     table.property("Labels", spec.labels.join(", "));
     if project.steps.iter().any(|s| s.kind() == StepKind::FullTransfer) {
-        table.property("Full import", full_of(project));
+        table.property("Full import", full_import_text(project));
     }
     let databases = spec.databases.iter().map(|d| {
         let target = if d.rename_to.is_empty() {
@@ -329,10 +329,10 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
         format!("{}{target} ({tables}{without})", d.name)
     });
     table.property("Databases", databases.collect::<Vec<_>>().join("; "));
-    table.property("Created", human.moment(project.created_at_ms));
-    table.property("Started", human.moment(project.started_at_ms));
+    table.property("Created", human.timestamp_with_age(project.created_at_ms));
+    table.property("Started", human.timestamp_with_age(project.started_at_ms));
     if let Some(v) = &project.verification {
-        let words = if v.consistent {
+        let message = if v.consistent {
             format!(
                 "run {}: {} in {}, no differences",
                 v.run,
@@ -349,7 +349,7 @@ fn properties(project: &Project, human: &TimeFormatter) -> Table {
                 amount(v.failed_tables, "table")
             )
         };
-        table.property("Verification", words);
+        table.property("Verification", message);
     }
     if let Some(expiry) = &project.verification_expiry {
         table.property(

@@ -20,10 +20,10 @@ use crate::{
     exit::Exit,
     output::amount,
     timeout::Timeout,
-    watch::{FollowArgs, Until, follow, follow_resumed},
+    watch::{FollowArgs, WatchCondition, follow, follow_resumed},
 };
 
-/// How a failed project gets past what stopped it.
+/// The options that resolve a failed project's error when it is resumed.
 #[derive(Args, Clone, Copy, Debug, Default)]
 #[group(multiple = false)]
 pub(crate) struct ResumeDecisionArgs {
@@ -165,8 +165,8 @@ pub(super) async fn pause(context: &Context, name: String) -> Result<Exit, CliEr
         .await
         .map_err(context.failed())?
         .into_inner();
-    let words = format!("project {} is {}", name_of(&project), project.state().name());
-    context.out.done(&project, &words)?;
+    let message = format!("project {} is {}", name_of(&project), project.state().name());
+    context.out.done(&project, &message)?;
     Ok(Exit::Ok)
 }
 
@@ -260,7 +260,7 @@ pub(super) async fn release(
         .into_inner();
     if let Some(timeout) = watch {
         let arguments = FollowArgs {
-            until: Until::Released,
+            until: WatchCondition::Released,
             ..FollowArgs::default()
         };
         let following = follow(context, &project.id, project.version, &arguments);

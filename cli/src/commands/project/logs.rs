@@ -1,4 +1,4 @@
-//! `omsnode project logs`.
+//! `omsnode project logs`: prints the log lines of a project's components.
 
 use clap::Args;
 use oms_proto::v1::{Component, ListComponentsRequest, LogLine, ReadComponentLogRequest};
@@ -20,7 +20,7 @@ pub(crate) struct LogsArgs {
 }
 
 #[derive(Serialize)]
-struct Entry<'a> {
+struct ComponentLogLine<'a> {
     component: &'a str,
     #[serde(flatten)]
     line: &'a LogLine,
@@ -74,7 +74,7 @@ pub(super) async fn run(context: &Context, arguments: &LogsArgs) -> Result<Exit,
 
 fn show(context: &Context, component: &str, line: &LogLine) -> Result<(), CliError> {
     if context.out.is_json() {
-        context.out.json_line(&Entry { component, line })
+        context.out.json_line(&ComponentLogLine { component, line })
     } else {
         context.out.line(&format!("{component:17} {}", log_text(line)))
     }

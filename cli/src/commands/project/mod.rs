@@ -1,4 +1,4 @@
-//! `omsnode project`.
+//! `omsnode project`: defines the subcommands and dispatches them.
 
 mod changes;
 pub(super) mod conflicts;
@@ -32,7 +32,7 @@ use crate::{
     error::CliError,
     exit::Exit,
     timeout::Timeout,
-    watch::{self, FollowArgs, Until},
+    watch::{self, FollowArgs, WatchCondition},
 };
 
 pub(crate) use inspect::precheck_table;
@@ -42,7 +42,7 @@ pub(crate) use {
     inspect::explain_prechecks,
     lifecycle::{ResumeDecisionArgs, resume_confirmed},
     switchover::{
-        view::{present as present_step, print_plan as print_switchover_plan},
+        view::{current_step, print_plan as print_switchover_plan},
         watch::{SwitchoverGoal, follow as follow_switchover},
     },
 };
@@ -271,7 +271,7 @@ pub(crate) enum ProjectCommand {
     },
 }
 
-/// Following what a command has set going.
+/// The options for watching a project after the command has started it.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct WatchArgs {
     /// Watch the project, as `project watch` does
@@ -279,16 +279,16 @@ pub(crate) struct WatchArgs {
     watch: bool,
     /// Watch the project until this point
     #[arg(long, value_enum)]
-    until: Option<Until>,
+    until: Option<WatchCondition>,
     #[command(flatten)]
     timeout: Timeout,
 }
 
 impl WatchArgs {
-    /// How to follow, if at all.
+    /// The watch options, if a watch was requested.
     fn wanted(&self) -> Option<FollowArgs> {
         (self.watch || self.until.is_some()).then(|| FollowArgs {
-            until: self.until.unwrap_or(Until::Finished),
+            until: self.until.unwrap_or(WatchCondition::Finished),
             ..FollowArgs::default()
         })
     }

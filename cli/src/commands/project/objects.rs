@@ -43,7 +43,7 @@ pub(crate) enum ObjectCommand {
     },
 }
 
-/// Names one object, by its names at the source, or all that failed.
+/// Selects one object by its source name, or all failed objects.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ObjectArgs {
     /// The project's name or id
@@ -170,14 +170,14 @@ pub(super) async fn list(context: &Context, arguments: ListArgs) -> Result<Exit,
         })?;
     } else if only_changes {
         changes(context, list.objects.iter())?;
-        counted(context, list.summary.as_ref())?;
+        print_change_counts(context, list.summary.as_ref())?;
     } else if statements {
         for object in &list.objects {
             context.out.line(&detail(object))?;
         }
     } else {
         show(context, &list)?;
-        counted(context, list.summary.as_ref())?;
+        print_change_counts(context, list.summary.as_ref())?;
     }
     Ok(Exit::Ok)
 }
@@ -221,8 +221,11 @@ pub(super) fn changes<'o>(
     context.out.table(&table)
 }
 
-/// How many objects there are of each kind of change.
-pub(super) fn counted(context: &Context, summary: Option<&ConversionSummary>) -> Result<(), CliError> {
+/// Prints the number of objects for each kind of change.
+pub(super) fn print_change_counts(
+    context: &Context,
+    summary: Option<&ConversionSummary>,
+) -> Result<(), CliError> {
     let Some(s) = summary else { return Ok(()) };
     let mut parts = vec![
         format!("objects: {} as they are", s.exact),
@@ -309,15 +312,15 @@ pub(super) fn detail(object: &SchemaObject) -> String {
         text += &comment("at the source:");
         text += &comment(&object.source_definition);
     }
-    text + &joined(&object.statements)
+    text + &join_statements(&object.statements)
 }
 
 /// Statements as a text that splits into the same statements again.
-fn joined(statements: &[String]) -> String {
+fn join_statements(statements: &[String]) -> String {
     let mut text = String::new();
     for statement in statements {
         let bare = statement.trim_end().trim_end_matches(';');
-        // Behind a comment to the line's end, a semicolon would belong to the comment.
+        // After a line comment, a semicolon would belong to the comment.
         let closed = split_statements(&format!("{bare};\nx")).is_ok_and(|parts| parts.len() == 2);
         text.push_str(bare);
         text.push_str(if closed { ";\n" } else { "\n;\n" });
@@ -476,7 +479,7 @@ mod tests {
             "CREATE TABLE a (b INT) -- why".to_owned(),
             "SELECT ';'".to_owned(),
         ];
-        let text = joined(&statements);
+        let text = join_statements(&statements);
         assert_eq!(text, "CREATE TABLE a (b INT) -- why\n;\nSELECT ';';\n");
         assert_eq!(split_statements(&text).unwrap(), statements);
     }

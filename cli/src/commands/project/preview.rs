@@ -7,7 +7,7 @@ use oms_proto::v1::{
 };
 
 use super::{
-    objects::{changes, counted, detail, path},
+    objects::{changes, detail, path, print_change_counts},
     spec_file::SpecFile,
 };
 use crate::{
@@ -65,7 +65,10 @@ pub(super) async fn preview(context: &Context, arguments: &PreviewArgs) -> Resul
         }
     }
     let planned: Vec<&SchemaObject> = objects.iter().filter_map(|i| i.object.as_ref()).collect();
-    let stuck = planned.iter().filter(|o| is_stuck(o) && !o.at_switchover).count() as u64;
+    let stuck = planned
+        .iter()
+        .filter(|o| blocks_migration(o) && !o.at_switchover)
+        .count() as u64;
     if arguments.csv {
         let moves = planned
             .iter()
@@ -101,7 +104,7 @@ pub(super) async fn preview(context: &Context, arguments: &PreviewArgs) -> Resul
         }
         show_topics(context, &topics)?;
         examples(context, &objects)?;
-        stays(context, &unselected, arguments.statements)?;
+        print_unselected(context, &unselected, arguments.statements)?;
         let tables = objects
             .iter()
             .filter(|i| i.object.as_ref().is_some_and(|o| o.kind() == ObjectKind::Table));
@@ -112,7 +115,7 @@ pub(super) async fn preview(context: &Context, arguments: &PreviewArgs) -> Resul
             amount(rows, "row"),
             amount(unselected.len() as u64, "object")
         ))?;
-        counted(context, summary.as_ref())?;
+        print_change_counts(context, summary.as_ref())?;
         context.out.note(
             "triggers, routines and events move at the switchover; those that the source's account may see are among them",
         )?;
@@ -124,8 +127,8 @@ pub(super) async fn preview(context: &Context, arguments: &PreviewArgs) -> Resul
             .note(&format!("{} cannot be written to", amount(unfit, "topic")))?;
     }
     if stuck > 0 && !topics.is_empty() {
-        let words = format!("{} cannot be sent as planned", amount(stuck, "table"));
-        context.out.note(&words)?;
+        let message = format!("{} cannot be sent as planned", amount(stuck, "table"));
+        context.out.note(&message)?;
     }
     if unfit > 0 || (stuck > 0 && !topics.is_empty()) {
         return Ok(Exit::Failure);
@@ -147,7 +150,7 @@ fn selection<'s>(spec: &'s ProjectSpec, object: &SchemaObject) -> Option<&'s Tab
 }
 
 /// Whether schema migration would stop at the object.
-fn is_stuck(object: &SchemaObject) -> bool {
+fn blocks_migration(object: &SchemaObject) -> bool {
     matches!(
         object.state(),
         ObjectState::Failed | ObjectState::NotObtained | ObjectState::NotSupported
@@ -250,8 +253,12 @@ fn examples(context: &Context, items: &[PreviewItem]) -> Result<(), CliError> {
     Ok(())
 }
 
-/// What does not move. Among statements it is comments.
-fn stays(context: &Context, unselected: &[UnselectedObject], comments: bool) -> Result<(), CliError> {
+/// Prints the objects that are not migrated. With `comments`, as SQL comments.
+fn print_unselected(
+    context: &Context,
+    unselected: &[UnselectedObject],
+    comments: bool,
+) -> Result<(), CliError> {
     if unselected.is_empty() {
         return Ok(());
     }

@@ -14,11 +14,11 @@ use crate::{
     exit::Exit,
     output::{Table, amount},
     timeout::Timeout,
-    watch::{FollowArgs, Until, follow_resumed},
+    watch::{FollowArgs, WatchCondition, follow_resumed},
 };
 
 /// Tables that a question names.
-const NAMED: usize = 20;
+const MAX_NAMED_TABLES: usize = 20;
 
 #[derive(Args, Debug)]
 pub(crate) struct RecopyArgs {
@@ -139,7 +139,9 @@ async fn run(
     let begun = client.recopy_tables(request).await.map_err(context.failed())?;
     let project = begun.into_inner().project.unwrap_or_default();
     let has = |kind: StepKind| project.steps.iter().any(|step| step.kind() == kind);
-    if watching.until == Some(Until::Verified) && has(StepKind::IncrTransfer) && !has(StepKind::FullVerifier)
+    if watching.until == Some(WatchCondition::Verified)
+        && has(StepKind::IncrTransfer)
+        && !has(StepKind::FullVerifier)
     {
         let verified = Box::pin(verify_after_copy(context, &project));
         return watching.timeout.limit(&name, verified).await;
@@ -150,7 +152,7 @@ async fn run(
 /// Asks for a verification once the copies have caught up: a project without that step would never begin one.
 async fn verify_after_copy(context: &Context, project: &Project) -> Result<Exit, CliError> {
     let arguments = FollowArgs {
-        until: Until::Monitoring,
+        until: WatchCondition::Monitoring,
         ..FollowArgs::default()
     };
     follow_resumed(context, project, &arguments).await?;
@@ -170,20 +172,20 @@ fn consequences(plan: &RecopyTablesResponse) -> String {
             true if !plan.repaired.is_empty() => {
                 let resent = match plan.emptied.is_empty() {
                     true => String::new(),
-                    false => format!(", and all rows of {}", listed(&plan.emptied)),
+                    false => format!(", and all rows of {}", name_list(&plan.emptied)),
                 };
                 format!(
                     "Upserts and deletes will be sent for the rows of {} that differ{resent}; no change is skipped",
-                    listed(&plan.repaired)
+                    name_list(&plan.repaired)
                 )
             }
             true => format!(
                 "All rows of {} will be sent again; no change is skipped",
-                listed(&plan.emptied)
+                name_list(&plan.emptied)
             ),
             false => format!(
                 "Changes of {} that were not sent yet will be skipped. A TRUNCATE message, if the format has one, and all rows will be sent instead",
-                listed(&plan.rebuilt)
+                name_list(&plan.rebuilt)
             ),
         };
     }
@@ -203,7 +205,7 @@ fn consequences(plan: &RecopyTablesResponse) -> String {
     ];
     let parts = parts.into_iter().filter(|(tables, _)| !tables.is_empty());
     let parts: Vec<String> = parts
-        .map(|(tables, what)| format!("{} {what}. ", listed(tables)))
+        .map(|(tables, what)| format!("{} {what}. ", name_list(tables)))
         .collect();
     let meanwhile = match plan.online {
         true => "the other tables are replicated meanwhile",
@@ -215,13 +217,17 @@ fn consequences(plan: &RecopyTablesResponse) -> String {
     )
 }
 
-fn listed(tables: &[ObjectName]) -> String {
+fn name_list(tables: &[ObjectName]) -> String {
     let names: Vec<String> = tables
         .iter()
-        .take(NAMED)
+        .take(MAX_NAMED_TABLES)
         .map(|t| format!("{}.{}", t.database, t.table))
         .collect();
-    let more = if tables.len() > NAMED { ", …" } else { "" };
+    let more = if tables.len() > MAX_NAMED_TABLES {
+        ", …"
+    } else {
+        ""
+    };
     format!(
         "{} ({}{more})",
         amount(tables.len() as u64, "table"),

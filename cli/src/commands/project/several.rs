@@ -168,11 +168,11 @@ pub(super) async fn copy(context: &Context, name: String, new_name: String) -> R
         .await
         .map_err(context.failed())?
         .into_inner();
-    let words = format!(
+    let message = format!(
         "project {} is a copy of {name}; `omsnode project start` starts it",
         name_of(&project)
     );
-    context.out.done(&project, &words)?;
+    context.out.done(&project, &message)?;
     Ok(Exit::Ok)
 }
 
@@ -265,12 +265,12 @@ pub(super) async fn batch(context: &Context, arguments: BatchArgs) -> Result<Exi
 fn show(context: &Context, results: &[BatchResult]) -> Result<(), CliError> {
     let mut table = Table::new(&["NAME", "STATE", "RESULT"]);
     for result in results {
-        let words = match (&result.error, result.done) {
+        let message = match (&result.error, result.done) {
             (Some(error), _) => format!("{} {}", error.code, error.message),
             (None, true) => "done".to_owned(),
             (None, false) => "can be done".to_owned(),
         };
-        table.row([result.name.clone(), result.state().name().to_owned(), words]);
+        table.row([result.name.clone(), result.state().name().to_owned(), message]);
     }
     context.out.table(&table)
 }
@@ -321,11 +321,11 @@ pub(super) async fn with_template(
     name: &str,
 ) -> Result<ProjectSpec, CliError> {
     let template = find(context, name).await?.spec.unwrap_or_default();
-    Ok(filled(spec, template))
+    Ok(fill_from_template(spec, template))
 }
 
 /// Groups of options are taken as a whole: those of the file, or, if it has none, those of the template.
-fn filled(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
+fn fill_from_template(spec: ProjectSpec, template: ProjectSpec) -> ProjectSpec {
     ProjectSpec {
         name: spec.name,
         labels: spec.labels,
@@ -370,8 +370,8 @@ pub(super) async fn template(context: &Context, command: TemplateCommand) -> Res
                 .await
                 .map_err(context.failed())?
                 .into_inner();
-            let words = format!("template {} is saved", template.name);
-            context.out.done(&template, &words)?;
+            let message = format!("template {} is saved", template.name);
+            context.out.done(&template, &message)?;
         }
         TemplateCommand::List => {
             let templates = templates(context).await?;

@@ -1,4 +1,4 @@
-//! Shows what the watch of the old database has found after a switchover.
+//! Prints the writes that were detected at the old database after a switchover.
 
 use oms_proto::v1::{GetProjectRequest, Project};
 

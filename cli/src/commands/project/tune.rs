@@ -1,4 +1,4 @@
-//! `omsnode project tune`.
+//! `omsnode project tune`: changes a project's rate limits and concurrency.
 
 use clap::{Args, builder::PossibleValuesParser, builder::TypedValueParser as _};
 use oms_proto::v1::{Concurrency, FullOptions, FullTuning, Project, TuneProjectRequest};
@@ -53,15 +53,19 @@ pub(super) async fn tune(context: &Context, arguments: TuneArgs) -> Result<Exit,
         .await
         .map_err(context.failed())?
         .into_inner();
-    let words = format!("project {}: full import {}", name_of(&project), full_of(&project));
-    context.out.done(&project, &words)?;
+    let message = format!(
+        "project {}: full import {}",
+        name_of(&project),
+        full_import_text(&project)
+    );
+    context.out.done(&project, &message)?;
     Ok(Exit::Ok)
 }
 
-/// The options of full import that can be changed, in words.
-pub(super) fn full_of(project: &Project) -> String {
+/// Describes the tunable options of full import.
+pub(super) fn full_import_text(project: &Project) -> String {
     let full: FullOptions = project.spec.as_ref().and_then(|s| s.full).unwrap_or_default();
-    let mut words = match (full.workers, full.concurrency()) {
+    let mut message = match (full.workers, full.concurrency()) {
         (0, Concurrency::Unspecified) => Concurrency::Auto.name().to_owned(),
         (0, preset) => preset.name().to_owned(),
         (1, _) => "1 worker".to_owned(),
@@ -72,8 +76,8 @@ pub(super) fn full_of(project: &Project) -> String {
         (full.max_bytes_per_second, "bytes/s"),
     ] {
         if limit > 0 {
-            words.push_str(&format!(", at most {limit} {unit}"));
+            message.push_str(&format!(", at most {limit} {unit}"));
         }
     }
-    words
+    message
 }

@@ -18,13 +18,13 @@ use crate::{
     exit::Exit,
     output::{Table, amount, count},
     timeout::Timeout,
-    watch::{FollowArgs, Until, follow},
+    watch::{FollowArgs, WatchCondition, follow},
 };
 
 /// Between two looks at a verification that is not watched.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Which differences to list, and how.
+/// The filter and format options of the list of differences.
 #[derive(Args, Debug)]
 pub(crate) struct DiffArgs {
     /// Name or id
@@ -69,17 +69,17 @@ pub(super) async fn verify(
                 .await;
         }
         let arguments = FollowArgs {
-            until: Until::Verified,
+            until: WatchCondition::Verified,
             ..FollowArgs::default()
         };
         let following = follow(context, &project.id, project.version, &arguments);
         return timeout.limit(name_of(&project), following).await;
     }
-    let words = format!(
+    let message = format!(
         "project {} is being verified; `omsnode project watch` shows it",
         name_of(&project)
     );
-    context.out.done(&project, &words)?;
+    context.out.done(&project, &message)?;
     Ok(Exit::Ok)
 }
 
@@ -102,10 +102,10 @@ async fn result_while_failed(context: &Context, id: &str) -> Result<Exit, CliErr
             .cloned()
             .unwrap_or_default();
         match (step.state(), project.state()) {
-            (StepState::Running, ProjectState::Failed) => tokio::time::sleep(POLL).await,
+            (StepState::Running, ProjectState::Failed) => tokio::time::sleep(POLL_INTERVAL).await,
             (StepState::Finished, ProjectState::Failed) => {
-                let words = format!("{}; project {} is still FAILED", step.summary, name_of(&project));
-                context.out.done(&project, &words)?;
+                let summary_line = format!("{}; project {} is still FAILED", step.summary, name_of(&project));
+                context.out.done(&project, &summary_line)?;
                 let is_equal = project.verification.is_some_and(|result| result.consistent);
                 return Ok(if is_equal { Exit::Ok } else { Exit::Differences });
             }

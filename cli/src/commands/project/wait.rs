@@ -1,4 +1,4 @@
-//! `omsnode project wait`.
+//! `omsnode project wait`: waits until the destination has caught up with the source.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use tokio_stream::StreamExt as _;
 use crate::{client::Context, error::CliError, exit::Exit, output::duration_ms};
 
 /// How often progress is shown to people.
-const EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn caught_up(
     context: &Context,
@@ -64,7 +64,7 @@ async fn listen(
         let progress = progress.map_err(context.failed())?;
         if context.out.is_json() {
             context.out.json_line(&progress)?;
-        } else if !progress.done && shown.elapsed() >= EVERY {
+        } else if !progress.done && shown.elapsed() >= PROGRESS_INTERVAL {
             shown = Instant::now();
             let applied = if progress.applied.is_empty() {
                 "nothing yet"

@@ -1,5 +1,6 @@
-//! How fast the rows of a database come to another server.
+//! Benchmarks full import against dump tools.
 
+mod direct_load;
 mod replay;
 mod sysbench;
 
@@ -8,12 +9,14 @@ use std::time::Instant;
 
 use anyhow::{Context, ensure};
 use oms_proto::v1::{
-    ProjectRequest, ProjectSpec, ProjectState, ReleaseProjectRequest, SchemaOptions, StepKind, Steps,
+    FullOptions, ProjectRequest, ProjectSpec, ProjectState, ReleaseProjectRequest, SchemaOptions, StepKind,
+    Steps,
 };
 
-use self::replay::{Replay, Texts};
+use self::replay::{PayloadKind, PreparedPayloads};
 use super::{
-    BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, ProcessUse, Tool,
+    BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, ExternalTool, Measurements,
+    ProcessUse, RoundRobin, UsageMeter,
 };
 use oms_testbed::{OmsNode, ProjectClient};
 use oms_testbed::{Role, Server, ServerKind};
@@ -23,7 +26,7 @@ const TABLES: [&str; 8] = ["t1", "t2", "t3", "t4", "t5", "t6", "t7", "t8"];
 /// Connections of what sends ready texts.
 const CONNECTIONS: usize = 4;
 
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 const PEER: &str = "the peer";
 const DUMP: &str = "mariadb-dump | mariadb";
 const PEER_GOAL: f64 = 1.5;
@@ -31,12 +34,12 @@ const LIMIT_GOAL: f64 = 0.85;
 
 /// Another way to move the tables.
 #[derive(Debug, Clone, Copy)]
-enum Peer {
+enum DumpTool {
     Mydumper { threads: usize },
     Dump,
 }
 
-impl Peer {
+impl DumpTool {
     const ALL: [Self; 4] = [
         Self::Dump,
         Self::Mydumper { threads: 2 },
@@ -53,7 +56,7 @@ impl Peer {
 }
 
 /// Eight tables of about 200 bytes a row are moved from MariaDB into an empty MariaDB and an empty seekdb. Ours is
-/// the step of full import by itself, as the project tells it; the peers' times hold the making of empty tables too. The
+/// the step of full import by itself, as the project reports it; the peers' times hold the making of empty tables too. The
 /// limit sends texts that lie ready, over four connections: LOAD DATA LOCAL INFILE, and for seekdb INSERTs of 1,000
 /// rows. Each peer is tried once, and the fastest takes part in the rounds.
 /// Every turn's outcome is compared with the source. A further case has secondary indexes and a small cache, and times the whole project.
@@ -69,13 +72,16 @@ pub async fn full_import(
     if options.wants(sysbench::CASE) {
         results.push(Box::pin(sysbench::measure(options, progress)).await?);
     }
+    if options.wants(direct_load::CASE) {
+        results.push(Box::pin(direct_load::measure(options, progress)).await?);
+    }
     if !cases.iter().any(|(name, _)| options.wants(name)) {
         return Ok(results);
     }
     let folder = tempfile::tempdir()?;
     let source = BenchServer::start(ServerKind::MariaDb, Role::Source, options.rows, progress).await?;
     fill(&source, options.rows).await?;
-    let content = Content::of(&source, DATABASE, &TABLES).await?;
+    let content = DatabaseChecksums::compute(&source, DATABASE, &TABLES).await?;
     ensure!(
         content.rows() == options.rows,
         "the source has {} rows",
@@ -87,10 +93,10 @@ pub async fn full_import(
         }
         let destination = BenchServer::start(kind, Role::Destination, options.rows, progress).await?;
         let texts = match kind {
-            ServerKind::SeekDb => Texts::Inserts,
-            _ => Texts::Files,
+            ServerKind::SeekDb => PayloadKind::Inserts,
+            _ => PayloadKind::Files,
         };
-        let replay = Replay::make(
+        let replay = PreparedPayloads::make(
             &source,
             texts,
             DATABASE,
@@ -98,7 +104,7 @@ pub async fn full_import(
             &folder.path().join(texts.name()),
         )
         .await?;
-        let case = Case {
+        let case = ImportCase {
             node: OmsNode::start(&folder.path().join(texts.name()).join("node")).await?,
             source: &source,
             destination,
@@ -110,27 +116,27 @@ pub async fn full_import(
     Ok(results)
 }
 
-/// What a project took.
-struct Seconds {
+/// The durations of a project.
+struct ProjectSeconds {
     /// Its step of full import.
     import: f64,
     /// From its creation to its end.
     whole: f64,
 }
 
-struct Case<'a> {
+struct ImportCase<'a> {
     node: OmsNode,
     source: &'a Server,
     destination: Server,
-    content: &'a Content,
+    content: &'a DatabaseChecksums,
     folder: PathBuf,
 }
 
-impl Case<'_> {
+impl ImportCase<'_> {
     async fn contest(
         &self,
         case: &str,
-        replay: &Replay,
+        replay: &PreparedPayloads,
         rounds: usize,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<BenchResult> {
@@ -138,19 +144,19 @@ impl Case<'_> {
         self.node.register("dst", &self.destination).await?;
         let limit = replay.texts().name();
         let peer = self.best_peer(case, progress).await?;
-        let (mut figures, mut used) = (Figures::new(), Vec::new());
-        for turn in Contest::new(&[OURS, PEER, limit], rounds).turns() {
+        let (mut figures, mut used) = (Measurements::new(), Vec::new());
+        for turn in RoundRobin::new(&[OMSNODE, PEER, limit], rounds).turns() {
             self.clear().await?;
-            let meter = Meter::start(&[
+            let meter = UsageMeter::start(&[
                 ("source", self.source.pid().context("the source has ended")?),
                 (
                     "destination",
                     self.destination.pid().context("the destination has ended")?,
                 ),
-                (OURS, self.node.pid().context("the node has ended")?),
+                (OMSNODE, self.node.pid().context("the node has ended")?),
             ])?;
             let (seconds, tools) = match turn.name {
-                OURS => (
+                OMSNODE => (
                     self.ours(&format!("bulk{}", turn.round), None).await?.import,
                     Vec::new(),
                 ),
@@ -162,16 +168,16 @@ impl Case<'_> {
                 }
             };
             let rate = self.content.rows() as f64 / seconds;
-            let mut words = Vec::new();
+            let mut parts = Vec::new();
             for mut process in meter.stop()?.into_iter().chain(tools) {
-                if process.name == OURS && turn.name != OURS {
+                if process.name == OMSNODE && turn.name != OMSNODE {
                     continue;
                 }
-                words.push(format!(
+                parts.push(format!(
                     "{} {:.1} s {:.0} MiB",
                     process.name, process.cpu_s, process.rss_mb
                 ));
-                if process.name != OURS {
+                if process.name != OMSNODE {
                     process.name = format!("{} under {}", process.name, turn.name);
                 }
                 used.push(process);
@@ -180,7 +186,7 @@ impl Case<'_> {
                 "{case}, round {}: {}: {seconds:.2} s, {rate:.0} rows/s ({})",
                 turn.round,
                 turn.name,
-                words.join(", ")
+                parts.join(", ")
             ));
             figures.record(turn, rate);
             self.content
@@ -188,23 +194,30 @@ impl Case<'_> {
                 .await
                 .context(turn.name)?;
         }
-        let ours = figures.spread(OURS).context("no rounds")?;
-        let mut result = BenchResult::new("full-import", case, "rows/s", Better::Higher, ours, rounds)
-            .against(
-                &figures,
-                OURS,
-                PEER,
-                (self.destination.kind() == ServerKind::MariaDb).then_some(PEER_GOAL),
-            )
-            .within(&figures, OURS, limit, Some(LIMIT_GOAL))
-            .with_processes(used, &[OURS]);
+        let ours = figures.spread(OMSNODE).context("no rounds")?;
+        let mut result = BenchResult::new(
+            "full-import",
+            case,
+            "rows/s",
+            BetterDirection::Higher,
+            ours,
+            rounds,
+        )
+        .against(
+            &figures,
+            OMSNODE,
+            PEER,
+            (self.destination.kind() == ServerKind::MariaDb).then_some(PEER_GOAL),
+        )
+        .within(&figures, OMSNODE, limit, Some(LIMIT_GOAL))
+        .with_processes(used, &[OMSNODE]);
         result.peer_name = Some(peer.name());
         Ok(result)
     }
 
-    async fn best_peer(&self, case: &str, progress: &mut dyn FnMut(String)) -> anyhow::Result<Peer> {
-        let mut best = (f64::INFINITY, Peer::Dump);
-        for peer in Peer::ALL {
+    async fn best_peer(&self, case: &str, progress: &mut dyn FnMut(String)) -> anyhow::Result<DumpTool> {
+        let mut best = (f64::INFINITY, DumpTool::Dump);
+        for peer in DumpTool::ALL {
             self.clear().await?;
             let (seconds, _) = self.peer(peer).await?;
             progress(format!("{case}, tried: {}: {seconds:.2} s", peer.name()));
@@ -215,10 +228,10 @@ impl Case<'_> {
         Ok(best.1)
     }
 
-    async fn peer(&self, peer: Peer) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
+    async fn peer(&self, peer: DumpTool) -> anyhow::Result<(f64, Vec<ProcessUse>)> {
         match peer {
-            Peer::Mydumper { threads } => self.mydumper(threads).await,
-            Peer::Dump => self.dump().await,
+            DumpTool::Mydumper { threads } => self.mydumper(threads).await,
+            DumpTool::Dump => self.dump().await,
         }
     }
 
@@ -231,7 +244,16 @@ impl Case<'_> {
     }
 
     /// A project of its own, released afterwards.
-    async fn ours(&self, name: &str, schema: Option<SchemaOptions>) -> anyhow::Result<Seconds> {
+    async fn ours(&self, name: &str, schema: Option<SchemaOptions>) -> anyhow::Result<ProjectSeconds> {
+        Box::pin(self.project(name, schema, None)).await
+    }
+
+    async fn project(
+        &self,
+        name: &str,
+        schema: Option<SchemaOptions>,
+        full: Option<FullOptions>,
+    ) -> anyhow::Result<ProjectSeconds> {
         let project = ProjectClient {
             name: name.to_owned(),
         };
@@ -242,6 +264,7 @@ impl Case<'_> {
                 ..Default::default()
             }),
             schema,
+            full,
             ..project.spec(&[DATABASE])
         };
         let mut projects = self.node.projects().await?;
@@ -265,7 +288,7 @@ impl Case<'_> {
             .wait(&self.node, "the release", |p| p.state() == ProjectState::Released)
             .await?;
         projects.delete_project(request).await?;
-        Ok(Seconds {
+        Ok(ProjectSeconds {
             import: (step.finished_at_ms - step.started_at_ms) as f64 / 1e3,
             whole,
         })
@@ -277,7 +300,7 @@ impl Case<'_> {
         }
         let threads = threads.to_string();
         let tool = |program: &str, server: &Server| {
-            Tool::new(program)
+            ExternalTool::new(program)
                 .args(["--host", server.host(), "--port", &server.port().to_string()])
                 .args(["--user", server.user(), "--threads", &threads])
                 .env("MYSQL_PWD", server.password())
@@ -311,7 +334,7 @@ impl Case<'_> {
             self.destination.password(),
             at(&self.destination)
         );
-        let run = Tool::pipeline(DUMP, &script).run().await?;
+        let run = ExternalTool::pipeline(DUMP, &script).run().await?;
         Ok((run.seconds, vec![run.used]))
     }
 }
@@ -380,9 +403,9 @@ mod tests {
             .unwrap();
         fill(&source, rows).await.unwrap();
         let folder = TempDir::new().unwrap();
-        for texts in [Texts::Files, Texts::Inserts] {
+        for texts in [PayloadKind::Files, PayloadKind::Inserts] {
             let at = folder.path().join(texts.name());
-            let replay = Replay::make(&source, texts, DATABASE, &TABLES, &at)
+            let replay = PreparedPayloads::make(&source, texts, DATABASE, &TABLES, &at)
                 .await
                 .unwrap();
             let destination =
@@ -390,7 +413,9 @@ mod tests {
                     .await
                     .unwrap();
             empty_tables(&destination).await.unwrap();
-            let content = Content::of(&source, DATABASE, &TABLES).await.unwrap();
+            let content = DatabaseChecksums::compute(&source, DATABASE, &TABLES)
+                .await
+                .unwrap();
             assert_eq!(content.rows(), rows);
             assert!(content.ensure_at(&destination).await.is_err());
             replay.run(&destination, 3).await.unwrap();

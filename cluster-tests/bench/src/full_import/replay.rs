@@ -1,4 +1,4 @@
-//! Texts that lie ready, and sending them as fast as the server takes them.
+//! The baseline for full import: sends prepared load files or INSERT statements as fast as the server accepts them.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -16,18 +16,18 @@ use oms_testbed::{Client, Server};
 const ROWS_PER_FILE: usize = 50_000;
 const ROWS_PER_INSERT: usize = 1_000;
 /// Bytes that are sent at once.
-const PIECE: usize = 256 << 10;
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// The kind of texts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Texts {
+pub(super) enum PayloadKind {
     /// For LOAD DATA.
     Files,
     /// INSERTs of 1,000 rows.
     Inserts,
 }
 
-impl Texts {
+impl PayloadKind {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Files => "LOAD DATA of ready files",
@@ -38,7 +38,7 @@ impl Texts {
 
 /// One file and the table that it is for.
 #[derive(Debug, Clone)]
-struct Part {
+struct PayloadFile {
     table: String,
     file: PathBuf,
     rows: u64,
@@ -46,16 +46,16 @@ struct Part {
 
 /// All texts of some tables.
 #[derive(Debug)]
-pub(super) struct Replay {
-    texts: Texts,
-    parts: Vec<Part>,
+pub(super) struct PreparedPayloads {
+    texts: PayloadKind,
+    parts: Vec<PayloadFile>,
 }
 
-impl Replay {
+impl PreparedPayloads {
     /// Writes the texts of all rows of the tables into files below `folder`.
     pub(super) async fn make(
         source: &Server,
-        texts: Texts,
+        texts: PayloadKind,
         database: &str,
         tables: &[&str],
         folder: &Path,
@@ -78,11 +78,11 @@ impl Replay {
             for (n, chunk) in rows.chunks(ROWS_PER_FILE).enumerate() {
                 let file = folder.join(format!("{table}.{n}"));
                 let text = match texts {
-                    Texts::Files => chunk.iter().copied().flatten().copied().collect(),
-                    Texts::Inserts => inserts(&name, chunk),
+                    PayloadKind::Files => chunk.iter().copied().flatten().copied().collect(),
+                    PayloadKind::Inserts => inserts(&name, chunk),
                 };
                 std::fs::write(&file, text)?;
-                let part = Part {
+                let part = PayloadFile {
                     table: name.clone(),
                     file,
                     rows: chunk.len() as u64,
@@ -96,7 +96,7 @@ impl Replay {
         Ok(Self { texts, parts })
     }
 
-    pub(super) fn texts(&self) -> Texts {
+    pub(super) fn texts(&self) -> PayloadKind {
         self.texts
     }
 
@@ -130,7 +130,11 @@ impl Replay {
     }
 }
 
-async fn send(mut client: Client, texts: Texts, queue: Arc<Mutex<VecDeque<Part>>>) -> anyhow::Result<()> {
+async fn send(
+    mut client: Client,
+    texts: PayloadKind,
+    queue: Arc<Mutex<VecDeque<PayloadFile>>>,
+) -> anyhow::Result<()> {
     loop {
         let part = queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
         let Some(part) = part else { break };
@@ -140,14 +144,14 @@ async fn send(mut client: Client, texts: Texts, queue: Arc<Mutex<VecDeque<Part>>
     Ok(())
 }
 
-async fn write(client: &mut Client, texts: Texts, part: &Part) -> anyhow::Result<()> {
+async fn write(client: &mut Client, texts: PayloadKind, part: &PayloadFile) -> anyhow::Result<()> {
     let file = std::fs::read(&part.file);
     let text = Bytes::from(file.with_context(|| part.file.display().to_string())?);
     match texts {
-        Texts::Files => {
+        PayloadKind::Files => {
             let pieces: Vec<_> = (0..text.len())
-                .step_by(PIECE)
-                .map(|at| Ok(text.slice(at..text.len().min(at + PIECE))))
+                .step_by(BUFFER_BYTES)
+                .map(|at| Ok(text.slice(at..text.len().min(at + BUFFER_BYTES))))
                 .collect();
             client
                 .conn()
@@ -163,7 +167,7 @@ async fn write(client: &mut Client, texts: Texts, part: &Part) -> anyhow::Result
                 part.table
             );
         }
-        Texts::Inserts => {
+        PayloadKind::Inserts => {
             let text = std::str::from_utf8(&text)?;
             client.query_drop("BEGIN").await?;
             for statement in text.split_terminator('\u{1e}') {

@@ -1,11 +1,14 @@
-//! A migration as a user meets it: secondary indexes, a small cache, and the time of the whole project.
+//! Benchmarks a whole migration project, with secondary indexes and a small cache.
 
 use anyhow::Context;
 use oms_proto::v1::SchemaOptions;
 use oms_testbed::{OmsNode, Role, ServerKind, Sysbench};
 
-use super::{Case, DATABASE, OURS, PEER, PEER_GOAL};
-use crate::{BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter};
+use super::{DATABASE, ImportCase, OMSNODE, PEER, PEER_GOAL};
+use crate::{
+    BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, Measurements, RoundRobin,
+    UsageMeter,
+};
 
 pub(super) const CASE: &str = "sysbench's tables, 128 MB cache";
 const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
@@ -22,9 +25,9 @@ pub(super) async fn measure(
         BenchServer::start_with(ServerKind::MariaDb, settings(Role::Destination), progress).await?;
     let table_rows = u32::try_from(options.rows / 25)?.max(1);
     Sysbench::prepare(&source, DATABASE, TABLES.len().try_into()?, table_rows).await?;
-    let content = Content::of(&source, DATABASE, &TABLES).await?;
+    let content = DatabaseChecksums::compute(&source, DATABASE, &TABLES).await?;
     let folder = tempfile::tempdir()?;
-    let case = Case {
+    let case = ImportCase {
         node: OmsNode::start(&folder.path().join("node")).await?,
         source: &source,
         destination,
@@ -34,19 +37,19 @@ pub(super) async fn measure(
     case.node.register("src", &source).await?;
     case.node.register("dst", &case.destination).await?;
     let peer = case.best_peer(CASE, progress).await?;
-    let mut figures = Figures::new();
-    for (number, turn) in Contest::new(&[OURS, PEER, WITH_TABLES], options.rounds)
+    let mut figures = Measurements::new();
+    for (number, turn) in RoundRobin::new(&[OMSNODE, PEER, WITH_TABLES], options.rounds)
         .turns()
         .enumerate()
     {
         case.clear().await?;
-        let meter = Meter::start(&[
+        let meter = UsageMeter::start(&[
             ("source", source.pid().context("the source has ended")?),
             (
                 "destination",
                 case.destination.pid().context("the destination has ended")?,
             ),
-            (OURS, case.node.pid().context("the node has ended")?),
+            (OMSNODE, case.node.pid().context("the node has ended")?),
         ])?;
         let (seconds, of_import) = if turn.name == PEER {
             (case.peer(peer).await?.0, String::new())
@@ -70,17 +73,17 @@ pub(super) async fn measure(
         figures.record(turn, content.rows() as f64 / seconds);
         content.ensure_at(&case.destination).await.context(turn.name)?;
     }
-    let ours = figures.spread(OURS).context("no rounds")?;
+    let ours = figures.spread(OMSNODE).context("no rounds")?;
     let mut result = BenchResult::new(
         "full-import",
         CASE,
         "rows/s",
-        Better::Higher,
+        BetterDirection::Higher,
         ours,
         options.rounds,
     )
-    .against(&figures, OURS, PEER, Some(PEER_GOAL))
-    .within(&figures, OURS, WITH_TABLES, None);
+    .against(&figures, OMSNODE, PEER, Some(PEER_GOAL))
+    .within(&figures, OMSNODE, WITH_TABLES, None);
     result.peer_name = Some(peer.name());
     Ok(result)
 }

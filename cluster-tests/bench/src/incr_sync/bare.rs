@@ -1,4 +1,4 @@
-//! The same changes as statements that are ready.
+//! The baseline for incremental apply: sends the backlog's changes as SQL statements that were built in advance.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, ensure};
 
-use super::{DATABASE, TABLES, Tool};
+use super::{DATABASE, ExternalTool, TABLES};
 use oms_testbed::Server;
 
 const CONNECTIONS: usize = 2;
@@ -14,13 +14,16 @@ const CONNECTIONS: usize = 2;
 const TRANSACTIONS: u64 = 1_000;
 /// Statements name a multiple of so many rows: OceanBase keeps a plan for each number of rows.
 const STEP: usize = 8;
-/// Those behind the key.
+/// The columns after the key.
 const COLUMNS: [&str; 3] = ["k", "c", "pad"];
 
-/// What is to be written.
+/// The statements of each connection.
+pub(super) type ReadyStatements = [Vec<String>; CONNECTIONS];
+
+/// The changes to write.
 #[derive(Debug)]
-pub(super) struct Bare {
-    batches: Vec<Batch>,
+pub(super) struct StatementBaseline {
+    batches: Vec<RowUpdates>,
     /// Row changes in the log.
     pub(super) changes: u64,
     /// Rows that are written.
@@ -28,11 +31,11 @@ pub(super) struct Bare {
 }
 
 /// The literals of the columns that were set.
-type Values = [Option<String>; COLUMNS.len()];
+type ColumnLiterals = [Option<String>; COLUMNS.len()];
 /// By table and id.
-type Batch = BTreeMap<(String, usize), Values>;
+type RowUpdates = BTreeMap<(String, usize), ColumnLiterals>;
 
-impl Bare {
+impl StatementBaseline {
     /// From the log files of a stopped load, beginning with `first`. Every transaction of the load leaves all rows in place,
     /// so the last value of each column that was set is all there is to write.
     pub(super) async fn read(folder: &Path, first: &str) -> anyhow::Result<Self> {
@@ -46,10 +49,10 @@ impl Bare {
             changes: 0,
             rows: 0,
         };
-        let mut batch = Batch::new();
+        let mut batch = RowUpdates::new();
         let mut transactions = 0;
         for file in files {
-            let tool = Tool::new("mysqlbinlog")
+            let tool = ExternalTool::new("mysqlbinlog")
                 .args(["--no-defaults", "--base64-output=DECODE-ROWS", "-v"])
                 .arg(folder.join(file));
             let text = tool.run_for_output().await?.output;
@@ -87,13 +90,13 @@ impl Bare {
             }
         }
         bare.batches.push(batch);
-        bare.rows = bare.batches.iter().map(Batch::len).sum();
+        bare.rows = bare.batches.iter().map(RowUpdates::len).sum();
         ensure!(bare.rows > 0, "the log holds no change");
         Ok(bare)
     }
 
-    /// Those of one connection: each has tables of its own. Rows in which the same columns are set go together.
-    fn statements(&self, connection: usize, most_rows: usize) -> Vec<String> {
+    /// The statements of one connection, which has tables of its own. Rows in which the same columns are set go together.
+    fn statements_of(&self, connection: usize, most_rows: usize) -> Vec<String> {
         let own: Vec<_> = TABLES.into_iter().skip(connection).step_by(CONNECTIONS).collect();
         let mut statements = Vec::new();
         for batch in &self.batches {
@@ -113,16 +116,20 @@ impl Bare {
         statements
     }
 
-    /// Makes statements of at most so many rows, and executes them; the seconds that executing takes.
-    pub(super) async fn run(&self, server: &Server, most_rows: usize) -> anyhow::Result<f64> {
-        let [one, two]: [_; CONNECTIONS] = std::array::from_fn(|at| self.statements(at, most_rows));
-        let begun = Instant::now();
-        tokio::try_join!(replay(server, &one), replay(server, &two)).context("replaying")?;
-        Ok(begun.elapsed().as_secs_f64())
+    /// Statements of at most so many rows.
+    pub(super) fn statements(&self, most_rows: usize) -> ReadyStatements {
+        std::array::from_fn(|at| self.statements_of(at, most_rows))
     }
 }
 
-fn update(table: &str, rows: &[(usize, &Values)]) -> String {
+/// Executes ready statements; the seconds that it takes.
+pub(super) async fn run(server: &Server, [one, two]: &ReadyStatements) -> anyhow::Result<f64> {
+    let begun = Instant::now();
+    tokio::try_join!(replay(server, one), replay(server, two)).context("replaying")?;
+    Ok(begun.elapsed().as_secs_f64())
+}
+
+fn update(table: &str, rows: &[(usize, &ColumnLiterals)]) -> String {
     // The same row once more changes nothing.
     let named = || rows.iter().cycle().take(rows.len().next_multiple_of(STEP));
     let mut sets = Vec::new();

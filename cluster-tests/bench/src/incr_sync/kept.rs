@@ -1,24 +1,26 @@
-//! A copy of a server's data, with which every turn begins.
+//! Saves a destination's data directory, and restores it before each measurement.
 
 use std::path::PathBuf;
 
 use anyhow::Context;
 
-use super::{DATABASE, TABLES, Tool};
+use super::{ExternalTool, Workload};
 use oms_testbed::Server;
 
 /// A destination whose data directory can be set back.
 #[derive(Debug)]
-pub(super) struct Kept {
+pub(super) struct SavedDataDirectory {
     folder: tempfile::TempDir,
+    warming: Vec<String>,
 }
 
-impl Kept {
+impl SavedDataDirectory {
     /// Stops the server and keeps a copy of its data.
-    pub(super) async fn of(server: &mut Server) -> anyhow::Result<Self> {
+    pub(super) async fn save(server: &mut Server, workload: Workload) -> anyhow::Result<Self> {
         server.stop().await?;
         let kept = Self {
             folder: tempfile::tempdir_in(server.data_folder().parent().context("a directory")?)?,
+            warming: workload.warming(),
         };
         copy(&server.data_folder(), &kept.copy()).await?;
         Ok(kept)
@@ -34,15 +36,15 @@ impl Kept {
         copy(&self.copy(), &server.data_folder()).await?;
         server.restart().await?;
         let mut client = server.client().await?;
-        for table in TABLES {
-            let sql = format!("SELECT SUM(LENGTH(c)), SUM(k) FROM {DATABASE}.{table}");
-            client.query_drop(&sql).await?;
-        }
+        client.run_all(&self.warming).await?;
         Ok(client.close().await?)
     }
 }
 
 async fn copy(from: &std::path::Path, to: &std::path::Path) -> anyhow::Result<()> {
-    let tool = Tool::new("cp").args(["-a", "--reflink=auto"]).arg(from).arg(to);
+    let tool = ExternalTool::new("cp")
+        .args(["-a", "--reflink=auto"])
+        .arg(from)
+        .arg(to);
     tool.run().await.map(drop)
 }

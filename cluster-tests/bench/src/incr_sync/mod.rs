@@ -1,27 +1,33 @@
-//! Draining a backlog.
+//! Benchmarks incremental apply of a backlog.
 
+mod application;
 mod bare;
+mod delayed_link;
 mod kept;
+mod purchases;
 mod replica;
 mod target;
 
 use anyhow::Context;
 
-use self::bare::Bare;
-use self::kept::Kept;
+use self::bare::StatementBaseline;
+use self::kept::SavedDataDirectory;
 use self::replica::{Replica, SERIAL};
-use self::target::{NODE, Target};
+use self::target::{ApplyTarget, NODE};
 use super::{
-    BenchOptions, BenchResult, BenchServer, Better, Content, Contest, Figures, Meter, ProcessUse, Tool,
+    BenchOptions, BenchResult, BenchServer, BetterDirection, DatabaseChecksums, ExternalTool, Measurements,
+    ProcessUse, RoundRobin, UsageMeter,
 };
 use oms_testbed::Sysbench;
 use oms_testbed::{Role, Server, ServerKind, ServerOptions};
 
 const PEER: &str = "MariaDB replication";
+/// The contestant of [`BenchOptions::baseline`].
+const BASELINE: &str = "the baseline to MariaDB";
 const DATABASE: &str = "drained";
 const TABLES: [&str; 4] = ["sbtest1", "sbtest2", "sbtest3", "sbtest4"];
 const TABLE_ROWS: u32 = 50_000;
-/// The same where the cache is small.
+/// The number of rows for the cases with a small cache.
 const LARGE_TABLE_ROWS: u32 = 200_000;
 /// Row changes in one transaction of `oltp_write_only`.
 const CHANGES: u64 = 4;
@@ -34,6 +40,8 @@ struct Workload {
     goal: f64,
     /// Tables that exceed a cache of 128 MB, no sync at commit, MariaDB alone, and serial replication as the peer.
     small_cache: bool,
+    /// The store's tables in place of sysbench's, and a link to the destination that can be delayed.
+    is_application: bool,
 }
 
 const WORKLOADS: [Workload; 3] = [
@@ -42,18 +50,21 @@ const WORKLOADS: [Workload; 3] = [
         distribution: "uniform",
         goal: 1.5,
         small_cache: false,
+        is_application: false,
     },
     Workload {
         name: "hot rows",
         distribution: "pareto",
         goal: 1.0,
         small_cache: false,
+        is_application: false,
     },
     Workload {
         name: "128 MB cache",
         distribution: "uniform",
         goal: 2.0,
         small_cache: true,
+        is_application: false,
     },
 ];
 
@@ -99,6 +110,31 @@ const DESTINATIONS: [Destination; 3] = [
 ];
 
 impl Workload {
+    fn tables(&self) -> &'static [&'static str] {
+        match self.is_application {
+            true => &crate::store_load::TABLES,
+            false => &TABLES,
+        }
+    }
+
+    /// The queries that read the tables into a server's cache.
+    fn warming(&self) -> Vec<String> {
+        let sums: &[&str] = match self.is_application {
+            true => &[
+                "SUM(balance)",
+                "SUM(shipped)",
+                "MAX(remark)",
+                "MAX(label)",
+                "MAX(action)",
+            ],
+            false => &["SUM(LENGTH(c)), SUM(k)"; 4],
+        };
+        let queries = self.tables().iter().zip(sums);
+        queries
+            .map(|(table, sum)| format!("SELECT {sum} FROM {DATABASE}.{table}"))
+            .collect()
+    }
+
     /// Rows of each table; fewer in a bench that is only tried.
     fn table_rows(&self, changes: u64) -> u32 {
         match self.small_cache {
@@ -128,12 +164,12 @@ impl Workload {
 /// which are tried before the rounds. The limit are the same changes as ready statements: the columns that a thousand
 /// transactions changed, in the order of the key, over two connections, without regard to the source's transactions.
 /// All destinations take their turns in the same rounds, beside one replica. A third workload has tables that exceed the cache, and serial
-/// replication as its peer.
+/// replication as its peer. Before these, an application's backlog is drained at three distances from the destination.
 pub async fn incr_sync(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
-    let mut results = Vec::new();
+    let mut results = Box::pin(application::measure(options, progress)).await?;
     for workload in WORKLOADS {
         let mut wanted = DESTINATIONS.to_vec();
         wanted.retain(|destination| options.wants(&workload.case(destination)));
@@ -161,14 +197,30 @@ async fn measure(
     let (mut names, mut targets) = (vec![PEER], Vec::new());
     for destination in destinations {
         names.extend([destination.ours, destination.limit]);
-        targets.push(Target::start(workload, destination, &source, options.rows, progress).await?);
+        targets.push(ApplyTarget::start(workload, destination, &source, options.rows, None, progress).await?);
+        if let Some(program) = options
+            .baseline
+            .as_deref()
+            .filter(|_| destination.kind == ServerKind::MariaDb)
+        {
+            let baseline = Destination {
+                name: "baseline",
+                ours: BASELINE,
+                ..destination
+            };
+            names.push(BASELINE);
+            targets.push(
+                ApplyTarget::start(workload, baseline, &source, options.rows, Some(program), progress)
+                    .await?,
+            );
+        }
     }
 
     let first = next_log(&source).await?;
     load(&source, workload.distribution, table_rows, options.rows).await?;
-    let wanted = Content::of(&source, DATABASE, &TABLES).await?;
+    let wanted = DatabaseChecksums::compute(&source, DATABASE, &TABLES).await?;
     let received = replica.receive().await?;
-    let bare = Bare::read(&source.data_folder(), &first).await?;
+    let bare = StatementBaseline::read(&source.data_folder(), &first).await?;
     progress(format!("{} row changes, {} ready rows", bare.changes, bare.rows));
     for target in &mut targets {
         // Once for nothing: the change log comes to hold all of it.
@@ -181,13 +233,17 @@ async fn measure(
         false => replica.best_mode(&received, progress).await?,
     };
 
-    let mut figures = Figures::new();
-    for turn in Contest::new(&names, options.rounds).turns() {
-        let own =
-            |target: &&mut Target| [target.destination.ours, target.destination.limit].contains(&turn.name);
+    let mut figures = Measurements::new();
+    for turn in RoundRobin::new(&names, options.rounds).turns() {
+        let own = |target: &&mut ApplyTarget| {
+            [target.destination.ours, target.destination.limit].contains(&turn.name)
+        };
         let seconds = match targets.iter_mut().find(own) {
             Some(target) if turn.name == target.destination.ours => target.drain(&wanted).await,
-            Some(target) => target.replay(&bare, &wanted).await,
+            Some(target) => {
+                let statements = bare.statements(target.destination.rows_per_update);
+                target.replay(&statements, &wanted).await
+            }
             None => replica.drain(&received, mode, &wanted).await,
         };
         let seconds = seconds.context(turn.name)?;
@@ -199,7 +255,7 @@ async fn measure(
         ));
     }
     let mut results = Vec::new();
-    for Target {
+    for ApplyTarget {
         destination, used, ..
     } in &targets
     {
@@ -209,7 +265,7 @@ async fn measure(
             "incr-sync",
             &case,
             "changes/s",
-            Better::Higher,
+            BetterDirection::Higher,
             spread,
             options.rounds,
         )
@@ -222,6 +278,10 @@ async fn measure(
         .within(&figures, ours, destination.limit, None)
         .with_processes(used.iter().chain(&replica.used).cloned(), &[NODE]);
         result.peer_name = Some(format!("{PEER}, {} threads, {}", mode.0, mode.1));
+        if ours == BASELINE {
+            // The baseline's own row shows omsnode as its limit.
+            result = result.within(&figures, ours, DESTINATIONS[0].ours, None);
+        }
         results.push(result);
     }
     Ok(results)
@@ -256,5 +316,9 @@ async fn load(source: &Server, distribution: &str, table_rows: u32, rows: u64) -
         "--mysql-ignore-errors=1213,1020,1205,1062".to_owned(),
         "run".to_owned(),
     ];
-    Tool::new("sysbench").args(arguments).run().await.map(drop)
+    ExternalTool::new("sysbench")
+        .args(arguments)
+        .run()
+        .await
+        .map(drop)
 }

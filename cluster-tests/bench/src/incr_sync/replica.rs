@@ -1,19 +1,19 @@
-//! MariaDB's own replication of the same backlog.
+//! The comparison for incremental apply: MariaDB's own replication of the same backlog.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 
-use super::{BenchServer, Content, Kept, Meter, ProcessUse, Workload};
+use super::{BenchServer, DatabaseChecksums, ProcessUse, SavedDataDirectory, UsageMeter, Workload};
 use oms_testbed::{Role, Server, ServerKind};
 
 /// Threads and mode of parallel replication.
-pub(super) type Mode = (u32, &'static str);
+pub(super) type ParallelMode = (u32, &'static str);
 
 /// As a replica is until somebody sets it up.
-pub(super) const SERIAL: Mode = (0, "optimistic");
+pub(super) const SERIAL: ParallelMode = (0, "optimistic");
 
-const MODES: [Mode; 5] = [
+const MODES: [ParallelMode; 5] = [
     (8, "optimistic"),
     (4, "optimistic"),
     (8, "conservative"),
@@ -21,16 +21,17 @@ const MODES: [Mode; 5] = [
     SERIAL,
 ];
 /// How long applying a backlog may take.
-const PATIENCE: Duration = Duration::from_secs(280);
+const TIMEOUT: Duration = Duration::from_secs(280);
 /// How long a mode is tried.
 const TRIAL: Duration = Duration::from_secs(12);
 
 /// A replica that applies only when asked to.
 #[derive(Debug)]
 pub(super) struct Replica {
-    /// What it used in each turn.
+    /// Its resource usage in each turn.
     pub(super) used: Vec<ProcessUse>,
     server: Server,
+    workload: Workload,
     end: Option<(String, u64)>,
 }
 
@@ -50,11 +51,12 @@ impl Replica {
         Ok(Self {
             used: Vec::new(),
             server,
+            workload,
             end: None,
         })
     }
 
-    /// Sets it up behind what the source has now.
+    /// Sets it up to replicate from the source's current position.
     pub(super) async fn follow(&mut self, source: &Server) -> anyhow::Result<()> {
         let mut client = self.server.client().await?;
         BenchServer::follow(&mut client, source).await?;
@@ -63,7 +65,7 @@ impl Replica {
     }
 
     /// Receives everything that the source has, applies nothing of it, and keeps a copy of the data with the relay log.
-    pub(super) async fn receive(&mut self) -> anyhow::Result<Kept> {
+    pub(super) async fn receive(&mut self) -> anyhow::Result<SavedDataDirectory> {
         let mut client = self.server.client().await?;
         client
             .run_all(&["STOP SLAVE SQL_THREAD", "START SLAVE IO_THREAD"])
@@ -72,7 +74,7 @@ impl Replica {
         // The source is at rest: what does not grow for a while is all.
         let mut still = 0;
         while still < 20 {
-            let status = Status::of(&mut client).await?;
+            let status = ReplicaStatus::query(&mut client).await?;
             let now = (
                 status.text("Master_Log_File")?,
                 status.number("Read_Master_Log_Pos")?,
@@ -88,14 +90,14 @@ impl Replica {
         self.end = known;
         client.query_drop("STOP SLAVE").await?;
         client.close().await?;
-        Kept::of(&mut self.server).await
+        SavedDataDirectory::save(&mut self.server, self.workload).await
     }
 
     /// Applies what the source has while it still receives.
     pub(super) async fn catch_up(&mut self) -> anyhow::Result<()> {
         let mut client = self.server.client().await?;
         loop {
-            let status = Status::of(&mut client).await?;
+            let status = ReplicaStatus::query(&mut client).await?;
             let error = status.text("Last_Error")?;
             ensure!(error.is_empty(), "the replica says {error}");
             let read = status.number("Read_Master_Log_Pos")?;
@@ -110,9 +112,9 @@ impl Replica {
     /// The mode in which the beginning of the backlog is applied fastest.
     pub(super) async fn best_mode(
         &mut self,
-        received: &Kept,
+        received: &SavedDataDirectory,
         progress: &mut dyn FnMut(String),
-    ) -> anyhow::Result<Mode> {
+    ) -> anyhow::Result<ParallelMode> {
         let mut best = (0.0, MODES[0]);
         for mode in MODES {
             received.restore(&mut self.server).await?;
@@ -144,13 +146,13 @@ impl Replica {
     /// A turn; its seconds.
     pub(super) async fn drain(
         &mut self,
-        received: &Kept,
-        mode: Mode,
-        wanted: &Content,
+        received: &SavedDataDirectory,
+        mode: ParallelMode,
+        wanted: &DatabaseChecksums,
     ) -> anyhow::Result<f64> {
         received.restore(&mut self.server).await?;
-        let meter = Meter::start(&[("replica", self.server.pid().context("the replica has ended")?)])?;
-        let taken = self.apply(mode, PATIENCE).await?;
+        let meter = UsageMeter::start(&[("replica", self.server.pid().context("the replica has ended")?)])?;
+        let taken = self.apply(mode, TIMEOUT).await?;
         let taken = taken.context("the replica takes too long: ask for fewer rows")?;
         self.used.extend(meter.stop()?);
         wanted.ensure_at(&self.server).await?;
@@ -159,7 +161,11 @@ impl Replica {
     }
 
     /// Applies everything that was received; the time it takes. `None` when it takes longer than `most`.
-    async fn apply(&mut self, (threads, mode): Mode, most: Duration) -> anyhow::Result<Option<Duration>> {
+    async fn apply(
+        &mut self,
+        (threads, mode): ParallelMode,
+        most: Duration,
+    ) -> anyhow::Result<Option<Duration>> {
         let (file, position) = self.end.clone().context("nothing was received")?;
         let mut client = self.server.client().await?;
         client
@@ -184,10 +190,10 @@ impl Replica {
 }
 
 /// `SHOW SLAVE STATUS` by name.
-struct Status(Vec<(String, String)>);
+struct ReplicaStatus(Vec<(String, String)>);
 
-impl Status {
-    async fn of(client: &mut oms_testbed::Client) -> anyhow::Result<Self> {
+impl ReplicaStatus {
+    async fn query(client: &mut oms_testbed::Client) -> anyhow::Result<Self> {
         use mysql_async::prelude::Queryable;
         let row: Option<mysql_async::Row> = client.conn().query_first("SHOW SLAVE STATUS").await?;
         let row = row.context("no replica is set up")?;

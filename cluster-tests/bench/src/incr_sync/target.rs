@@ -1,40 +1,53 @@
-//! A destination, and the node that writes to it.
+//! The destination server and the node of an incremental apply benchmark.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use oms_proto::v1::{ComponentState, ListComponentsRequest, ProjectSpec, ProjectState, Steps};
+use oms_proto::v1::{
+    ComponentState, Connection, CreateDataSourceRequest, ListComponentsRequest, ProjectSpec, ProjectState,
+    Steps,
+};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
-use super::{Bare, BenchServer, Content, DATABASE, Destination, Kept, Meter, ProcessUse, TABLES, Workload};
+use super::bare::{self, ReadyStatements};
+use super::delayed_link::DelayedLink;
+use super::{
+    BenchServer, DATABASE, DatabaseChecksums, Destination, ProcessUse, SavedDataDirectory, UsageMeter,
+    Workload,
+};
 use oms_testbed::{OmsNode, ProjectClient};
-use oms_testbed::{Role, Server, ServerKind};
+use oms_testbed::{Role, Server, ServerKind, data_source_kind};
 
 /// The name of the node among the processes.
 pub(super) const NODE: &str = "omsnode";
 
 /// Between turns its project is paused and its server has ended, so that it takes nothing from the others.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct ApplyTarget {
     pub(super) destination: Destination,
-    /// What node and server used in each turn of omsnode.
+    /// The resource usage of node and server in each turn of omsnode.
     pub(super) used: Vec<ProcessUse>,
+    /// Of an application's last turn: the seconds from `resume` until the first change was visible.
+    pub(super) start_seconds: f64,
     server: Server,
-    kept: Kept,
+    link: Option<DelayedLink>,
+    kept: SavedDataDirectory,
     node: OmsNode,
     project: ProjectClient,
     // Last, so that the node ends before its directory goes.
     _folder: TempDir,
 }
 
-impl Target {
-    /// Moves what the source has now; every turn begins there.
+impl ApplyTarget {
+    /// Moves what the source has now; every turn begins there. `program`: another binary than the one under test.
     pub(super) async fn start(
         workload: Workload,
         destination: Destination,
         source: &Server,
         rows: u64,
+        program: Option<&Path>,
         progress: &mut dyn FnMut(String),
     ) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
@@ -44,9 +57,27 @@ impl Target {
             options = options.set(name, value);
         }
         let mut server = BenchServer::start_with(destination.kind, options, progress).await?;
-        let node = OmsNode::start(&folder.path().join("node")).await?;
+        let program = program.map(Path::to_string_lossy);
+        let environment: Vec<(&str, &str)> = program.iter().map(|path| ("OMSNODE_BIN", &**path)).collect();
+        let node = OmsNode::start_with(&folder.path().join("node"), &environment).await?;
         node.register("src", source).await?;
-        node.register("dst", &server).await?;
+        let link = match workload.is_application {
+            true => Some(DelayedLink::to(server.port()).await?),
+            false => None,
+        };
+        let request = CreateDataSourceRequest {
+            name: "dst".to_owned(),
+            connection: Some(Connection {
+                kind: data_source_kind(server.kind()) as i32,
+                host: server.host().to_owned(),
+                port: u32::from(link.as_ref().map_or(server.port(), |link| link.port)),
+                user: server.oms_user().to_owned(),
+                ..Default::default()
+            }),
+            password: server.password().to_owned(),
+            ..Default::default()
+        };
+        node.data_sources().await?.create_data_source(request).await?;
         let project = ProjectClient {
             name: destination.name.to_lowercase().replace(' ', "-"),
         };
@@ -65,16 +96,20 @@ impl Target {
         if destination.kind == ServerKind::MariaDb {
             // It is stopped before it has counted the imported rows, and would begin each turn by scanning tables that it takes for tiny.
             let mut client = server.client().await?;
-            client
-                .run_all(&TABLES.map(|table| format!("ANALYZE TABLE {DATABASE}.{table}")))
-                .await?;
+            for table in workload.tables() {
+                client
+                    .query_drop(&format!("ANALYZE TABLE {DATABASE}.{table}"))
+                    .await?;
+            }
             client.close().await?;
         }
-        let kept = Kept::of(&mut server).await?;
+        let kept = SavedDataDirectory::save(&mut server, workload).await?;
         Ok(Self {
             destination,
             used: Vec::new(),
+            start_seconds: 0.0,
             server,
+            link,
             kept,
             node,
             project,
@@ -82,10 +117,17 @@ impl Target {
         })
     }
 
+    /// Sets the round trip between the node and the destination of an application.
+    pub(super) fn set_round_trip(&self, milliseconds: u64) {
+        if let Some(link) = &self.link {
+            link.set_round_trip(milliseconds);
+        }
+    }
+
     /// A turn of omsnode; its seconds.
-    pub(super) async fn drain(&mut self, wanted: &Content) -> anyhow::Result<f64> {
+    pub(super) async fn drain(&mut self, wanted: &DatabaseChecksums) -> anyhow::Result<f64> {
         self.kept.restore(&mut self.server).await?;
-        let meter = Meter::start(&[
+        let meter = UsageMeter::start(&[
             (NODE, self.node.pid().context("the node has ended")?),
             (
                 "destination of omsnode",
@@ -94,6 +136,10 @@ impl Target {
         ])?;
         let begun = Instant::now();
         self.project.resume(&self.node).await?.context("resuming")?;
+        if self.link.is_some() {
+            first_purchase(&self.server).await?;
+            self.start_seconds = begun.elapsed().as_secs_f64();
+        }
         self.project.wait_caught_up(&self.node).await?;
         let seconds = begun.elapsed().as_secs_f64();
         self.used.extend(meter.stop()?);
@@ -104,13 +150,29 @@ impl Target {
     }
 
     /// A turn of the ready statements; its seconds.
-    pub(super) async fn replay(&mut self, bare: &Bare, wanted: &Content) -> anyhow::Result<f64> {
+    pub(super) async fn replay(
+        &mut self,
+        statements: &ReadyStatements,
+        wanted: &DatabaseChecksums,
+    ) -> anyhow::Result<f64> {
         self.kept.restore(&mut self.server).await?;
-        let seconds = bare.run(&self.server, self.destination.rows_per_update).await?;
+        let seconds = bare::run(&self.server, statements).await?;
         wanted.ensure_at(&self.server).await?;
         self.server.kill()?;
         Ok(seconds)
     }
+}
+
+/// Waits until the destination shows a purchase of the backlog.
+async fn first_purchase(server: &Server) -> anyhow::Result<()> {
+    let mut client = server.client().await?;
+    let sql = format!("SELECT COUNT(*) FROM {DATABASE}.article WHERE shipped > 0");
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while client.query_count(&sql).await? == 0 {
+        ensure!(Instant::now() < deadline, "nothing is applied");
+        sleep(Duration::from_millis(5)).await;
+    }
+    Ok(client.close().await?)
 }
 
 /// Stops the project's components and waits until they have ended.

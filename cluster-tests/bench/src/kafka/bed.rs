@@ -1,4 +1,4 @@
-//! A source with a backlog, a broker that can be set back, and who drains.
+//! The fixture of the Kafka benchmark: a source with a backlog, a resettable broker, and the compared producers.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,9 +17,9 @@ use oms_proto::v1::{
 use tempfile::TempDir;
 
 use super::{
-    super::{BenchServer, Tool, arrival::Watch},
+    super::{BenchServer, ExternalTool, arrival::TopicEndWatcher},
     performance_tool,
-    straight::Straight,
+    straight::DirectPublisher,
 };
 use oms_testbed::{Debezium, KafkaCluster, Listener, Role, Server, ServerKind};
 use oms_testbed::{OmsNode, ProjectClient};
@@ -32,9 +32,9 @@ const TABLE_ROWS: u32 = 50_000;
 /// Row changes in one transaction of `oltp_write_only`.
 const CHANGES: u64 = 4;
 const PARTITIONS: u32 = 3;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(super) struct Bed {
+pub(super) struct KafkaFixture {
     source: Server,
     kafka: KafkaCluster,
     pub(super) node: OmsNode,
@@ -68,11 +68,14 @@ fn table_rows(rows: u64) -> u32 {
 }
 
 async fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let tool = Tool::new("cp").args(["-a", "--reflink=auto"]).arg(from).arg(to);
+    let tool = ExternalTool::new("cp")
+        .args(["-a", "--reflink=auto"])
+        .arg(from)
+        .arg(to);
     tool.run().await.map(drop)
 }
 
-impl Bed {
+impl KafkaFixture {
     pub(super) async fn start(
         rows: u64,
         with_debezium: bool,
@@ -111,9 +114,9 @@ impl Bed {
             bed.create(&topic, PARTITIONS).await?;
         }
         for table in tables("") {
-            bed.create(&Straight::topic(&table), PARTITIONS).await?;
+            bed.create(&DirectPublisher::topic(&table), PARTITIONS).await?;
         }
-        bed.create(Self::BARE, TABLES * PARTITIONS).await?;
+        bed.create(Self::BASELINE_TOPIC, TABLES * PARTITIONS).await?;
         bed.launch(dialect).await?;
         if with_debezium {
             bed.begin_debezium(dialect, progress).await?;
@@ -133,8 +136,8 @@ impl Bed {
         Ok(bed)
     }
 
-    /// The topic of who sends messages that mean nothing.
-    pub(super) const BARE: &str = "bare";
+    /// The topic for the baseline's dummy messages.
+    pub(super) const BASELINE_TOPIC: &str = "bare";
 
     pub(super) fn bootstrap(&self) -> String {
         self.kafka.bootstrap(Listener::Plain)
@@ -153,10 +156,13 @@ impl Bed {
     }
 
     /// The shortest way, and where it ends.
-    pub(super) async fn straight(&self) -> anyhow::Result<(Straight, Vec<String>)> {
+    pub(super) async fn straight(&self) -> anyhow::Result<(DirectPublisher, Vec<String>)> {
         let tables = tables("");
-        let way = Straight::new(&self.source, &tables, &self.files, self.bootstrap()).await?;
-        Ok((way, tables.iter().map(|table| Straight::topic(table)).collect()))
+        let way = DirectPublisher::new(&self.source, &tables, &self.files, self.bootstrap()).await?;
+        Ok((
+            way,
+            tables.iter().map(|table| DirectPublisher::topic(table)).collect(),
+        ))
     }
 
     pub(super) fn theirs(&self) -> Vec<String> {
@@ -247,7 +253,7 @@ impl Bed {
         answer.context("pausing")?;
         let suspended = |p: &oms_proto::v1::Project| p.state() == ProjectState::Suspend;
         self.project.wait(&self.node, "a pause", suspended).await?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let mut client = self.node.components().await?;
             let all = client.list_components(ListComponentsRequest::default()).await?;
@@ -279,10 +285,10 @@ impl Bed {
         }
         let mut debezium = Debezium::new(&self.source, &self.bootstrap(), DATABASE, &settings)?;
         debezium.start()?;
-        // It stores nothing before its first message, and that must come behind its start.
+        // It stores nothing before its first message, and that must come after its start.
         let topics = self.watch(&self.theirs()).await?;
         let mut client = self.source.client().await?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while topics.offsets().await? == 0 {
             debezium.pid()?;
             ensure!(Instant::now() < deadline, "Debezium sends nothing");
@@ -328,7 +334,7 @@ impl Bed {
         Ok(())
     }
 
-    /// What the topic of positions says, but for who may write.
+    /// The content of the positions topic, without the records that name the writer.
     async fn positions(&self) -> anyhow::Result<BTreeMap<Bytes, ReadyMessage>> {
         let (kafka, topic) = (self.client(), self.positions.clone());
         Ok(tokio::task::spawn_blocking(move || {
@@ -359,7 +365,7 @@ impl Bed {
         Ok(())
     }
 
-    /// Ends the source's log file and gives the name of the one behind it.
+    /// Ends the source's log file and gives the name of the next one.
     async fn next_log(&self) -> anyhow::Result<String> {
         let mut client = self.source.client().await?;
         client.query_drop("FLUSH BINARY LOGS").await?;
@@ -383,11 +389,11 @@ impl Bed {
             transactions,
         )
         .await?;
-        let behind = &self.next_log().await?;
+        let end_file = &self.next_log().await?;
         let folder = self.source.data_folder();
         self.files = std::fs::read_dir(&folder)?
             .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
-            .filter(|name| name.starts_with("binlog.0") && name >= first && name < behind)
+            .filter(|name| name.starts_with("binlog.0") && name >= first && name < end_file)
             .map(|name| folder.join(name))
             .collect();
         self.files.sort();
@@ -396,7 +402,9 @@ impl Bed {
             "mysqlbinlog --no-defaults --base64-output=DECODE-ROWS -v {} | grep -c -E '^### (INSERT|UPDATE|DELETE) '",
             files.join(" ")
         );
-        let counted = Tool::pipeline("counting", &script).run_for_output().await?;
+        let counted = ExternalTool::pipeline("counting", &script)
+            .run_for_output()
+            .await?;
         self.changes = counted.output.trim().parse()?;
         ensure!(self.changes > 0, "the log holds no change");
         progress(format!(
@@ -426,7 +434,7 @@ impl Bed {
         Ok(())
     }
 
-    /// The same messages for who needs no sink.
+    /// The prepared messages, for a producer that uses no sink.
     pub(super) fn ready_alone(&self) -> anyhow::Result<Vec<ReadyMessage>> {
         let of = |message: &Message| {
             Ok(ReadyMessage {
@@ -442,7 +450,7 @@ impl Bed {
 
     /// Takes the messages that omsnode sent for these other topics, a few of each partition in turn.
     async fn make_ready(&mut self) -> anyhow::Result<()> {
-        const TOGETHER: usize = 50;
+        const BATCH_SIZE: usize = 50;
         let (kafka, ours) = (self.client(), self.ours());
         let most = usize::try_from(self.changes)?;
         let partitions = tokio::task::spawn_blocking(move || {
@@ -458,12 +466,16 @@ impl Bed {
         let there: BTreeMap<String, Arc<str>> = self
             .ours()
             .into_iter()
-            .zip(tables("").iter().map(|table| Straight::topic(table).into()))
+            .zip(
+                tables("")
+                    .iter()
+                    .map(|table| DirectPublisher::topic(table).into()),
+            )
             .collect();
         let mut partitions: Vec<_> = partitions.into_values().map(Vec::into_iter).collect();
         while self.ready.len() < most {
             for partition in &mut partitions {
-                for message in partition.take(TOGETHER) {
+                for message in partition.take(BATCH_SIZE) {
                     self.ready.push(Message {
                         topic: there.get(&message.topic).context("another topic")?.clone(),
                         partition: u32::try_from(message.partition)?,
@@ -478,8 +490,8 @@ impl Bed {
         Ok(())
     }
 
-    pub(super) async fn watch(&self, topics: &[String]) -> anyhow::Result<Watch> {
-        Watch::of(self.client(), topics).await
+    pub(super) async fn watch(&self, topics: &[String]) -> anyhow::Result<TopicEndWatcher> {
+        TopicEndWatcher::connect(self.client(), topics).await
     }
 
     /// How many messages a reader of committed ones sees.

@@ -1,4 +1,4 @@
-//! Draining a backlog into topics.
+//! Benchmarks publishing a backlog to Kafka topics.
 
 mod bed;
 mod performance_tool;
@@ -7,23 +7,24 @@ mod straight;
 use anyhow::{Context, ensure};
 use oms_proto::v1::MessageDialect;
 
-use self::bed::{Bed, DATABASE};
+use self::bed::{DATABASE, KafkaFixture};
 use super::{
-    BenchOptions, BenchResult, Better, Contest, Figures, Meter, ProcessUse, Spread, Tool,
+    BenchOptions, BenchResult, BetterDirection, ExternalTool, Measurements, ProcessUse, RoundRobin,
+    SampleSummary, UsageMeter,
     arrival::{arriving, until_caught_up},
 };
 
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 const PEER: &str = "Debezium";
 const LIMIT: &str = "rdkafka_performance";
-const STRAIGHT: &str = "the shortest way";
-const READY: &str = "the shortest way, messages ready";
-const READING: &str = "messages ready, log only read";
-const ALONE: &str = "librdkafka alone, messages ready";
+const DIRECT_PUBLISHER: &str = "the shortest way";
+const PREPARED_MESSAGES: &str = "the shortest way, messages ready";
+const LOG_READ_ONLY: &str = "messages ready, log only read";
+const LIBRDKAFKA_ONLY: &str = "librdkafka alone, messages ready";
 const RATE: &str = "oltp_write_only";
 const MEMORY: &str = "oltp_write_only, memory";
 const DEBEZIUM_3: &str = "debezium_3";
-/// What the issue of speed asks for.
+/// The target ratio to the peer.
 const GOAL_PEER: f64 = 5.0;
 const GOAL_MEMORY: f64 = 0.2;
 /// Rounds that count for nothing. After five the broker's compiler still has a fifth of the machine.
@@ -41,7 +42,7 @@ const WARM_UP: usize = 8;
 /// `--case debezium_3` is the same contest in that dialect, with schemas in keys and values and LZ4 on both sides. Uncompressed,
 /// the schemas of all rounds would fill tens of gigabytes. It has no limit, whose tool would send other bytes.
 ///
-/// `--case rdkafka` leaves Debezium out. Its place has the shortest way from a log to such messages ([`Straight`](straight::Straight)):
+/// `--case rdkafka` leaves Debezium out. Its place has the shortest way from a log to such messages ([`straight::DirectPublisher`]):
 /// what it does not reach of the tool's rate is what our decoding and making of messages cost. Another contestant decodes the log, too, but
 /// sends messages that lie ready: what it does not reach is not the price of making them. The next only reads the log, as whoever wants its changes
 /// must, and decodes no row: what it does not reach is out of reach for any decoder. The last only hands these messages to librdkafka,
@@ -72,24 +73,31 @@ async fn contest(
     dialect: MessageDialect,
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<Vec<BenchResult>> {
-    let mut bed = Bed::start(options.rows, beside, dialect, progress).await?;
+    let mut bed = KafkaFixture::start(options.rows, beside, dialect, progress).await?;
     let has_limit = dialect != MessageDialect::Debezium3;
-    let warming: &[&'static str] = if has_limit { &[OURS, LIMIT] } else { &[OURS] };
+    let warming: &[&'static str] = if has_limit { &[OMSNODE, LIMIT] } else { &[OMSNODE] };
     let contestants: &[&'static str] = if !has_limit {
-        &[OURS, PEER]
+        &[OMSNODE, PEER]
     } else if beside {
-        &[OURS, PEER, LIMIT]
+        &[OMSNODE, PEER, LIMIT]
     } else {
-        &[OURS, STRAIGHT, READY, READING, ALONE, LIMIT]
+        &[
+            OMSNODE,
+            DIRECT_PUBLISHER,
+            PREPARED_MESSAGES,
+            LOG_READ_ONLY,
+            LIBRDKAFKA_ONLY,
+            LIMIT,
+        ]
     };
-    let (mut figures, mut memory) = (Figures::new(), Figures::new());
+    let (mut figures, mut memory) = (Measurements::new(), Measurements::new());
     let mut used: Vec<ProcessUse> = Vec::new();
     // What a broker does for the first time it does slowly.
-    for turn in Contest::new(warming, WARM_UP).turns() {
+    for turn in RoundRobin::new(warming, WARM_UP).turns() {
         let rate = take(turn.name, &mut bed, &mut Vec::new(), progress).await?;
         progress(format!("not counted: {} {rate:.0} messages/s", turn.name));
     }
-    for turn in Contest::new(contestants, options.rounds).turns() {
+    for turn in RoundRobin::new(contestants, options.rounds).turns() {
         let rate = take(turn.name, &mut bed, &mut used, progress).await?;
         if let Some(last) = used.iter().rev().find(|u| u.name == turn.name) {
             memory.record(turn, last.rss_mb);
@@ -103,19 +111,29 @@ async fn contest(
     let seen = bed.committed(&bed.ours()).await?;
     let expected = bed.early + bed.changes * (1 + WARM_UP + options.rounds) as u64;
     ensure!(seen == expected, "{seen} messages instead of {expected}");
-    let spread = |figures: &Figures| figures.spread(OURS).context("no turn");
-    let result = |case, unit, better, spread: Spread| {
+    let spread = |figures: &Measurements| figures.spread(OMSNODE).context("no turn");
+    let result = |case, unit, better, spread: SampleSummary| {
         BenchResult::new("kafka", case, unit, better, spread, options.rounds)
-            .with_processes(used.clone(), &[OURS])
+            .with_processes(used.clone(), &[OMSNODE])
     };
     if !has_limit {
-        let rate = result(DEBEZIUM_3, "messages/s", Better::Higher, spread(&figures)?);
-        return Ok(vec![rate.against(&figures, OURS, PEER, Some(GOAL_PEER))]);
+        let rate = result(
+            DEBEZIUM_3,
+            "messages/s",
+            BetterDirection::Higher,
+            spread(&figures)?,
+        );
+        return Ok(vec![rate.against(&figures, OMSNODE, PEER, Some(GOAL_PEER))]);
     }
-    let rate = result(RATE, "messages/s", Better::Higher, spread(&figures)?);
-    let rate = rate.within(&figures, OURS, LIMIT, None);
+    let rate = result(RATE, "messages/s", BetterDirection::Higher, spread(&figures)?);
+    let rate = rate.within(&figures, OMSNODE, LIMIT, None);
     if !beside {
-        for way in [STRAIGHT, READY, READING, ALONE] {
+        for way in [
+            DIRECT_PUBLISHER,
+            PREPARED_MESSAGES,
+            LOG_READ_ONLY,
+            LIBRDKAFKA_ONLY,
+        ] {
             let possible = figures.ratio(way, LIMIT).context("no turn")?;
             let rate = figures.spread(way).context("no turn")?.median;
             let sure = match figures.ratio_bounds(way, LIMIT) {
@@ -126,39 +144,39 @@ async fn contest(
                 "{way}: {rate:.0} messages/s, {possible:.3} of {LIMIT}{sure}"
             ));
         }
-        return Ok(vec![rate.against(&figures, OURS, STRAIGHT, None)]);
+        return Ok(vec![rate.against(&figures, OMSNODE, DIRECT_PUBLISHER, None)]);
     }
-    let memory_result = result(MEMORY, "MiB", Better::Lower, spread(&memory)?);
+    let memory_result = result(MEMORY, "MiB", BetterDirection::Lower, spread(&memory)?);
     Ok(vec![
-        rate.against(&figures, OURS, PEER, Some(GOAL_PEER)),
-        memory_result.against(&memory, OURS, PEER, Some(GOAL_MEMORY)),
+        rate.against(&figures, OMSNODE, PEER, Some(GOAL_PEER)),
+        memory_result.against(&memory, OMSNODE, PEER, Some(GOAL_MEMORY)),
     ])
 }
 
 /// One turn; how many messages a second arrived.
 async fn take(
     name: &str,
-    bed: &mut Bed,
+    bed: &mut KafkaFixture,
     used: &mut Vec<ProcessUse>,
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<f64> {
     bed.restore().await?;
     match name {
-        OURS => ours(bed, used, progress).await,
+        OMSNODE => ours(bed, used, progress).await,
         PEER => peer(bed, used).await,
-        STRAIGHT | READY | READING => straight(name, bed, used).await,
-        ALONE => alone(bed, used).await,
+        DIRECT_PUBLISHER | PREPARED_MESSAGES | LOG_READ_ONLY => straight(name, bed, used).await,
+        LIBRDKAFKA_ONLY => alone(bed, used).await,
         _ => limit(bed, used).await,
     }
 }
 
 async fn ours(
-    bed: &mut Bed,
+    bed: &mut KafkaFixture,
     used: &mut Vec<ProcessUse>,
     progress: &mut dyn FnMut(String),
 ) -> anyhow::Result<f64> {
     let node = bed.node.pid().context("the node runs")?;
-    let meter = Meter::start(&[(OURS, node), ("broker with omsnode", bed.broker()?)])?;
+    let meter = UsageMeter::start(&[(OMSNODE, node), ("broker with omsnode", bed.broker()?)])?;
     let topics = bed.watch(&bed.ours()).await?;
     let before = topics.offsets().await?;
     bed.project.resume(&bed.node).await?.context("resuming")?;
@@ -172,14 +190,14 @@ async fn ours(
     Ok(rate)
 }
 
-async fn peer(bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
+async fn peer(bed: &mut KafkaFixture, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
     let topics = bed.watch(&bed.theirs()).await?;
     let changes = bed.changes;
     let before = topics.offsets().await?;
     let broker = bed.broker()?;
     let debezium = bed.debezium.as_mut().context("Debezium takes part")?;
     debezium.start()?;
-    let meter = Meter::start(&[(PEER, debezium.pid()?), ("broker with Debezium", broker)])?;
+    let meter = UsageMeter::start(&[(PEER, debezium.pid()?), ("broker with Debezium", broker)])?;
     let rate = arriving(&topics, before, changes, || Ok(debezium.pid().map(drop)?)).await?;
     used.extend(meter.stop()?);
     bed.debezium
@@ -195,24 +213,24 @@ async fn peer(bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> 
     Ok(rate)
 }
 
-async fn straight(name: &str, bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
+async fn straight(name: &str, bed: &mut KafkaFixture, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
     let (way, topics) = bed.straight().await?;
     let topics = bed.watch(&topics).await?;
     let before = topics.offsets().await?;
-    let broker = Meter::start(&[(
-        if name == STRAIGHT {
+    let broker = UsageMeter::start(&[(
+        if name == DIRECT_PUBLISHER {
             "broker with the shortest way"
         } else {
             "broker with ready messages"
         },
         bed.broker()?,
     )])?;
-    let own = Meter::own(name)?;
+    let own = UsageMeter::own(name)?;
     let arriving = arriving(&topics, before, bed.changes, || Ok(()));
     let sending = async {
         match name {
-            READY => way.run_with(&bed.ready).await,
-            READING => way.run_beside_reading(&bed.ready).await,
+            PREPARED_MESSAGES => way.run_with(&bed.ready).await,
+            LOG_READ_ONLY => way.run_beside_reading(&bed.ready).await,
             _ => way.run().await,
         }
     };
@@ -223,12 +241,12 @@ async fn straight(name: &str, bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyh
     Ok(rate)
 }
 
-async fn alone(bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
+async fn alone(bed: &mut KafkaFixture, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
     let (_, topics) = bed.straight().await?;
     let topics = bed.watch(&topics).await?;
     let before = topics.offsets().await?;
     let (kafka, messages) = (bed.client(), bed.ready_alone()?);
-    let own = Meter::own(ALONE)?;
+    let own = UsageMeter::own(LIBRDKAFKA_ONLY)?;
     let sending = async {
         tokio::task::spawn_blocking(move || kafka.write(&messages))
             .await?
@@ -239,13 +257,21 @@ async fn alone(bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64>
     Ok(rate)
 }
 
-async fn limit(bed: &mut Bed, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
-    let topics = bed.watch(&[Bed::BARE.to_owned()]).await?;
+async fn limit(bed: &mut KafkaFixture, used: &mut Vec<ProcessUse>) -> anyhow::Result<f64> {
+    let topics = bed.watch(&[KafkaFixture::BASELINE_TOPIC.to_owned()]).await?;
     let before = topics.offsets().await?;
-    let meter = Meter::start(&[("broker with rdkafka_performance", bed.broker()?)])?;
+    let meter = UsageMeter::start(&[("broker with rdkafka_performance", bed.broker()?)])?;
     let changes = bed.changes;
-    let tool = Tool::new(&bed.performance_tool)
-        .args(["-P", "-a", "-1", "-t", Bed::BARE, "-b", &bed.bootstrap()])
+    let tool = ExternalTool::new(&bed.performance_tool)
+        .args([
+            "-P",
+            "-a",
+            "-1",
+            "-t",
+            KafkaFixture::BASELINE_TOPIC,
+            "-b",
+            &bed.bootstrap(),
+        ])
         // As omsnode: at the end of a run the last messages wait for others, by the tool's own settings a whole second.
         .args(["-X", "linger.ms=20"])
         .args(["-s", &bed.message_bytes.to_string()])

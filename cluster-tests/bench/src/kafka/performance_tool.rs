@@ -1,10 +1,10 @@
-//! librdkafka's own performance tool.
+//! Runs librdkafka's performance tool as a baseline.
 
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 
-use super::super::Tool;
+use super::super::ExternalTool;
 
 /// Builds `rdkafka_performance` where cargo has built the library for this program: its source lies there.
 pub(super) async fn build() -> anyhow::Result<PathBuf> {
@@ -15,7 +15,7 @@ pub(super) async fn build() -> anyhow::Result<PathBuf> {
     let examples = output_of(&built, "rdkafka-sys-", "src/librdkafka.a")?.join("examples");
     // The Makefile has the path that zstd had when the library was built; the build folder may have moved since.
     let zstd = output_of(&built, "zstd-sys-", "libzstd.a")?;
-    let make = Tool::new("make").env("LIBRARY_PATH", &zstd.to_string_lossy());
+    let make = ExternalTool::new("make").env("LIBRARY_PATH", &zstd.to_string_lossy());
     let make = make.args(["--silent", "-C"]).arg(&examples);
     make.arg("rdkafka_performance").run().await?;
     Ok(examples.join("rdkafka_performance"))

@@ -1,4 +1,4 @@
-//! The shortest way from a log to topics.
+//! The baseline for publishing: decodes a finished log and produces its messages, with no other work.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,19 +24,19 @@ use crate::{BenchServer, decode::read};
 use oms_testbed::Server;
 
 /// Changes that are handed on together, and such portions that wait.
-const PORTION: usize = 1_000;
-const WAITING: usize = 8;
+const BATCH_CHANGES: usize = 1_000;
+const QUEUED_BATCHES: usize = 8;
 
 /// Brings the changes of a finished log to topics and does nothing that could be left out: its rows are decoded, each change becomes
 /// its message, and librdkafka sends it. The log is in memory when it begins; there is no copy of it on disk, no look for conflicts, no
 /// transaction and no position. The three have a thread each.
-pub(super) struct Straight {
+pub(super) struct DirectPublisher {
     tables: Vec<Arc<TableSchema>>,
     log: Vec<Bytes>,
     bootstrap: String,
 }
 
-impl Straight {
+impl DirectPublisher {
     pub(super) async fn new(
         server: &Server,
         tables: &[String],
@@ -109,7 +109,7 @@ impl Straight {
         decoding.await?
     }
 
-    /// The same, but for each change that is decoded one of these messages is sent, so that making them costs nothing.
+    /// Sends one of these prepared messages for each decoded change, which leaves out the cost of encoding.
     pub(super) async fn run_with(&self, ready: &[Message]) -> anyhow::Result<u64> {
         let claim = self.queue().claim(token()?, 1).await?;
         let mut producer = claim.producer(LaneId(0))?;
@@ -124,14 +124,14 @@ impl Straight {
         decoding.await?
     }
 
-    /// The same messages are sent while the log is only read: events, checksums and borders of transactions, and no row.
+    /// Sends the prepared messages while the log is only read: events, checksums and transaction boundaries, but no rows.
     pub(super) async fn run_beside_reading(&self, ready: &[Message]) -> anyhow::Result<u64> {
         let log = self.log.clone();
         let reading =
             tokio::task::spawn_blocking(move || log.iter().try_for_each(|file| read(file).map(drop)));
         let claim = self.queue().claim(token()?, 1).await?;
         let mut producer = claim.producer(LaneId(0))?;
-        for portion in ready.chunks(PORTION) {
+        for portion in ready.chunks(BATCH_CHANGES) {
             producer.write(portion.to_vec()).await?;
         }
         producer.commit(&nowhere()).await?;
@@ -145,11 +145,11 @@ impl Straight {
 
     /// Decodes the log on a thread of its own: the changes, and in the end their number.
     fn decode(&self) -> (JoinHandle<anyhow::Result<u64>>, mpsc::Receiver<Vec<RowOp>>) {
-        let (give, take) = mpsc::channel(WAITING);
+        let (give, take) = mpsc::channel(QUEUED_BATCHES);
         let tables = Arc::new(TableMap::new(self.tables.clone()));
         let log = self.log.clone();
         let decoding = tokio::task::spawn_blocking(move || {
-            let mut changes = Changes::new(give);
+            let mut changes = ChangeBatcher::new(give);
             for file in log {
                 decode_bytes(&tables, file, |event| changes.take(event))?;
             }
@@ -190,7 +190,7 @@ fn nowhere() -> LaneState {
 }
 
 /// Gathers changes into portions.
-struct Changes {
+struct ChangeBatcher {
     give: mpsc::Sender<Vec<RowOp>>,
     portion: Vec<RowOp>,
     origin: Option<Arc<TransactionOrigin>>,
@@ -198,7 +198,7 @@ struct Changes {
     count: u64,
 }
 
-impl Changes {
+impl ChangeBatcher {
     fn new(give: mpsc::Sender<Vec<RowOp>>) -> Self {
         Self {
             give,
@@ -231,7 +231,7 @@ impl Changes {
                     origin: self.origin.clone(),
                     cascades: false,
                 });
-                if self.portion.len() >= PORTION {
+                if self.portion.len() >= BATCH_CHANGES {
                     self.hand_on();
                 }
             }
@@ -240,7 +240,7 @@ impl Changes {
         }
     }
 
-    /// Who has stopped taking has failed, and says so.
+    /// Ignores a closed channel: the receiver has failed and reports that itself.
     fn hand_on(&mut self) {
         let _ = self.give.blocking_send(std::mem::take(&mut self.portion));
     }

@@ -1,4 +1,4 @@
-//! A backlog to Kafka, beside Debezium.
+//! Benchmarks publishing a PostgreSQL backlog to Kafka, against Debezium.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +11,10 @@ use oms_proto::v1::{
 };
 use oms_testbed::{Debezium, KafkaCluster, Listener, OmsNode, PostgresClient, ProjectClient};
 
-use super::{NAME, OURS, PATIENCE, source, spec};
+use super::{NAME, OMSNODE, TIMEOUT, source, spec};
 use crate::{
-    BenchOptions, BenchResult, Better, Contest, Figures, Meter,
-    arrival::{Watch, arriving, until_caught_up},
+    BenchOptions, BenchResult, BetterDirection, Measurements, RoundRobin, UsageMeter,
+    arrival::{TopicEndWatcher, arriving, until_caught_up},
 };
 
 pub(super) const CASE: &str = "backlog";
@@ -60,30 +60,30 @@ pub(super) async fn measure(
         .await?;
     let client = || BareKafka::new(KafkaSettings::new(bootstrap.clone()));
     let (ours, theirs) = (
-        Watch::of(client(), &["ours".to_owned()]).await?,
-        Watch::of(client(), &[theirs]).await?,
+        TopicEndWatcher::connect(client(), &["ours".to_owned()]).await?,
+        TopicEndWatcher::connect(client(), &[theirs]).await?,
     );
     let mut debezium = Debezium::of_postgres(&source, &bootstrap, &[("tombstones.on.delete", "false")])?;
     node.stop()?;
 
     let transactions = (options.rows / 5 / CHANGES).max(1);
-    let (mut figures, mut used, mut loaded) = (Figures::new(), Vec::new(), 0);
-    for turn in Contest::new(&[OURS, PEER], options.rounds + 1).turns() {
+    let (mut figures, mut used, mut loaded) = (Measurements::new(), Vec::new(), 0);
+    for turn in RoundRobin::new(&[OMSNODE, PEER], options.rounds + 1).turns() {
         if std::mem::replace(&mut loaded, turn.round) != turn.round {
             load(&sql, transactions).await?;
         }
-        let topics = if turn.name == OURS { &ours } else { &theirs };
+        let topics = if turn.name == OMSNODE { &ours } else { &theirs };
         let before = topics.offsets().await?;
-        let rate = if turn.name == OURS {
+        let rate = if turn.name == OMSNODE {
             node.restart().await?;
-            let meter = Meter::start(&[(OURS, node.pid().context("the node runs")?)])?;
+            let meter = UsageMeter::start(&[(OMSNODE, node.pid().context("the node runs")?)])?;
             let rate = until_caught_up(topics, before, &project, &node).await?;
             used.extend(meter.stop()?);
             node.stop()?;
             rate
         } else {
             debezium.start()?;
-            let meter = Meter::start(&[(PEER, debezium.pid()?)])?;
+            let meter = UsageMeter::start(&[(PEER, debezium.pid()?)])?;
             let rate = arriving(topics, before, transactions * CHANGES, || {
                 Ok(debezium.pid().map(drop)?)
             })
@@ -107,11 +107,18 @@ pub(super) async fn measure(
         ));
         until_slots_are_free(&sql).await?;
     }
-    let ours = figures.spread(OURS).context("no turn")?;
-    let result = BenchResult::new(NAME, CASE, "messages/s", Better::Higher, ours, options.rounds);
+    let ours = figures.spread(OMSNODE).context("no turn")?;
+    let result = BenchResult::new(
+        NAME,
+        CASE,
+        "messages/s",
+        BetterDirection::Higher,
+        ours,
+        options.rounds,
+    );
     Ok(result
-        .against(&figures, OURS, PEER, Some(GOAL))
-        .with_processes(used, &[OURS]))
+        .against(&figures, OMSNODE, PEER, Some(GOAL))
+        .with_processes(used, &[OMSNODE]))
 }
 
 async fn launch(node: &OmsNode, bootstrap: &str) -> anyhow::Result<ProjectClient> {
@@ -164,7 +171,7 @@ async fn load(sql: &PostgresClient, transactions: u64) -> anyhow::Result<()> {
 
 /// A WAL sender that is still ending would take processor time from the next turn.
 async fn until_slots_are_free(sql: &PostgresClient) -> anyhow::Result<()> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while sql
         .query_one("SELECT bool_or(active) FROM pg_replication_slots")
         .await?

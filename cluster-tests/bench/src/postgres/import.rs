@@ -1,12 +1,15 @@
-//! Full import into MariaDB, beside `COPY … TO` piped into `LOAD DATA`.
+//! Benchmarks full import from PostgreSQL into MariaDB, against `COPY … TO` piped into `LOAD DATA`.
 
 use anyhow::Context as _;
 use futures::future::try_join_all;
 use oms_proto::v1::{StepKind, StepState, Steps};
 use oms_testbed::{OmsNode, Postgres, ProjectClient, Role, Server, ServerKind};
 
-use super::{NAME, OURS, ensure_equal, source, spec};
-use crate::{BenchOptions, BenchResult, BenchServer, Better, Contest, Figures, Meter, Tool};
+use super::{NAME, OMSNODE, ensure_equal, source, spec};
+use crate::{
+    BenchOptions, BenchResult, BenchServer, BetterDirection, ExternalTool, Measurements, RoundRobin,
+    UsageMeter,
+};
 
 pub(super) const CASE: &str = "import";
 const PEER: &str = "COPY into LOAD DATA";
@@ -37,17 +40,20 @@ pub(super) async fn measure(
         .await?;
     }
     sql.execute("VACUUM ANALYZE").await?;
-    let (mut figures, mut used) = (Figures::new(), Vec::new());
-    for (number, turn) in Contest::new(&[OURS, PEER], options.rounds).turns().enumerate() {
+    let (mut figures, mut used) = (Measurements::new(), Vec::new());
+    for (number, turn) in RoundRobin::new(&[OMSNODE, PEER], options.rounds)
+        .turns()
+        .enumerate()
+    {
         let project = ProjectClient {
             name: format!("turn{number}"),
         };
         let steps = Steps {
             schema: true,
-            full: turn.name == OURS,
+            full: turn.name == OMSNODE,
             ..Steps::default()
         };
-        let meter = Meter::start(&[(OURS, node.pid().context("the node runs")?)])?;
+        let meter = UsageMeter::start(&[(OMSNODE, node.pid().context("the node runs")?)])?;
         node.launch(spec(&project, steps)).await?;
         let last = if steps.full {
             StepKind::FullTransfer
@@ -74,11 +80,18 @@ pub(super) async fn measure(
         figures.record(turn, rate);
         progress(format!("round {}: {} {rate:.0} rows/s", turn.round, turn.name));
     }
-    let ours = figures.spread(OURS).context("no turn")?;
-    let result = BenchResult::new(NAME, CASE, "rows/s", Better::Higher, ours, options.rounds);
+    let ours = figures.spread(OMSNODE).context("no turn")?;
+    let result = BenchResult::new(
+        NAME,
+        CASE,
+        "rows/s",
+        BetterDirection::Higher,
+        ours,
+        options.rounds,
+    );
     Ok(result
-        .against(&figures, OURS, PEER, Some(GOAL))
-        .with_processes(used, &[OURS]))
+        .against(&figures, OMSNODE, PEER, Some(GOAL))
+        .with_processes(used, &[OMSNODE]))
 }
 
 /// The seconds until the last pipe has ended.
@@ -94,7 +107,7 @@ async fn pipes(source: &Postgres, destination: &Server, database: &str) -> anyho
             destination.port(),
             destination.user(),
         );
-        Tool::pipeline(PEER, &script)
+        ExternalTool::pipeline(PEER, &script)
             .env("PGPASSWORD", source.password())
             .env("MYSQL_PWD", destination.password())
             .run()

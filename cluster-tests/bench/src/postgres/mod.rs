@@ -1,4 +1,4 @@
-//! PostgreSQL as a source.
+//! Benchmarks with PostgreSQL as the source.
 
 mod backlog;
 mod import;
@@ -13,9 +13,9 @@ use oms_testbed::{Client, Postgres, PostgresClient, ProjectClient};
 use super::{BenchOptions, BenchResult};
 
 const NAME: &str = "postgres";
-const OURS: &str = "omsnode";
+const OMSNODE: &str = "omsnode";
 /// How long one turn may take.
-const PATIENCE: Duration = Duration::from_secs(1_800);
+const TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// The cases are `import`, `backlog` and `transaction`; each file says what it does with `rows`.
 pub async fn postgres(

@@ -1,11 +1,11 @@
-//! Peak memory with one large transaction.
+//! Measures peak memory with one large PostgreSQL transaction.
 
 use anyhow::Context as _;
 use oms_proto::v1::{StepKind, StepState, Steps};
 use oms_testbed::{OmsNode, ProjectClient, Role, ServerKind};
 
-use super::{NAME, PATIENCE, ensure_equal, source, spec};
-use crate::{BenchOptions, BenchResult, BenchServer, Better, Spread};
+use super::{NAME, TIMEOUT, ensure_equal, source, spec};
+use crate::{BenchOptions, BenchResult, BenchServer, BetterDirection, SampleSummary};
 
 pub(super) const CASE: &str = "transaction";
 const GOAL_MIB: f64 = 300.0;
@@ -47,7 +47,7 @@ pub(super) async fn measure(
             options.rows.max(1)
         ))
         .await?;
-        project.wait_caught_up_within(&node, PATIENCE).await?;
+        project.wait_caught_up_within(&node, TIMEOUT).await?;
         let peak = node.peak_memory()? as f64 / f64::from(1 << 20);
         ensure_equal(&sql, &mut there, (&project.name, "t"), "id, body").await?;
         there
@@ -56,6 +56,6 @@ pub(super) async fn measure(
         progress(format!("round {round}: {peak:.0} MiB"));
         peaks.push(peak);
     }
-    let peaks = Spread::of(peaks).context("no round")?;
-    Ok(BenchResult::new(NAME, CASE, "MiB", Better::Lower, peaks, options.rounds).bounded(GOAL_MIB))
+    let peaks = SampleSummary::from_figures(peaks).context("no round")?;
+    Ok(BenchResult::new(NAME, CASE, "MiB", BetterDirection::Lower, peaks, options.rounds).bounded(GOAL_MIB))
 }

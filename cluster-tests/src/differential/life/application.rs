@@ -1,11 +1,13 @@
-//! The application's part in a life: it writes rows and changes the schema, and the judge records what it commits.
+//! The simulated application of the life-cycle test: writes rows, changes the schema, and records its commits for the
+//! oracle.
 
 use super::{
-    DdlMode, postgres_ddl::adds_label, project::Life, session::Session, stops::Cause, workload::DdlKind,
+    DdlMode, postgres_ddl::adds_label, project::LifeCycleRun, session::Session, stops::StopCause,
+    workload::DdlKind,
 };
 use crate::differential::catalog::Table;
 
-impl Life<'_> {
+impl LifeCycleRun<'_> {
     pub(super) async fn source_tables(&self) -> anyhow::Result<Vec<Table>> {
         self.source.session().await?.tables().await
     }
@@ -47,13 +49,13 @@ impl Life<'_> {
 
     pub(super) async fn change_schema(&mut self, kind: DdlKind) -> anyhow::Result<()> {
         if self.is_copying && (self.no_restores || self.route.is_to_kafka()) {
-            // The copy may go on with the columns that it began with.
+            // The copy may continue with the columns that it began with.
             self.judge.allow_other_columns();
         } else if self.is_copying {
             self.catch_up().await?;
         }
         if self.ddl == DdlMode::Stop {
-            self.causes.insert(Cause::ManualDdl);
+            self.causes.insert(StopCause::ManualDdl);
         }
         let tables = self.source_tables().await?;
         let statement = self.workload.ddl(kind, &tables);

@@ -7,7 +7,7 @@ use oms_testbed::{RawValue, Server, ServerKind};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{HIDDEN, NAME, project::Life, stops::Cause};
+use super::{HIDDEN, NAME, project::LifeCycleRun, stops::StopCause};
 
 /// A crash-consistent copy of a server's data directory, binary log included.
 pub(super) struct DiskSnapshot(TempDir);
@@ -115,27 +115,27 @@ async fn dump(server: &Server) -> anyhow::Result<Vec<String>> {
     Ok(statements)
 }
 
-enum Image {
+enum BackupImage {
     Disk(DiskSnapshot),
     Dump(Vec<String>),
 }
 
 /// A backup of the destination.
 pub(super) struct DestinationBackup {
-    image: Image,
-    /// [`Life::applied_ddl`] at that time.
+    image: BackupImage,
+    /// [`LifeCycleRun::applied_ddl`] at that time.
     applied_ddl: BTreeSet<String>,
 }
 
-impl Life<'_> {
-    fn keep(&mut self, image: Image) {
+impl LifeCycleRun<'_> {
+    fn keep(&mut self, image: BackupImage) {
         let applied_ddl = self.applied_ddl.clone();
         self.destination_backup = Some(DestinationBackup { image, applied_ddl });
     }
 
     pub(super) async fn snapshot_destination(&mut self) -> anyhow::Result<()> {
         let snapshot = DiskSnapshot::take(self.destination.database()?).await?;
-        self.keep(Image::Disk(snapshot));
+        self.keep(BackupImage::Disk(snapshot));
         Ok(())
     }
 
@@ -143,7 +143,7 @@ impl Life<'_> {
         // A dump is not consistent across DDL.
         self.catch_up().await?;
         let statements = dump(self.destination.database()?).await?;
-        self.keep(Image::Dump(statements));
+        self.keep(BackupImage::Dump(statements));
         Ok(())
     }
 
@@ -154,8 +154,8 @@ impl Life<'_> {
             .context("the destination has no backup")?;
         self.judge.check_log(self.destination).await?;
         match &backup.image {
-            Image::Disk(snapshot) => snapshot.restore(self.destination.database()?).await?,
-            Image::Dump(statements) => {
+            BackupImage::Disk(snapshot) => snapshot.restore(self.destination.database()?).await?,
+            BackupImage::Dump(statements) => {
                 // Changes that arrive while a dump is half loaded would meet old rows under a new checkpoint.
                 if self.node.pid().is_some() {
                     self.catch_up().await?;
@@ -168,7 +168,7 @@ impl Life<'_> {
                     .await?;
             }
         }
-        self.causes.insert(Cause::DestinationWentBack);
+        self.causes.insert(StopCause::DestinationWentBack);
         self.is_stop_stale = true;
         self.applied_ddl = backup.applied_ddl.clone();
         self.destination_backup = Some(backup);
@@ -186,11 +186,11 @@ impl Life<'_> {
 
     /// Leaves the node down, and without its change log.
     pub(super) async fn restore_metadata(&mut self) -> anyhow::Result<()> {
-        self.causes.insert(Cause::MetadataWentBack);
+        self.causes.insert(StopCause::MetadataWentBack);
         if let Some(statements) = self.backup_during_copy {
             self.is_copying = true;
             if self.source_ddl.len() > statements {
-                self.causes.insert(Cause::DdlDuringCopy);
+                self.causes.insert(StopCause::DdlDuringCopy);
             }
         }
         self.is_stop_stale = true;

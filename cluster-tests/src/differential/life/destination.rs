@@ -1,4 +1,4 @@
-//! The destination of a life.
+//! The destination of the life-cycle test: a database or a Kafka topic.
 
 use anyhow::{Context, bail};
 use oms_testbed::{KafkaCluster, OmsNode, Server, ServerOptions};

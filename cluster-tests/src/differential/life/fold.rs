@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use oms_testbed::NamedRow;
 use serde_json::Value;
 
-use super::{judge::Content, workload::is_initial_value};
+use super::{judge::RowsByTable, workload::is_initial_value};
 
 /// The key of every table that goes to Kafka.
 const KEY: &str = "id";
@@ -94,8 +94,8 @@ impl FoldedTables {
     /// Added and dropped columns are left to [`Self::with_columns_of`], because from PostgreSQL no message announces them.
     fn apply_ddl(&mut self, message: &Value) -> anyhow::Result<()> {
         let statement = message["postStruct"]["ddl"].as_str();
-        let words: Vec<&str> = statement.context("no statement")?.split_whitespace().collect();
-        match (message["allMetaData"]["ddlType"].as_str(), words.as_slice()) {
+        let tokens: Vec<&str> = statement.context("no statement")?.split_whitespace().collect();
+        match (message["allMetaData"]["ddlType"].as_str(), tokens.as_slice()) {
             (Some("TRUNCATE_TABLE" | "DROP_TABLE"), _) => {
                 self.0.remove(&table(message)?);
             }
@@ -116,9 +116,9 @@ impl FoldedTables {
     }
 
     /// The folded rows with the source's present columns, and with its empty tables, which no message shows.
-    pub(super) fn with_columns_of(mut self, source: &Content) -> Content {
+    pub(super) fn with_columns_of(mut self, source: &RowsByTable) -> RowsByTable {
         self.0.retain(|_, rows| !rows.is_empty());
-        let mut content: Content = source.keys().map(|table| (table.clone(), Vec::new())).collect();
+        let mut content: RowsByTable = source.keys().map(|table| (table.clone(), Vec::new())).collect();
         for (table, folded) in self.0 {
             let present = source.get(&table).map(Vec::as_slice).unwrap_or_default();
             let mut rows = Vec::new();

@@ -1,4 +1,4 @@
-//! The two rules. The judge reads the databases and the topic itself and shares no code with the product.
+//! The oracle of the life-cycle test. It reads the databases and the topic itself and shares no code with the product.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Sorted rows by table.
-pub(super) type Content = BTreeMap<String, Vec<NamedRow>>;
+pub(super) type RowsByTable = BTreeMap<String, Vec<NamedRow>>;
 
 /// Errors of a read that meets DDL: unknown database, unknown table, changed definition.
 const CONCURRENT_DDL: [u16; 3] = [1049, 1146, 1412];
@@ -25,8 +25,8 @@ fn is_shadow(table: &str) -> bool {
 }
 
 /// The rows of the test's database as the session sees them.
-pub(super) async fn content(session: &mut Client) -> oms_testbed::Result<Content> {
-    let mut content = Content::new();
+pub(super) async fn content(session: &mut Client) -> oms_testbed::Result<RowsByTable> {
+    let mut content = RowsByTable::new();
     for table in session
         .query_strings(&format!("SHOW TABLES FROM {NAME}"))
         .await?
@@ -51,12 +51,12 @@ pub(super) fn logs_column_names(kind: ServerKind) -> bool {
 
 /// Every row that the application has committed, also before a restore of the source.
 #[derive(Default)]
-pub(super) struct Judge {
+pub(super) struct ContentOracle {
     committed: BTreeSet<(String, NamedRow)>,
     allows_other_columns: bool,
 }
 
-fn rows(content: Content) -> impl Iterator<Item = (String, NamedRow)> {
+fn rows(content: RowsByTable) -> impl Iterator<Item = (String, NamedRow)> {
     content
         .into_iter()
         .flat_map(|(table, rows)| rows.into_iter().map(move |row| (table.clone(), row)))
@@ -75,7 +75,7 @@ fn is_same_but_for_columns(found: &NamedRow, committed: &NamedRow) -> bool {
     })
 }
 
-impl Judge {
+impl ContentOracle {
     /// From now on, a row may have the columns of an earlier or later definition of its table.
     pub(super) fn allow_other_columns(&mut self) {
         self.allows_other_columns = true;
@@ -137,7 +137,7 @@ impl Judge {
 /// Rule 2: omsnode has made the claim, so the destination must have exactly the expected rows.
 pub(super) async fn check_destination(
     claim: &str,
-    expected: &Content,
+    expected: &RowsByTable,
     destination: &Destination,
 ) -> anyhow::Result<()> {
     match destination {
@@ -150,14 +150,14 @@ pub(super) async fn check_destination(
 }
 
 /// Rule 2, for a server of the MySQL family.
-pub(super) async fn check_claim(claim: &str, expected: &Content, server: &Server) -> anyhow::Result<()> {
+pub(super) async fn check_claim(claim: &str, expected: &RowsByTable, server: &Server) -> anyhow::Result<()> {
     match content(&mut server.client().await?).await {
         Ok(found) => compare(claim, expected, &found),
         Err(error) => anyhow::bail!("rule 2: omsnode said {claim}, but: {error}"),
     }
 }
 
-fn compare(claim: &str, expected: &Content, found: &Content) -> anyhow::Result<()> {
+fn compare(claim: &str, expected: &RowsByTable, found: &RowsByTable) -> anyhow::Result<()> {
     ensure!(
         found.keys().eq(expected.keys()),
         "rule 2: omsnode said {claim}, but the tables are {:?} instead of {:?}",

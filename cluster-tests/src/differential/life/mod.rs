@@ -1,6 +1,7 @@
-//! A seeded test of a project's whole life: `node/docs/design/testing.md`.
+//! The life-cycle test: runs seeded random operations on one project, from creation to release
+//! (`node/docs/design/testing.md`). One such run is a "life".
 //!
-//! A [`Plan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
+//! A [`LifeCyclePlan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
 //! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so.
 
 mod application;
@@ -22,9 +23,9 @@ mod topic;
 mod trace;
 mod workload;
 
-pub use operation::{DdlMode, Operation, Plan};
+pub use operation::{DdlMode, LifeCyclePlan, Operation};
 pub use route::{DestinationKind, Route, SourceKind};
-pub use run::{Report, run};
+pub use run::{LifeCycleReport, run};
 
 /// The name of the database and of the project.
 const NAME: &str = "life";

@@ -1,6 +1,6 @@
-//! The operations of a life, and their choice by a seed.
+//! The operations of the life-cycle test, and their seeded random choice.
 //!
-//! A new operation needs a variant, an arm in [`Life::perform`] and a line in [`EPISODES`].
+//! A new operation needs a variant, an arm in [`LifeCycleRun::perform`] and a line in [`EPISODES`].
 
 use std::fmt;
 
@@ -11,8 +11,8 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use super::{
     Route,
     backup::{DiskSnapshot, reset_log},
-    project::Life,
-    stops::Cause,
+    project::LifeCycleRun,
+    stops::StopCause,
     workload::DdlKind,
 };
 
@@ -139,7 +139,7 @@ const EPISODES: &[(u32, &[Operation])] = {
 
 /// A life to run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct LifeCyclePlan {
     /// Decides tables, statements and delays.
     pub seed: u64,
     /// The project's `incremental.ddl`.
@@ -150,7 +150,7 @@ pub struct Plan {
     pub operations: Vec<Operation>,
 }
 
-impl Plan {
+impl LifeCyclePlan {
     /// The plan of a seed within the MySQL family: even ones run under `stop`, odd ones under `follow`.
     pub fn random(seed: u64) -> Self {
         Self::for_route(seed, Route::MARIADB, false)
@@ -227,7 +227,7 @@ impl Plan {
 }
 
 /// The options of `deploy/differential --life` that repeat the plan.
-impl fmt::Display for Plan {
+impl fmt::Display for LifeCyclePlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ddl = self.ddl.to_possible_value().ok_or(fmt::Error)?;
         let operations: Vec<String> = self.operations.iter().map(Operation::to_string).collect();
@@ -242,7 +242,7 @@ impl fmt::Display for Plan {
     }
 }
 
-impl Life<'_> {
+impl LifeCycleRun<'_> {
     pub(super) async fn perform(&mut self, operation: Operation) -> anyhow::Result<()> {
         use Operation::*;
         match operation {
@@ -269,12 +269,12 @@ impl Life<'_> {
             }
             BackUpSource => self.source_backup = Some(DiskSnapshot::take(self.source.mysql()?).await?),
             RestoreSource => {
-                self.causes.insert(Cause::SourceWentBack);
+                self.causes.insert(StopCause::SourceWentBack);
                 let snapshot = self.source_backup.as_ref().context("the source has no backup")?;
                 snapshot.restore(self.source.mysql()?).await?;
             }
             ResetLog => {
-                self.causes.insert(Cause::SourceWentBack);
+                self.causes.insert(StopCause::SourceWentBack);
                 reset_log(self.source.mysql()?).await?;
             }
             BackUpDestination => match self.destination.database()?.kind().is_oceanbase() {

@@ -1,4 +1,4 @@
-//! The DDL of a life at PostgreSQL.
+//! Generates the life-cycle test's DDL for PostgreSQL.
 
 use rand::{Rng, seq::IndexedRandom};
 

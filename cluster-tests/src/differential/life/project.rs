@@ -1,4 +1,4 @@
-//! The state of one life, and the user's ordinary work: resuming, waiting and verifying.
+//! The state of one life-cycle run, and the user's routine operations: resuming, waiting and verifying.
 
 use std::{
     collections::BTreeSet,
@@ -17,14 +17,14 @@ use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
 
 use super::{
-    DdlMode, NAME, Plan, Route,
+    DdlMode, LifeCyclePlan, NAME, Route,
     backup::{DestinationBackup, DiskSnapshot},
     destination::Destination,
-    judge::{Judge, check_destination},
+    judge::{ContentOracle, check_destination},
     session::Session,
     source::Source,
-    stops::{Cause, NoWayOut, parked_table},
-    trace::Trace,
+    stops::{NoWayOut, StopCause, parked_table},
+    trace::OperationLog,
     workload::Workload,
 };
 use crate::differential::catalog::{self, Table};
@@ -50,18 +50,18 @@ impl Deadline {
 }
 
 /// A node with one project between two servers.
-pub(super) struct Life<'s> {
+pub(super) struct LifeCycleRun<'s> {
     pub(super) route: Route,
     pub(super) source: &'s mut Source,
     pub(super) destination: &'s mut Destination,
     pub(super) node: OmsNode,
     pub(super) ddl: DdlMode,
-    /// [`Plan::no_restores`].
+    /// [`LifeCyclePlan::no_restores`].
     pub(super) no_restores: bool,
-    pub(super) judge: Judge,
-    pub(super) trace: Trace,
+    pub(super) judge: ContentOracle,
+    pub(super) trace: OperationLog,
     /// Events so far that justify a stop.
-    pub(super) causes: BTreeSet<Cause>,
+    pub(super) causes: BTreeSet<StopCause>,
     /// The codes of the stops so far.
     pub(super) stops: Vec<String>,
     /// DDL that the source has executed.
@@ -72,7 +72,7 @@ pub(super) struct Life<'s> {
     pub(super) destination_backup: Option<DestinationBackup>,
     /// A copy has begun since the project last caught up.
     pub(super) is_copying: bool,
-    /// If the metadata's backup was taken during a copy, the length of [`Life::source_ddl`] at that time.
+    /// If the metadata's backup was taken during a copy, the length of [`LifeCycleRun::source_ddl`] at that time.
     pub(super) backup_during_copy: Option<usize>,
     pub(super) is_switched_over: bool,
     /// The next stop may date from before a restore, so its DDL may not be due at the destination.
@@ -103,15 +103,15 @@ fn is_verified(project: &Project) -> bool {
     steps.any(|s| s.kind() == StepKind::FullVerifier && s.state() == StepState::Finished)
 }
 
-impl<'s> Life<'s> {
+impl<'s> LifeCycleRun<'s> {
     pub(super) async fn new(
         route: Route,
         source: &'s mut Source,
         destination: &'s mut Destination,
-        plan: &Plan,
+        plan: &LifeCyclePlan,
     ) -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
-        let mut judge = Judge::default();
+        let mut judge = ContentOracle::default();
         // PostgreSQL logs no DDL, so a row from before an ADD or DROP COLUMN may arrive with the later columns.
         if route.is_from_postgres() {
             judge.allow_other_columns();
@@ -120,7 +120,7 @@ impl<'s> Life<'s> {
             route,
             source,
             destination,
-            trace: Trace::new(),
+            trace: OperationLog::new(),
             node: OmsNode::start(&directory.path().join("node")).await?,
             ddl: plan.ddl,
             no_restores: plan.no_restores,
@@ -142,7 +142,7 @@ impl<'s> Life<'s> {
     }
 
     /// Performs the plan, and ends with both sides equal or at a counted stop without a way out.
-    pub(super) async fn run(&mut self, plan: &Plan) -> anyhow::Result<()> {
+    pub(super) async fn run(&mut self, plan: &LifeCyclePlan) -> anyhow::Result<()> {
         Box::pin(self.launch()).await?;
         match Box::pin(self.perform_all(plan)).await {
             Err(error) if error.is::<NoWayOut>() => {
@@ -161,7 +161,7 @@ impl<'s> Life<'s> {
         Ok(())
     }
 
-    async fn perform_all(&mut self, plan: &Plan) -> anyhow::Result<()> {
+    async fn perform_all(&mut self, plan: &LifeCyclePlan) -> anyhow::Result<()> {
         for &operation in &plan.operations {
             self.trace.add(format!("== {operation}"));
             Box::pin(self.perform(operation)).await?;

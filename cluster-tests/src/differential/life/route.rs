@@ -1,4 +1,4 @@
-//! The kinds of the source and the destination of a life.
+//! The kinds of source and destination that the life-cycle test combines.
 
 use std::{fmt, str::FromStr};
 

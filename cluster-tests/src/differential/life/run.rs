@@ -1,4 +1,4 @@
-//! Runs plans on pairs of servers that are reused.
+//! Runs life-cycle plans on reused pairs of servers.
 
 use std::{cell::RefCell, fmt};
 
@@ -7,7 +7,8 @@ use futures::future::try_join_all;
 use oms_testbed::KafkaCluster;
 
 use super::{
-    Plan, Route, SourceKind, destination::Destination, fold::listing, project::Life, source::Source,
+    LifeCyclePlan, Route, SourceKind, destination::Destination, fold::listing, project::LifeCycleRun,
+    source::Source,
 };
 
 /// Lines of the node's log in the trace of a failure.
@@ -15,9 +16,9 @@ const LOG_LINES: usize = 150;
 
 /// The result of one life.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct LifeCycleReport {
     /// The plan that was run.
-    pub plan: Plan,
+    pub plan: LifeCyclePlan,
     /// A broken rule, an unjustified stop or a timeout; `None` if the life ended equal or at a counted stop.
     pub failure: Option<String>,
     /// The codes of the stops on the way, in order.
@@ -27,7 +28,7 @@ pub struct Report {
     seconds: f64,
 }
 
-impl Report {
+impl LifeCycleReport {
     /// Whether the life broke no rule, but met a stop where [stops are counted](Plan::no_restores).
     pub fn is_stopped(&self) -> bool {
         self.failure.is_none() && self.plan.no_restores && !self.stops.is_empty()
@@ -35,7 +36,7 @@ impl Report {
 }
 
 /// One line.
-impl fmt::Display for Report {
+impl fmt::Display for LifeCycleReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let result = match self.failure {
             Some(_) => "WRONG",
@@ -59,9 +60,9 @@ impl fmt::Display for Report {
 /// nodes cannot be set up.
 pub async fn run(
     route: Route,
-    plans: impl Iterator<Item = Plan>,
+    plans: impl Iterator<Item = LifeCyclePlan>,
     jobs: usize,
-    report: impl FnMut(Report),
+    report: impl FnMut(LifeCycleReport),
 ) -> anyhow::Result<()> {
     let is_from_oceanbase = matches!(route.source, SourceKind::Mysql(kind) if kind.is_oceanbase());
     ensure!(!is_from_oceanbase, "a life needs a source with a log");
@@ -103,11 +104,11 @@ async fn one(
     route: Route,
     source: &mut Source,
     destination: &mut Destination,
-    plan: Plan,
-) -> anyhow::Result<Report> {
+    plan: LifeCyclePlan,
+) -> anyhow::Result<LifeCycleReport> {
     Box::pin(source.reset()).await?;
     Box::pin(destination.reset()).await?;
-    let mut life = Box::pin(Life::new(route, source, destination, &plan)).await?;
+    let mut life = Box::pin(LifeCycleRun::new(route, source, destination, &plan)).await?;
     let failure = Box::pin(life.run(&plan))
         .await
         .err()
@@ -118,7 +119,7 @@ async fn one(
     if failure.is_some() || (plan.no_restores && !life.stops.is_empty()) {
         Box::pin(trace_state(&mut life)).await;
     }
-    Ok(Report {
+    Ok(LifeCycleReport {
         plan,
         failure,
         seconds: life.trace.seconds(),
@@ -128,7 +129,7 @@ async fn one(
 }
 
 /// Adds to the trace what helps to find the cause of a failure or a stop.
-async fn trace_state(life: &mut Life<'_>) {
+async fn trace_state(life: &mut LifeCycleRun<'_>) {
     if let Ok((_, shown)) = life.execute("project show life").await {
         life.trace.add(shown);
     }

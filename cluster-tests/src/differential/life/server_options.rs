@@ -1,4 +1,4 @@
-//! Settings for servers of the MySQL family.
+//! The life-cycle test's settings for servers of the MySQL family.
 
 use oms_testbed::{ServerKind, ServerOptions};
 

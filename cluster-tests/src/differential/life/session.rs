@@ -4,7 +4,7 @@ use oms_testbed::{Client, NamedRow, Postgres, PostgresClient, Server};
 
 use super::{
     NAME,
-    judge::{Content, content},
+    judge::{RowsByTable, content},
 };
 use crate::differential::catalog::{self, Column, Table};
 
@@ -69,7 +69,7 @@ impl Session {
     }
 
     /// The rows as the session sees them.
-    pub(super) async fn content(&mut self) -> anyhow::Result<Content> {
+    pub(super) async fn content(&mut self) -> anyhow::Result<RowsByTable> {
         match self {
             Self::Mysql(client) => Ok(content(client).await?),
             Self::Postgres(client) => postgres_content(client).await,
@@ -100,8 +100,8 @@ async fn postgres_tables(client: &PostgresClient) -> anyhow::Result<Vec<Table>> 
     Ok(tables)
 }
 
-async fn postgres_content(client: &PostgresClient) -> anyhow::Result<Content> {
-    let mut content = Content::new();
+async fn postgres_content(client: &PostgresClient) -> anyhow::Result<RowsByTable> {
+    let mut content = RowsByTable::new();
     for Table { name, columns } in postgres_tables(client).await? {
         let values = client.query_strings(&format!("SELECT * FROM {name}")).await?;
         let mut rows: Vec<NamedRow> = values

@@ -1,4 +1,4 @@
-//! The source of a life.
+//! The source server of the life-cycle test.
 
 use anyhow::bail;
 use oms_testbed::{OmsNode, Postgres, Server, ServerOptions};

@@ -1,4 +1,4 @@
-//! The stops that a life may meet, and their ways out as `node/docs/guide/troubleshoot.md` gives them.
+//! The project stops that the life-cycle test accepts, and their remedies from `node/docs/guide/troubleshoot.md`.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -6,11 +6,11 @@ use anyhow::{Context, ensure};
 use oms_proto::v1::{ErrorInfo, Project, TableState};
 use rand::Rng;
 
-use super::project::{Life, tables};
+use super::project::{LifeCycleRun, tables};
 
 /// More stops than this in one life mean that a way out leads nowhere.
 const MAX_STOPS: usize = 25;
-/// The same for one code, where stops are only counted.
+/// The limit for one error code, where stops are only counted.
 const MAX_REPEATS: usize = 3;
 /// The code with which `project wait` reports a parked table.
 const TABLE_PARKED: &str = "OMS-APPLY-0019";
@@ -42,7 +42,7 @@ pub(super) fn parked_table(project: &Project) -> Option<ErrorInfo> {
 
 /// An event that justifies a stop. Pauses, kills, crashes and backlogs justify none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Cause {
+pub(super) enum StopCause {
     ManualDdl,
     SourceWentBack,
     DestinationWentBack,
@@ -63,8 +63,8 @@ enum WayOut {
 
 /// Each error code with the causes that justify it, and its way out. Any other stop fails the test, unless stops are only
 /// counted.
-const STOPS: &[(&str, &[Cause], WayOut)] = {
-    use {Cause::*, WayOut::*};
+const STOPS: &[(&str, &[StopCause], WayOut)] = {
+    use {StopCause::*, WayOut::*};
     &[
         ("OMS-APPLY-0003", &[ManualDdl], ApplyDdl),
         (
@@ -90,7 +90,7 @@ const STOPS: &[(&str, &[Cause], WayOut)] = {
     ]
 };
 
-impl Life<'_> {
+impl LifeCycleRun<'_> {
     /// Takes the way out of a stop, without waiting for its effect.
     pub(super) async fn take_way_out(&mut self, project: &Project, error: &ErrorInfo) -> anyhow::Result<()> {
         let stop = format!("{} {}", error.code, error.message);
@@ -164,7 +164,7 @@ impl Life<'_> {
                     .await?;
             }
         }
-        self.causes.insert(Cause::LogSkipped);
+        self.causes.insert(StopCause::LogSkipped);
         self.is_copying = true;
         self.command("project recopy life --all").await
     }

@@ -1,4 +1,4 @@
-//! The end of a life: a switchover, and then switching back or a restore of the metadata from before it.
+//! The last phase of the life-cycle test: a switchover, then switching back or a restore of older metadata.
 
 use anyhow::{Context, bail};
 use oms_proto::v1::{ProjectState, SwitchStepKind, SwitchStepState, SwitchoverState};
@@ -8,7 +8,7 @@ use rand::Rng;
 use super::{
     NAME,
     judge::{check_claim, check_destination, content},
-    project::{Deadline, Life},
+    project::{Deadline, LifeCycleRun},
     stops::NoWayOut,
 };
 
@@ -20,7 +20,7 @@ fn named(name: &str) -> ProjectClient {
     }
 }
 
-impl Life<'_> {
+impl LifeCycleRun<'_> {
     pub(super) async fn switch_over(&mut self, with_reverse: bool) -> anyhow::Result<()> {
         Box::pin(self.verify_equal()).await?;
         let options = if with_reverse {

@@ -1,4 +1,4 @@
-//! The Kafka topic of a life. It has one partition, so all messages have one order.
+//! The Kafka topic of the life-cycle test. It has one partition, so all messages have one order.
 
 use std::time::{Duration, Instant};
 

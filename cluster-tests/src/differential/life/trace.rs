@@ -1,14 +1,14 @@
-//! The record of a life, which is printed when it fails.
+//! The operation log of a life-cycle run, which is printed when it fails.
 
 use std::{fmt::Display, time::Instant};
 
 /// Operations, statements and commands in order, each with the seconds since the start.
-pub(super) struct Trace {
+pub(super) struct OperationLog {
     start: Instant,
     pub(super) text: String,
 }
 
-impl Trace {
+impl OperationLog {
     pub(super) fn new() -> Self {
         Self {
             start: Instant::now(),

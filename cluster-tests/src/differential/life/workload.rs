@@ -1,4 +1,4 @@
-//! The statements of a life.
+//! Generates the application's statements for the life-cycle test.
 //!
 //! Types are few, so that every destination takes every statement and no stop is excused. Columns share types, so that a row
 //! decoded with another definition still fits. No number is written twice, so that such a row is one that the source never had.

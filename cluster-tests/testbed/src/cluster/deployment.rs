@@ -7,13 +7,13 @@ use oms_proto::v1::{Connection, CreateDataSourceRequest, CreateProjectRequest, P
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 
-use super::links::End;
-use super::members::{NodeCluster, Place};
+use super::links::LinkEnd;
+use super::members::{NodeCluster, NodeLocation};
 use crate::bank::{Bank, BankOptions};
 use crate::node::{ProjectClient, data_source_kind};
 use crate::{Client, Server, ServerKind, ServerOptions, compare_tables};
 
-/// What a deployment is made of.
+/// The options of a deployment.
 #[derive(Debug, Clone)]
 pub struct DeploymentOptions {
     /// The source; always with a log.
@@ -23,7 +23,7 @@ pub struct DeploymentOptions {
     /// Whether the destination has a log, too, and the same accounts write both.
     pub both_ways: bool,
     /// Nodes, in the order in which they join.
-    pub places: Vec<Place>,
+    pub places: Vec<NodeLocation>,
     /// Regions of source and destination; empty: unknown.
     pub regions: (&'static str, &'static str),
     /// Whether nodes reach each other and the databases through proxies that can be slow.
@@ -40,7 +40,9 @@ impl Default for DeploymentOptions {
             source: ServerKind::MariaDb,
             destination: ServerKind::MariaDb,
             both_ways: false,
-            places: ["a", "b", "c"].map(|zone| Place::new("default", zone)).to_vec(),
+            places: ["a", "b", "c"]
+                .map(|zone| NodeLocation::new("default", zone))
+                .to_vec(),
             regions: ("", ""),
             wan: false,
             disk_megabytes: None,
@@ -112,12 +114,12 @@ impl Deployment {
         }
         let (source_region, destination_region) = options.regions;
         deployment
-            .register("src", End::Source, &deployment.source, source_region)
+            .register("src", LinkEnd::Source, &deployment.source, source_region)
             .await?;
         deployment
             .register(
                 "dst",
-                End::Destination,
+                LinkEnd::Destination,
                 &deployment.destination,
                 destination_region,
             )
@@ -125,7 +127,7 @@ impl Deployment {
         Ok(deployment)
     }
 
-    async fn register(&self, name: &str, end: End, server: &Server, region: &str) -> anyhow::Result<()> {
+    async fn register(&self, name: &str, end: LinkEnd, server: &Server, region: &str) -> anyhow::Result<()> {
         let address = self.cluster.lan().attach(end, server.port()).await?;
         let request = CreateDataSourceRequest {
             name: name.to_owned(),

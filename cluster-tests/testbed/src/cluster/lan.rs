@@ -1,4 +1,4 @@
-//! The network of a cluster.
+//! The network of a test cluster, whose links can be cut and slowed.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener as StdListener};
@@ -8,7 +8,7 @@ use anyhow::Context;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::links::{End, Links};
+use super::links::{LinkEnd, Links};
 use super::netns::{self, run};
 use super::proxy;
 use super::subnet::Subnet;
@@ -29,15 +29,15 @@ pub struct Lan {
     /// Whether nodes and databases are reached through proxies, also in namespaces.
     proxied: bool,
     nodes: Mutex<BTreeSet<u8>>,
-    databases: Mutex<BTreeSet<End>>,
+    databases: Mutex<BTreeSet<LinkEnd>>,
     /// Ports of this machine at which nodes reach an end.
-    doors: Mutex<Vec<(End, u16)>>,
+    doors: Mutex<Vec<(LinkEnd, u16)>>,
     proxies: Mutex<JoinSet<()>>,
 }
 
-/// Where a node lives.
+/// A node's network namespace and addresses.
 #[derive(Debug, Clone)]
-pub struct Home {
+pub struct NodeAddresses {
     /// Its namespace; `None`: the machine's own.
     pub namespace: Option<String>,
     /// Where its API listens.
@@ -52,13 +52,13 @@ impl Lan {
     /// An empty network. `proxied`: nodes and databases are reached through proxies, so that delays, rates, stalls and
     /// resets of [`Links`] apply.
     pub async fn create(proxied: bool) -> anyhow::Result<Self> {
-        static SAID: Once = Once::new();
+        static WARNED: Once = Once::new();
         let obstacle = tokio::task::spawn_blocking(netns::obstacle).await?;
         let said = match &obstacle {
             None => "nodes run in network namespaces".to_owned(),
             Some(why) => format!("nodes run on the loopback device, proxies cut links: {why}"),
         };
-        SAID.call_once(|| say(&said));
+        WARNED.call_once(|| say(&said));
         let mut lan = Self::on_loopback();
         lan.proxied = proxied;
         if obstacle.is_none() {
@@ -92,7 +92,7 @@ impl Lan {
         Ok(lan)
     }
 
-    /// An empty network without namespaces, for servers that tell clients their address on the loopback device.
+    /// An empty network without namespaces, for servers that advertise their address on the loopback device.
     pub fn on_loopback() -> Self {
         Self {
             subnet: None,
@@ -115,7 +115,7 @@ impl Lan {
         self.subnet.as_ref().map_or(Ipv4Addr::LOCALHOST, |s| s.address(1))
     }
 
-    /// What holds between its ends, for connections that go through proxies.
+    /// The state of its links, for connections that go through proxies.
     pub fn links(&self) -> &Arc<Links> {
         &self.links
     }
@@ -127,7 +127,7 @@ impl Lan {
     }
 
     /// A place for node number `node`.
-    pub async fn settle(&self, node: u8) -> anyhow::Result<Home> {
+    pub async fn settle(&self, node: u8) -> anyhow::Result<NodeAddresses> {
         let home = match &self.subnet {
             Some(subnet) => {
                 let (name, bridge) = (namespace(subnet, node), bridge(subnet));
@@ -158,13 +158,13 @@ impl Lan {
                     ],
                 )?;
                 run("ip", &["-n", &name, "link", "set", "eth0", "up"])?;
-                self.links.place(address, End::Node(node));
+                self.links.place(address, LinkEnd::Node(node));
                 let listen = format!("{address}:{NODE_PORT}");
                 let advertise = match self.proxied {
-                    true => self.door(End::Node(node), &listen).await?.to_string(),
+                    true => self.start_proxy(LinkEnd::Node(node), &listen).await?.to_string(),
                     false => listen.clone(),
                 };
-                Home {
+                NodeAddresses {
                     namespace: Some(name),
                     listen,
                     advertise,
@@ -174,8 +174,8 @@ impl Lan {
             None => {
                 let lease = PortLease::take()?;
                 let listen = format!("127.0.0.1:{}", lease.port());
-                let advertise = self.door(End::Node(node), &listen).await?.to_string();
-                Home {
+                let advertise = self.start_proxy(LinkEnd::Node(node), &listen).await?.to_string();
+                NodeAddresses {
                     namespace: None,
                     listen,
                     advertise,
@@ -188,19 +188,19 @@ impl Lan {
     }
 
     /// Makes a database of this machine reachable for nodes and says where it is for them.
-    pub async fn attach(&self, end: End, port: u16) -> anyhow::Result<SocketAddr> {
+    pub async fn attach(&self, end: LinkEnd, port: u16) -> anyhow::Result<SocketAddr> {
         self.databases.lock().insert(end);
         match &self.subnet {
             Some(subnet) if !self.proxied => {
                 self.doors.lock().push((end, port));
                 Ok(SocketAddr::from((subnet.address(1), port)))
             }
-            _ => self.door(end, &format!("127.0.0.1:{port}")).await,
+            _ => self.start_proxy(end, &format!("127.0.0.1:{port}")).await,
         }
     }
 
     /// Starts a proxy before `end` and says where it listens. It lives as long as this network.
-    async fn door(&self, end: End, target: &str) -> anyhow::Result<SocketAddr> {
+    async fn start_proxy(&self, end: LinkEnd, target: &str) -> anyhow::Result<SocketAddr> {
         let listener = StdListener::bind((self.host(), 0)).context("a proxy's port")?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
@@ -214,19 +214,19 @@ impl Lan {
     /// Tells which process a node is: on the loopback device that is how a proxy knows who connects.
     pub(crate) fn moved_in(&self, node: u8, pid: u32) {
         if self.subnet.is_none() {
-            self.links.run_as(pid, End::Node(node));
+            self.links.run_as(pid, LinkEnd::Node(node));
         }
     }
 
     /// Nothing gets from one end to the other any more, without a word to either. Not the other way round: cut
     /// that too for both.
-    pub fn cut(&self, from: End, to: End) -> anyhow::Result<()> {
+    pub fn cut(&self, from: LinkEnd, to: LinkEnd) -> anyhow::Result<()> {
         self.links.cut(from, to, true);
         self.rule("-A", from, to)
     }
 
     /// Both ways.
-    pub fn cut_both(&self, a: End, b: End) -> anyhow::Result<()> {
+    pub fn cut_both(&self, a: LinkEnd, b: LinkEnd) -> anyhow::Result<()> {
         self.cut(a, b)?;
         self.cut(b, a)
     }
@@ -236,18 +236,18 @@ impl Lan {
         let others: Vec<u8> = self.nodes.lock().iter().copied().filter(|n| *n != node).collect();
         others
             .into_iter()
-            .try_for_each(|other| self.cut_both(End::Node(node), End::Node(other)))
+            .try_for_each(|other| self.cut_both(LinkEnd::Node(node), LinkEnd::Node(other)))
     }
 
     /// A node from all databases, both ways.
     pub fn cut_from_databases(&self, node: u8) -> anyhow::Result<()> {
         self.databases()
             .into_iter()
-            .try_for_each(|end| self.cut_both(End::Node(node), end))
+            .try_for_each(|end| self.cut_both(LinkEnd::Node(node), end))
     }
 
     /// All databases.
-    pub fn databases(&self) -> Vec<End> {
+    pub fn databases(&self) -> Vec<LinkEnd> {
         self.databases.lock().iter().copied().collect()
     }
 
@@ -263,17 +263,17 @@ impl Lan {
         Ok(())
     }
 
-    fn rule(&self, verb: &str, from: End, to: End) -> anyhow::Result<()> {
+    fn rule(&self, verb: &str, from: LinkEnd, to: LinkEnd) -> anyhow::Result<()> {
         let Some(subnet) = &self.subnet else {
             return Ok(());
         };
         let doors = self.doors.lock().clone();
-        let doors = |end: End| {
+        let doors = |end: LinkEnd| {
             let found = doors.iter().filter(move |(e, _)| *e == end);
             found.map(|(_, port)| port.to_string()).collect::<Vec<_>>()
         };
         let host = subnet.address(1).to_string();
-        if let End::Node(a) = from {
+        if let LinkEnd::Node(a) = from {
             for port in doors(to) {
                 let rule = [
                     verb, "OUTPUT", "-p", "tcp", "-d", &host, "--dport", &port, "-j", "DROP",
@@ -281,7 +281,7 @@ impl Lan {
                 iptables(&namespace(subnet, a), &rule)?;
             }
         }
-        if let End::Node(b) = to {
+        if let LinkEnd::Node(b) = to {
             for port in doors(from) {
                 let rule = [
                     verb, "INPUT", "-p", "tcp", "-s", &host, "--sport", &port, "-j", "DROP",
@@ -289,7 +289,7 @@ impl Lan {
                 iptables(&namespace(subnet, b), &rule)?;
             }
         }
-        if let (End::Node(a), End::Node(b)) = (from, to) {
+        if let (LinkEnd::Node(a), LinkEnd::Node(b)) = (from, to) {
             let source = subnet.address(10 + a).to_string();
             iptables(
                 &namespace(subnet, b),

@@ -1,4 +1,4 @@
-//! The nodes of a cluster.
+//! Starts, stops and inspects the nodes of a test cluster.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -14,19 +14,20 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::lan::{Lan, say};
 use super::small_disk::SmallDisk;
-use crate::node::{Admission, OmsNode, tail};
+use crate::node::{JoinArguments, OmsNode, tail};
 
 /// How long the cluster may take for anything that a test waits for.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long one question to one node may take.
-const ANSWER: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Messages of tests show ends of logs: what consensus says about each of its steps would hide the rest.
-const QUIET: [(&str, &str); 2] = [("NO_COLOR", "1"), ("OMSNODE_TELEMETRY__LOG", "info,openraft=off")];
+const LOG_ENVIRONMENT: [(&str, &str); 2] =
+    [("NO_COLOR", "1"), ("OMSNODE_TELEMETRY__LOG", "info,openraft=off")];
 
 /// Region and zone of a node.
 #[derive(Debug, Clone, Copy)]
-pub struct Place {
+pub struct NodeLocation {
     /// Region.
     pub region: &'static str,
     /// Zone.
@@ -35,7 +36,7 @@ pub struct Place {
     pub witness: bool,
 }
 
-impl Place {
+impl NodeLocation {
     /// A place for a full node.
     pub fn new(region: &'static str, zone: &'static str) -> Self {
         Self {
@@ -56,7 +57,7 @@ impl Place {
 }
 
 #[derive(Debug)]
-enum Disk {
+enum DiskKind {
     Common,
     Own { megabytes: u32 },
     Forbidden(String),
@@ -74,7 +75,7 @@ pub struct NodeCluster {
     environment: Vec<(String, String)>,
     folder: PathBuf,
     /// How large the nodes' disks are, if they have their own.
-    disk: Disk,
+    disk: DiskKind,
     // Behind the nodes, like their namespaces: what is in use cannot be taken away.
     disks: BTreeMap<u8, SmallDisk>,
     lan: Lan,
@@ -86,19 +87,19 @@ impl NodeCluster {
         Ok(Self::on(Lan::create(wan).await?, folder, environment))
     }
 
-    /// The same on this network.
+    /// Creates the cluster on this network.
     pub fn on(lan: Lan, folder: &Path, environment: &[(&str, &str)]) -> Self {
         Self {
             nodes: BTreeMap::new(),
             numbered: 0,
             ids: BTreeMap::new(),
-            environment: QUIET
+            environment: LOG_ENVIRONMENT
                 .iter()
                 .chain(environment)
                 .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
                 .collect(),
             folder: folder.to_owned(),
-            disk: Disk::Common,
+            disk: DiskKind::Common,
             disks: BTreeMap::new(),
             lan,
         }
@@ -108,10 +109,10 @@ impl NodeCluster {
     pub fn own_disks(&mut self, megabytes: u32) -> anyhow::Result<()> {
         let trial = SmallDisk::mount(&self.folder.join("disk"), 1);
         self.disk = match trial {
-            Ok(_) => Disk::Own { megabytes },
+            Ok(_) => DiskKind::Own { megabytes },
             Err(why) => {
                 say(&format!("nodes have no disks of their own: {why:#}"));
-                Disk::Forbidden(format!("{why:#}"))
+                DiskKind::Forbidden(format!("{why:#}"))
             }
         };
         Ok(())
@@ -125,9 +126,9 @@ impl NodeCluster {
     /// Why disks cannot be full; `None`: they can.
     pub fn obstacle_to_full_disks(&self) -> Option<&str> {
         match &self.disk {
-            Disk::Common => Some("the nodes have no disks of their own"),
-            Disk::Own { .. } => None,
-            Disk::Forbidden(why) => Some(why),
+            DiskKind::Common => Some("the nodes have no disks of their own"),
+            DiskKind::Own { .. } => None,
+            DiskKind::Forbidden(why) => Some(why),
         }
     }
 
@@ -137,12 +138,12 @@ impl NodeCluster {
     }
 
     /// Adds a node that is not started. Its number.
-    pub async fn settle(&mut self, place: Place) -> anyhow::Result<u8> {
+    pub async fn settle(&mut self, place: NodeLocation) -> anyhow::Result<u8> {
         let number = self.numbered + 1;
         let home = self.lan.settle(number).await?;
         self.numbered = number;
         let data = self.folder.join(format!("node{number}"));
-        if let Disk::Own { megabytes } = self.disk {
+        if let DiskKind::Own { megabytes } = self.disk {
             self.disks.insert(number, SmallDisk::mount(&data, megabytes)?);
         }
         let mut node = OmsNode::at(home, &data, (place.region, place.zone));
@@ -153,7 +154,7 @@ impl NodeCluster {
 
     /// Adds and starts a node: the first makes the cluster, the others join it with a token of their own. Returns when
     /// it answers.
-    pub async fn add(&mut self, place: Place) -> anyhow::Result<u8> {
+    pub async fn add(&mut self, place: NodeLocation) -> anyhow::Result<u8> {
         let admission = match self.running().first() {
             Some(member) => Some(self.admission(*member, place.witness).await?),
             None => None,
@@ -164,13 +165,13 @@ impl NodeCluster {
     }
 
     /// Starts a settled or ended node and waits until it answers.
-    pub async fn start(&mut self, number: u8, admission: Option<&Admission>) -> anyhow::Result<()> {
+    pub async fn start(&mut self, number: u8, admission: Option<&JoinArguments>) -> anyhow::Result<()> {
         self.start_unready(number, admission)?;
         self.node_mut(number).wait_ready().await
     }
 
     /// [`NodeCluster::start`] without waiting for an answer.
-    pub fn start_unready(&mut self, number: u8, admission: Option<&Admission>) -> anyhow::Result<()> {
+    pub fn start_unready(&mut self, number: u8, admission: Option<&JoinArguments>) -> anyhow::Result<()> {
         let node = self.nodes.get_mut(&number).context("no such node")?;
         node.spawn(admission)?;
         let pid = node.pid().context("the node was just started")?;
@@ -179,11 +180,11 @@ impl NodeCluster {
     }
 
     /// Starts a settled node that shall not get into the cluster, and waits for its end: what it wrote to standard error.
-    pub async fn refused(&mut self, number: u8, admission: Option<&Admission>) -> anyhow::Result<String> {
+    pub async fn refused(&mut self, number: u8, admission: Option<&JoinArguments>) -> anyhow::Result<String> {
         let before = self.node(number).log().len();
         self.start_unready(number, admission)?;
         let node = self.node_mut(number);
-        let status = node.wait_exit(PATIENCE).await?;
+        let status = node.wait_exit(TIMEOUT).await?;
         let log = node.log().split_off(before);
         ensure!(!status.success(), "the node ended in good order:\n{log}");
         Ok(log)
@@ -200,9 +201,9 @@ impl NodeCluster {
         Ok(client.create_token(request).await?.into_inner().secret)
     }
 
-    /// What a node needs to join through another one, with a token of its own.
-    pub async fn admission(&self, member: u8, witness: bool) -> anyhow::Result<Admission> {
-        Ok(Admission {
+    /// The arguments with which a node joins through another one, with a token of its own.
+    pub async fn admission(&self, member: u8, witness: bool) -> anyhow::Result<JoinArguments> {
+        Ok(JoinArguments {
             member: self.node(member).advertised().to_owned(),
             token: self.token(member, 0, 1).await?,
             witness,
@@ -210,7 +211,7 @@ impl NodeCluster {
     }
 
     /// A cluster of these places whose nodes are all online and which has as many voters as that allows.
-    pub async fn grow(&mut self, places: &[Place]) -> anyhow::Result<()> {
+    pub async fn grow(&mut self, places: &[NodeLocation]) -> anyhow::Result<()> {
         for place in places {
             self.add(*place).await?;
         }
@@ -227,14 +228,14 @@ impl NodeCluster {
     /// [`NodeCluster::settled`], where a node may end by itself meanwhile and is started again then: one that had no room
     /// on its disk. It may answer for some seconds before it ends, so it must have written something new.
     pub async fn settled_again(&mut self, number: u8) -> anyhow::Result<()> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut written = None;
         loop {
             if self.node(number).pid().is_none() {
                 self.start(number, None).await?;
             }
             if !self.node_mut(number).is_running()? {
-                self.node_mut(number).wait_exit(PATIENCE).await?;
+                self.node_mut(number).wait_exit(TIMEOUT).await?;
                 continue;
             }
             let Err(last) = self.has_written(number, &mut written).await else {
@@ -336,7 +337,7 @@ impl NodeCluster {
                 .await?
                 .into_inner())
         };
-        timeout(ANSWER, answer)
+        timeout(REQUEST_TIMEOUT, answer)
             .await
             .context("no answer about the cluster")?
     }
@@ -346,7 +347,9 @@ impl NodeCluster {
         let node = self.node(asked);
         let request = ListNodesRequest { all: true };
         let answer = async { Ok(node.nodes().await?.list_nodes(request).await?.into_inner().nodes) };
-        timeout(ANSWER, answer).await.context("no answer about nodes")?
+        timeout(REQUEST_TIMEOUT, answer)
+            .await
+            .context("no answer about nodes")?
     }
 
     /// All components as a node sees them.
@@ -357,7 +360,7 @@ impl NodeCluster {
             let mut client = node.components().await?;
             Ok(client.list_components(request).await?.into_inner().components)
         };
-        timeout(ANSWER, answer)
+        timeout(REQUEST_TIMEOUT, answer)
             .await
             .context("no answer about components")?
     }
@@ -385,7 +388,7 @@ impl NodeCluster {
             }
             anyhow::Ok(lines)
         };
-        timeout(ANSWER, answer)
+        timeout(REQUEST_TIMEOUT, answer)
             .await
             .context("no answer about a component's log")?
     }
@@ -440,7 +443,7 @@ impl NodeCluster {
         what: &str,
         ask: impl Fn() -> F,
     ) -> anyhow::Result<T> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let last = match ask().await {
                 Ok(value) => return Ok(value),
@@ -449,7 +452,7 @@ impl NodeCluster {
             if Instant::now() >= deadline {
                 bail!(
                     "{what} did not happen within {} s: {last:#}\n{}",
-                    PATIENCE.as_secs(),
+                    TIMEOUT.as_secs(),
                     self.logs()
                 );
             }

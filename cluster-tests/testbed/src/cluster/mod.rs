@@ -12,8 +12,8 @@ mod sockets;
 mod subnet;
 
 pub use deployment::{Deployment, DeploymentOptions};
-pub use lan::{Home, Lan};
-pub use links::{End, Links, Way};
-pub use members::{NodeCluster, Place};
+pub use lan::{Lan, NodeAddresses};
+pub use links::{LinkDirection, LinkEnd, Links};
+pub use members::{NodeCluster, NodeLocation};
 pub use slow_link::SlowLink;
 pub use small_disk::SmallDisk;

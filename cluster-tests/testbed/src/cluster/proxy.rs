@@ -10,14 +10,14 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::links::{End, Links, WayWatch};
+use super::links::{DirectionWatch, LinkEnd, Links};
 
-const PIECE: usize = 16 << 10;
+const BUFFER_BYTES: usize = 16 << 10;
 // With pieces of 16 KiB and 80 ms of delay: 50 MB/s.
 const UNDER_WAY: usize = 256;
 
 /// Accepts until dropped, and carries what comes to `target`, the address of `end`.
-pub(super) async fn serve(listener: TcpListener, end: End, target: String, links: Arc<Links>) {
+pub(super) async fn serve(listener: TcpListener, end: LinkEnd, target: String, links: Arc<Links>) {
     let mut connections = JoinSet::new();
     loop {
         let Ok((client, address)) = listener.accept().await else {
@@ -33,7 +33,7 @@ pub(super) async fn serve(listener: TcpListener, end: End, target: String, links
     }
 }
 
-async fn carry(client: TcpStream, target: String, mut there: WayWatch, mut back: WayWatch) {
+async fn carry(client: TcpStream, target: String, mut there: DirectionWatch, mut back: DirectionWatch) {
     let mut broken = there.clone();
     let work = async {
         // A connection is made by packets in both directions.
@@ -56,12 +56,12 @@ async fn carry(client: TcpStream, target: String, mut there: WayWatch, mut back:
 }
 
 /// One direction. A piece leaves when its delay is over, the rate allows it, and the way is not cut.
-async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut way: WayWatch) {
+async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut way: DirectionWatch) {
     let (sender, mut pieces) = mpsc::channel::<(Instant, Vec<u8>)>(UNDER_WAY);
     let seen = way.clone();
     let read = async move {
         loop {
-            let mut piece = vec![0; PIECE];
+            let mut piece = vec![0; BUFFER_BYTES];
             match from.read(&mut piece).await {
                 Ok(0) | Err(_) => return,
                 Ok(n) => {
@@ -78,6 +78,7 @@ async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut way: WayWatch
         let mut free = Instant::now();
         while let Some((due, piece)) = pieces.recv().await {
             sleep_until(due.max(free)).await;
+            way.admit(piece.len()).await;
             way.passable().await;
             let nanos = (piece.len() as u64).saturating_mul(1_000_000_000);
             if let Some(nanos) = nanos.checked_div(way.now().bytes_per_second) {
@@ -107,7 +108,12 @@ mod tests {
         let front = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (target, address) = (server.local_addr().unwrap(), front.local_addr().unwrap());
         let mut proxy = JoinSet::new();
-        proxy.spawn(serve(front, End::Node(1), target.to_string(), Arc::clone(links)));
+        proxy.spawn(serve(
+            front,
+            LinkEnd::Node(1),
+            target.to_string(),
+            Arc::clone(links),
+        ));
         let client = TcpStream::connect(address).await.unwrap();
         let (server, _) = server.accept().await.unwrap();
         (client, server, proxy)
@@ -116,7 +122,12 @@ mod tests {
     #[tokio::test]
     async fn bytes_arrive_late_slowly_and_in_order() {
         let links = Arc::new(Links::default());
-        links.shape(End::Outside, End::Node(1), Duration::from_millis(80), 1_000_000);
+        links.shape(
+            LinkEnd::Outside,
+            LinkEnd::Node(1),
+            Duration::from_millis(80),
+            1_000_000,
+        );
         let (mut client, mut server, _proxy) = proxied(&links).await;
         let sent: Vec<u8> = (0..300_000_u32).map(|n| n as u8).collect();
         let start = Instant::now();
@@ -136,7 +147,7 @@ mod tests {
     async fn one_direction_is_cut_and_nothing_is_lost() {
         let links = Arc::new(Links::default());
         let (mut client, mut server, _proxy) = proxied(&links).await;
-        links.cut(End::Outside, End::Node(1), true);
+        links.cut(LinkEnd::Outside, LinkEnd::Node(1), true);
         client.write_all(b"question").await.unwrap();
         server.write_all(b"news").await.unwrap();
         let mut news = [0; 4];
@@ -156,7 +167,7 @@ mod tests {
         client.write_all(b"x").await.unwrap();
         let mut one = [0; 1];
         server.read_exact(&mut one).await.unwrap();
-        links.reset(End::Node(1), End::Outside);
+        links.reset(LinkEnd::Node(1), LinkEnd::Outside);
         // Either an end or an error.
         assert_eq!(client.read(&mut one).await.unwrap_or(0), 0);
         assert_eq!(server.read(&mut one).await.unwrap_or(0), 0);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::links::{End, Links};
+use super::links::{LinkEnd, Links};
 use super::proxy;
 
 /// A port that leads to another one of this machine at 5 Mbit/s with a round trip of 150 ms, until it is dropped.
@@ -28,10 +28,20 @@ impl SlowLink {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let front = listener.local_addr()?.port();
         let links = Arc::new(Links::default());
-        links.shape(End::Outside, End::Source, Self::DELAY, Self::BYTES_PER_SECOND);
+        links.shape(
+            LinkEnd::Outside,
+            LinkEnd::Source,
+            Self::DELAY,
+            Self::BYTES_PER_SECOND,
+        );
         let mut proxy = JoinSet::new();
         let target = format!("127.0.0.1:{port}");
-        proxy.spawn(proxy::serve(listener, End::Source, target, Arc::clone(&links)));
+        proxy.spawn(proxy::serve(
+            listener,
+            LinkEnd::Source,
+            target,
+            Arc::clone(&links),
+        ));
         Ok(Self {
             port: front,
             links,
@@ -42,15 +52,16 @@ impl SlowLink {
     /// Opens a link that is as fast as the machine, to be cut later.
     pub async fn without_delay(port: u16) -> std::io::Result<Self> {
         let link = Self::to(port).await?;
-        link.links.shape(End::Outside, End::Source, Duration::ZERO, 0);
+        link.links
+            .shape(LinkEnd::Outside, LinkEnd::Source, Duration::ZERO, 0);
         Ok(link)
     }
 
     /// Breaks all connections. New ones get no answer until [`SlowLink::heal`].
     pub fn partition(&self) {
-        self.links.cut(End::Source, End::Outside, true);
-        self.links.cut(End::Outside, End::Source, true);
-        self.links.reset(End::Outside, End::Source);
+        self.links.cut(LinkEnd::Source, LinkEnd::Outside, true);
+        self.links.cut(LinkEnd::Outside, LinkEnd::Source, true);
+        self.links.reset(LinkEnd::Outside, LinkEnd::Source);
     }
 
     /// Ends a partition or a stall.
@@ -65,6 +76,6 @@ impl SlowLink {
 
     /// Nothing comes from the server any more, and nobody is told.
     pub fn stall(&self) {
-        self.links.cut(End::Source, End::Outside, true);
+        self.links.cut(LinkEnd::Source, LinkEnd::Outside, true);
     }
 }

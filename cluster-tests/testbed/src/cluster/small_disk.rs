@@ -75,8 +75,8 @@ fn sweep() {
     // A line is NAME PATH TYPE OPTIONS (proc_pid_mounts(5)). The paths of the testbed hold no spaces.
     let mounts = read_to_string("/proc/self/mounts").unwrap_or_default();
     for line in mounts.lines() {
-        let mut words = line.split(' ');
-        let (Some(name), Some(path)) = (words.next(), words.next()) else {
+        let mut fields = line.split(' ');
+        let (Some(name), Some(path)) = (fields.next(), fields.next()) else {
             continue;
         };
         let owner = name.strip_prefix(NAME).and_then(|pid| pid.parse::<u32>().ok());

@@ -1,4 +1,4 @@
-//! Whose a socket is, from what the kernel shows in `/proc` (proc_net(5), proc_pid_fd(5)).
+//! Finds the process that owns a socket, from `/proc` (proc_net(5), proc_pid_fd(5)).
 
 /// Whether a process holds the IPv4 TCP socket with this local port.
 pub(super) fn holds_port(pid: u32, port: u16) -> bool {

@@ -1,4 +1,4 @@
-//! One small network per cluster, one owner each.
+//! Leases a private subnet to each test cluster.
 
 use std::fs::{File, OpenOptions};
 

@@ -1,4 +1,4 @@
-//! A table made of columns and the values each of them takes.
+//! Builds a corpus table from columns and their test values.
 
 use super::quoted;
 

@@ -1,4 +1,4 @@
-//! The corpus on its way from one server to another.
+//! Migrates the corpus from one server to another and compares the result.
 
 use anyhow::{Context, bail, ensure};
 use oms_proto::v1::{
@@ -179,7 +179,7 @@ impl CorpusRun {
         Ok(result)
     }
 
-    /// The corpus' own settings come first in a list; ours go behind them.
+    /// The corpus' own settings come first in a list; ours follow them.
     fn in_session(&self, statements: &[String]) -> Vec<String> {
         let settings = statements.iter().take_while(|s| s.starts_with("SET ")).count();
         let (begin, rest) = statements.split_at(settings);

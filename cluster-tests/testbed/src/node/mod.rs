@@ -7,8 +7,8 @@ mod project;
 mod scenario;
 
 pub use corpus_run::CorpusRun;
-pub use operations::Answer;
+pub use operations::CallResult;
 pub(crate) use process::tail;
-pub use process::{Admission, OmsNode};
+pub use process::{JoinArguments, OmsNode};
 pub use project::ProjectClient;
 pub use scenario::{Scenario, data_source_kind};

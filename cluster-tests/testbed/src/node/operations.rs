@@ -1,4 +1,4 @@
-//! What a user does to a project, and what the project says about it.
+//! User operations on a project under test, and queries of its state.
 
 use anyhow::Context;
 use oms_proto::v1::{
@@ -10,7 +10,7 @@ use tonic::Status;
 use super::{OmsNode, ProjectClient};
 
 /// One call of the life cycle: either the connection fails, or the daemon answers, maybe with a refusal.
-pub type Answer<T> = anyhow::Result<Result<T, Status>>;
+pub type CallResult<T> = anyhow::Result<Result<T, Status>>;
 
 impl ProjectClient {
     fn named(&self) -> ProjectRequest {
@@ -20,19 +20,19 @@ impl ProjectClient {
     }
 
     /// INIT to RUNNING.
-    pub async fn start(&self, node: &OmsNode) -> Answer<Project> {
+    pub async fn start(&self, node: &OmsNode) -> CallResult<Project> {
         let answer = node.projects().await?.start_project(self.named()).await;
         Ok(answer.map(tonic::Response::into_inner))
     }
 
     /// RUNNING to SUSPEND.
-    pub async fn pause(&self, node: &OmsNode) -> Answer<Project> {
+    pub async fn pause(&self, node: &OmsNode) -> CallResult<Project> {
         let answer = node.projects().await?.pause_project(self.named()).await;
         Ok(answer.map(tonic::Response::into_inner))
     }
 
     /// SUSPEND or FAILED to RUNNING.
-    pub async fn resume(&self, node: &OmsNode) -> Answer<Project> {
+    pub async fn resume(&self, node: &OmsNode) -> CallResult<Project> {
         let request = ResumeProjectRequest {
             project: self.name.clone(),
             ..Default::default()
@@ -42,16 +42,16 @@ impl ProjectClient {
     }
 
     /// To RELEASING; [`ProjectClient::wait_released`] waits for the end of it.
-    pub async fn release(&self, node: &OmsNode) -> Answer<Project> {
+    pub async fn release(&self, node: &OmsNode) -> CallResult<Project> {
         self.release_with(node, false).await
     }
 
     /// To RELEASING, and what cannot be removed is given up.
-    pub async fn force_release(&self, node: &OmsNode) -> Answer<Project> {
+    pub async fn force_release(&self, node: &OmsNode) -> CallResult<Project> {
         self.release_with(node, true).await
     }
 
-    async fn release_with(&self, node: &OmsNode, force: bool) -> Answer<Project> {
+    async fn release_with(&self, node: &OmsNode, force: bool) -> CallResult<Project> {
         let request = ReleaseProjectRequest {
             project: self.name.clone(),
             force,
@@ -61,7 +61,7 @@ impl ProjectClient {
     }
 
     /// Forgets the project.
-    pub async fn delete(&self, node: &OmsNode) -> Answer<()> {
+    pub async fn delete(&self, node: &OmsNode) -> CallResult<()> {
         Ok(node
             .projects()
             .await?
@@ -109,7 +109,7 @@ impl ProjectClient {
         (database, table): (&str, &str),
         decision: ObjectDecision,
         statements: &[&str],
-    ) -> Answer<()> {
+    ) -> CallResult<()> {
         let request = DecideObjectRequest {
             project: self.name.clone(),
             kind: ObjectKind::Table as i32,

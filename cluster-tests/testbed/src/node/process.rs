@@ -1,4 +1,4 @@
-//! One `omsnode` process.
+//! Starts and controls one `omsnode` process.
 
 use std::{
     path::{Path, PathBuf},
@@ -17,7 +17,7 @@ use rustix::process::Signal;
 use tonic::transport::Channel;
 
 use crate::PortLease;
-use crate::cluster::Home;
+use crate::cluster::NodeAddresses;
 use crate::server::process::ServerProcess;
 
 const START: Duration = Duration::from_secs(30);
@@ -30,16 +30,16 @@ const BINARY: &str = "OMSNODE_BIN";
 pub struct OmsNode {
     child: Option<ServerProcess>,
     data: PathBuf,
-    home: Home,
+    home: NodeAddresses,
     region: String,
     zone: String,
     starts: u32,
     environment: Vec<(String, String)>,
 }
 
-/// How a node comes into a cluster.
+/// The arguments with which a node joins a cluster.
 #[derive(Debug, Clone)]
-pub struct Admission {
+pub struct JoinArguments {
     /// A member's address.
     pub member: String,
     /// The secret that `token create` gave.
@@ -62,7 +62,7 @@ impl OmsNode {
             .collect();
         let lease = PortLease::take()?;
         let address = format!("127.0.0.1:{}", lease.port());
-        let home = Home {
+        let home = NodeAddresses {
             namespace: None,
             listen: address.clone(),
             advertise: address,
@@ -76,7 +76,7 @@ impl OmsNode {
     }
 
     /// A node that has not been started yet.
-    pub(crate) fn at(home: Home, data: &Path, (region, zone): (&str, &str)) -> Self {
+    pub(crate) fn at(home: NodeAddresses, data: &Path, (region, zone): (&str, &str)) -> Self {
         Self {
             child: None,
             data: data.to_owned(),
@@ -121,7 +121,7 @@ impl OmsNode {
     }
 
     /// Where it lives.
-    pub fn home(&self) -> &Home {
+    pub fn home(&self) -> &NodeAddresses {
         &self.home
     }
 
@@ -135,7 +135,7 @@ impl OmsNode {
         &self.data
     }
 
-    /// What the node wrote to standard error, over all its starts.
+    /// The node's standard error, over all its starts.
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
@@ -144,7 +144,7 @@ impl OmsNode {
         self.data.with_extension("log")
     }
 
-    fn command(&self, admission: Option<&Admission>) -> anyhow::Result<Command> {
+    fn command(&self, admission: Option<&JoinArguments>) -> anyhow::Result<Command> {
         let own = self.environment.iter().find(|(name, _)| name == BINARY);
         let program = own.map_or_else(binary, |(_, path)| Ok(PathBuf::from(path)))?;
         let mut command = match &self.home.namespace {
@@ -182,7 +182,7 @@ impl OmsNode {
     }
 
     /// Starts the process; with an admission it joins a cluster first.
-    pub(crate) fn spawn(&mut self, admission: Option<&Admission>) -> anyhow::Result<()> {
+    pub(crate) fn spawn(&mut self, admission: Option<&JoinArguments>) -> anyhow::Result<()> {
         ensure!(self.child.is_none(), "omsnode is running");
         let command = self.command(admission)?;
         self.starts += 1;

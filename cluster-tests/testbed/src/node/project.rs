@@ -1,4 +1,4 @@
-//! A project under test.
+//! An API client for one project under test.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use tonic::{Code, transport::Channel};
 use super::OmsNode;
 
 /// How long a step of a test project may take.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Waits and asks. Survives restarts of the node in between: a call that cannot reach it is made again.
 #[derive(Debug, Clone)]
@@ -73,7 +73,7 @@ impl ProjectClient {
         wanted: impl Fn(&Project) -> bool,
     ) -> anyhow::Result<Project> {
         let begun = Instant::now();
-        let deadline = begun + PATIENCE;
+        let deadline = begun + TIMEOUT;
         let mut last;
         // One connection for all looks: each costs the node a handshake, which a bench would count as work.
         let mut client = None;
@@ -133,10 +133,10 @@ impl ProjectClient {
 
     /// Waits until everything that the source has now is at the destination.
     pub async fn wait_caught_up(&self, node: &OmsNode) -> anyhow::Result<()> {
-        self.wait_caught_up_within(node, PATIENCE).await
+        self.wait_caught_up_within(node, TIMEOUT).await
     }
 
-    /// The same for what may take longer.
+    /// Like [`Self::wait_caught_up`], with the caller's timeout.
     pub async fn wait_caught_up_within(&self, node: &OmsNode, patience: Duration) -> anyhow::Result<()> {
         let deadline = Instant::now() + patience;
         loop {

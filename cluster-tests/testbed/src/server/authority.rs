@@ -1,4 +1,4 @@
-//! A certificate authority of a test's own.
+//! A private certificate authority for one test.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 

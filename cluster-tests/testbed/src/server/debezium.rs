@@ -31,7 +31,7 @@ pub struct Debezium {
 }
 
 impl Debezium {
-    /// What its topics begin with.
+    /// The prefix of its topics.
     pub const PREFIX: &'static str = "dbz";
 
     /// Sets one up. It reads no rows; it begins where the log ends when it is started for the first time. `more` are
@@ -41,7 +41,7 @@ impl Debezium {
         Self::of_binlog(connector, source, bootstrap, database, more)
     }
 
-    /// The same for MySQL. Its worker also has the JDBC sink.
+    /// Starts the connector for MySQL. Its worker also has the JDBC sink.
     pub fn of_mysql(source: &Server, bootstrap: &str, database: &str, more: &[(&str, &str)]) -> Result<Self> {
         let connector = ("debeziummy", "mysql.MySqlConnector", "disabled");
         Self::of_binlog(connector, source, bootstrap, database, more)
@@ -96,7 +96,7 @@ impl Debezium {
         Self::with(jars(installed)?, bootstrap, own, more)
     }
 
-    /// The same for PostgreSQL. It reads the slot `debezium` with the publication `dbz_publication`, which must exist.
+    /// Starts the connector for PostgreSQL. It reads the slot `debezium` with the publication `dbz_publication`, which must exist.
     pub fn of_postgres(source: &Postgres, bootstrap: &str, more: &[(&str, &str)]) -> Result<Self> {
         let own = |_: &Path, _| {
             format!(
@@ -207,7 +207,7 @@ impl Debezium {
         self.folder.path().join("state")
     }
 
-    /// What it wrote to its standard output and error.
+    /// The file with its standard output and error.
     pub fn log(&self) -> PathBuf {
         self.folder.path().join("log")
     }

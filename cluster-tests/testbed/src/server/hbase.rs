@@ -22,7 +22,7 @@ use crate::{
 };
 
 const NAME: &str = "hbase";
-/// What Java 17 keeps from HBase unless it is told.
+/// The JDK packages that HBase needs and Java 17 hides by default.
 const OPENS: [&str; 8] = [
     "java.nio",
     "sun.nio.ch",

@@ -21,7 +21,7 @@ use crate::port::PortLease;
 const NAME: &str = "kafka";
 /// As Kafka's own scripts start a broker: both compilers, a GiB of heap.
 const LARGE: &[&str] = &["-Xmx1g", "-Xms1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20"];
-/// The same for all clusters of the testbed: they never meet.
+/// Shared by all clusters of the testbed, which never meet.
 const CLUSTER_ID: &str = "MkU3OEVBNTcwNTJENDM2Qk";
 
 /// How clients reach a broker. Releases with ZooKeeper have only `Plain`.
@@ -455,7 +455,7 @@ impl KafkaCluster {
         self.folder.path().join("certificate.pem")
     }
 
-    /// Who signs the certificates of clients.
+    /// The authority that signs client certificates.
     pub fn authority(&self) -> &Authority {
         &self.authority
     }
@@ -470,7 +470,7 @@ impl KafkaCluster {
         let segment = std::fs::read(&file).map_err(TestbedError::file(&file))?;
         let (mut rest, mut highest) = (segment.as_slice(), None);
         while let Some(&[a, b, c, d]) = rest.get(8..12) {
-            // The attributes follow the magic byte; from format 2 on behind a checksum, and in two bytes.
+            // The attributes follow the magic byte; from format 2 on after a checksum, and in two bytes.
             let attributes = if rest.get(16) == Some(&2) { 22 } else { 17 };
             highest = highest.max(rest.get(attributes).map(|bits| bits & 7));
             rest = rest
@@ -485,7 +485,7 @@ impl KafkaCluster {
         Some(self.broker(number).ok()?.process.as_ref()?.pid())
     }
 
-    /// What a broker wrote to its standard output and error.
+    /// The file with a broker's standard output and error.
     pub fn log_path(&self, number: usize) -> Result<PathBuf> {
         Ok(self.broker(number)?.folder.path().join("server.log"))
     }

@@ -1,4 +1,4 @@
-//! The Kafka broker that the tests of one run share, one after the other.
+//! Leases one shared Kafka broker to the tests of a run, one at a time.
 
 use std::{
     fs::{File, TryLockError},
@@ -41,7 +41,7 @@ impl BrokerLease {
     }
 }
 
-async fn delete_all_topics(port: u16) -> kafka_wire::Wire<()> {
+async fn delete_all_topics(port: u16) -> kafka_wire::WireResult<()> {
     loop {
         let topics = kafka_wire::topics(port).await?;
         if topics.is_empty() {

@@ -23,7 +23,7 @@ pub enum KafkaRelease {
 }
 
 impl KafkaRelease {
-    /// What a data source says of such brokers.
+    /// The broker version in a data source for this release.
     pub fn broker_version(self) -> &'static str {
         match self {
             Self::V0_9 => "0.9",

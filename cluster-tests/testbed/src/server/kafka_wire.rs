@@ -1,4 +1,4 @@
-//! The little of Kafka's protocol that the testbed speaks itself.
+//! A minimal client of Kafka's wire protocol.
 
 use std::net::Ipv4Addr;
 
@@ -13,10 +13,10 @@ const DELETE_TOPICS: (i16, i16) = (20, 1);
 const SASL_HANDSHAKE: (i16, i16) = (17, 1);
 const SASL_AUTHENTICATE: (i16, i16) = (36, 0);
 
-pub(super) type Wire<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+pub(super) type WireResult<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// Sends a request and returns the body of its answer.
-async fn ask(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> Wire<Vec<u8>> {
+async fn ask(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> WireResult<Vec<u8>> {
     const CLIENT: &[u8] = b"omsnode-testbed";
     let mut request = Vec::new();
     request.extend(key.to_be_bytes());
@@ -37,7 +37,10 @@ async fn ask(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) ->
 }
 
 /// How many brokers a broker knows of; `None` while there is no controller.
-pub(super) async fn known_brokers(address: (Ipv4Addr, u16), release: KafkaRelease) -> Wire<Option<usize>> {
+pub(super) async fn known_brokers(
+    address: (Ipv4Addr, u16),
+    release: KafkaRelease,
+) -> WireResult<Option<usize>> {
     let mut stream = TcpStream::connect(address).await?;
     if release == KafkaRelease::V0_9 {
         // It names no controller.
@@ -49,7 +52,7 @@ pub(super) async fn known_brokers(address: (Ipv4Addr, u16), release: KafkaReleas
 }
 
 /// The names of all topics but Kafka's own.
-pub(super) async fn topics(port: u16) -> Wire<Vec<String>> {
+pub(super) async fn topics(port: u16) -> WireResult<Vec<String>> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     let answer = ask(&mut stream, METADATA, &(-1i32).to_be_bytes()).await?;
     let rest = &mut answer.as_slice();
@@ -74,7 +77,7 @@ pub(super) async fn topics(port: u16) -> Wire<Vec<String>> {
 }
 
 /// Asks for the deletion of topics; [`topics`] shows when they are gone.
-pub(super) async fn delete_topics(port: u16, names: &[String]) -> Wire<()> {
+pub(super) async fn delete_topics(port: u16, names: &[String]) -> WireResult<()> {
     const TIMEOUT_MS: i32 = 60_000;
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     let mut body = i32::try_from(names.len())?.to_be_bytes().to_vec();
@@ -87,7 +90,7 @@ pub(super) async fn delete_topics(port: u16, names: &[String]) -> Wire<()> {
 }
 
 /// Reads metadata up to its topics, and returns the number of brokers if there is a controller.
-async fn read_brokers(rest: &mut &[u8]) -> Wire<Option<usize>> {
+async fn read_brokers(rest: &mut &[u8]) -> WireResult<Option<usize>> {
     let count = rest.read_i32().await?;
     for _ in 0..count {
         let _id_and_host = (rest.read_i32().await?, read_string(rest).await?);
@@ -98,13 +101,13 @@ async fn read_brokers(rest: &mut &[u8]) -> Wire<Option<usize>> {
 }
 
 /// A null string is read as an empty one.
-async fn read_string(rest: &mut &[u8]) -> Wire<String> {
+async fn read_string(rest: &mut &[u8]) -> WireResult<String> {
     let mut bytes = vec![0; usize::try_from(rest.read_i16().await?.max(0))?];
     rest.read_exact(&mut bytes).await?;
     Ok(String::from_utf8(bytes)?)
 }
 
-pub(super) async fn sasl_plain(port: u16, user: &str, password: &str) -> Wire<bool> {
+pub(super) async fn sasl_plain(port: u16, user: &str, password: &str) -> WireResult<bool> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let mut mechanism = 5i16.to_be_bytes().to_vec();
     mechanism.extend(b"PLAIN");

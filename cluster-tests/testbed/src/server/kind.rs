@@ -30,9 +30,9 @@ pub enum ServerKind {
 impl ServerKind {
     /// One kind of each dialect.
     pub const ALL: [Self; 4] = [Self::MariaDb, Self::Mysql57, Self::Mysql97, Self::SeekDb];
-    /// Those of them that have a binlog.
+    /// The kinds that have a binlog.
     pub const SOURCES: [Self; 3] = [Self::MariaDb, Self::Mysql57, Self::Mysql97];
-    /// Those of them that the project writes to.
+    /// The kinds that projects write to.
     pub const DESTINATIONS: [Self; 3] = [Self::SeekDb, Self::Mysql97, Self::MariaDb];
 
     /// Further releases, each with the dialect of one of [`Self::ALL`].

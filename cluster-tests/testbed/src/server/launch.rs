@@ -1,4 +1,4 @@
-//! What differs between the kinds when a server is prepared and started.
+//! Builds the start command and the accounts of each kind of server.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,14 +8,14 @@ use crate::error::{Result, TestbedError};
 
 /// The accounts every server of the testbed has.
 #[derive(Debug, Clone)]
-pub(crate) struct Accounts<'a> {
+pub(crate) struct TestAccounts<'a> {
     pub(crate) password: &'a str,
     pub(crate) role: Role,
 }
 
 /// Everything a start command is made of.
 #[derive(Debug)]
-pub(crate) struct Launch<'a> {
+pub(crate) struct LaunchSettings<'a> {
     pub(crate) program: &'a Path,
     pub(crate) folder: &'a Path,
     pub(crate) port: u16,
@@ -26,7 +26,11 @@ pub(crate) struct Launch<'a> {
 }
 
 /// Arguments of a `mysqld`-like server: the testbed's choices with the caller's over them.
-pub(crate) fn mysqld_arguments(command: &mut Command, launch: &Launch<'_>, choices: &[(&str, Option<&str>)]) {
+pub(crate) fn mysqld_arguments(
+    command: &mut Command,
+    launch: &LaunchSettings<'_>,
+    choices: &[(&str, Option<&str>)],
+) {
     let folder = launch.folder;
     command.arg(format!("--datadir={}", folder.join("data").display()));
     command.arg(format!("--socket={}", folder.join("s.sock").display()));

@@ -1,9 +1,9 @@
-//! MariaDB: the system's package, and other releases unpacked.
+//! Prepares and starts MariaDB, from the system's package or an unpacked release.
 
 use std::path::Path;
 use std::process::Command;
 
-use super::launch::{Accounts, Launch, mysqld_arguments, own_tmpdir, privileges, run};
+use super::launch::{LaunchSettings, TestAccounts, mysqld_arguments, own_tmpdir, privileges, run};
 use super::{ServerKind, unpacked};
 use crate::error::{Result, TestbedError};
 
@@ -50,8 +50,8 @@ pub(crate) fn prepare_unpacked(program: &Path, data: &Path) -> Result<()> {
 }
 
 /// Statements that create the accounts, one a line.
-pub(crate) fn accounts(accounts: &Accounts<'_>) -> String {
-    let Accounts { password, role } = accounts;
+pub(crate) fn accounts(accounts: &TestAccounts<'_>) -> String {
+    let TestAccounts { password, role } = accounts;
     format!(
         "SET sql_log_bin=0;\n\
          DELETE FROM mysql.global_priv WHERE User='' OR (User='root' AND Host<>'localhost');\n\
@@ -66,7 +66,7 @@ pub(crate) fn accounts(accounts: &Accounts<'_>) -> String {
 }
 
 /// The start command.
-pub(crate) fn command(kind: ServerKind, launch: &Launch<'_>) -> Command {
+pub(crate) fn command(kind: ServerKind, launch: &LaunchSettings<'_>) -> Command {
     let mut command = Command::new(launch.program);
     command.arg("--no-defaults");
     if kind != ServerKind::MariaDb {

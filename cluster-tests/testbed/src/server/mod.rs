@@ -55,7 +55,7 @@ pub use token_endpoint::TokenEndpoint;
 use crate::client::Client;
 use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
-use launch::{Accounts, Launch};
+use launch::{LaunchSettings, TestAccounts};
 use process::{ServerProcess, log_end};
 use start_timer::StartTimer;
 
@@ -136,7 +136,7 @@ impl Server {
 
     async fn first_start(&mut self) -> Result<()> {
         let password = self.password.clone();
-        let accounts = Accounts {
+        let accounts = TestAccounts {
             password: &password,
             role: self.options.role,
         };
@@ -155,7 +155,7 @@ impl Server {
                     let data = self.data_folder();
                     let made = seekdb12::made(&data, START_BOUND).await;
                     if !made.map_err(TestbedError::file(&data))? {
-                        return Err(self.late(format!("the system tables of {kind}")));
+                        return Err(self.timeout_error(format!("the system tables of {kind}")));
                     }
                     parameters = seekdb12::parameters(&self.options);
                 }
@@ -173,8 +173,8 @@ impl Server {
         std::fs::remove_file(&file).map_err(TestbedError::file(&file))
     }
 
-    fn launch<'a>(&'a self, init_file: Option<&'a Path>) -> Launch<'a> {
-        Launch {
+    fn launch<'a>(&'a self, init_file: Option<&'a Path>) -> LaunchSettings<'a> {
+        LaunchSettings {
             program: &self.program,
             folder: self.folder.path(),
             port: self.port.port(),
@@ -194,10 +194,10 @@ impl Server {
                 mysql::command(self.kind, &launch)
             }
             ServerKind::SeekDb if self.template.is_some() => {
-                seekdb::command(&launch, seekdb::Start::Prepared)
+                seekdb::command(&launch, seekdb::StartMode::Prepared)
             }
-            ServerKind::SeekDb if first => seekdb::command(&launch, seekdb::Start::Bootstrap),
-            ServerKind::SeekDb => seekdb::command(&launch, seekdb::Start::Restart),
+            ServerKind::SeekDb if first => seekdb::command(&launch, seekdb::StartMode::Bootstrap),
+            ServerKind::SeekDb => seekdb::command(&launch, seekdb::StartMode::Restart),
             ServerKind::SeekDb12 => seekdb12::command(&launch),
         };
         let log = self.log_path();
@@ -237,13 +237,13 @@ impl Server {
                 Err(_) => "no answer".to_owned(),
             };
             if Instant::now() > end {
-                return Err(self.late(format!("an answer of {} ({last})", self.kind)));
+                return Err(self.timeout_error(format!("an answer of {} ({last})", self.kind)));
             }
             tokio::time::sleep(Duration::from_millis(25)).await;
         }
     }
 
-    fn late(&self, what: String) -> TestbedError {
+    fn timeout_error(&self, what: String) -> TestbedError {
         TestbedError::Timeout {
             what,
             seconds: START_BOUND.as_secs(),
@@ -302,7 +302,7 @@ impl Server {
         self.folder.path().join("data")
     }
 
-    /// What the server wrote to its standard output and error.
+    /// The file with the server's standard output and error.
     pub fn log_path(&self) -> PathBuf {
         self.folder.path().join("server.log")
     }
@@ -317,7 +317,7 @@ impl Server {
         Client::connect_to(self.host(), self.port(), self.user(), &self.password).await
     }
 
-    /// Waits until the server may end at any moment. Call it before a server of OceanBase is killed.
+    /// Waits until the server can be killed safely. Call it before a server of OceanBase is killed.
     pub async fn settled(&self) -> Result<()> {
         if self.kind != ServerKind::SeekDb || self.process.is_none() || self.template.is_some() {
             return Ok(());
@@ -327,7 +327,7 @@ impl Server {
         if loaded.map_err(TestbedError::file(&data))? {
             return Ok(());
         }
-        Err(self.late(format!("the packages of {}", self.kind)))
+        Err(self.timeout_error(format!("the packages of {}", self.kind)))
     }
 
     /// Ends the server in an orderly way and waits for it. The data stays until the value is dropped.

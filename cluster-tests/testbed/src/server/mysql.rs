@@ -1,9 +1,9 @@
-//! MySQL, from 5.7 on.
+//! Prepares and starts MySQL 5.7 and later.
 
 use std::path::Path;
 use std::process::Command;
 
-use super::launch::{Accounts, Launch, mysqld_arguments, own_tmpdir, privileges, run};
+use super::launch::{LaunchSettings, TestAccounts, mysqld_arguments, own_tmpdir, privileges, run};
 use super::{ServerKind, unpacked};
 use crate::error::Result;
 
@@ -31,8 +31,8 @@ pub(crate) fn prepare(kind: ServerKind, program: &Path, data: &Path) -> Result<(
 }
 
 /// Statements that create the accounts, one a line.
-pub(crate) fn accounts(accounts: &Accounts<'_>) -> String {
-    let Accounts { password, role } = accounts;
+pub(crate) fn accounts(accounts: &TestAccounts<'_>) -> String {
+    let TestAccounts { password, role } = accounts;
     format!(
         "SET sql_log_bin=0;\n\
          ALTER USER 'root'@'localhost' IDENTIFIED BY '{password}';\n\
@@ -45,7 +45,7 @@ pub(crate) fn accounts(accounts: &Accounts<'_>) -> String {
 }
 
 /// The start command.
-pub(crate) fn command(kind: ServerKind, launch: &Launch<'_>) -> Command {
+pub(crate) fn command(kind: ServerKind, launch: &LaunchSettings<'_>) -> Command {
     let mut command = unpacked::command(launch.program);
     let (name, size) = redo_log(kind);
     let mut choices = vec![(name, Some(size))];

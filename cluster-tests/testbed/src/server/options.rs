@@ -1,8 +1,8 @@
-//! How a server is started.
+//! The start options of a test server.
 
 use std::collections::BTreeMap;
 
-/// What a server is for; sets whether it writes a binlog.
+/// The purpose of a server, which decides whether it writes a binlog.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Binlog on, row format, full images, a server id.

@@ -242,7 +242,7 @@ impl Postgres {
         }
     }
 
-    /// The same as a URL.
+    /// The connection settings as a URL.
     pub fn url(&self) -> String {
         format!(
             "postgres://oms:{}@127.0.0.1:{}/{}",

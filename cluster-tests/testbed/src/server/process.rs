@@ -12,7 +12,7 @@ use crate::error::{Result, TestbedError};
 
 /// Runs in the background of the shell that becomes the server: when the owner's end of standard input closes without
 /// the word `release`, the owner is gone, so the server is ended and its directory removed.
-const WATCHED: &str = r#"exec 3<&0
+const WATCHDOG_SCRIPT: &str = r#"exec 3<&0
 ( while read -r word; do [ "$word" = release ] && exit 0; done <&3
   kill -KILL $$; sleep 0.2; [ -z "$0" ] || rm -rf -- "$0" ) >/dev/null 2>&1 &
 exec 3<&-
@@ -46,7 +46,7 @@ impl ServerProcess {
         let mut watched = Command::new("sh");
         watched
             .arg("-c")
-            .arg(WATCHED)
+            .arg(WATCHDOG_SCRIPT)
             .arg(remove)
             .arg(command.get_program())
             .args(command.get_args());
@@ -174,7 +174,7 @@ pub(crate) fn log_end(path: &Path) -> String {
     lines[lines.len().saturating_sub(15)..].join("\n")
 }
 
-/// Whether the kernel shows every thread as stopped. The state is the first word behind the name in parentheses
+/// Whether the kernel shows every thread as stopped. The state is the first word after the name in parentheses
 /// (proc_pid_stat(5)).
 fn all_threads_stopped(pid: u32) -> bool {
     let Ok(threads) = std::fs::read_dir(format!("/proc/{pid}/task")) else {

@@ -92,7 +92,7 @@ impl SchemaRegistry {
         HttpsServer::start(authority, Router::new().fallback(answer)).await
     }
 
-    /// What it answers to a request for a path such as `/subjects`.
+    /// Its response to a GET of a path such as `/subjects`.
     pub async fn get(&self, path: &str) -> Result<String> {
         let request = format!("GET {API}{path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
         exchange(self.port.port(), &request).await

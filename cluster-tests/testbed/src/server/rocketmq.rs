@@ -1,4 +1,4 @@
-//! Apache RocketMQ: a name server, and brokers without copies.
+//! Starts Apache RocketMQ: a name server, and brokers without replicas.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,12 +18,12 @@ use crate::error::{Result, TestbedError};
 use crate::port::PortLease;
 
 const NAME: &str = "rocketmq";
-/// What a server writes when it serves.
+/// The log text of a server that is ready.
 const READY: &[u8] = b"boot success";
 /// Asks a name server for its brokers.
 const CLUSTER_INFO: &str =
     r#"{"code":106,"flag":0,"language":"JAVA","opaque":1,"serializeTypeCurrentRPC":"JSON","version":0}"#;
-/// Small heaps, and what Java 17 keeps from RocketMQ unless it is told.
+/// JVM options: small heaps, and access to the JDK internals that Java 17 hides by default.
 const JAVA: &[&str] = &[
     "-Xmx256m",
     "-XX:MaxDirectMemorySize=128m",
@@ -52,7 +52,7 @@ pub enum RocketmqRelease {
 }
 
 impl RocketmqRelease {
-    /// Those of the default tests.
+    /// The releases of the default tests.
     pub const ALL: [Self; 2] = [Self::V4, Self::V5];
 
     /// Where `deploy/servers rocketmq` puts the jars, below the directory of all servers.
@@ -311,11 +311,13 @@ impl RocketmqCluster {
         &self.secret
     }
 
-    /// What RocketMQ's own tool says, for example to `printMsg -t orders`. Takes as long as a Java program takes to start.
+    /// Runs RocketMQ's admin tool, for example with `printMsg -t orders`, and returns its output. Starts a JVM.
     pub fn tool(&self, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new("java");
         command
             .args(super::jvm::QUICK_START)
+            // The Netty of release 4.7 does not start on Java 17 without these. The last `-Xmx` counts.
+            .args(JAVA)
             .args(["-Xmx128m", "-cp"])
             .arg(self.release.jars()?.join("*"))
             .arg("org.apache.rocketmq.tools.command.MQAdminStartup")
@@ -335,7 +337,7 @@ impl RocketmqCluster {
         ))
     }
 
-    /// What a broker, counted from 0, wrote to its standard output and error.
+    /// The file with the standard output and error of a broker, counted from 0.
     pub fn log_path(&self, number: usize) -> Result<PathBuf> {
         self.brokers
             .get(number)
@@ -389,7 +391,7 @@ impl RocketmqCluster {
         self.wait_known(number).await
     }
 
-    /// Waits until the name server tells of a broker, which is a moment after it serves.
+    /// Waits until the name server lists a broker, which is shortly after the broker is ready.
     async fn wait_known(&self, number: usize) -> Result<()> {
         let name = format!("\"broker-{number}\"");
         let end = Instant::now() + START_BOUND;
@@ -409,7 +411,7 @@ impl RocketmqCluster {
         }
     }
 
-    /// What the name server says of its brokers.
+    /// The name server's list of brokers.
     async fn cluster_info(&self) -> std::io::Result<Vec<u8>> {
         let mut server = TcpStream::connect(self.name_server_address()).await?;
         let length = u32::try_from(CLUSTER_INFO.len()).unwrap_or_default();

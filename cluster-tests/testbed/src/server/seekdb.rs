@@ -8,16 +8,16 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::launch::{Accounts, Launch, privileges};
+use super::launch::{LaunchSettings, TestAccounts, privileges};
 
-/// What is in the data directory at a start.
+/// The state of the data directory at a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Start {
+pub(crate) enum StartMode {
     /// Nothing.
     Bootstrap,
-    /// What the server left there.
+    /// The data of the server's previous run.
     Restart,
-    /// The same, and it began as a copy of a template: nobody reads its log for the loading of packages.
+    /// Like `Restart`, but it began as a copy of a template: nobody reads its log for the loading of packages.
     Prepared,
 }
 
@@ -27,7 +27,7 @@ pub(super) const WITHOUT_DIAGNOSTICS: [(&str, &str); 2] = [
     ("_enable_memleak_light_backtrace", "false"),
 ];
 
-/// What every bootstrap sets, besides [`WITHOUT_DIAGNOSTICS`].
+/// The parameters of every bootstrap, besides [`WITHOUT_DIAGNOSTICS`].
 pub(super) const PARAMETERS: [(&str, &str); 6] = [
     ("memory_budget", "2G"),
     ("log_disk_size", "2G"),
@@ -39,18 +39,18 @@ pub(super) const PARAMETERS: [(&str, &str); 6] = [
 ];
 
 /// The start command. Parameters are stored by the server, so a restart needs only port and directory.
-pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
+pub(crate) fn command(launch: &LaunchSettings<'_>, start: StartMode) -> Command {
     let mut command = Command::new(launch.program);
     command.env("TELEMETRY_ENABLED", "false");
     command.arg("--nodaemon");
     command.arg("--port").arg(launch.port.to_string());
     command.arg("--base-dir").arg(launch.folder.join("data"));
-    if start == Start::Prepared {
+    if start == StartMode::Prepared {
         command.args(["--log-level", "WARN"]);
         // By default its allocator gives memory back after a second, and every DDL statement faults it in again.
         command.env("JE_MALLOC_CONF", "dirty_decay_ms:30000,narenas:2");
     }
-    if start == Start::Bootstrap {
+    if start == StartMode::Bootstrap {
         let mut parameters: BTreeMap<&str, &str> = BTreeMap::from(PARAMETERS);
         parameters.extend(WITHOUT_DIAGNOSTICS);
         for (name, value) in &launch.options.variables {
@@ -63,7 +63,7 @@ pub(crate) fn command(launch: &Launch<'_>, start: Start) -> Command {
     command
 }
 
-/// What the server logs every three seconds from when it has loaded its packages.
+/// The line that the server logs every three seconds once it has loaded its packages.
 const LOADED: &[u8] = b"sys package already loaded\n";
 /// More than it logs in that time.
 const LOOK_BACK: u64 = 16 << 20;
@@ -106,8 +106,8 @@ pub(super) async fn flush(port: u16) -> crate::Result<()> {
 }
 
 /// Statements that set the passwords, to be run by `root` with an empty one; the last sets `root`'s.
-pub(crate) fn accounts(accounts: &Accounts<'_>) -> Vec<String> {
-    let Accounts { password, role } = accounts;
+pub(crate) fn accounts(accounts: &TestAccounts<'_>) -> Vec<String> {
+    let TestAccounts { password, role } = accounts;
     // No binlog, hence no replication privileges to give. TRIGGER and EXECUTE show triggers and routines.
     let privileges = match role {
         super::Role::Source => "SELECT, TRIGGER, EXECUTE",
@@ -115,7 +115,7 @@ pub(crate) fn accounts(accounts: &Accounts<'_>) -> Vec<String> {
     };
     vec![
         // The first definition after the start takes long to be made known, and a client that is killed meanwhile jams the
-        // server (3 of 127 tries, 0 of 167 behind these statements): tests that kill clients shall not find the server's
+        // server (3 of 127 tries, 0 of 167 after these statements): tests that kill clients shall not find the server's
         // defect instead of ours.
         "CREATE DATABASE IF NOT EXISTS first_definitions".to_owned(),
         "CREATE TABLE IF NOT EXISTS first_definitions.one (id INT PRIMARY KEY)".to_owned(),

@@ -1,10 +1,10 @@
-//! An earlier release of OceanBase's stand-alone server: a module of Python's, whose process is the server.
+//! Starts an earlier release of OceanBase's stand-alone server, which ships as a Python module.
 
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use super::{launch::Launch, seekdb};
+use super::{launch::LaunchSettings, seekdb};
 
 const RUN: &str = "\
 import signal, sys
@@ -15,7 +15,7 @@ signal.pause()
 ";
 
 /// The start command.
-pub(crate) fn command(launch: &Launch<'_>) -> Command {
+pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
     let mut command = Command::new("python3");
     command.env("TELEMETRY_ENABLED", "false");
     // The program is the module's own file; it is imported by the name of its directory.
@@ -40,11 +40,11 @@ pub(crate) fn parameters(launch: &super::ServerOptions) -> Vec<String> {
         .collect()
 }
 
-/// What it logs when it has made its system tables.
-const MADE: &[u8] = b"] cluster bootstrap success.\n";
+/// The line that it logs when it has created its system tables.
+const BOOTSTRAP_DONE: &[u8] = b"] cluster bootstrap success.\n";
 
 /// Waits until a server that answers takes definitions, after its first start: this release answers queries before it has made its system
 /// tables, refuses definitions for different reasons until then, and ended at one of them (in one of three starts).
 pub(crate) async fn made(data: &Path, bound: Duration) -> std::io::Result<bool> {
-    seekdb::logged(data, MADE, bound).await
+    seekdb::logged(data, BOOTSTRAP_DONE, bound).await
 }

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::launch::Launch;
+use super::launch::LaunchSettings;
 use super::process::{ServerProcess, log_end};
 use super::{START_BOUND, STOP_BOUND, seekdb, servers_folder, template};
 use crate::client::Client;
@@ -45,7 +45,7 @@ pub(super) struct TemplateLease {
 }
 
 /// Puts a prepared data directory where `launch` expects it. Keep the lease as long as the directory.
-pub(super) async fn copy(launch: &Launch<'_>) -> Result<TemplateLease> {
+pub(super) async fn copy(launch: &LaunchSettings<'_>) -> Result<TemplateLease> {
     let mut number = 0_u32;
     let (folder, lock) = loop {
         let folder = servers_folder().join(format!("templates/seekdb-{number}"));
@@ -69,7 +69,7 @@ pub(super) async fn copy(launch: &Launch<'_>) -> Result<TemplateLease> {
     if !is_fresh(&ready) {
         std::fs::remove_dir_all(&folder).map_err(TestbedError::file(&folder))?;
         prepare(
-            &Launch {
+            &LaunchSettings {
                 folder: &folder,
                 ..*launch
             },
@@ -89,14 +89,14 @@ fn is_fresh(template: &Path) -> bool {
     prepared.is_ok_and(|time| time.elapsed().is_ok_and(|age| age < LIFETIME))
 }
 
-async fn prepare(launch: &Launch<'_>, ready: &Path) -> Result<()> {
+async fn prepare(launch: &LaunchSettings<'_>, ready: &Path) -> Result<()> {
     let (data, log) = (launch.folder.join("data"), launch.folder.join("server.log"));
     std::fs::create_dir_all(data.join("log")).map_err(TestbedError::file(&data))?;
     // There before the server opens it, so that it can be followed from the start.
     File::create(data.join("log/seekdb.log")).map_err(TestbedError::file(&data))?;
     let process = ServerProcess::spawn(
         "seekdb",
-        &seekdb::command(launch, seekdb::Start::Bootstrap),
+        &seekdb::command(launch, seekdb::StartMode::Bootstrap),
         &data,
         &log,
     )?;

@@ -23,11 +23,11 @@ use super::{Authority, HttpsServer, https::logs_in};
 #[derive(Debug)]
 pub struct TokenEndpoint {
     server: HttpsServer,
-    state: Arc<State>,
+    state: Arc<IssuedTokens>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct IssuedTokens {
     issued: AtomicU32,
     revoked: AtomicBool,
 }
@@ -38,7 +38,7 @@ impl TokenEndpoint {
 
     /// Starts one whose tokens are valid for so many seconds.
     pub async fn start(authority: &Authority, seconds: u64) -> anyhow::Result<Self> {
-        let state = Arc::new(State::default());
+        let state = Arc::new(IssuedTokens::default());
         let shared = state.clone();
         let answer = move |headers: HeaderMap, Form(form): Form<BTreeMap<String, String>>| async move {
             if shared.revoked.load(Ordering::SeqCst) || !logs_in(&headers, "oms:client%2Bsecret%2Fof%3Aoms") {

@@ -1,3 +1,4 @@
+/** The gRPC-Web clients of the node's services. */
 import { AccessService } from "@api/access_pb";
 import { AdminService } from "@api/admin_pb";
 import { NodeService, TokenService } from "@api/cluster_pb";

@@ -1,3 +1,4 @@
+/** Extracts the error code and message from a failed API call. */
 import { ConnectError } from "@connectrpc/connect";
 import { t } from "../text/translate";
 

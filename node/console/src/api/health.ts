@@ -1,4 +1,4 @@
-/** Reads the figures of a project's snapshot. Its health is the node's to judge: see `Project.health`. */
+/** Reads progress and throughput from a project's snapshot. Health is computed by the node: see `Project.health`. */
 import {
   ProjectState,
   StepKind,

@@ -1,3 +1,4 @@
+/** The logged-in user, and hooks that check the user's permissions. */
 import { Role, type User } from "@api/access_pb";
 import { createContext, useContext } from "react";
 

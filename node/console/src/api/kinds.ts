@@ -1,3 +1,4 @@
+/** The properties of each kind of data source that the project wizard needs. */
 import { DataSourceKind, type DataSource } from "@api/datasource_pb";
 
 /** What the wizard needs to know of a kind of data source. The node declares its connection settings. */

@@ -1,3 +1,4 @@
+/** React hooks that poll and cache API calls. */
 import { QueryClient, useQuery, type UseQueryResult } from "@tanstack/react-query";
 
 export const queries = new QueryClient({

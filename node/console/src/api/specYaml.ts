@@ -1,3 +1,4 @@
+/** Serializes project and group specs as YAML spec files. */
 import { GroupSpecSchema, ProjectSpecSchema, type GroupSpec, type ProjectSpec } from "@api/spec_pb";
 import { isReflectList, isReflectMessage, reflect, type ReflectMessage } from "@bufbuild/protobuf/reflect";
 import { stringify } from "yaml";

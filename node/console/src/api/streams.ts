@@ -1,3 +1,4 @@
+/** A React hook that subscribes to a server stream and reconnects when it ends. */
 import { useEffect, useState, useSyncExternalStore } from "react";
 
 export interface Streamed<T> {

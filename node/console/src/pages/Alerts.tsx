@@ -1,3 +1,4 @@
+/** The page that lists alerts. */
 import { AlertState, type Alert } from "@api/monitoring_pb";
 import { AlertLevel } from "@api/spec_pb";
 import type { ReactNode } from "react";

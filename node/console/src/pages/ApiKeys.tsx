@@ -1,3 +1,4 @@
+/** Lists, creates and revokes API keys. */
 import { ApiKeyKind } from "@api/access_pb";
 import { useContext, type ReactNode } from "react";
 import { access } from "../api/clients";

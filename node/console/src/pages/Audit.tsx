@@ -1,3 +1,4 @@
+/** The page that shows the audit log. */
 import type { ReactNode } from "react";
 import { operations, projects } from "../api/clients";
 import { usePolled } from "../api/queries";

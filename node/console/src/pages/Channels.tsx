@@ -1,3 +1,4 @@
+/** Lists, edits, tests and deletes the notification channels of alerts. */
 import { AlertChannelKind } from "@api/monitoring_pb";
 import { useState, type ReactNode } from "react";
 import { monitoring } from "../api/clients";

@@ -1,3 +1,4 @@
+/** The login form. */
 import { useMutation } from "@tanstack/react-query";
 import type { ReactNode } from "react";
 import { Button, Form } from "react-aria-components";

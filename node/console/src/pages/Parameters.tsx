@@ -1,3 +1,4 @@
+/** Lists and edits the cluster parameters. */
 import { SettingDescriptorSchema, SettingType } from "@api/settings_pb";
 import { create } from "@bufbuild/protobuf";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** Controls that silence an alert and show when the silence ends. */
 import { AlertState, type Alert } from "@api/monitoring_pb";
 import type { ReactNode } from "react";
 import { monitoring } from "../api/clients";

@@ -1,3 +1,4 @@
+/** Lists and deletes project templates. */
 import type { ReactNode } from "react";
 import { useLocation } from "wouter";
 import { projects } from "../api/clients";

@@ -1,3 +1,4 @@
+/** Lists, retries and skips tickets, the records of long-running actions. */
 import { TicketKind, TicketState } from "@api/operations_pb";
 import type { ReactNode } from "react";
 import { operations } from "../api/clients";

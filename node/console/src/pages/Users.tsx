@@ -1,3 +1,4 @@
+/** Manages users, their passwords and departments. */
 import { Role, type User } from "@api/access_pb";
 import { useContext, type ReactNode } from "react";
 import { access } from "../api/clients";

@@ -1,4 +1,4 @@
-/** Numbers, sizes and times for people. What is not known is a dash, never a zero. */
+/** Formats numbers, sizes and times. An unknown value is a dash, never a zero. */
 import { preferences } from "../preferences";
 
 type Amount = number | bigint | undefined;

@@ -1,4 +1,4 @@
-/** What the values of the API's enums are called, by their names in the `.proto` files. */
+/** Display labels of the API's enum values, by their names in the `.proto` files. */
 import { t, type Text } from "./translate";
 
 export type Tone = "good" | "busy" | "warn" | "bad" | "plain";

@@ -1,3 +1,4 @@
+/** Translates the console's texts into the user's language. */
 import type { LocalizedText } from "@api/health_pb";
 import { preferences } from "../preferences";
 import { zh } from "./zh";

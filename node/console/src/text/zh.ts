@@ -1,4 +1,5 @@
-/** Simplified Chinese, by the English text. */
+/** The Simplified Chinese translations, keyed by the English text. */
+
 export const zh = {
   "A channel of the same name is replaced.": "同名通道将被替换。",
   "A condition as after WHERE. Empty: all rows.": "写法同 WHERE 之后的条件。留空则迁移所有行。",

@@ -1,3 +1,4 @@
+/** A button that runs an API call, with an optional dialog for input or confirmation. */
 import { useMutation } from "@tanstack/react-query";
 import { useEffect, useRef, useState, type FormEvent, type ReactNode } from "react";
 import { Button, Dialog, Form, Heading, Modal, ModalOverlay } from "react-aria-components";

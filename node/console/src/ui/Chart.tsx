@@ -1,3 +1,4 @@
+/** A time-series chart. */
 import { useEffect, useRef, type ReactNode } from "react";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";

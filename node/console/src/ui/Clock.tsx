@@ -1,3 +1,4 @@
+/** A running display of elapsed time. */
 import { useEffect, useState, type ReactNode } from "react";
 import { clockTime } from "../text/format";
 

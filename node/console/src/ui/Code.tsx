@@ -1,3 +1,4 @@
+/** A block of code with a copy button. */
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { t } from "../text/translate";

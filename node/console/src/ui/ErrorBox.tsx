@@ -1,3 +1,4 @@
+/** Displays an API error with its code, advice and technical details. */
 import type { FailureFields, FailureReport } from "@api/health_pb";
 import { useQuery } from "@tanstack/react-query";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** Labelled form controls, and a reader of a form's values. */
 import { useId, type ComponentProps, type ReactNode, type SelectHTMLAttributes } from "react";
 import { Input, Label, Text, TextArea, TextField, type TextFieldProps } from "react-aria-components";
 

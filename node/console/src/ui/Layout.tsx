@@ -1,3 +1,4 @@
+/** Layout components: page, card, tabs, key figures and empty state. */
 import { useEffect, type ReactNode } from "react";
 import { Link, useLocation } from "wouter";
 

@@ -1,3 +1,4 @@
+/** Renders the loading, error and data states of an API call or stream. */
 import type { ReactNode } from "react";
 import { problemOf } from "../api/errors";
 import type { Streamed } from "../api/streams";

@@ -1,3 +1,4 @@
+/** A virtualized list. */
 import { useState, type ReactNode } from "react";
 
 const ROW = 40;

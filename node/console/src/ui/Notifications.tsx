@@ -1,3 +1,4 @@
+/** Transient status messages about the user's actions. */
 import { useSyncExternalStore, type ReactNode } from "react";
 
 type Phase = "pending" | "done" | "failed";

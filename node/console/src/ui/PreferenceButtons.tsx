@@ -1,3 +1,4 @@
+/** The buttons that switch language and theme. */
 import type { ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { prefer, usePreferences } from "../preferences";

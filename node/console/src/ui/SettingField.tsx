@@ -1,3 +1,4 @@
+/** The input, label and help of one setting, generated from its descriptor. */
 import { SettingType, type SettingDescriptor } from "@api/settings_pb";
 import { useId, useState, type ChangeEvent, type ReactNode } from "react";
 import { preferences } from "../preferences";

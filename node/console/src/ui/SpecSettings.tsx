@@ -1,3 +1,4 @@
+/** The editable list of a spec's settings, grouped by section. */
 import { SettingType, type SettingDescriptor } from "@api/settings_pb";
 import type { ReactNode } from "react";
 import { count } from "../text/format";

@@ -1,3 +1,4 @@
+/** Status badges and a progress bar. */
 import type { ReactNode } from "react";
 import { label, tone, type Names, type Tone } from "../text/labels";
 

@@ -1,3 +1,4 @@
+/** A responsive data table. */
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { count } from "../text/format";

@@ -1,4 +1,5 @@
-/** Has the browser save a file. */
+/** Saves data as a file through the browser. */
+
 export function download(name: string, content: Blob): void {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(content);

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// For how long a project is watched.
-const WATCHED: Duration = Duration::from_secs(5);
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(5);
 
 fn running(record: &ProjectRecord, kind: ComponentKind) -> Option<(&ProjectRecord, &ComponentRecord)> {
     let found = record
@@ -48,7 +48,7 @@ impl MonitoringApi {
 
         let begun = Instant::now();
         let before = (self.progress(Some(worker)).await, self.progress(store).await);
-        tokio::time::sleep(WATCHED).await;
+        tokio::time::sleep(OBSERVATION_PERIOD).await;
         let after = (self.progress(Some(worker)).await, self.progress(store).await);
         let length = begun.elapsed();
         let interval = |before: Option<StepProgress>, after: Option<StepProgress>| {

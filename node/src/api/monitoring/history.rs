@@ -9,12 +9,12 @@ use oms_proto::v1::{GetHistoryRequest, History, NodeState};
 use super::MonitoringApi;
 use crate::{
     access::Principal,
-    api::{project, seen_by},
+    api::{project, visible_to},
     monitoring::merge_history,
 };
 
 /// How long another node may take.
-const ANSWER: Duration = Duration::from_secs(2);
+const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl MonitoringApi {
     /// Other nodes fill in the times at which this one was down.
@@ -23,9 +23,9 @@ impl MonitoringApi {
         is_forwarded: bool,
         mut r: GetHistoryRequest,
     ) -> Result<History, Failure> {
-        let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         let (state, now_ms) = (
-            seen_by(&Principal::current()?, self.0.metadata.state()?),
+            visible_to(&Principal::current()?, self.0.metadata.state()?),
             self.0.metadata.now_ms(),
         );
         r.to_ms = if r.to_ms == 0 { now_ms } else { r.to_ms };
@@ -63,8 +63,8 @@ impl MonitoringApi {
         let asking = others
             .filter_map(|node| self.0.peer(&state, node.id).ok())
             .map(|peer| {
-                let request = peer.within(ANSWER, r.clone());
-                async move { tokio::time::timeout(ANSWER, peer.monitoring().get_history(request)).await }
+                let request = peer.within(PEER_TIMEOUT, r.clone());
+                async move { tokio::time::timeout(PEER_TIMEOUT, peer.monitoring().get_history(request)).await }
             });
         for other in join_all(asking).await.into_iter().flatten().flatten() {
             merge_history(&mut history, other.into_inner());

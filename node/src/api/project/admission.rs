@@ -1,4 +1,4 @@
-//! Applies the guards of the project service's calls without making them. It asks no database.
+//! Checks whether the project service would accept a sequence of calls, without making them. It queries no database.
 
 use oms_core::TableName;
 use oms_meta::{MetaCommand, MetaState, not_streaming, takes_table_requests};
@@ -20,7 +20,7 @@ use super::{
     obstacle,
     recopy::refuse_partial_copy,
 };
-use crate::actions::{Call, Resumption};
+use crate::actions::{Call, ResumeChoice};
 
 /// Whether the project would accept these calls now, one after the other.
 pub(crate) fn admits(state: &MetaState, record: &ProjectRecord, calls: &[Call]) -> bool {
@@ -51,13 +51,13 @@ fn command(state: &MetaState, record: &ProjectRecord, project: &Project, call: &
         Call::Resume(resumption) => {
             let mut resume = change(ProjectChange::Resume);
             match resumption {
-                Resumption::Plain => {}
+                ResumeChoice::Plain => {}
                 // Any position will do.
-                Resumption::SafeMode => resume.safe_mode_until.push('0'),
-                Resumption::SkipTransaction(_) if !supports(Operation::SkipTransaction) => return None,
-                Resumption::SkipTransaction(number) => resume.skip_transaction = *number,
-                Resumption::DdlApplied => resume.ddl_applied = true,
-                Resumption::AcceptDestination => resume.accept_destination = true,
+                ResumeChoice::SafeMode => resume.safe_mode_until.push('0'),
+                ResumeChoice::SkipTransaction(_) if !supports(Operation::SkipTransaction) => return None,
+                ResumeChoice::SkipTransaction(number) => resume.skip_transaction = *number,
+                ResumeChoice::DdlApplied => resume.ddl_applied = true,
+                ResumeChoice::AcceptDestination => resume.accept_destination = true,
             }
             MetaCommand::ChangeProject(resume)
         }

@@ -1,4 +1,4 @@
-//! Assesses a spec or a project.
+//! Runs the migration assessment for a spec or a project.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -24,7 +24,7 @@ impl ProjectApi {
         query_log::read_into(&mut request).await?;
         let state = self.0.visible().await?;
         let (record, lag_ms) = match (request.spec.take(), request.project.is_empty()) {
-            (Some(spec), true) => (Box::pin(self.unstored(&state, spec)).await?, 0),
+            (Some(spec), true) => (Box::pin(self.unstored_record(&state, spec)).await?, 0),
             (None, false) => {
                 let record = find(&state, &request.project)?;
                 let project = public(record)?;
@@ -32,8 +32,8 @@ impl ProjectApi {
                 (record.clone(), applied.map_or(0, |(_, lag)| lag))
             }
             _ => {
-                let words = "give either `spec` or `project`";
-                return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+                let message = "give either `spec` or `project`";
+                return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
             }
         };
         let lag = Duration::from_millis(lag_ms);
@@ -49,7 +49,7 @@ impl ProjectApi {
     }
 
     /// The record that a project of this spec would have.
-    async fn unstored(&self, state: &MetaState, spec: ProjectSpec) -> Result<ProjectRecord, Failure> {
+    async fn unstored_record(&self, state: &MetaState, spec: ProjectSpec) -> Result<ProjectRecord, Failure> {
         let CompletedSpec { mut spec, reverse } = self.completed(state, spec, false).await?;
         check_spec(&spec, &capabilities(state, &spec.source))?;
         check_expression_level(&spec.databases, state.feature_level())?;
@@ -57,7 +57,7 @@ impl ProjectApi {
         if let Some(record) = reverse {
             return Ok(record);
         }
-        let selecting = ResolvedSelection::of(&spec, &source).await?;
+        let selecting = ResolvedSelection::resolve(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
         let source = selecting.choose_large_objects(&mut spec, source, state).await?;
         oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());

@@ -19,7 +19,7 @@ const SECTIONS: [(FindingSeverity, &str); 4] = [
     (FindingSeverity::Note, "Notes"),
 ];
 /// A longer list of subjects is folded.
-const UNFOLDED: usize = 10;
+const MAX_UNFOLDED_SUBJECTS: usize = 10;
 
 /// An element with text in it. All text of the report goes through here.
 fn element(tag: &str, text: &str) -> String {
@@ -82,7 +82,7 @@ fn section(finding: &Finding) -> String {
     }
     if !finding.subjects.is_empty() {
         let listed = finding.subjects.len();
-        out += if listed > UNFOLDED {
+        out += if listed > MAX_UNFOLDED_SUBJECTS {
             "<details>"
         } else {
             "<details open>"

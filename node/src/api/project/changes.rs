@@ -24,7 +24,7 @@ use super::{
 };
 
 /// Characters of a project's name.
-const NAME: usize = 128;
+const MAX_NAME_CHARACTERS: usize = 128;
 
 impl ProjectApi {
     pub(super) async fn add_objects(&self, request: AddObjectsRequest) -> Result<Project, Failure> {
@@ -42,7 +42,7 @@ impl ProjectApi {
         if let Some(incremental) = spec.incremental.as_mut() {
             incremental.start_at = 0;
         }
-        spec.databases = beside(&spec, request.databases)?;
+        spec.databases = with_destination_names(&spec, request.databases)?;
         check_spec(&spec, &capabilities(&state, &record.source_id))?;
         check_expression_level(&spec.databases, state.feature_level())?;
         let (mut names, ids) = (spec.clone(), record);
@@ -50,7 +50,10 @@ impl ProjectApi {
         spec.source.clone_from(&ids.source_id);
         spec.destination.clone_from(&ids.destination_id);
         let (source, _) = self.ends(&state, &spec)?;
-        let mut selection = ResolvedSelection::of(&spec, &source).await?.resolved.selected;
+        let mut selection = ResolvedSelection::resolve(&spec, &source)
+            .await?
+            .resolved
+            .selected;
         // A database as a whole stands for what the project does not move yet.
         let whole: BTreeSet<&str> = spec
             .databases
@@ -140,12 +143,15 @@ fn key(name: &Option<QualifiedName>) -> Option<(&str, &str)> {
 /// The name of a sub-project.
 fn sub_name(project: &str, number: u32) -> String {
     let ending = format!("~{number}");
-    let kept = NAME.saturating_sub(ending.len());
+    let kept = MAX_NAME_CHARACTERS.saturating_sub(ending.len());
     project.chars().take(kept).collect::<String>() + &ending
 }
 
 /// The wanted databases under the names that the project's spec gives them at the destination.
-fn beside(spec: &ProjectSpec, wanted: Vec<DatabaseSelection>) -> Result<Vec<DatabaseSelection>, Failure> {
+fn with_destination_names(
+    spec: &ProjectSpec,
+    wanted: Vec<DatabaseSelection>,
+) -> Result<Vec<DatabaseSelection>, Failure> {
     if wanted.is_empty() {
         return Err(Failure::new(
             codes::api::INVALID_ARGUMENT,
@@ -196,15 +202,15 @@ mod tests {
             databases: vec![of("a", "x"), of("b", "")],
             ..Default::default()
         };
-        let good = beside(&spec, vec![of("a", ""), of("c", "y")]).unwrap();
+        let good = with_destination_names(&spec, vec![of("a", ""), of("c", "y")]).unwrap();
         assert_eq!(good, [of("a", "x"), of("c", "y")]);
-        let bad = beside(&spec, vec![of("a", "z"), of("b", "q")])
+        let bad = with_destination_names(&spec, vec![of("a", "z"), of("b", "q")])
             .unwrap_err()
             .text();
         assert!(
             bad.contains("databases[0]") && bad.contains("databases[1]"),
             "{bad}"
         );
-        assert!(beside(&spec, Vec::new()).is_err());
+        assert!(with_destination_names(&spec, Vec::new()).is_err());
     }
 }

@@ -16,7 +16,8 @@ use oms_types::ComponentKind;
 use super::{ProjectApi, public};
 
 /// The components that read the rules when they start.
-pub(super) const RESTARTED: [ComponentKind; 2] = [ComponentKind::IncrSync, ComponentKind::AntiEntropy];
+pub(super) const RESTARTED_COMPONENTS: [ComponentKind; 2] =
+    [ComponentKind::IncrSync, ComponentKind::AntiEntropy];
 
 /// Checks that the project's rules may become those of `new`.
 pub(super) fn check(
@@ -28,15 +29,15 @@ pub(super) fn check(
     let project = public(record)?;
     if !state.supports(Feature::ProvisionalDecisions) {
         let level = Feature::ProvisionalDecisions.level();
-        let words = format!("conflicts: changing them needs feature level {level}");
-        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, words));
+        let message = format!("conflicts: changing them needs feature level {level}");
+        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, message));
     }
     let needs_logs = new.conflicts.as_ref().is_some_and(|rules| {
         has_winner(rules, ConflictWinner::LastWriter) || rules.tables.iter().any(|t| !t.counters.is_empty())
     });
     let obstacle = if !project.group.is_empty() {
         "the project is a link of a group; change the rules in the group's spec"
-    } else if !project.reverse_of.is_empty() && state.way_back(&project).is_some() {
+    } else if !project.reverse_of.is_empty() && state.opposite_project(&project).is_some() {
         "set them in the forward project, which passes them on"
     } else if needs_logs && (source.net_changes || destination.net_changes) {
         "`last_writer` and `counters` need the log of every site, and one is polled"
@@ -62,7 +63,7 @@ impl ProjectApi {
         new: &ProjectSpec,
     ) -> Result<(), Failure> {
         let project = public(record)?;
-        let Some(back) = state.way_back(&project) else {
+        let Some(back) = state.opposite_project(&project) else {
             return Ok(());
         };
         let (reverse, mut spec) = (public(back)?, spec_of(back));
@@ -76,7 +77,10 @@ impl ProjectApi {
             id: reverse.id,
             expected_version: reverse.version,
             spec: Some(spec),
-            restart: RESTARTED.iter().map(|kind| kind.as_str().to_owned()).collect(),
+            restart: RESTARTED_COMPONENTS
+                .iter()
+                .map(|kind| kind.as_str().to_owned())
+                .collect(),
         });
         let proposed = self.0.metadata.propose(body).await;
         proposed

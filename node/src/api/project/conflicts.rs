@@ -23,10 +23,10 @@ use oms_types::ProjectId;
 use super::{ProjectApi, find, public};
 
 /// Conflicts of an answer, unless another number is asked for, and the most of one.
-const LISTED: u32 = 100;
-const MOST_LISTED: u32 = 1_000;
+const DEFAULT_LIMIT: u32 = 100;
+const MAX_LIMIT: u32 = 1_000;
 /// Conflicts that are read together, and the bytes after which an answer ends: a row may be long.
-const READ: u32 = 16;
+const READ_BATCH_SIZE: u32 = 16;
 const ANSWER_BYTES: usize = 2 << 20;
 
 /// The conflict records of one component at one site. The site keeps them, so it does not matter which node is asked.
@@ -41,7 +41,7 @@ struct ConflictList<'s> {
     reader: Arc<dyn RecordReader>,
     /// Records that were read and are not listed yet.
     unlisted: VecDeque<Record>,
-    /// Where reading goes on; `None` at the end.
+    /// The position at which reading continues; `None` at the end.
     next: Option<u64>,
 }
 
@@ -54,11 +54,11 @@ impl ConflictList<'_> {
     /// Reads on if all records that were read are listed.
     async fn fill(&mut self) -> Result<(), Failure> {
         if let Some(from) = self.next.filter(|_| self.unlisted.is_empty()) {
-            self.unlisted = self.read(from, READ).await?.into();
+            self.unlisted = self.read(from, READ_BATCH_SIZE).await?.into();
             let last = self
                 .unlisted
                 .back()
-                .filter(|_| self.unlisted.len() >= READ as usize);
+                .filter(|_| self.unlisted.len() >= READ_BATCH_SIZE as usize);
             self.next = last.and_then(|record| record.number.checked_add(1));
         }
         Ok(())
@@ -72,8 +72,8 @@ impl ProjectApi {
         let from = r.from.max(Decided::first_number(since.saturating_mul(1_000)));
         let mut lists = self.conflict_lists(&state, &r.project, from)?;
         let limit = match r.limit {
-            0 => LISTED,
-            n => n.min(MOST_LISTED),
+            0 => DEFAULT_LIMIT,
+            n => n.min(MAX_LIMIT),
         };
         let mut answer = ListConflictsResponse::default();
         let mut bytes = 0;
@@ -93,18 +93,18 @@ impl ProjectApi {
             bytes += record.content.len();
             answer
                 .conflicts
-                .push(shown(list, record.number, decoded(&record)?));
+                .push(to_row_conflict(list, record.number, decoded(&record)?));
         }
     }
 
     pub(super) async fn restore_losing_row(&self, r: RestoreConflictRequest) -> Result<RowConflict, Failure> {
         let state = self.0.visible().await?;
         let unknown = || {
-            let words = format!(
+            let message = format!(
                 "{:?} has no conflict {:?}; `omsnode project conflicts` lists the ids",
                 r.project, r.conflict
             );
-            Failure::new(codes::api::NOT_FOUND, words)
+            Failure::new(codes::api::NOT_FOUND, message)
         };
         let (prefix, number) = r.conflict.rsplit_once('/').ok_or_else(unknown)?;
         let number: u64 = number.parse().map_err(|_| unknown())?;
@@ -119,7 +119,7 @@ impl ProjectApi {
         let counters = counters(list.link, &decided.table);
         list.sink.restore(&decided, &counters).await?;
         tracing::info!(conflict = r.conflict, table = %decided.table, "a losing row was restored");
-        Ok(shown(list, number, decided))
+        Ok(to_row_conflict(list, number, decided))
     }
 
     /// The lists of a project's or group's links, and of anti-entropy at their destinations.
@@ -189,10 +189,10 @@ fn links<'s>(state: &'s MetaState, name: &str) -> Result<Vec<&'s ProjectRecord>,
     let spec = spec_of(record);
     // Anti-entropy records losing rows without a rule, too.
     if spec.conflicts.is_none() && !spec.is_bidirectional() && state.topology(record).is_none() {
-        let words = format!(
+        let message = format!(
             "project {name:?} has no rule for conflicts (`conflicts` in its spec): it stops where a row is missing or there already"
         );
-        return Err(Failure::new(codes::api::WRONG_STATE, words));
+        return Err(Failure::new(codes::api::WRONG_STATE, message));
     }
     Ok(vec![record])
 }
@@ -222,12 +222,12 @@ fn counters(link: &ProjectRecord, table: &TableName) -> Vec<String> {
 
 fn decoded(record: &Record) -> Result<Decided, Failure> {
     serde_json::from_slice(&record.content).map_err(|e| {
-        let words = format!("decision {} about a conflict cannot be read", record.number);
-        Failure::new(codes::api::INTERNAL, words).with_source(e)
+        let message = format!("decision {} about a conflict cannot be read", record.number);
+        Failure::new(codes::api::INTERNAL, message).with_source(e)
     })
 }
 
-fn shown(list: &ConflictList<'_>, number: u64, decided: Decided) -> RowConflict {
+fn to_row_conflict(list: &ConflictList<'_>, number: u64, decided: Decided) -> RowConflict {
     let values = |cells: Vec<(String, String)>| {
         let value = |(column, value)| ColumnValue { column, value };
         cells.into_iter().map(value).collect()

@@ -1,4 +1,4 @@
-//! Waits until anti-entropy has settled all that was written before the wait began.
+//! Waits until anti-entropy has reconciled all rows that were written before the wait began.
 
 use std::time::Duration;
 
@@ -13,15 +13,15 @@ use tonic::Status;
 use super::find;
 use crate::api::{Backend, status};
 
-const CHECK: Duration = Duration::from_millis(200);
-/// Progress from another node may be this old: the deadline of the question, and the time for which the answer is kept.
-const REMOTE_AGE: Duration = Duration::from_millis(1_250);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Progress from another node may be this old: the request timeout plus the response's cache lifetime.
+const MAX_REMOTE_PROGRESS_AGE: Duration = Duration::from_millis(1_250);
 /// One barrier may have been read since the progress was published, and the ends of the next may have been taken.
 const BARRIERS_AHEAD: u64 = 3;
 
 /// The state of a [`SettlementWait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Settlement {
+pub(super) enum SettlementState {
     /// Also where there is no anti-entropy.
     Settled,
     Pending,
@@ -32,7 +32,7 @@ pub(super) enum Settlement {
 /// A wait for the anti-entropy of a project's topology.
 pub(super) struct SettlementWait {
     began: Instant,
-    /// The run, and its barrier that is behind all commits before the wait.
+    /// The run, and its first barrier after all commits that preceded the wait.
     target: Option<(u32, u64)>,
 }
 
@@ -46,20 +46,24 @@ impl SettlementWait {
 
     /// # Errors
     /// That of anti-entropy, while it has failed.
-    pub(super) async fn check(&mut self, backend: &Backend, project: &str) -> Result<Settlement, Failure> {
+    pub(super) async fn check(
+        &mut self,
+        backend: &Backend,
+        project: &str,
+    ) -> Result<SettlementState, Failure> {
         let state = backend.metadata.state()?;
         let topology = state.topology(find(&state, project)?);
         let Some(topology) = topology.filter(|topology| state.anti_entropy_obstacle(topology).is_none())
         else {
-            return Ok(Settlement::Settled);
+            return Ok(SettlementState::Settled);
         };
         if !state.runs_anti_entropy(&topology) {
-            return Ok(Settlement::Suspended);
+            return Ok(SettlementState::Suspended);
         }
         let component = state.component(&topology.host, ComponentKind::AntiEntropy);
         let Some(component) = component.filter(|c| c.desired() == Desired::Run || !c.waiting.is_empty())
         else {
-            return Ok(Settlement::Pending);
+            return Ok(SettlementState::Pending);
         };
         let has_failed = component.state() == ComponentState::Failed;
         // Without a rule, this may be a migration with a fallback, whose waits must not depend on anti-entropy.
@@ -67,7 +71,7 @@ impl SettlementWait {
             .conflicts
             .is_some();
         if !has_rule && (has_failed || !component.waiting.is_empty()) {
-            return Ok(Settlement::Suspended);
+            return Ok(SettlementState::Suspended);
         }
         if has_failed {
             let error = component.error.clone().unwrap_or_default();
@@ -77,9 +81,10 @@ impl SettlementWait {
                 format!("anti-entropy has failed: {}", error.message),
             ));
         }
-        let may_be_stale = component.node != backend.metadata.node_id() && self.began.elapsed() < REMOTE_AGE;
+        let may_be_stale =
+            component.node != backend.metadata.node_id() && self.began.elapsed() < MAX_REMOTE_PROGRESS_AGE;
         if may_be_stale || !component.waiting.is_empty() {
-            return Ok(Settlement::Pending);
+            return Ok(SettlementState::Pending);
         }
         let observed = backend
             .observer
@@ -88,8 +93,8 @@ impl SettlementWait {
         let progress = observed.and_then(|component| component.progress?.anti_entropy);
         Ok(
             match progress.is_some_and(|progress| self.is_reached(&progress)) {
-                true => Settlement::Settled,
-                false => Settlement::Pending,
+                true => SettlementState::Settled,
+                false => SettlementState::Pending,
             },
         )
     }
@@ -111,11 +116,11 @@ pub(crate) async fn wait_settled(backend: &Backend, project_id: &str) -> Result<
     let mut wait = SettlementWait::begin();
     loop {
         match Box::pin(wait.check(backend, project_id)).await.map_err(status)? {
-            Settlement::Settled => return Ok(()),
-            Settlement::Pending => sleep(CHECK).await,
-            Settlement::Suspended => {
-                let words = "the sites are made equal only while all links replicate, and one does not";
-                return Err(status(Failure::new(codes::api::WRONG_STATE, words)));
+            SettlementState::Settled => return Ok(()),
+            SettlementState::Pending => sleep(POLL_INTERVAL).await,
+            SettlementState::Suspended => {
+                let message = "the sites are made equal only while all links replicate, and one does not";
+                return Err(status(Failure::new(codes::api::WRONG_STATE, message)));
             }
         }
     }

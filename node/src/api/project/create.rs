@@ -8,7 +8,7 @@ use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPreventi
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
 use oms_plan::{
     ResolvedObjects, ReverseProjectRequest, ReverseStart, add_message_section, check_against, check_ends,
-    check_expression_level, check_link_ends, check_spec, databases, effective_spec, named_besides,
+    check_expression_level, check_link_ends, check_spec, databases, disallowed_reverse_keys, effective_spec,
     options::{schema::choose_conversions, values::keeps_references},
     published, published_to_rocketmq, resolve, reverse_record, table_name, transforms,
 };
@@ -23,7 +23,7 @@ use oms_types::ProjectId;
 use super::{ProjectApi, find};
 use crate::{CONNECTORS, access::Principal};
 
-/// Where tables have so many rows on average, indexes are built after the rows.
+/// From this average number of rows per table, indexes are built after the rows.
 const LARGE_ROWS: u64 = 50_000;
 
 impl ProjectApi {
@@ -44,7 +44,7 @@ impl ProjectApi {
                 ..Default::default()
             });
         }
-        let (selecting, mut spec) = (ResolvedSelection::of(spec, &source).await?, spec.clone());
+        let (selecting, mut spec) = (ResolvedSelection::resolve(spec, &source).await?, spec.clone());
         selecting.choose_index_step(&mut spec, state.feature_level());
         let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
         choose_conversions(&mut spec, state.feature_level());
@@ -98,7 +98,7 @@ impl ProjectApi {
             ));
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let selecting = ResolvedSelection::of(&spec, &source).await?;
+        let selecting = ResolvedSelection::resolve(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
         let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
         choose_conversions(&mut spec, state.feature_level());
@@ -156,7 +156,7 @@ impl ProjectApi {
         Ok(())
     }
 
-    /// Both ends of a spec, each able to play its part.
+    /// A spec's source and destination, each checked for its role.
     pub(super) fn ends(
         &self,
         state: &MetaState,
@@ -165,7 +165,7 @@ impl ProjectApi {
         self.checked_ends(state, spec, false)
     }
 
-    /// The same for a link of a replication group.
+    /// The checked source and destination of a link of a replication group.
     pub(super) fn link_ends(
         &self,
         state: &MetaState,
@@ -202,8 +202,8 @@ impl ProjectApi {
             .incremental
             .is_some_and(|i| i.start_at > self.0.metadata.now_ms())
         {
-            let words = "incremental.start_at: lies in the future; leave it out to take changes from the start of the project";
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+            let message = "incremental.start_at: lies in the future; leave it out to take changes from the start of the project";
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         }
         Ok((source.for_project(spec), destination.for_project(spec)))
     }
@@ -258,7 +258,7 @@ impl ProjectApi {
             &capabilities(state, &forward.source_id),
             &capabilities(state, &forward.destination_id),
         );
-        let mut problems = named_besides(&asked);
+        let mut problems = disallowed_reverse_keys(&asked);
         let has_begun = |r: &ProjectRecord| {
             let component = r
                 .components
@@ -270,8 +270,8 @@ impl ProjectApi {
         let spec = forward.public.as_ref().and_then(|p| p.spec.as_ref());
         let noted = spec.is_some_and(|s| s.incremental.unwrap_or_default().both_ways);
         if noted && kinds.1.loop_prevention == LoopPrevention::Journal && !has_begun(forward) {
-            let words = "full import is not recorded in the journal of the destination: create the reverse project when the step `incremental` of its project runs";
-            problems.push(words.to_owned());
+            let message = "full import is not recorded in the journal of the destination: create the reverse project when the step `incremental` of its project runs";
+            problems.push(message.to_owned());
         }
         let start = match forward.public.as_ref().and_then(switched_over) {
             None => ReverseStart::Now,
@@ -281,7 +281,10 @@ impl ProjectApi {
         let wanted = ReverseProjectRequest {
             name: asked.name,
             labels: asked.labels,
-            own: random.get(random.len() - OWN..).unwrap_or_default().to_owned(),
+            own: random
+                .get(random.len() - REVERSE_SUFFIX_CHARACTERS..)
+                .unwrap_or_default()
+                .to_owned(),
             incremental: asked.incremental,
             precheck: asked.precheck,
             start,
@@ -312,7 +315,7 @@ impl ProjectApi {
     }
 }
 
-/// What the data source of this name or id can do; nothing if there is none.
+/// The capabilities of the data source with this name or id; none if it does not exist.
 pub(super) fn capabilities(state: &MetaState, id: &str) -> Capabilities {
     let connection = state
         .data_source(id)
@@ -327,7 +330,7 @@ pub(super) fn new_id() -> Result<ProjectId, Failure> {
 }
 
 /// Characters of a reverse project's id that are its own.
-const OWN: usize = 7;
+const REVERSE_SUFFIX_CHARACTERS: usize = 7;
 
 /// A spec with everything that its data sources or its forward project imply filled in.
 pub(super) struct CompletedSpec {
@@ -336,7 +339,7 @@ pub(super) struct CompletedSpec {
     pub(super) reverse: Option<ProjectRecord>,
 }
 
-/// What is chosen of the selected tables, checked against them as they are.
+/// Compiles the filters and projections of the selected tables against their current schemas.
 pub(super) async fn check_transforms(
     spec: &ProjectSpec,
     source: &DataSource,
@@ -392,7 +395,7 @@ pub(super) struct ResolvedSelection {
 
 impl ResolvedSelection {
     /// Asks the source what there is and resolves the selection.
-    pub(super) async fn of(spec: &ProjectSpec, source: &DataSource) -> Result<Self, Failure> {
+    pub(super) async fn resolve(spec: &ProjectSpec, source: &DataSource) -> Result<Self, Failure> {
         let present = match oms_plan::NewTables::of(spec)?.has_database_patterns() {
             true => source.user_databases().await?,
             false => Vec::new(),
@@ -484,8 +487,8 @@ pub(super) fn check_combination_level(
     ];
     let used = combinations.into_iter().find(|(is_used, _)| *is_used);
     if let Some((_, what)) = used.filter(|_| !state.supports(Feature::TableStates)) {
-        let words = format!("{what} needs feature level {}", Feature::TableStates.level());
-        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, words));
+        let message = format!("{what} needs feature level {}", Feature::TableStates.level());
+        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, message));
     }
     Ok(())
 }

@@ -18,9 +18,9 @@ use oms_types::ProjectId;
 use super::{ProjectApi, find, public};
 
 /// Statements of an answer, unless another number is asked for.
-const LISTED: u32 = 100;
+const DEFAULT_LIMIT: u32 = 100;
 /// The most statements of an answer.
-const MOST_LISTED: u32 = 1_000;
+const MAX_LIMIT: u32 = 1_000;
 /// Bytes of texts after which an answer ends.
 const ANSWER_BYTES: usize = 2 << 20;
 
@@ -57,8 +57,8 @@ impl ProjectApi {
     pub(super) async fn ddl_statements(&self, r: ListDdlRequest) -> Result<ListDdlResponse, Failure> {
         let (record, history) = self.history(&r.project).await?;
         let limit = match r.limit {
-            0 => LISTED,
-            n => n.min(MOST_LISTED),
+            0 => DEFAULT_LIMIT,
+            n => n.min(MAX_LIMIT),
         };
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let mut answer = ListDdlResponse::default();
@@ -75,7 +75,7 @@ impl ProjectApi {
                     continue;
                 }
                 bytes += entry.statement.len() + entry.steps.iter().map(|s| s.sql.len()).sum::<usize>();
-                answer.statements.push(shown(&record, entry));
+                answer.statements.push(to_ddl_statement(&record, entry));
                 if answer.statements.len() >= limit || bytes >= ANSWER_BYTES {
                     answer.next = next;
                     return Ok(answer);
@@ -85,7 +85,7 @@ impl ProjectApi {
     }
 
     pub(super) async fn decided_ddl(&self, r: DecideDdlRequest) -> Result<DdlStatement, Failure> {
-        let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words.to_owned()));
+        let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message.to_owned()));
         let statements: Vec<String> = match r.decision() {
             DdlDecision::Unspecified => return invalid("decision: skip or edit"),
             DdlDecision::Skip if !r.statements.is_empty() => {
@@ -123,7 +123,7 @@ impl ProjectApi {
         };
         self.0.metadata.propose(MetaCommand::DecideDdl(command)).await?;
         let state = self.0.visible().await?;
-        Ok(shown(find(&state, &project)?, entry))
+        Ok(to_ddl_statement(find(&state, &project)?, entry))
     }
 }
 
@@ -137,7 +137,7 @@ fn state(state: EntryState) -> DdlState {
     }
 }
 
-fn shown(record: &ProjectRecord, entry: DdlEntry) -> DdlStatement {
+fn to_ddl_statement(record: &ProjectRecord, entry: DdlEntry) -> DdlStatement {
     let decision = record.ddl_decisions.iter().find(|d| d.number == entry.number);
     let decision = match decision {
         None => DdlDecision::Unspecified,

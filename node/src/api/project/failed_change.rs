@@ -14,7 +14,7 @@ use oms_types::ProjectId;
 use super::{ProjectApi, find, public};
 
 /// Skipped changes in a response.
-const LISTED: u16 = 1_000;
+const MAX_LISTED_CHANGES: u16 = 1_000;
 
 impl ProjectApi {
     pub(super) async fn failed_change(&self, name: &str) -> Result<FailedChange, Failure> {
@@ -24,21 +24,21 @@ impl ProjectApi {
         let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.clone());
         let Some(blocker) = blocker.filter(|b| b.transaction != 0 && project.state() == ProjectState::Failed)
         else {
-            let words = format!(
+            let message = format!(
                 "no single change is known to stop project {name:?}; `omsnode project show` has its state"
             );
-            return Err(Failure::new(codes::api::WRONG_STATE, words));
+            return Err(Failure::new(codes::api::WRONG_STATE, message));
         };
         let kept = match self.sync_records(&state, record)? {
             Some(records) => oms_actors::FailedChange::read(&*records).await?,
             None => None,
         };
         let Some(kept) = kept.filter(|kept| kept.transaction == blocker.transaction) else {
-            let words = format!(
+            let message = format!(
                 "the destination has not kept the key of {}; see `omsnode project logs`",
                 blocker.description
             );
-            return Err(Failure::new(codes::api::NOT_FOUND, words));
+            return Err(Failure::new(codes::api::NOT_FOUND, message));
         };
         Ok(FailedChange {
             transaction: blocker.transaction,
@@ -65,7 +65,7 @@ impl ProjectApi {
             .filter_map(|status| status.table)
         {
             let name = TableName::new(&table.database, &table.table);
-            let skipped = SkippedChange::read(&*records, &name, u32::from(LISTED) + 1).await?;
+            let skipped = SkippedChange::read(&*records, &name, u32::from(MAX_LISTED_CHANGES) + 1).await?;
             response
                 .changes
                 .extend(skipped.into_iter().map(|skipped| FailedChange {
@@ -75,8 +75,8 @@ impl ProjectApi {
                     change: row_change(skipped.change.change) as i32,
                     condition: skipped.change.condition,
                 }));
-            if response.changes.len() > LISTED.into() {
-                response.changes.truncate(LISTED.into());
+            if response.changes.len() > MAX_LISTED_CHANGES.into() {
+                response.changes.truncate(MAX_LISTED_CHANGES.into());
                 response.truncated = true;
                 break;
             }

@@ -14,7 +14,7 @@ use oms_proto::{
 use super::{ProjectApi, public};
 
 /// Why an option of messages cannot change; `None` for other keys.
-pub(super) fn why_fixed(key: &str) -> Option<&'static str> {
+pub(super) fn immutable_reason(key: &str) -> Option<&'static str> {
     let name = key
         .strip_prefix("kafka.")
         .or_else(|| key.strip_prefix("rocketmq."))?;
@@ -84,12 +84,12 @@ impl ProjectApi {
                     continue;
                 }
                 Some(was) if !is_unused(&*sink, &was.topic).await? => {
-                    let words = format!(
+                    let message = format!(
                         "{} would get another topic or key, but topic `{}` has messages. Take the table out with `omsnode project \
                          objects remove`, set the option, and add the table again",
                         was.source, was.topic
                     );
-                    return Err(Failure::new(codes::api::TOPIC_IN_USE, words).about_table(&was.source));
+                    return Err(Failure::new(codes::api::TOPIC_IN_USE, message).about_table(&was.source));
                 }
                 _ => needed.push(table.topic.as_str()),
             }
@@ -116,8 +116,8 @@ impl ProjectApi {
                         .any(|other| other.key == item.key && has_failed(other))
             };
             if let Some(item) = failed.iter().find(|item| !is_known(item)) {
-                let words = format!("{}: {}. {}", item.key, item.message, item.action);
-                return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+                let message = format!("{}: {}. {}", item.key, item.message, item.action);
+                return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
             }
         }
 
@@ -147,7 +147,7 @@ mod tests {
             for field in pool.get_message_by_name(message).unwrap().fields() {
                 let key = format!("{section}.{}", field.name());
                 let can_change = SETTINGS.iter().any(|(known, _)| *known == key);
-                assert_ne!(can_change, why_fixed(&key).is_some(), "{key}");
+                assert_ne!(can_change, immutable_reason(&key).is_some(), "{key}");
             }
         }
     }

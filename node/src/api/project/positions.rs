@@ -1,4 +1,5 @@
-//! Makes the positions of switchovers readable in answers. The metadata keeps them encoded, and cannot decode them.
+//! Decodes the log positions of switchovers into readable text for API responses. The metadata keeps them encoded, and
+//! cannot decode them.
 
 use oms_core::Position;
 use oms_proto::v1::{Project, SwitchoverPositions};

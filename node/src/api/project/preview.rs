@@ -1,4 +1,4 @@
-//! Previews a spec without creating a project: the selected objects, their DDL and the objects left behind.
+//! Previews a spec without creating a project: the selected objects, their DDL and the unselected objects.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ impl ProjectApi {
             return Ok(stream::iter(items.into_iter().map(Ok)).boxed());
         }
         let (source, destination) = self.ends(&state, &spec)?;
-        let selecting = ResolvedSelection::of(&spec, &source).await?;
+        let selecting = ResolvedSelection::resolve(&spec, &source).await?;
         selecting.choose_index_step(&mut spec, state.feature_level());
         let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
         oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());
@@ -44,7 +44,7 @@ impl ProjectApi {
                 .filter(|o| o.view)
                 .filter_map(|o| o.source.as_ref())
             {
-                unselected.push(stays(
+                unselected.push(to_unselected_object(
                     "view",
                     &name.database,
                     &name.table,
@@ -100,7 +100,7 @@ impl ProjectApi {
     }
 }
 
-/// What is chosen of a table, for people and for lists.
+/// Describes a table's row filter and projection, as text and for object lists.
 pub(super) fn chosen(
     choice: &TableTransform,
     shape: &CompiledTransform,
@@ -117,15 +117,15 @@ pub(super) fn chosen(
         };
         Some((choice.columns.is_empty() || listed(&choice.columns)) && !listed(&choice.omitted))
     };
-    let stays: Vec<String> = plain
+    let left_out: Vec<String> = plain
         .columns
         .iter()
         .enumerate()
         .filter(|(i, _)| moves(*i) == Some(false))
         .map(|(_, c)| format!("`{}`", c.name))
         .collect();
-    if !stays.is_empty() {
-        notes.push(format!("columns that do not move: {}", stays.join(", ")));
+    if !left_out.is_empty() {
+        notes.push(format!("columns that do not move: {}", left_out.join(", ")));
     }
     let left: Vec<String> = plain
         .keys
@@ -165,7 +165,7 @@ pub(super) fn chosen(
     }
 }
 
-pub(super) fn stays(kind: &str, database: &str, name: &str, reason: &str) -> UnselectedObject {
+pub(super) fn to_unselected_object(kind: &str, database: &str, name: &str, reason: &str) -> UnselectedObject {
     UnselectedObject {
         kind: kind.to_owned(),
         database: database.to_owned(),
@@ -192,7 +192,12 @@ pub(super) async fn programs(
             }
             _ => "stored routines and events do not move before the switchover, which creates them",
         };
-        found.push(stays(&routine.kind, &routine.database, &routine.name, reason));
+        found.push(to_unselected_object(
+            &routine.kind,
+            &routine.database,
+            &routine.name,
+            reason,
+        ));
     }
     Ok(found)
 }

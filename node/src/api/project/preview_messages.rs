@@ -16,7 +16,7 @@ use oms_publish::{Publication, PublishedTable, example};
 use super::{
     ProjectApi,
     create::{ResolvedSelection, check_transforms},
-    preview::{chosen, programs, stays},
+    preview::{chosen, programs, to_unselected_object},
 };
 
 impl ProjectApi {
@@ -29,7 +29,7 @@ impl ProjectApi {
     ) -> Result<Vec<PreviewItem>, Failure> {
         let options = message_options(spec).unwrap_or_default();
         let (source, destination) = self.ends(state, spec)?;
-        let ResolvedSelection { resolved, existing } = ResolvedSelection::of(spec, &source).await?;
+        let ResolvedSelection { resolved, existing } = ResolvedSelection::resolve(spec, &source).await?;
         let shapes = check_transforms(spec, &source, &resolved.selected).await?;
         let listed = transforms(spec, &resolved.selected);
         let mut unselected = resolved.unselected;
@@ -40,7 +40,7 @@ impl ProjectApi {
             };
             if object.view {
                 let why = "a view has no rows of its own; the changes of its tables are sent";
-                unselected.push(stays("view", &from.database, &from.table, why));
+                unselected.push(to_unselected_object("view", &from.database, &from.table, why));
             } else {
                 mappings.push(TableNameMapping {
                     source: TableName::new(&from.database, &from.table),
@@ -54,7 +54,7 @@ impl ProjectApi {
         let topics = topics(spec, &options, &publication, &destination).await?;
         let names: Vec<TableName> = publication.tables.iter().map(|t| t.source.clone()).collect();
         let plain = source.reader()?.load_tables(&names).await?;
-        let missing = missing(spec, &publication);
+        let missing = unpublished_data(spec, &publication);
         let now_ms = self.0.metadata.now_ms();
         let mut items = Vec::new();
         for (table, plain) in publication.tables.iter().zip(plain) {
@@ -130,8 +130,8 @@ async fn topics(
     Ok(all)
 }
 
-/// What does not arrive of any table.
-fn missing(spec: &ProjectSpec, publication: &Publication) -> Vec<String> {
+/// Lists the kinds of data that no table will publish.
+fn unpublished_data(spec: &ProjectSpec, publication: &Publication) -> Vec<String> {
     let steps = steps_of(spec);
     let has = |kind: StepKind| steps.iter().any(|s| s.kind() == kind);
     let mut all = Vec::new();

@@ -5,19 +5,20 @@ use oms_proto::v1::{ApplicationStatement, AssessProjectRequest};
 use oms_sql::LoggedStatements;
 
 /// It leaves room in a message for the spec. The console has the same limit.
-const MOST_BYTES: usize = 48 << 20;
+const MAX_BYTES: usize = 48 << 20;
 
 /// Replaces the request's log by its statements.
 pub(super) async fn read_into(request: &mut AssessProjectRequest) -> Result<(), Failure> {
-    let invalid = |words: String| Failure::new(codes::api::INVALID_ARGUMENT, format!("query_log: {words}"));
+    let invalid =
+        |message: String| Failure::new(codes::api::INVALID_ARGUMENT, format!("query_log: {message}"));
     let log = std::mem::take(&mut request.query_log);
     if log.is_empty() {
         return Ok(());
     }
-    if log.len() > MOST_BYTES {
+    if log.len() > MAX_BYTES {
         return Err(invalid(format!(
             "it has more than {} MiB; give a part of it, or use `omsnode assess --log`, which reads any size",
-            MOST_BYTES >> 20
+            MAX_BYTES >> 20
         )));
     }
     let reading = tokio::task::spawn_blocking(move || {
@@ -27,8 +28,8 @@ pub(super) async fn read_into(request: &mut AssessProjectRequest) -> Result<(), 
     let read = reading.await.map_err(|error| invalid(error.to_string()))?;
     let (statements, omitted) = read.map_err(|error| invalid(error.to_string()))?;
     if statements.is_empty() {
-        let words = "no statement was found; give an uncompressed slow or general log of MySQL or MariaDB";
-        return Err(invalid(words.to_owned()));
+        let message = "no statement was found; give an uncompressed slow or general log of MySQL or MariaDB";
+        return Err(invalid(message.to_owned()));
     }
     let statements = statements.into_iter().map(|logged| ApplicationStatement {
         database: logged.database,
@@ -59,7 +60,7 @@ mod tests {
             (1, 2)
         );
         let mut large = log;
-        large.resize(MOST_BYTES + 1, b' ');
+        large.resize(MAX_BYTES + 1, b' ');
         for refused in [large, b"select 1;\n".to_vec()] {
             let failure = read_into(&mut with(refused)).await.unwrap_err();
             assert_eq!(failure.code(), codes::api::INVALID_ARGUMENT);

@@ -40,7 +40,7 @@ impl ProjectApi {
         {
             return Err(refusal(obstacle));
         }
-        let invalid = |words: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         let named: Tables = request
             .tables
             .iter()
@@ -87,8 +87,8 @@ impl ProjectApi {
         }
         Ok(RecopyTablesResponse {
             project: Some(self.get(&id).await?),
-            emptied: emptied.into_iter().map(shown).collect(),
-            repaired: all.repaired.iter().map(table_name).map(shown).collect(),
+            emptied: emptied.into_iter().map(to_object_name).collect(),
+            repaired: all.repaired.iter().map(table_name).map(to_object_name).collect(),
             ..Default::default()
         })
     }
@@ -178,7 +178,7 @@ impl ProjectApi {
         let recorded = |tables: &Tables| tables.iter().map(qualified_name).collect();
         let mut request = TableRequest::default();
         if spec.publishes() {
-            // Only a table that the stream can go on with stays in it until its rows are sent.
+            // Only a table that the stream can continue with stays in it until its rows are sent.
             match mode == RecopyMode::Rebuild || project.error.is_some() || !named.is_disjoint(&detached) {
                 true => request.rebuilt = recorded(named),
                 false if mode == RecopyMode::Repair && spec.kafka.is_some() => {
@@ -264,7 +264,7 @@ impl ProjectApi {
                 .propose(MetaCommand::RequestTableCopy(command))
                 .await?;
         }
-        let names = |tables: &[QualifiedName]| tables.iter().map(table_name).map(shown).collect();
+        let names = |tables: &[QualifiedName]| tables.iter().map(table_name).map(to_object_name).collect();
         Ok(RecopyTablesResponse {
             project: Some(self.get(&id).await?),
             emptied: names(&request.emptied),
@@ -274,7 +274,7 @@ impl ProjectApi {
         })
     }
 
-    /// What is emptied and what is repaired for some of the tables.
+    /// Decides which tables are emptied and which are repaired when only some are recopied.
     async fn plan_recopy(
         &self,
         state: &MetaState,
@@ -288,7 +288,7 @@ impl ProjectApi {
             .for_project(&spec_of(record));
         let synchronizes = steps_include(record, StepKind::IncrTransfer);
         refuse_partial_copy(record, source.capabilities(), false)?;
-        let wrong = |words: String| Err(needs_all(record, &words));
+        let wrong = |message: String| Err(needs_all(record, &message));
         if synchronizes && source.capabilities().net_changes {
             return wrong(format!(
                 "single tables of {} cannot be copied while it is polled for changes",
@@ -328,7 +328,7 @@ impl ProjectApi {
     }
 }
 
-fn shown(name: TableName) -> ObjectName {
+fn to_object_name(name: TableName) -> ObjectName {
     ObjectName {
         database: name.database,
         table: name.table,
@@ -336,16 +336,16 @@ fn shown(name: TableName) -> ObjectName {
 }
 
 fn not_a_table(name: &TableName) -> Failure {
-    let words = format!("{name} is not a table of this project; name it as the source does");
-    Failure::new(codes::api::NOT_FOUND, words)
+    let message = format!("{name} is not a table of this project; name it as the source does");
+    Failure::new(codes::api::NOT_FOUND, message)
 }
 
 fn needs_all(record: &ProjectRecord, why: &str) -> Failure {
-    let words = match spec_of(record).publishes() {
+    let message = match spec_of(record).publishes() {
         true => format!("{why}; `omsnode project restart-capture PROJECT --resend` sends all rows again"),
         false => format!("{why}; `omsnode project recopy PROJECT --all` copies all"),
     };
-    Failure::new(codes::api::WRONG_STATE, words)
+    Failure::new(codes::api::WRONG_STATE, message)
 }
 
 /// Refuses to copy some tables after an error that this cannot fix.
@@ -406,8 +406,8 @@ fn differing(record: &ProjectRecord) -> Result<Tables, Failure> {
         .filter_map(|status| status.table.as_ref());
     tables.extend(parked.map(|name| TableName::new(&name.database, &name.table)));
     if tables.is_empty() {
-        let words = "no change has failed, and no verification has found rows that differ; name the tables";
-        return Err(Failure::new(codes::api::WRONG_STATE, words));
+        let message = "no change has failed, and no verification has found rows that differ; name the tables";
+        return Err(Failure::new(codes::api::WRONG_STATE, message));
     }
     Ok(tables)
 }

@@ -8,7 +8,7 @@ use oms_proto::{meta::TableRequest, v1::TableState};
 
 type Tables = BTreeSet<TableName>;
 
-/// What is known of the tables of a repair.
+/// The inputs that determine the scope of a repair.
 pub(super) struct RepairScope {
     /// The named tables and all that are tied to them.
     pub(super) tied: Tables,
@@ -18,7 +18,7 @@ pub(super) struct RepairScope {
     pub(super) keyed: Tables,
     /// Of the tables that are not streaming.
     pub(super) states: BTreeMap<TableName, TableState>,
-    /// Those that were to get only their changes during an earlier repair, which has not ended.
+    /// The tables that were to receive only their changes during an earlier, unfinished repair.
     pub(super) followers: Tables,
     /// The repair deletes nothing, so it cannot make up for a skipped delete.
     pub(super) keeps_rows: bool,

@@ -20,10 +20,10 @@ use super::{ProjectApi, Streaming, find, public};
 use crate::api::status;
 
 /// Differences that are read, inspected and sent together.
-const BATCH: usize = 100;
+const BATCH_SIZE: usize = 100;
 
 /// Sends the differences of the chosen tables, batch by batch.
-struct Listing {
+struct DifferenceSender {
     run: RunResults,
     inspector: Inspector,
     /// Comes before the first correction statement.
@@ -83,11 +83,11 @@ impl ProjectApi {
             .filter(|m| request.table.is_empty() || m.source.table == request.table)
             .collect();
         if wanted.is_empty() {
-            let words = format!(
+            let message = format!(
                 "`{}`.`{}` is not a table of this project",
                 request.database, request.table
             );
-            return Err(Failure::new(codes::api::NOT_FOUND, words));
+            return Err(Failure::new(codes::api::NOT_FOUND, message));
         }
         if spec.publishes() {
             return Ok(super::topic_differences::list(run, wanted, request));
@@ -99,8 +99,8 @@ impl ProjectApi {
             server_charsets(),
             dialect.clone(),
         );
-        let (out, receiver) = mpsc::channel(BATCH);
-        let listing = Listing {
+        let (out, receiver) = mpsc::channel(BATCH_SIZE);
+        let listing = DifferenceSender {
             run,
             inspector,
             preamble: dialect.preamble(),
@@ -119,7 +119,7 @@ impl ProjectApi {
     }
 }
 
-impl Listing {
+impl DifferenceSender {
     async fn send(self) -> Result<(), Failure> {
         let mut left = if self.request.limit == 0 {
             u64::MAX
@@ -135,7 +135,7 @@ impl Listing {
             }
             let mut reader = self.run.differences(&mapping.source).await?;
             loop {
-                let room = usize::try_from(left).unwrap_or(usize::MAX).min(BATCH);
+                let room = usize::try_from(left).unwrap_or(usize::MAX).min(BATCH_SIZE);
                 if room == 0 {
                     return Ok(());
                 }

@@ -38,11 +38,11 @@ impl ProjectApi {
             &capabilities(&state, &record.destination_id),
         );
         if old.replicates_ddl() != new.replicates_ddl() && !state.supports(Feature::LateDdlReplication) {
-            let words = format!(
+            let message = format!(
                 "incremental.ddl: changing it needs feature level {}",
                 Feature::LateDdlReplication.level()
             );
-            return Err(Failure::new(codes::cluster::FEATURE_LEVEL, words));
+            return Err(Failure::new(codes::cluster::FEATURE_LEVEL, message));
         }
         if old.replicates_ddl() != new.replicates_ddl() && ends.0.column_changes {
             // The Store watches the catalog.
@@ -58,7 +58,7 @@ impl ProjectApi {
         let sets_rules = request.settings.iter().any(|s| s.key.starts_with("conflicts."));
         if sets_rules {
             conflict_settings::check(&state, record, &new, ends)?;
-            restart.extend(conflict_settings::RESTARTED);
+            restart.extend(conflict_settings::RESTARTED_COMPONENTS);
         }
         check_spec(&new, ends.0)?;
         match project.group.is_empty() {
@@ -101,10 +101,10 @@ impl ProjectApi {
     }
 }
 
-type Changed = (ProjectSpec, Vec<SettingChange>, Vec<ComponentKind>);
+type SpecUpdate = (ProjectSpec, Vec<SettingChange>, Vec<ComponentKind>);
 
 /// The spec with the settings, what they change, and what begins again. All problems are reported at once.
-fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Result<Changed, Failure> {
+fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Result<SpecUpdate, Failure> {
     let internal = |e: serde_json::Error| Failure::new(codes::api::INTERNAL, e.to_string());
     let before = serde_json::to_value(old).map_err(internal)?;
     let mut spec = old.clone();
@@ -117,7 +117,8 @@ fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Resu
     for (i, setting) in settings.iter().enumerate() {
         let key = setting.key.as_str();
         let Some((_, effect)) = SETTINGS.iter().find(|(known, _)| *known == key) else {
-            let reason = message_settings::why_fixed(key).unwrap_or("not an option of a project that exists");
+            let reason =
+                message_settings::immutable_reason(key).unwrap_or("not an option of a project that exists");
             problems.push(format!("{key}: {reason}"));
             continue;
         };
@@ -142,7 +143,7 @@ fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Resu
             problems.push(format!(
                 "{key}: the project is {}; {}",
                 state.name(),
-                when(*effect)
+                allowed_states_text(*effect)
             ));
             continue;
         }
@@ -155,7 +156,7 @@ fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Resu
             key: key.to_owned(),
             before: was,
             after: is,
-            effect: takes(*effect, state),
+            effect: effect_text(*effect, state),
         });
     }
     // Taking back the last of its options removes the rule.
@@ -168,7 +169,7 @@ fn changed(old: &ProjectSpec, state: ProjectState, settings: &[Setting]) -> Resu
     }
 }
 
-fn when(effect: SettingEffect) -> &'static str {
+fn allowed_states_text(effect: SettingEffect) -> &'static str {
     match effect {
         SettingEffect::AtOnce | SettingEffect::Later | SettingEffect::Restarts(_) => {
             "options do not change then"
@@ -178,7 +179,7 @@ fn when(effect: SettingEffect) -> &'static str {
     }
 }
 
-fn takes(effect: SettingEffect, state: ProjectState) -> String {
+fn effect_text(effect: SettingEffect, state: ProjectState) -> String {
     match (effect, state) {
         (_, ProjectState::Init) => "when the project starts".to_owned(),
         (_, ProjectState::Suspend | ProjectState::Failed) => "when the project goes on".to_owned(),
@@ -192,7 +193,7 @@ fn takes(effect: SettingEffect, state: ProjectState) -> String {
 pub(super) fn with(spec: &ProjectSpec, key: &str, text: &str) -> Result<ProjectSpec, String> {
     let parse = |value: Option<Value>| -> Result<ProjectSpec, String> {
         let mut root = serde_json::to_value(spec).map_err(|e| e.to_string())?;
-        put(&mut root, key, value);
+        put_value(&mut root, key, value);
         serde_json::from_value(root).map_err(|e| e.to_string())
     };
     if text.is_empty() {
@@ -216,7 +217,7 @@ pub(super) fn with(spec: &ProjectSpec, key: &str, text: &str) -> Result<ProjectS
     Err(first.unwrap_or_else(|| "cannot be read".to_owned()))
 }
 
-fn put(root: &mut Value, key: &str, value: Option<Value>) {
+fn put_value(root: &mut Value, key: &str, value: Option<Value>) {
     let mut at = root;
     let mut parts = key.split('.').peekable();
     while let Some(part) = parts.next() {
@@ -239,7 +240,7 @@ fn put(root: &mut Value, key: &str, value: Option<Value>) {
     }
 }
 
-/// The option's value in words; empty: the default.
+/// The option's value as text; empty for the default.
 pub(super) fn shown(root: &Value, key: &str) -> String {
     let found = key
         .split('.')
@@ -262,7 +263,7 @@ mod tests {
 
     use super::*;
 
-    fn set(state: ProjectState, settings: &[(&str, &str)]) -> Result<Changed, String> {
+    fn set(state: ProjectState, settings: &[(&str, &str)]) -> Result<SpecUpdate, String> {
         let old = ProjectSpec {
             name: "p".into(),
             ..Default::default()

@@ -1,4 +1,4 @@
-//! The names of a spec's keys in forms.
+//! The English and Chinese labels of spec keys in the console's forms.
 
 /// Key, English label and Chinese label. `messages` stands for the sections `kafka` and `rocketmq`.
 #[rustfmt::skip]
@@ -39,6 +39,7 @@ pub(super) const LABELS: &[(&str, &str, &str)] = &[
     ("full.max_conflicts", "Limit of conflicts", "冲突行数上限"),
     ("full.max_replica_lag_seconds", "Limit of replica lag in seconds", "副本延迟上限（秒）"),
     ("full.lock_keyless_tables", "Lock tables without a key", "复制时锁定无键表"),
+    ("full.direct_load", "Direct load", "旁路导入"),
     ("incremental.lanes", "Lanes", "并行通道数"),
     ("incremental.caught_up_seconds", "Caught up below, in seconds", "视为追平的延迟（秒）"),
     ("incremental.retention_hours", "Log retention in hours", "变更日志保留时间（小时）"),

@@ -18,7 +18,7 @@ use super::{ProjectApi, find, public};
 use crate::health;
 
 /// Projects of a batch.
-const MOST: usize = 1_000;
+const MAX_BATCH_PROJECTS: usize = 1_000;
 
 fn error(failure: &Failure) -> ErrorInfo {
     ErrorInfo::new(failure.code(), failure.text(), &failure.fields(), 0)
@@ -29,7 +29,7 @@ fn spec_of(project: &Project) -> ProjectSpec {
 }
 
 /// Why the operation cannot be done to the project now, if so.
-fn unfit(project: &Project, operation: BatchOperation) -> Option<String> {
+fn operation_obstacle(project: &Project, operation: BatchOperation) -> Option<String> {
     use ProjectState as S;
     let allowed: &[S] = match operation {
         BatchOperation::Unspecified => &[],
@@ -153,20 +153,28 @@ impl ProjectApi {
             }
             projects.retain(|p| wanted.contains(&p.id));
         }
-        if projects.len() > MOST {
+        if projects.len() > MAX_BATCH_PROJECTS {
             return Err(Failure::new(
                 codes::api::INVALID_ARGUMENT,
-                format!("{} projects are selected; at most {MOST} at once", projects.len()),
+                format!(
+                    "{} projects are selected; at most {MAX_BATCH_PROJECTS} at once",
+                    projects.len()
+                ),
             ));
         }
         let mut results = Vec::new();
         for project in projects {
-            results.push(self.one(&project, r.operation(), r.dry_run).await);
+            results.push(self.run_on_project(&project, r.operation(), r.dry_run).await);
         }
         Ok(BatchProjectsResponse { results })
     }
 
-    async fn one(&self, project: &Project, operation: BatchOperation, dry_run: bool) -> BatchResult {
+    async fn run_on_project(
+        &self,
+        project: &Project,
+        operation: BatchOperation,
+        dry_run: bool,
+    ) -> BatchResult {
         let mut result = BatchResult {
             id: project.id.clone(),
             name: spec_of(project).name,
@@ -174,7 +182,7 @@ impl ProjectApi {
             eligible: true,
             ..Default::default()
         };
-        if let Some(why) = unfit(project, operation) {
+        if let Some(why) = operation_obstacle(project, operation) {
             result.eligible = false;
             result.error = Some(error(&Failure::new(codes::api::WRONG_STATE, why)));
             return result;
@@ -317,7 +325,7 @@ mod tests {
             };
             states
                 .iter()
-                .map(|s| unfit(&project(*s), operation).is_none())
+                .map(|s| operation_obstacle(&project(*s), operation).is_none())
                 .collect()
         };
         let (t, f) = (true, false);
@@ -340,7 +348,7 @@ mod tests {
             }),
             ..Default::default()
         };
-        assert!(unfit(&project, BatchOperation::Resume).is_some());
-        assert!(unfit(&project, BatchOperation::Release).is_none());
+        assert!(operation_obstacle(&project, BatchOperation::Resume).is_some());
+        assert!(operation_obstacle(&project, BatchOperation::Release).is_none());
     }
 }

@@ -30,13 +30,14 @@ impl ProjectApi {
             return self.cut_over(&state, record, &request).await;
         }
         if request.ask_before_stop && !request.set_read_only {
-            let words = "`ask_before_stop` needs `set_read_only`: without it the switchover asks in any case";
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+            let message =
+                "`ask_before_stop` needs `set_read_only`: without it the switchover asks in any case";
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         }
         // Replicated DDL expects the constraints to be missing, and a reverse project stops at the DDL that creates them.
         let takes_ddl = !spec_of(record).replicates_ddl()
             && !spec_of(record).follows_columns()
-            && state.way_back(&project).is_none();
+            && state.opposite_project(&project).is_none();
         let wanted = StartSwitchover {
             prepares: state.supports(Feature::SwitchoverPreparation) && !request.verify_at_rest,
             prepares_constraints: takes_ddl && record.objects.iter().any(can_be_prepared),
@@ -182,8 +183,8 @@ impl ProjectApi {
             ..Default::default()
         };
         if *request != plain {
-            let words = "`emergency` does not use the source, and takes no other option than `dry_run`";
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+            let message = "`emergency` does not use the source, and takes no other option than `dry_run`";
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         }
         let id = public(record)?.id;
         let wanted = StartSwitchover {

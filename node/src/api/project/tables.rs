@@ -1,4 +1,4 @@
-//! Lists the tables and views that a project moves.
+//! Lists the tables and views that a project migrates.
 
 use oms_proto::{meta::SelectedObject, v1::ChangedObject};
 

@@ -1,4 +1,4 @@
-//! Takes an offered action by making the calls of which it consists.
+//! Executes an offered action by making its API calls.
 
 use oms_core::{Failure, TableName, codes};
 use oms_proto::v1::{
@@ -12,13 +12,13 @@ use tonic::{Request, Response, Status};
 
 use super::{ProjectApi, find};
 use crate::{
-    actions::{Call, Offer, Resumption, offers},
+    actions::{Call, OfferedAction, ResumeChoice, offers},
     api::status,
 };
 
 impl ProjectApi {
     pub(super) async fn take(&self, request: TakeActionRequest) -> Result<Response<Project>, Status> {
-        let Offer { action, calls } = self.chosen(&request).await.map_err(status)?;
+        let OfferedAction { action, calls } = self.chosen_offer(&request).await.map_err(status)?;
         for call in calls {
             self.make_call(action.project.clone(), call).await?;
         }
@@ -28,7 +28,7 @@ impl ProjectApi {
             .await
     }
 
-    async fn chosen(&self, request: &TakeActionRequest) -> Result<Offer, Failure> {
+    async fn chosen_offer(&self, request: &TakeActionRequest) -> Result<OfferedAction, Failure> {
         let state = self.0.visible().await?;
         find(&state, &request.project)?;
         let offered = offers(&state, &request.project);
@@ -37,11 +37,11 @@ impl ProjectApi {
             .into_iter()
             .find(|offer| offer.action.id == request.action)
         else {
-            let words = match ids.is_empty() {
+            let message = match ids.is_empty() {
                 true => format!("project {:?} has no action now", request.project),
                 false => format!("project {:?} now has: {}", request.project, ids.join(", ")),
             };
-            return Err(Failure::new(codes::api::ACTION_NOT_OFFERED, words));
+            return Err(Failure::new(codes::api::ACTION_NOT_OFFERED, message));
         };
         if offer.action.destroys_data && !request.accept_data_loss {
             let consequence = offer.action.consequence.unwrap_or_default();
@@ -59,13 +59,13 @@ impl ProjectApi {
             Call::Resume(resumption) => {
                 let request = ResumeProjectRequest {
                     project,
-                    safe_mode: resumption == Resumption::SafeMode,
+                    safe_mode: resumption == ResumeChoice::SafeMode,
                     skip_transaction: match resumption {
-                        Resumption::SkipTransaction(number) => number,
+                        ResumeChoice::SkipTransaction(number) => number,
                         _ => 0,
                     },
-                    ddl_applied: resumption == Resumption::DdlApplied,
-                    accept_destination: resumption == Resumption::AcceptDestination,
+                    ddl_applied: resumption == ResumeChoice::DdlApplied,
+                    accept_destination: resumption == ResumeChoice::AcceptDestination,
                 };
                 self.resume_project(Request::new(request)).await.map(drop)
             }

@@ -15,19 +15,19 @@ use tonic::{Request, Status};
 
 use super::{
     ProjectApi, Streaming,
-    convergence::{Settlement, SettlementWait},
+    convergence::{SettlementState, SettlementWait},
     find, public,
 };
 use crate::{access::Principal, api::status, trust::ConnectionOrigin};
 
 /// How often progress is shown.
-const EVERY: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// After how many messages of a stream of all projects its caller is identified again.
-const IDENTIFY_EVERY: u64 = 5;
-/// How often a caller that waits to catch up is checked.
-const CHECK: Duration = Duration::from_millis(200);
+const MESSAGES_PER_AUTHENTICATION: u64 = 5;
+/// The polling interval of a wait for catching up.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// For the Store to compare the catalog of a source that logs no DDL.
-const AWAIT_CATALOG: Duration = Duration::from_secs(10);
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ProjectApi {
     pub(super) async fn watch(&self, name: &str) -> Result<Streaming<ProjectSnapshot>, Failure> {
@@ -37,7 +37,7 @@ impl ProjectApi {
         let stream = stream::unfold(Some((projects, id, changes, None)), |seat| async move {
             let (projects, id, mut changes, last_version) = seat?;
             // Wait for a change of this project or the next tick, whichever comes first.
-            let deadline = tokio::time::Instant::now() + EVERY;
+            let deadline = tokio::time::Instant::now() + PROGRESS_INTERVAL;
             loop {
                 let state = match projects.0.metadata.state() {
                     Ok(state) => state,
@@ -80,8 +80,8 @@ impl ProjectApi {
         let next = |(call, mut caller, sent): ((Self, _, Option<ConnectionOrigin>, _), Principal, u64)| async move {
             let (projects, headers, opened, request) = &call;
             if sent > 0 {
-                tokio::time::sleep(EVERY).await;
-                if sent.is_multiple_of(IDENTIFY_EVERY) {
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
+                if sent.is_multiple_of(MESSAGES_PER_AUTHENTICATION) {
                     caller = projects
                         .0
                         .authentication
@@ -99,7 +99,7 @@ impl ProjectApi {
 
     /// Asks the destination itself: an idle component may not have noticed yet that it was restored.
     async fn destination_holds(&self, id: &str, target: &Position) -> Result<bool, Failure> {
-        const ASK_AGAIN: Duration = Duration::from_millis(200);
+        const RETRY_DELAY: Duration = Duration::from_millis(200);
         // A table leaves the stream before the checkpoint passes, and this node may not have heard of that yet.
         let state = match self.0.metadata.latest().await {
             Err(failure) if failure.is_transient() => return Ok(false),
@@ -118,7 +118,7 @@ impl ProjectApi {
             Ok(true) => Ok(true),
             Err(failure) if !failure.is_transient() => Err(failure),
             Ok(false) | Err(_) => {
-                tokio::time::sleep(ASK_AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 Ok(false)
             }
         }
@@ -167,8 +167,8 @@ impl ProjectApi {
         let data_source = self.0.data_source(&state, &record.source_id)?;
         let catalog = data_source.as_source()?.column_changes(record);
         if let Some(catalog) = catalog.filter(|_| oms_plan::spec_of(record).replicates_ddl()) {
-            // The log tells of a schema change only once the Store has seen it. One that is down delays the target, too.
-            drop(tokio::time::timeout(AWAIT_CATALOG, catalog.captured_tables()).await);
+            // The log shows a schema change only once the Store has seen it. One that is down delays the target, too.
+            drop(tokio::time::timeout(CATALOG_TIMEOUT, catalog.captured_tables()).await);
         }
         let target = data_source.reader()?.current_position().await?;
         // A polled source proves its continuity by the rows of the captured tables.
@@ -181,7 +181,7 @@ impl ProjectApi {
         let stream = stream::unfold(Some(state), |seat| async move {
             let (projects, id, source, target, first, mut settlement) = seat?;
             if !first {
-                tokio::time::sleep(CHECK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             let look = async {
                 let state = projects.0.metadata.state()?;
@@ -215,7 +215,7 @@ impl ProjectApi {
             // While the other direction does not replicate, this one is all that there is to wait for.
             let done = match &mut settlement {
                 Some(wait) => match Box::pin(wait.check(&projects.0, &id)).await {
-                    Ok(state) => state != Settlement::Pending,
+                    Ok(state) => state != SettlementState::Pending,
                     Err(failure) => return Some((Err(status(failure)), None)),
                 },
                 None => false,
@@ -262,13 +262,13 @@ fn all_tables_stream(project: &Project) -> Result<bool, Failure> {
         return Ok(project.table_states.is_empty());
     };
     let name = oms_core::TableName::new(&name.database, &name.table);
-    let words = format!(
+    let message = format!(
         "{name} is {}: {} {}",
         state.name().to_lowercase(),
         error.code,
         error.message
     );
-    Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, words))
+    Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message))
 }
 
 /// Refuses to call a reverse project caught up while the old database has writes of others, which the new one lacks.
@@ -286,11 +286,11 @@ fn ensure_only_writer(state: &MetaState, project: &Project) -> Result<(), Failur
     if tables.is_empty() {
         return Ok(());
     }
-    let words = format!(
+    let message = format!(
         "others have written the old database after the switchover, and that is not replicated: {}",
         oms_core::listed(&tables)
     );
-    Err(Failure::new(codes::switchover::SOURCE_WRITTEN, words))
+    Err(Failure::new(codes::switchover::SOURCE_WRITTEN, message))
 }
 
 /// Refuses to wait for a project that has failed, and says why it has.

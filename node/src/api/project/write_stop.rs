@@ -7,17 +7,17 @@ use oms_proto::{
     v1::{ChangeVerification, ObjectKind, SchemaObject, StepKind, SwitchStepKind, SwitchoverEstimate},
 };
 
-/// What a sub-step's commands to the metadata and the start of its components take.
+/// The time for a sub-step's metadata commands and the start of its components.
 const SUB_STEP_MS: u64 = 50;
 /// Stands in for a session that could not be measured.
-const USUAL_SESSION_MS: u64 = 20;
-/// Where the project has executed no DDL, a statement is taken for so many sessions.
+const DEFAULT_SESSION_MS: u64 = 20;
+/// If the project has executed no DDL, a statement is estimated to take as long as this many sessions.
 const SESSIONS_PER_DDL: u64 = 5;
 /// A trigger or event is created at the destination, and for reverse replication tried and replaced at the source.
 const STATEMENTS_PER_REPLACED_PROGRAM: u64 = 5;
 
-/// The work of a sub-step at the databases, one piece after the other.
-struct Work {
+/// The sequential database work of one sub-step.
+struct SubStepWork {
     sessions: u64,
     /// Readings of all tables' definitions.
     definitions: u64,
@@ -25,7 +25,7 @@ struct Work {
     destination_cycles: u64,
 }
 
-/// What a dry run knows of the write stop.
+/// The inputs of a dry run's estimate of the write stop.
 pub(super) struct WriteStop<'a> {
     pub(super) record: &'a ProjectRecord,
     pub(super) wanted: &'a StartSwitchover,
@@ -40,7 +40,7 @@ pub(super) struct WriteStop<'a> {
 impl WriteStop<'_> {
     /// One for each sub-step after the stop position.
     pub(super) fn estimates(&self) -> Vec<SwitchoverEstimate> {
-        let work = |sessions, definitions, source_cycles, destination_cycles| Work {
+        let work = |sessions, definitions, source_cycles, destination_cycles| SubStepWork {
             sessions,
             definitions,
             source_cycles,
@@ -78,7 +78,7 @@ impl WriteStop<'_> {
     }
 
     fn session_ms(&self) -> u64 {
-        self.timings.map_or(USUAL_SESSION_MS, |t| t.session_ms)
+        self.timings.map_or(DEFAULT_SESSION_MS, |t| t.session_ms)
     }
 
     /// Adds the work to what is particular to the sub-step.
@@ -86,7 +86,7 @@ impl WriteStop<'_> {
         &self,
         step: SwitchStepKind,
         (ms, mut basis): (u64, String),
-        work: &Work,
+        work: &SubStepWork,
     ) -> SwitchoverEstimate {
         let timings = self.timings.unwrap_or_default();
         let requests = work.sessions * self.session_ms() + work.definitions * timings.definitions_ms;

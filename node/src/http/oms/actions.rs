@@ -31,7 +31,7 @@ pub(super) async fn act(
                     name: r.required("sinkEndpointId")?,
                 })
                 .await?;
-            let spec = Some(spec::of(r, destination.get_ref())?);
+            let spec = Some(spec::from_request(r, destination.get_ref())?);
             projects
                 .create_project(CreateProjectRequest { spec })
                 .await?

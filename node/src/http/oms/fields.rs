@@ -7,11 +7,11 @@ use tonic::Status;
 
 use super::json::JsonValue;
 
-const MOST_PER_PAGE: u64 = 150;
+const MAX_PAGE_SIZE: u64 = 150;
 static ABSENT: JsonValue<'static> = JsonValue::Null;
 
-pub(super) fn invalid(words: impl Into<String>) -> Status {
-    status_of(codes::api::INVALID_ARGUMENT, words)
+pub(super) fn invalid(message: impl Into<String>) -> Status {
+    status_of(codes::api::INVALID_ARGUMENT, message)
 }
 
 /// A JSON value of a request; null stands for an absent value.
@@ -125,7 +125,7 @@ impl<'v> RequestFields<'v> {
         let size = Some(self.number("pageSize")?)
             .filter(|size| *size > 0)
             .unwrap_or(10);
-        Ok((self.number("pageNumber")?.max(1), size.min(MOST_PER_PAGE)))
+        Ok((self.number("pageNumber")?.max(1), size.min(MAX_PAGE_SIZE)))
     }
 
     /// Sorts by `sortField` and `order`; `times` gives when an item was created and changed.

@@ -29,7 +29,7 @@ use self::{
     fields::{ActionReply, RequestFields},
     json::JsonValue,
 };
-use super::{browser::is_foreign, challenging};
+use super::{browser::is_foreign, with_auth_challenge};
 use crate::{
     api::{Backend, status},
     request_body,
@@ -76,7 +76,7 @@ async fn progress(
     request: Request,
 ) -> Response {
     let (begun, (head, _)) = (Instant::now(), request.into_parts());
-    let words = match kind.as_str() {
+    let message = match kind.as_str() {
         "migrations" => "Migration",
         "sync" => "Sync",
         _ => return StatusCode::NOT_FOUND.into_response(),
@@ -84,7 +84,7 @@ async fn progress(
     let asking = async {
         Ok(views::legacy_progress(
             &admit(&backend, services, &head).await?.snapshot(&project).await?,
-            words,
+            message,
         )
         .into())
     };
@@ -94,7 +94,7 @@ async fn progress(
 /// Refuses who has no identity before a body is read, and the pages of a browser, which reach a node on the same machine.
 async fn admit(backend: &Backend, services: Router, head: &Parts) -> Result<LocalApiClient, Status> {
     let opened = head.extensions.get::<ConnectionOrigin>().copied();
-    let denied = |words: &str| Err(status_of(codes::api::PERMISSION_DENIED, words));
+    let denied = |message: &str| Err(status_of(codes::api::PERMISSION_DENIED, message));
     if head.headers.contains_key(header::ORIGIN) {
         return denied("this API is for scripts, and refuses requests with the header Origin");
     }
@@ -146,5 +146,5 @@ fn envelope(outcome: Result<ActionReply, Status>, begun: Instant) -> Response {
         Some(Code::PermissionDenied) => StatusCode::FORBIDDEN,
         _ => StatusCode::OK,
     };
-    challenging((status, Json(body)).into_response())
+    with_auth_challenge((status, Json(body)).into_response())
 }

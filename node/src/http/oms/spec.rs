@@ -3,6 +3,7 @@
 
 use oms_core::MessageSection;
 use oms_proto::v1::{DataSource, DatabaseSelection, ProjectSpec, TableSelection};
+use oms_sql::quote_identifier;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tonic::Status;
@@ -34,7 +35,7 @@ const LEVELS: [(&str, &str); 4] = [
 ];
 const PARTITIONS: [(&str, &str); 3] = [("ONE", "one"), ("HASH", "hash"), ("TABLE", "table")];
 /// Seconds between heartbeat messages, where they are asked for.
-const HEARTBEAT: u32 = 10;
+const HEARTBEAT_SECONDS: u32 = 10;
 
 /// Our name of a field's value; null if it is absent.
 fn choice(of: RequestFields<'_>, key: &str, names: &[(&str, &str)]) -> Result<Value, Status> {
@@ -77,11 +78,11 @@ fn without_nulls(value: Value) -> Value {
     }
 }
 
-fn typed<T: DeserializeOwned>(value: Value) -> Result<T, Status> {
+fn deserialize_value<T: DeserializeOwned>(value: Value) -> Result<T, Status> {
     serde_json::from_value(without_nulls(value)).map_err(|e| invalid(e.to_string()))
 }
 
-pub(super) fn of(r: RequestFields<'_>, destination: &DataSource) -> Result<ProjectSpec, Status> {
+pub(super) fn from_request(r: RequestFields<'_>, destination: &DataSource) -> Result<ProjectSpec, Status> {
     let kind = destination
         .connection
         .as_ref()
@@ -168,7 +169,7 @@ pub(super) fn of(r: RequestFields<'_>, destination: &DataSource) -> Result<Proje
     }
     Ok(ProjectSpec {
         databases,
-        ..typed(spec)?
+        ..deserialize_value(spec)?
     })
 }
 
@@ -233,7 +234,7 @@ fn database(database: RequestFields<'_>, to_queue: bool) -> Result<DatabaseSelec
         let renames = columns
             .filter(|(from, to)| !to.is_empty() && from != to)
             .map(|(from, to)| json!({ "from": from, "to": to }));
-        typed::<TableSelection>(json!({
+        deserialize_value::<TableSelection>(json!({
             "name": table.required("name")?,
             "rename_to": renamed(table).filter(|_| !to_queue),
             "filter": table.text("whereClause"),
@@ -245,13 +246,9 @@ fn database(database: RequestFields<'_>, to_queue: bool) -> Result<DatabaseSelec
         .into_iter()
         .map(table)
         .collect::<Result<_, Status>>()?;
-    let named = typed(json!({ "name": database.required("name")?, "rename_to": renamed(database) }))?;
+    let named =
+        deserialize_value(json!({ "name": database.required("name")?, "rename_to": renamed(database) }))?;
     Ok(DatabaseSelection { tables, ..named })
-}
-
-/// A name in a rule, where it is no pattern.
-fn literal(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 fn rules(mapping: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
@@ -278,7 +275,7 @@ fn rules(mapping: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
             for pattern in objects(database).into_iter().map(|object| object.text("name")) {
                 let to = renamed(database)
                     .filter(|_| databases == "databases")
-                    .map(|to| format!("={}.{pattern}", literal(&to)));
+                    .map(|to| format!("={}.{pattern}", quote_identifier(&to)));
                 refuse_if(
                     to.is_some() && pattern.contains(['*', '?', '[']),
                     "WILDCARD in a renamed database",
@@ -286,7 +283,7 @@ fn rules(mapping: RequestFields<'_>, to_queue: bool) -> Result<Value, Status> {
                 )?;
                 rules.push(format!(
                     "{}.{pattern}{}",
-                    literal(&database.required("name")?),
+                    quote_identifier(&database.required("name")?),
                     to.unwrap_or_default()
                 ));
             }
@@ -317,8 +314,8 @@ fn messages(r: RequestFields<'_>, section: MessageSection) -> Result<Value, Stat
             let topic = Some(topic).filter(|topic| !(topic.is_empty() || is_pattern && *topic == name));
             let tables = format!(
                 "{}.{}",
-                literal(&database.text("name")),
-                if is_pattern { name } else { literal(&name) }
+                quote_identifier(&database.text("name")),
+                if is_pattern { name } else { quote_identifier(&name) }
             );
             topics.extend(
                 (topic.is_some() || !keys.is_empty())
@@ -333,7 +330,7 @@ fn messages(r: RequestFields<'_>, section: MessageSection) -> Result<Value, Stat
         "format": format,
         "partition": choice(common, "mqPartitionMode", &PARTITIONS)?,
         "topics": topics,
-        "heartbeat_seconds": changes.texts("recordTypeWhiteList").iter().any(|name| name == "HEARTBEAT").then_some(HEARTBEAT),
+        "heartbeat_seconds": changes.texts("recordTypeWhiteList").iter().any(|name| name == "HEARTBEAT").then_some(HEARTBEAT_SECONDS),
     });
     if section == MessageSection::Rocketmq {
         options["producer_group"] = common.text("rocketMqProducerGroup").into();
@@ -367,7 +364,8 @@ mod tests {
         };
         let text = request.to_string();
         let request: JsonValue<'_> = serde_json::from_str(&text).unwrap();
-        let spec = of(RequestFields(&request), &destination).map_err(|status| status.message().to_owned())?;
+        let spec = from_request(RequestFields(&request), &destination)
+            .map_err(|status| status.message().to_owned())?;
         oms_plan::check_spec(
             &spec,
             &CONNECTORS.descriptor(DataSourceKind::Mysql).unwrap().capabilities,

@@ -333,7 +333,7 @@ pub(super) fn legacy_progress(seen: &ProjectOverview, word: &str) -> Value {
     view
 }
 
-/// What all versions of the progress have, with this word in the names of steps.
+/// The fields common to all versions of the progress response, with `word` in the names of steps.
 fn with_names(seen: &ProjectOverview, word: &str) -> Value {
     let mut view = json!({
         "status": seen.project.state().name(),

@@ -8,7 +8,7 @@ mod chinese;
 
 use std::fmt;
 
-/// What a component does about an error.
+/// A component's reaction to an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disposition {
     /// Expected to pass by itself: retry with back-off until the retry window ends.
@@ -46,22 +46,22 @@ impl ErrorCode {
         self.0.title
     }
 
-    /// Why it happens.
+    /// The cause of the error.
     pub fn cause(self) -> &'static str {
         self.0.cause
     }
 
-    /// What the reader should do.
+    /// The action that the user should take.
     pub fn action(self) -> &'static str {
         self.0.action
     }
 
-    /// What a component does about it.
+    /// A component's reaction to the error.
     pub fn disposition(self) -> Disposition {
         self.0.disposition
     }
 
-    /// The end at which the error occurs, `source` or `destination`, if the code tells.
+    /// The end at which the error occurs, `source` or `destination`, if the code implies one.
     pub fn end(self) -> Option<&'static str> {
         let of_destination = [
             codes::apply::ROW_MISSING,

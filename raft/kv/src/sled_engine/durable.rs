@@ -7,11 +7,11 @@ use crate::error::KvResult;
 /// Lets concurrent durable writers share a sync: one waiting writer runs it on behalf of all whose batches were applied
 /// before it started.
 pub(super) struct GroupSync {
-    progress: Mutex<Progress>,
+    progress: Mutex<SyncProgress>,
     changed: Condvar,
 }
 
-struct Progress {
+struct SyncProgress {
     durable: u64,
     running: bool,
 }
@@ -20,7 +20,7 @@ impl GroupSync {
     /// Everything up to `durable` is on disk already.
     pub(super) fn new(durable: u64) -> Self {
         Self {
-            progress: Mutex::new(Progress {
+            progress: Mutex::new(SyncProgress {
                 durable,
                 running: false,
             }),

@@ -21,12 +21,12 @@ pub use files::{FileSync, OsFileSync};
 use record::{HEADER_KEY, STATE_KEY, StoredState};
 use witness::WitnessFile;
 
-/// How to open a [`SledEngine`].
+/// The options for opening a [`SledEngine`].
 #[derive(Clone)]
 pub struct SledOptions {
     /// Memory for sled's page cache, in bytes.
     pub cache_bytes: u64,
-    /// How long to wait for another holder of the directory to let go.
+    /// How long to wait for another process to release the directory.
     pub lock_wait: Duration,
     /// How files reach the disk; anything but [`OsFileSync`] is for tests.
     pub sync: Arc<dyn FileSync>,
@@ -54,14 +54,14 @@ impl Default for SledOptions {
 /// every record once and compares; anything missing or altered is [`KvError::Damaged`].
 pub struct SledEngine {
     db: sled::Db,
-    state: RwLock<Shared>,
+    state: RwLock<WriteState>,
     group: GroupSync,
     files: DataFiles,
     witness: WitnessFile,
     path: PathBuf,
 }
 
-struct Shared {
+struct WriteState {
     stored: StoredState,
     failed: Option<String>,
 }
@@ -85,14 +85,14 @@ impl SledEngine {
         match Self::start(&db, path, options, witness) {
             Ok((stored, files, witness, path)) => Ok(Self {
                 db,
-                state: RwLock::new(Shared { stored, failed: None }),
+                state: RwLock::new(WriteState { stored, failed: None }),
                 group: GroupSync::new(stored.sequence),
                 files,
                 witness,
                 path,
             }),
             Err(error) => {
-                // Closing a damaged database may panic as well; the error found first is the one to tell.
+                // Closing a damaged database may panic as well; the error found first is the one to report.
                 let _ = catch_unwind(AssertUnwindSafe(move || drop(db)));
                 Err(error)
             }
@@ -157,14 +157,14 @@ impl SledEngine {
         Ok((stored, files, witness, path))
     }
 
-    fn read_lock(&self) -> KvResult<RwLockReadGuard<'_, Shared>> {
+    fn read_lock(&self) -> KvResult<RwLockReadGuard<'_, WriteState>> {
         self.state.read().map_err(|_| KvError::Stopped {
             cause: "a writer panicked".to_owned(),
         })
     }
 
     /// Flushes sled, syncs its files and notes the acknowledged number; returns that number.
-    fn harden(&self) -> KvResult<u64> {
+    fn make_durable(&self) -> KvResult<u64> {
         let sequence = {
             let shared = self.read_lock()?;
             if let Some(cause) = &shared.failed {
@@ -194,7 +194,7 @@ impl SledEngine {
         })
     }
 
-    fn apply(&self, shared: &mut Shared, batch: &WriteBatch) -> KvResult<()> {
+    fn apply(&self, shared: &mut WriteState, batch: &WriteBatch) -> KvResult<()> {
         if let Some(cause) = &shared.failed {
             return Err(KvError::Stopped { cause: cause.clone() });
         }
@@ -279,14 +279,14 @@ impl KvEngine for SledEngine {
             shared.stored.sequence
         };
         match durability {
-            Durability::Durable => self.group.wait_for(sequence, || self.harden()),
+            Durability::Durable => self.group.wait_for(sequence, || self.make_durable()),
             Durability::Buffered => Ok(()),
         }
     }
 
     fn sync(&self) -> KvResult<()> {
         let sequence = self.read_lock()?.stored.sequence;
-        self.group.wait_for(sequence, || self.harden())
+        self.group.wait_for(sequence, || self.make_durable())
     }
 
     fn header(&self) -> DataHeader {

@@ -1,4 +1,4 @@
-//! How records and totals are stored in sled.
+//! The storage format of records and totals in sled.
 //!
 //! A record is `prefix key -> tag, checksum, value`. A value over [`INLINE_BYTES`] is cut into parts
 //! under keys of their own: sled keeps up to 17 neighbours in one page, and a page over 128 KiB would

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use oms_kv::FileSync;
 
-/// Stands in for `fsync`: at each sync of a file the disk gets the file's content of that moment, at
-/// each sync of a directory it forgets the files that were removed. What was never synced is not there.
+/// Stands in for `fsync`: a file sync copies the file's current content to the model disk, and a directory sync drops
+/// the removed files. What was never synced is not there.
 pub(crate) struct ShadowDisk {
     live: PathBuf,
     disk: Mutex<tempfile::TempDir>,
@@ -20,7 +20,7 @@ pub(crate) struct ShadowDisk {
 }
 
 impl ShadowDisk {
-    pub(crate) fn of(live: &Path) -> Self {
+    pub(crate) fn new(live: &Path) -> Self {
         Self {
             live: live.to_path_buf(),
             disk: Mutex::new(tempfile::tempdir().unwrap()),

@@ -1,5 +1,5 @@
-//! Additions whose rows the project copies by its table states. The sub-project checks and creates the objects. Its step of
-//! full import has no component: it shows how far that copy is.
+//! Adds tables to a running project by copying them within the project, tracked by its table states. The sub-project
+//! checks and creates the objects. Its step of full import has no component: it shows how far that copy is.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use crate::{
     verification,
 };
 
-/// How far a project is with the tables of an addition.
+/// The copy progress of the tables of an addition.
 pub(crate) enum CopyState {
     UnderWay,
     /// One of them is, with this error.
@@ -76,7 +76,7 @@ pub(crate) fn copy_state(state: &MetaState, sub: &Project) -> Option<CopyState> 
     copied_addition(parent).filter(|change| change.sub_project == sub.id)?;
     let tables = detached(parent);
     let parked = tables.iter().filter_map(|s| Some((name_of(s), s.error.clone()?)));
-    // A child that is parked with its parent has this code, and does not tell the cause.
+    // A child that is parked with its parent has this code, and does not name the cause.
     let cause = parked.min_by_key(|(_, error)| error.code == codes::apply::TABLE_NOT_STREAMING.as_str());
     if let Some((name, error)) = cause {
         let message = format!("{}: {}", quoted(&name.database, &name.table), error.message);
@@ -134,7 +134,7 @@ fn close(record: &mut ProjectRecord) -> String {
 
 /// Selects the sub-project's objects, and has their changes captured and their rows copied.
 fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
-    join::take_in(record, sub, "", true);
+    join::merge_sub_project(record, sub, "", true);
     let tables = sub.selection.iter().filter(|o| !o.view);
     request(record, tables.filter_map(|o| o.source.clone()).collect(), now);
     join::restart(record, now, false, "");
@@ -208,7 +208,7 @@ impl MetaState {
                 .retain(|s| !s.table.as_ref().is_some_and(|t| is_added(&t.database, &t.table)));
             if let Some((spec, databases)) = project.spec.as_mut().zip(databases) {
                 spec.databases = databases;
-                spec::take_out(spec, &change.objects, &record.selection, true);
+                spec::deselect(spec, &change.objects, &record.selection, true);
             }
         }
         self.expire_verification(now, id, "an addition of tables was aborted");

@@ -15,14 +15,14 @@ use crate::{
     steps::is_passed,
 };
 
-/// The next move.
+/// The next phase of merging a sub-project.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Move {
+enum JoinTransition {
     /// The project's incremental synchronization settles.
     Hold,
-    /// That of the sub-project settles, not before this position.
+    /// The sub-project's incremental synchronization settles, not before this position.
     Drain(String),
-    /// The project takes the objects in, behind this position.
+    /// The project takes over the objects after this position.
     Join(String),
 }
 
@@ -33,13 +33,13 @@ fn incr_sync(record: &ProjectRecord) -> Option<&ComponentRecord> {
         .find(|c| c.kind == ComponentKind::IncrSync.as_str())
 }
 
-/// Where incremental synchronization has settled, if it has.
+/// The position at which incremental synchronization has settled, if it has.
 pub(crate) fn settled(record: &ProjectRecord) -> Option<&String> {
     let facts = incr_sync(record)?.facts.as_ref()?;
     Some(&facts.settled).filter(|p| record.settle && !p.is_empty())
 }
 
-/// Whether everything that the project does to its own rows before it only follows has been done.
+/// Whether the project has finished all work on its rows that precedes pure replication.
 pub(super) fn follows(project: &Project) -> bool {
     project
         .steps
@@ -48,8 +48,8 @@ pub(super) fn follows(project: &Project) -> bool {
         .all(|s| is_passed(s.state()))
 }
 
-/// What is due, if anything. A function of both records: proposed by the controller, checked again when applied.
-fn due(parent: &ProjectRecord, sub: &ProjectRecord) -> Option<Move> {
+/// The phase that is due, if any. A function of both records: proposed by the controller, checked again when applied.
+fn due_transition(parent: &ProjectRecord, sub: &ProjectRecord) -> Option<JoinTransition> {
     let (project, sub_project) = (parent.public.as_ref()?, sub.public.as_ref()?);
     let runs = matches!(
         project.state(),
@@ -72,16 +72,16 @@ fn due(parent: &ProjectRecord, sub: &ProjectRecord) -> Option<Move> {
                 .any(|s| s.kind() == StepKind::IncrTransfer);
             match (ready, continues) {
                 (false, _) => None,
-                (true, true) => Some(Move::Hold),
+                (true, true) => Some(JoinTransition::Hold),
                 // Nothing follows the rows: there is no position to agree on.
                 (true, false) if sub_project.state() == ProjectState::Finished => {
-                    Some(Move::Join(String::new()))
+                    Some(JoinTransition::Join(String::new()))
                 }
                 (true, false) => None,
             }
         }
-        JoinPhase::Hold => settled(parent).map(|p| Move::Drain(p.clone())),
-        JoinPhase::Drain => settled(sub).map(|p| Move::Join(p.clone())),
+        JoinPhase::Hold => settled(parent).map(|p| JoinTransition::Drain(p.clone())),
+        JoinPhase::Drain => settled(sub).map(|p| JoinTransition::Join(p.clone())),
     }
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Pro
     let sub = state.projects.get(&change.sub_project)?;
     let is_due = match sub.copied_by_parent {
         true => copy::is_due(record, sub),
-        false => due(record, sub).is_some(),
+        false => due_transition(record, sub).is_some(),
     };
     is_due.then(|| {
         Body::JoinObjects(JoinObjects {
@@ -102,7 +102,7 @@ pub(crate) fn next_join(state: &MetaState, record: &ProjectRecord, project: &Pro
     })
 }
 
-/// Incremental synchronization restarts, to settle or to go on; what it said before no longer counts.
+/// Restarts incremental synchronization, to settle or to continue, and discards its earlier report.
 pub(crate) fn restart(record: &mut ProjectRecord, now: i64, settle: bool, behind: &str) {
     record.settle = settle;
     behind.clone_into(&mut record.settle_behind);
@@ -116,8 +116,13 @@ pub(crate) fn restart(record: &mut ProjectRecord, now: i64, settle: bool, behind
     }
 }
 
-/// The objects of the sub-project are the project's from now on; it applies their changes behind the position.
-pub(super) fn take_in(record: &mut ProjectRecord, sub: &ProjectRecord, position: &str, keeps_whole: bool) {
+/// Moves the sub-project's objects into the project, which applies their changes after the position.
+pub(super) fn merge_sub_project(
+    record: &mut ProjectRecord,
+    sub: &ProjectRecord,
+    position: &str,
+    keeps_whole: bool,
+) {
     let added = |database: &str, table: &str| {
         sub.selection
             .iter()
@@ -171,7 +176,7 @@ impl MetaState {
         let change = project.changes.last().filter(|k| k.number == c.number);
         let sub = change.and_then(|k| self.projects.get(&k.sub_project)).cloned();
         let next = match sub.as_ref().filter(|_| project.version == c.expected_version) {
-            Some(sub) if !sub.copied_by_parent => due(&parent, sub),
+            Some(sub) if !sub.copied_by_parent => due_transition(&parent, sub),
             Some(sub) if copy::is_due(&parent, sub) => return self.advance_copy(now, &c.project, sub),
             _ => None,
         };
@@ -182,9 +187,9 @@ impl MetaState {
         let keeps_whole = self.supports(Feature::WholeDatabaseSelection);
         if let Some(record) = self.project_mut(&sub_id) {
             match &next {
-                Move::Hold => {}
-                Move::Drain(behind) => restart(record, now, true, behind),
-                Move::Join(_) => release(record, false),
+                JoinTransition::Hold => {}
+                JoinTransition::Drain(behind) => restart(record, now, true, behind),
+                JoinTransition::Join(_) => release(record, false),
             }
             bump(record, now)?;
         }
@@ -192,10 +197,10 @@ impl MetaState {
             return refuse(codes::api::INTERNAL, "the project is gone");
         };
         match &next {
-            Move::Hold => restart(record, now, true, ""),
-            Move::Drain(_) => {}
-            Move::Join(position) => {
-                take_in(record, &sub, position, keeps_whole);
+            JoinTransition::Hold => restart(record, now, true, ""),
+            JoinTransition::Drain(_) => {}
+            JoinTransition::Join(position) => {
+                merge_sub_project(record, &sub, position, keeps_whole);
                 if !position.is_empty() {
                     restart(record, now, false, "");
                 }
@@ -204,12 +209,12 @@ impl MetaState {
         if let Some(project) = record.public.as_mut() {
             if let Some(change) = project.changes.last_mut() {
                 match next {
-                    Move::Hold => {
+                    JoinTransition::Hold => {
                         change.set_state(ObjectChangeState::Integrating);
                         change.set_phase(JoinPhase::Hold);
                     }
-                    Move::Drain(_) => change.set_phase(JoinPhase::Drain),
-                    Move::Join(position) => {
+                    JoinTransition::Drain(_) => change.set_phase(JoinPhase::Drain),
+                    JoinTransition::Join(position) => {
                         end(change, ObjectChangeState::Succeeded, now);
                         change.position = position;
                     }

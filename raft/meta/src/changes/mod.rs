@@ -30,9 +30,9 @@ pub(crate) use copy::{CopyState, copy_state};
 pub(crate) use join::{next_join, restart, settled};
 
 /// Changes that a project remembers.
-const REMEMBERED: usize = 100;
+const MAX_KEPT_CHANGES: usize = 100;
 /// Names in a message.
-const LISTED: usize = 5;
+const MAX_NAMES: usize = 5;
 
 /// Whether it has begun and not ended.
 pub(crate) fn is_under_way(c: &ObjectChange) -> bool {
@@ -47,8 +47,8 @@ pub(crate) fn is_open(c: &ObjectChange) -> bool {
     is_under_way(c) || c.state() == ObjectChangeState::Pending
 }
 
-/// Where incremental synchronization stood when it went on without objects that were removed: its first note afterwards,
-/// which no former owner can make, because the removal raised the epoch.
+/// Records the position from which incremental synchronization continued without the removed objects: its first report
+/// after the removal, which no former owner can make, because the removal raised the epoch.
 pub(crate) fn note_removal(project: &mut Project, applied: &str) {
     for change in &mut project.changes {
         if change.kind() == ObjectChangeKind::Remove && change.position.is_empty() {
@@ -143,8 +143,13 @@ fn takes_changes(
 }
 
 pub(crate) fn listed(names: &[String]) -> String {
-    let shown = names.iter().take(LISTED).cloned().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(LISTED) {
+    let shown = names
+        .iter()
+        .take(MAX_NAMES)
+        .cloned()
+        .collect::<Vec<_>>()
+        .join(", ");
+    match names.len().saturating_sub(MAX_NAMES) {
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
@@ -171,11 +176,11 @@ fn changed(record: &ProjectRecord) -> Vec<ChangedObject> {
         .collect()
 }
 
-/// Puts a change behind the others.
+/// Appends a change to the project's bounded history.
 fn remember(project: &mut Project, change: ObjectChange) {
     let number = project.changes.last().map_or(0, |c| c.number).saturating_add(1);
     project.changes.push(ObjectChange { number, ..change });
-    let excess = project.changes.len().saturating_sub(REMEMBERED);
+    let excess = project.changes.len().saturating_sub(MAX_KEPT_CHANGES);
     project.changes.drain(..excess);
 }
 
@@ -301,7 +306,7 @@ impl MetaState {
             let Some(record) = self.project_mut(&c.project) else {
                 return refuse(codes::api::INTERNAL, "the project is gone");
             };
-            join::take_in(record, &sub, "", keeps_whole);
+            join::merge_sub_project(record, &sub, "", keeps_whole);
             if let Some(project) = record.public.as_mut() {
                 remember(project, change);
             }
@@ -391,7 +396,7 @@ impl MetaState {
                 "nothing would be left of the project; release it instead",
             );
         }
-        // The rows of one could not be told from those of the others.
+        // The rows of one could not be distinguished from those of the others.
         let merged: Vec<String> = record
             .selection
             .iter()
@@ -431,7 +436,7 @@ impl MetaState {
         let left = record.selection.clone();
         if let Some(project) = record.public.as_mut() {
             if let Some(spec) = project.spec.as_mut() {
-                spec::take_out(
+                spec::deselect(
                     spec,
                     &change.objects,
                     &left,
@@ -524,7 +529,7 @@ impl MetaState {
         project.is_some_and(|p| p.changes.iter().any(|c| c.sub_project == sub && is_open(c)))
     }
 
-    /// A sub-project rests, goes on and ends with its project.
+    /// Pauses, resumes or ends a sub-project together with its project.
     pub(crate) fn follow_parent(&mut self, now: i64, id: &str, change: ProjectChange, force: bool) {
         let open = self.projects.get(id).and_then(|r| {
             let change = r.public.as_ref()?.changes.last().filter(|c| is_open(c))?;
@@ -607,7 +612,7 @@ impl MetaState {
         });
     }
 
-    /// What became of a sub-project is shown with its project's change.
+    /// Copies a sub-project's outcome to its project's change.
     pub(crate) fn note_sub_project(&mut self, now: i64, id: &str) {
         let Some(sub) = self.projects.get(id).and_then(|r| r.public.as_ref()) else {
             return;

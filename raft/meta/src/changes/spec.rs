@@ -75,14 +75,14 @@ pub(super) fn add_to(
 
 /// Selects them no more; `left` is what the project still moves. With `keeps_whole`, a database that is selected as a whole stays
 /// so without any table.
-pub(super) fn take_out(
+pub(super) fn deselect(
     spec: &mut ProjectSpec,
     objects: &[ChangedObject],
     left: &[SelectedObject],
     keeps_whole: bool,
 ) {
     if let Some(rules) = &mut spec.rules {
-        let literal = |name: &str| format!("`{}`", name.replace('`', "``"));
+        let literal = oms_sql::quote_identifier;
         let names = objects
             .iter()
             .map(|o| format!("{}.{}", literal(&o.database), literal(&o.table)));
@@ -118,7 +118,7 @@ mod tests {
 
     use super::*;
 
-    /// What a spec selects of tables that exist.
+    /// The existing tables that a spec selects.
     fn selects(spec: &ProjectSpec, exist: &[(&str, &str)]) -> BTreeSet<(String, String)> {
         exist
             .iter()
@@ -189,7 +189,7 @@ mod tests {
                 ..Default::default()
             };
             spec.databases.push(database("listed", vec![by_name("t")]));
-            take_out(&mut spec, &gone, &left, keeps_whole);
+            deselect(&mut spec, &gone, &left, keeps_whole);
             let expected = expected.iter().map(|(d, t)| ((*d).to_owned(), (*t).to_owned()));
             assert_eq!(selects(&spec, &later), expected.collect());
         }
@@ -234,7 +234,7 @@ mod tests {
                 } else if !add && now.contains(&name) && now.len() > 1 {
                     now.remove(&name);
                     let gone = ChangedObject { database: d.into(), table: t.into(), ..Default::default() };
-                    take_out(&mut spec, &[gone], &selected(&now), keeps_whole);
+                    deselect(&mut spec, &[gone], &selected(&now), keeps_whole);
                 }
                 prop_assert_eq!(selects(&spec, &EXIST), now.clone());
                 if keeps_whole {

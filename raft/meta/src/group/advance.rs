@@ -1,4 +1,4 @@
-//! Carries out the moves that the leader proposes for a group.
+//! Applies the state transitions that the leader proposes while sites join or leave a replication group.
 
 use std::sync::Arc;
 

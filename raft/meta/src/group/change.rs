@@ -115,7 +115,7 @@ impl MetaState {
                     return refuse(codes::api::CONFLICT, "no link is to be tried again");
                 }
                 self.change_links(now, &links, resume_link)?;
-                // The version stays, so that a wait of a join or a leave goes on.
+                // The version stays, so that a wait of a join or a leave continues.
                 return Ok(group.version);
             }
         }

@@ -1,4 +1,5 @@
-//! The handover of a join: joining sites stop getting the other sites' writes through the donor, and get them directly.
+//! The handover phase of a join: joining sites switch from receiving other sites' writes through the donor to receiving
+//! them directly.
 
 use oms_proto::{
     meta::{GroupRecord, ProjectRecord, SiteJoin, SiteJoinPhase},
@@ -16,7 +17,7 @@ use crate::{
 };
 
 /// The components that filter the group's own writes: the Store at a polled site, incremental synchronization at others.
-const FILTERS: [ComponentKind; 2] = [ComponentKind::Store, ComponentKind::IncrSync];
+const FILTERING_COMPONENTS: [ComponentKind; 2] = [ComponentKind::Store, ComponentKind::IncrSync];
 
 /// Whether the link is from the donor to a joining site.
 pub(super) fn is_copy(link: &ProjectRecord, join: &SiteJoin) -> bool {
@@ -50,14 +51,14 @@ impl MetaState {
     pub(super) fn has_relay_ended(&self, group: &GroupRecord, join: &SiteJoin) -> bool {
         let mut copies = self.links(group_id(group)).filter(|link| is_copy(link, join));
         copies.all(|link| {
-            let mut filters = FILTERS
+            let mut filters = FILTERING_COMPONENTS
                 .iter()
                 .filter_map(|kind| self.component(project_id(link), *kind));
             filters.all(|c| c.state() != ComponentState::Assigned)
         })
     }
 
-    /// Makes the links to the donor settle during a handover, and go on at any other time.
+    /// Makes the links to the donor settle during a handover, and continue at any other time.
     pub(super) fn update_holds(&mut self, now: i64, group: &GroupRecord) -> CommandResult {
         let is_holding =
             |join: &&SiteJoin| matches!(join.phase(), SiteJoinPhase::Hold | SiteJoinPhase::Handover);
@@ -91,15 +92,18 @@ impl MetaState {
             };
             if link.source_id == join.donor {
                 for component in &mut link.components {
-                    if FILTERS.iter().any(|kind| component.kind == kind.as_str()) {
+                    if FILTERING_COMPONENTS
+                        .iter()
+                        .any(|kind| component.kind == kind.as_str())
+                    {
                         restart_component(component, now);
                     }
                 }
             } else if let Some((_, start)) = starts.iter().find(|(site, _)| *site == link.source_id) {
                 link.log_start.clone_from(start);
             } else {
-                let words = format!("the source of {incoming} has no link to the donor");
-                return refuse(codes::api::INTERNAL, words);
+                let message = format!("the source of {incoming} has no link to the donor");
+                return refuse(codes::api::INTERNAL, message);
             }
             bump(link, now)?;
         }

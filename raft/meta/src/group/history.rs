@@ -1,4 +1,4 @@
-//! Remembers which conflict records a site has, beyond the links that wrote them.
+//! Tracks which conflict records a site holds, also after the links that wrote them are gone.
 
 use oms_proto::{
     meta::{GroupRecord, ProjectRecord, SiteHistory},

@@ -1,4 +1,4 @@
-//! Computes the next move of a group from the state alone, so that any leader can go on with a join or a leave.
+//! Computes a replication group's next state transition from the state alone, so that any leader can continue a join or a leave.
 
 use oms_proto::{
     meta::{GroupRecord, GroupStep, ProjectRecord, SiteJoin, SiteJoinPhase},
@@ -33,7 +33,7 @@ pub struct GroupMove {
 }
 
 impl GroupMove {
-    fn of(step: GroupStep) -> Self {
+    fn from_step(step: GroupStep) -> Self {
         Self {
             step,
             ..Self::default()
@@ -70,7 +70,7 @@ impl MetaState {
             return self
                 .links(id)
                 .all(is_released)
-                .then(|| GroupMove::of(GroupStep::RemoveGroup));
+                .then(|| GroupMove::from_step(GroupStep::RemoveGroup));
         }
         let leaving = sites_in(group, SiteState::Leaving);
         if !leaving.is_empty() {
@@ -78,11 +78,11 @@ impl MetaState {
             if links().all(has_ended) {
                 return links()
                     .all(is_released)
-                    .then(|| GroupMove::of(GroupStep::RemoveSites));
+                    .then(|| GroupMove::from_step(GroupStep::RemoveSites));
             }
             return (!group.paused).then(|| GroupMove {
                 drained: self.link_ids(id, |link| leaving.contains(&link.source_id) && !has_ended(link)),
-                ..GroupMove::of(GroupStep::ReleaseSites)
+                ..GroupMove::from_step(GroupStep::ReleaseSites)
             });
         }
         if group.paused {
@@ -95,7 +95,7 @@ impl MetaState {
         let donor = donor_of(group).filter(|_| !joining.is_empty())?;
         Some(GroupMove {
             created: mesh(&[donor], &joining, true),
-            ..GroupMove::of(GroupStep::BeginJoin)
+            ..GroupMove::from_step(GroupStep::BeginJoin)
         })
     }
 
@@ -119,17 +119,17 @@ impl MetaState {
             SiteJoinPhase::Copy if !others.is_empty() => {
                 all_passed(&is_copy, StepKind::IncrTransfer).then(|| GroupMove {
                     awaited: self.link_ids(id, |link| is_copy(link) || link.destination_id == join.donor),
-                    ..GroupMove::of(GroupStep::HoldDonor)
+                    ..GroupMove::from_step(GroupStep::HoldDonor)
                 })
             }
             SiteJoinPhase::Hold => Some(GroupMove {
                 awaited: self.link_ids(id, is_copy),
                 created: mesh(&others, &join.sites, false),
-                ..GroupMove::of(GroupStep::HandOver)
+                ..GroupMove::from_step(GroupStep::HandOver)
             }),
             SiteJoinPhase::Handover => self
                 .has_relay_ended(group, join)
-                .then(|| GroupMove::of(GroupStep::StartCatchUp)),
+                .then(|| GroupMove::from_step(GroupStep::StartCatchUp)),
             // Safe mode must have ended before a joining site is read: at a polled site it removes rows without a journal entry.
             SiteJoinPhase::Copy | SiteJoinPhase::CatchUp => all_passed(&is_incoming, StepKind::IncrTransfer)
                 .then(|| GroupMove {
@@ -139,7 +139,7 @@ impl MetaState {
                         &[active.as_slice(), join.sites.as_slice()].concat(),
                         false,
                     ),
-                    ..GroupMove::of(GroupStep::StartScan)
+                    ..GroupMove::from_step(GroupStep::StartScan)
                 }),
             SiteJoinPhase::Scan => {
                 let is_linked = all_passed(
@@ -147,7 +147,7 @@ impl MetaState {
                     StepKind::IncrTransfer,
                 );
                 let is_scanned = join.sites.iter().all(|site| self.is_scanned(id, site));
-                (is_linked && is_scanned).then(|| GroupMove::of(GroupStep::Activate))
+                (is_linked && is_scanned).then(|| GroupMove::from_step(GroupStep::Activate))
             }
         }
     }

@@ -13,10 +13,10 @@ impl MetaState {
     /// The refusal of a change to one direction alone; `None` if the project is no link.
     pub fn link_refusal(&self, record: &ProjectRecord) -> Option<(ErrorCode, String)> {
         let (link, group) = (project_name(record), group_name(self.group_of(record)?));
-        let words = format!(
+        let message = format!(
             "project {link:?} is a link of group {group:?}; `omsnode group apply` changes its sites and rules, and `omsnode group delete` ends it"
         );
-        Some((codes::api::LINK_OF_GROUP, words))
+        Some((codes::api::LINK_OF_GROUP, message))
     }
 
     pub(crate) fn protect_links(&self, body: &Body) -> CommandResult {

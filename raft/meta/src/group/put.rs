@@ -100,7 +100,7 @@ impl MetaState {
         (record, wanted): (&GroupRecord, &Group),
         c: &PutGroup,
     ) -> CommandResult {
-        let wrong = |words: String| refuse(codes::api::WRONG_STATE, words);
+        let wrong = |message: String| refuse(codes::api::WRONG_STATE, message);
         let before = old.public.clone().unwrap_or_default();
         let (old_spec, spec) = (
             before.spec.clone().unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! Alerts, and the channels that they are sent to.
+//! Stores alerts and their notification channels.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use super::{Parameter, shortened};
 use crate::state::{CommandResult, MetaState, refuse};
 
 /// Resolved alerts. Firing ones are bounded by projects and nodes.
-const MOST: usize = 2_000;
-const MOST_CHANNELS: usize = 32;
+const MAX_RESOLVED_ALERTS: usize = 2_000;
+const MAX_CHANNELS: usize = 32;
 const MAX_SILENCE_SECONDS: u64 = 30 * 86_400;
 
 fn fires(record: &AlertRecord) -> bool {
@@ -73,8 +73,8 @@ impl MetaState {
                 "a channel's name has 1 to 50 characters",
             );
         }
-        if channels.len() >= MOST_CHANNELS && !channels.contains_key(&name) {
-            return refuse(codes::api::QUOTA, format!("there are {MOST_CHANNELS} channels"));
+        if channels.len() >= MAX_CHANNELS && !channels.contains_key(&name) {
+            return refuse(codes::api::QUOTA, format!("there are {MAX_CHANNELS} channels"));
         }
         Arc::make_mut(channels).insert(
             name,
@@ -124,7 +124,7 @@ impl MetaState {
         let mut resolved = alerts.iter().filter(|record| !fires(record)).count();
         alerts.retain(|record| {
             let goes = !fires(record)
-                && (resolved >= MOST
+                && (resolved >= MAX_RESOLVED_ALERTS
                     || record
                         .public
                         .as_ref()

@@ -1,4 +1,4 @@
-//! The audit log.
+//! Stores the bounded audit log.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use oms_proto::v1::AuditEntry;
 use super::{Parameter, shortened};
 use crate::state::{CommandResult, MetaState};
 
-const MOST: usize = 10_000;
+const MAX_ENTRIES: usize = 10_000;
 /// The result of a call that has begun.
 pub const RESULT_UNKNOWN: &str = "unknown";
 
@@ -30,7 +30,7 @@ impl MetaState {
             Some(known) => *known = entry,
             None => audit.push_back(entry),
         }
-        while audit.len() > MOST || audit.front().is_some_and(|oldest| oldest.at_ms < from) {
+        while audit.len() > MAX_ENTRIES || audit.front().is_some_and(|oldest| oldest.at_ms < from) {
             audit.pop_front();
         }
         Ok(0)

@@ -1,4 +1,4 @@
-//! Users, alerts, audit, tickets, parameters and associations with OCP.
+//! The administrative metadata: users, alerts, audit log, tickets, parameters and OCP associations.
 
 mod alerts;
 mod audit;
@@ -34,7 +34,7 @@ use crate::{
 };
 
 const DAY_MS: u64 = 86_400_000;
-const MOST_LABELS: usize = 1_000;
+const MAX_LABELS: usize = 1_000;
 
 /// The administrative part of the state: users, alerts, audit log, tickets, parameters, labels and OCP associations.
 /// Each part is shared between clones of the state until one of them changes it.
@@ -167,10 +167,10 @@ impl MetaState {
                 "a label has 1 to 20 characters without white space",
             );
         }
-        if self.operations.labels.len() >= MOST_LABELS && !self.operations.labels.contains(name) {
+        if self.operations.labels.len() >= MAX_LABELS && !self.operations.labels.contains(name) {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
-                format!("{MOST_LABELS} labels were created; `omsnode project label` adds one to a project"),
+                format!("{MAX_LABELS} labels were created; `omsnode project label` adds one to a project"),
             );
         }
         Arc::make_mut(&mut self.operations.labels).insert(name.to_owned());

@@ -1,4 +1,4 @@
-//! Associations with OceanBase Cloud Platform (OCP).
+//! Stores associations with OceanBase Cloud Platform (OCP).
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use oms_types::codes;
 
 use crate::state::{CommandResult, MetaState, refuse};
 
-const MOST: usize = 32;
+const MAX_OCPS: usize = 32;
 
 impl MetaState {
     /// Associations by name.
@@ -45,8 +45,8 @@ impl MetaState {
                 format!("OCP {name:?} is associated; --replace stores another address or account"),
             );
         }
-        if !exists && ocps.len() >= MOST {
-            return refuse(codes::api::QUOTA, format!("{MOST} OCPs are associated"));
+        if !exists && ocps.len() >= MAX_OCPS {
+            return refuse(codes::api::QUOTA, format!("{MAX_OCPS} OCPs are associated"));
         }
         let record = OcpRecord {
             public: Some(ocp),

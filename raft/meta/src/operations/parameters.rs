@@ -1,4 +1,4 @@
-//! The parameters of the cluster.
+//! Declares and stores the cluster parameters.
 
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ impl MetaState {
         })
     }
 
-    /// What the parameters tell the scheduler.
+    /// The scheduling policy that the parameters define.
     pub fn schedule_policy(&self) -> SchedulePolicy {
         let small = |parameter| u32::try_from(self.parameter(parameter)).unwrap_or(u32::MAX);
         SchedulePolicy {

@@ -10,9 +10,9 @@ use crate::MetaState;
 pub enum VisibilityScope {
     /// Everybody's.
     All,
-    /// Those of this department.
+    /// The projects and data sources of this department.
     Department(String),
-    /// Those that this user owns.
+    /// The projects and data sources that this user owns.
     Owner(String),
 }
 

@@ -16,7 +16,7 @@ use crate::{
     state::{CommandResult, MetaState, project_id, project_name, refuse},
 };
 
-const MOST: usize = 1_000;
+const MAX_TICKETS: usize = 1_000;
 
 fn is_open(state: TicketState) -> bool {
     matches!(state, TicketState::Running | TicketState::Failed)
@@ -176,7 +176,7 @@ impl MetaState {
         let tickets = Arc::make_mut(&mut self.operations.tickets);
         let mut count = tickets.len();
         tickets.retain(|old| {
-            let goes = count >= MOST || !is_open(old.state()) && old.finished_at_ms < from;
+            let goes = count >= MAX_TICKETS || !is_open(old.state()) && old.finished_at_ms < from;
             count -= usize::from(goes);
             !goes
         });

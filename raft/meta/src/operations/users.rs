@@ -1,4 +1,4 @@
-//! Users, departments and API keys.
+//! Stores users, departments and API keys.
 
 use std::sync::Arc;
 
@@ -14,10 +14,10 @@ use crate::state::{CommandResult, MetaState, refuse};
 /// The department that always exists.
 pub const DEFAULT_DEPARTMENT: &str = "default";
 /// Users, and departments.
-const MOST: usize = 1_000;
+const MAX_USERS: usize = 1_000;
 /// Keys of one kind that a user has.
-const MOST_KEYS: usize = 50;
-const MOST_CHARACTERS: usize = 256;
+const MAX_KEYS: usize = 50;
+const MAX_CHARACTERS: usize = 256;
 
 fn unknown(name: &str) -> CommandResult {
     refuse(codes::api::NOT_FOUND, format!("user {name:?} does not exist"))
@@ -50,7 +50,7 @@ impl MetaState {
     }
 
     fn check_user(&self, user: &User) -> CommandResult {
-        let invalid = |words: &str| refuse(codes::api::INVALID_ARGUMENT, words);
+        let invalid = |message: &str| refuse(codes::api::INVALID_ARGUMENT, message);
         let is_name = (1..=64).contains(&user.name.len())
             && user
                 .name
@@ -64,10 +64,10 @@ impl MetaState {
         }
         if [&user.email, &user.remarks]
             .iter()
-            .any(|text| text.chars().count() > MOST_CHARACTERS)
+            .any(|text| text.chars().count() > MAX_CHARACTERS)
         {
             return invalid(&format!(
-                "email and remarks have at most {MOST_CHARACTERS} characters"
+                "email and remarks have at most {MAX_CHARACTERS} characters"
             ));
         }
         if self.departments().all(|name| name != user.department) {
@@ -109,8 +109,8 @@ impl MetaState {
             return refuse(codes::api::ALREADY_EXISTS, format!("user {:?} exists", user.name));
         }
         self.check_user(&user)?;
-        if self.operations.users.len() >= MOST {
-            return refuse(codes::api::QUOTA, format!("there are {MOST} users"));
+        if self.operations.users.len() >= MAX_USERS {
+            return refuse(codes::api::QUOTA, format!("there are {MAX_USERS} users"));
         }
         let name = user.name.clone();
         Arc::make_mut(&mut self.operations.users).insert(
@@ -222,8 +222,8 @@ impl MetaState {
         if self.departments().any(|known| known == name) {
             return refuse(codes::api::ALREADY_EXISTS, format!("department {name:?} exists"));
         }
-        if self.operations.departments.len() >= MOST {
-            return refuse(codes::api::QUOTA, format!("there are {MOST} departments"));
+        if self.operations.departments.len() >= MAX_USERS {
+            return refuse(codes::api::QUOTA, format!("there are {MAX_USERS} departments"));
         }
         Arc::make_mut(&mut self.operations.departments).insert(name.to_owned());
         Ok(0)
@@ -270,10 +270,10 @@ impl MetaState {
         if self.user(&key.user).is_none() {
             return unknown(&key.user);
         }
-        if key.remarks.chars().count() > MOST_CHARACTERS {
+        if key.remarks.chars().count() > MAX_CHARACTERS {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
-                format!("remarks have at most {MOST_CHARACTERS} characters"),
+                format!("remarks have at most {MAX_CHARACTERS} characters"),
             );
         }
         let all = self.api_keys().flat_map(|r| &r.public);
@@ -283,13 +283,13 @@ impl MetaState {
         let oldest = alike
             .iter()
             .min_by_key(|k| k.created_at_ms)
-            .filter(|_| alike.len() >= MOST_KEYS)
+            .filter(|_| alike.len() >= MAX_KEYS)
             .map(|k| k.id.clone());
         // A login never fails for this: the oldest one ends.
         if oldest.is_some() && key.kind() != ApiKeyKind::Login {
             return refuse(
                 codes::api::QUOTA,
-                format!("user {:?} has {MOST_KEYS} keys of this kind", key.user),
+                format!("user {:?} has {MAX_KEYS} keys of this kind", key.user),
             );
         }
         self.revoke_keys(|k| k.expires_at_ms <= now || Some(&k.id) == oldest.as_ref());

@@ -26,7 +26,7 @@ impl SchedulerPass<'_> {
                 continue;
             };
             commands.extend(match c.desired() {
-                Desired::Run if is_live(c) => self.leave(record, project, kind, c),
+                Desired::Run if is_live(c) => self.move_off_node(record, project, kind, c),
                 Desired::Remove if !c.removed => self.remove_elsewhere(project, kind, c),
                 Desired::Run | Desired::Remove | Desired::Stop | Desired::Unspecified => None,
             });
@@ -34,19 +34,19 @@ impl SchedulerPass<'_> {
         commands
     }
 
-    fn leave(
+    fn move_off_node(
         &mut self,
         record: &ProjectRecord,
         project: &Project,
         kind: ComponentKind,
         c: &ComponentRecord,
     ) -> Option<MetaCommand> {
-        let why = if let Some(gone) = self.gone(c.node) {
+        let why = if let Some(gone) = self.unavailable_reason(c.node) {
             PlacementReason::Lost(format!("node {} {gone}", c.node))
         } else if self.is_draining(c.node) {
             PlacementReason::Drain(format!("node {} is drained", c.node))
         } else {
-            let code = self.trouble(project, c)?;
+            let code = self.persistent_error(project, c)?;
             if !c.frozen_reason.is_empty() {
                 return None;
             }
@@ -73,7 +73,7 @@ impl SchedulerPass<'_> {
     }
 
     /// The code of an error that this owner has met for too long, if so.
-    fn trouble(&self, project: &Project, c: &ComponentRecord) -> Option<String> {
+    fn persistent_error(&self, project: &Project, c: &ComponentRecord) -> Option<String> {
         if c.state() != ComponentState::Running {
             return None;
         }
@@ -110,19 +110,19 @@ impl SchedulerPass<'_> {
         moved
     }
 
-    /// What a component keeps at the destination can be removed from anywhere.
+    /// Moves a component's removal off a lost node: any node can delete its state at the destination.
     fn remove_elsewhere(
         &mut self,
         project: &Project,
         kind: ComponentKind,
         c: &ComponentRecord,
     ) -> Option<MetaCommand> {
-        let gone = self.gone(c.node)?;
+        let gone = self.unavailable_reason(c.node)?;
         let able = self
             .state
             .nodes()
             .filter(|n| !is_removed(n) && !n.witness && self.view.liveness(n.id) == Liveness::Alive);
-        let Some(node) = self.emptiest(able).map(|n| n.id) else {
+        let Some(node) = self.best_node(able).map(|n| n.id) else {
             self.wait(
                 project,
                 kind,

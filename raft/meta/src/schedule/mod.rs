@@ -9,6 +9,7 @@ mod policy;
 mod rebalance;
 mod reconcile;
 mod room;
+mod shards;
 mod topology;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +32,7 @@ impl SchedulePolicy {
     ///
     /// 1. components leave nodes that are gone, drained, or cannot reach a database;
     /// 2. of every other project, the next step; where quotas leave no room for what captures or applies changes, a
-    ///    verification makes room; anti-entropy starts and stops with its links;
+    ///    verification makes room; anti-entropy starts and stops with its links; shards follow the nodes that can work;
     /// 3. why components wait, where that changed;
     /// 4. if nothing else is due, one move to a better place.
     ///
@@ -56,9 +57,10 @@ impl SchedulePolicy {
         }
         commands.extend(state.link_retries(now_ms));
         let due = !commands.is_empty();
-        // Who makes room is told to stop before another is told to start.
+        // A preempted component is stopped before another is started.
         commands.splice(0..0, plan.stops());
         commands.extend(plan.anti_entropy());
+        commands.extend(plan.shards());
         commands.extend(plan.waiting_changes());
         if !due {
             commands.extend(plan.rebalance());

@@ -10,13 +10,13 @@ use oms_types::ComponentKind;
 
 use crate::{
     MetaCommand, MetaState, SchedulePolicy,
-    component::{RAN_WELL_MS, elapsed, is_live},
+    component::{STABLE_RUN_MS, elapsed, is_live},
     node::{is_removed, state_of},
     view::{ClusterView, Liveness},
 };
 
 /// Nodes in a text.
-const LISTED: usize = 8;
+const MAX_NAMED_NODES: usize = 8;
 
 /// The reason why a component is assigned to a node.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ pub(super) struct SchedulerPass<'a> {
     pub(super) now_ms: i64,
     /// Components that each node has or is to get.
     pub(super) load: BTreeMap<u64, usize>,
-    /// Why components wait, by project and kind; `None`: what was said stays true.
+    /// The reasons why components wait, by project and kind; `None`: the recorded reason still holds.
     pub(super) waiting: BTreeMap<(String, String), Option<String>>,
     /// Components that stop so that others find room, by project and kind, with their epochs.
     pub(super) yielding: BTreeMap<(String, String), u64>,
@@ -85,7 +85,7 @@ impl<'a> SchedulerPass<'a> {
     }
 
     /// Why the node will not run what it was given, if so.
-    pub(super) fn gone(&self, node: u64) -> Option<&'static str> {
+    pub(super) fn unavailable_reason(&self, node: u64) -> Option<&'static str> {
         match self.state.node(node) {
             None => Some("was removed"),
             Some(n) if is_removed(n) => Some("was removed"),
@@ -99,7 +99,7 @@ impl<'a> SchedulerPass<'a> {
     /// Nodes that the component could not run on lately.
     pub(super) fn avoided<'c>(&self, component: Option<&'c ComponentRecord>) -> &'c [u64] {
         match component {
-            Some(c) if !elapsed(self.now_ms, c.assigned_at_ms, RAN_WELL_MS) => &c.avoid,
+            Some(c) if !elapsed(self.now_ms, c.assigned_at_ms, STABLE_RUN_MS) => &c.avoid,
             _ => &[],
         }
     }
@@ -126,7 +126,7 @@ impl<'a> SchedulerPass<'a> {
 
     /// Why the node takes no component now, if so.
     pub(super) fn unfit(&self, node: &NodeRecord) -> Option<String> {
-        let words = match (state_of(node), self.view.liveness(node.id)) {
+        let message = match (state_of(node), self.view.liveness(node.id)) {
             (NodeState::Removed, _) => "was removed",
             _ if node.witness => "is a witness",
             (NodeState::Cordoned, _) => "is cordoned",
@@ -142,7 +142,7 @@ impl<'a> SchedulerPass<'a> {
             }
             (_, Liveness::Alive) => return None,
         };
-        Some(words.to_owned())
+        Some(message.to_owned())
     }
 
     fn full(&self, node: &NodeRecord) -> bool {
@@ -151,7 +151,7 @@ impl<'a> SchedulerPass<'a> {
     }
 
     /// Whether the leader is about to learn that this node would do.
-    fn may_turn_out_fit(&self, node: &NodeRecord) -> bool {
+    fn may_become_eligible(&self, node: &NodeRecord) -> bool {
         let unheard = self
             .view
             .nodes
@@ -181,7 +181,10 @@ impl<'a> SchedulerPass<'a> {
     }
 
     /// The node that takes it best: preferred region, resources, load, zone, in this order.
-    pub(super) fn emptiest<'n>(&self, nodes: impl Iterator<Item = &'n NodeRecord>) -> Option<&'n NodeRecord> {
+    pub(super) fn best_node<'n>(
+        &self,
+        nodes: impl Iterator<Item = &'n NodeRecord>,
+    ) -> Option<&'n NodeRecord> {
         nodes.min_by_key(|n| (self.overloaded(n.id), self.load_of(n.id), self.zone_load(n), n.id))
     }
 
@@ -207,13 +210,14 @@ impl<'a> SchedulerPass<'a> {
         let fit = || nodes().filter(|n| self.unfit(n).is_none());
         let avoided = self.avoided(current);
         let strict = matches!(why, PlacementReason::CannotRun(_));
-        let usable =
-            |n: &NodeRecord| !(avoided.contains(&n.id) || strict && self.troubled(n.id, record, kind));
+        let usable = |n: &NodeRecord| {
+            !(avoided.contains(&n.id) || strict && self.has_database_errors(n.id, record, kind))
+        };
         let mut pool: Vec<&NodeRecord> = fit().filter(|n| usable(n)).collect();
         if pool.is_empty() && !strict {
             pool = fit().collect();
         }
-        let expected = |n: &NodeRecord| self.may_turn_out_fit(n) && usable(n);
+        let expected = |n: &NodeRecord| self.may_become_eligible(n) && usable(n);
         if pool.is_empty() {
             if nodes().any(expected) {
                 return PlacementDecision::Later;
@@ -221,7 +225,7 @@ impl<'a> SchedulerPass<'a> {
             let reasons: Vec<String> = nodes()
                 .filter_map(|n| Some(format!("node {} {}", n.id, self.unfit(n)?)))
                 .collect();
-            return PlacementDecision::None(self.nowhere(why, &reasons));
+            return PlacementDecision::None(self.no_node_reason(why, &reasons));
         }
         let region = self.region(record, kind);
         let belongs = |n: &NodeRecord| region.is_none_or(|(r, _)| n.region == r);
@@ -243,7 +247,7 @@ impl<'a> SchedulerPass<'a> {
             because.push("it was there before".to_owned());
             return PlacementDecision::Node(c.node, because.join("; "));
         }
-        match self.emptiest(pool.into_iter()) {
+        match self.best_node(pool.into_iter()) {
             Some(node) => {
                 because.push(match self.load_of(node.id) {
                     0 => "nothing else runs there".to_owned(),
@@ -259,18 +263,18 @@ impl<'a> SchedulerPass<'a> {
     /// A frozen component starts again where it is, or waits.
     fn frozen(&self, c: &ComponentRecord, why: &PlacementReason) -> PlacementDecision {
         let frozen = format!("frozen to node {}: {}", c.node, c.frozen_reason);
-        match (why, self.gone(c.node), self.view.liveness(c.node)) {
+        match (why, self.unavailable_reason(c.node), self.view.liveness(c.node)) {
             (PlacementReason::Start, None, Liveness::Alive) => PlacementDecision::Node(c.node, frozen),
             (PlacementReason::Start, None, _) => PlacementDecision::Later,
             (_, Some(gone), _) => PlacementDecision::None(format!("node {} {gone}; {frozen}", c.node)),
             _ => PlacementDecision::None(match prefix(why) {
-                Some(words) => format!("{words}; {frozen}"),
+                Some(cause) => format!("{cause}; {frozen}"),
                 None => frozen,
             }),
         }
     }
 
-    fn nowhere(&self, why: &PlacementReason, reasons: &[String]) -> String {
+    fn no_node_reason(&self, why: &PlacementReason, reasons: &[String]) -> String {
         let mut text = prefix(why).map(|p| format!("{p}; ")).unwrap_or_default();
         text.push_str("no node can take it");
         if !reasons.is_empty() {
@@ -278,14 +282,14 @@ impl<'a> SchedulerPass<'a> {
             text.push_str(
                 &reasons
                     .iter()
-                    .take(LISTED)
+                    .take(MAX_NAMED_NODES)
                     .cloned()
                     .collect::<Vec<_>>()
                     .join(", "),
             );
         }
-        if reasons.len() > LISTED {
-            text.push_str(&format!(" and {} more", reasons.len() - LISTED));
+        if reasons.len() > MAX_NAMED_NODES {
+            text.push_str(&format!(" and {} more", reasons.len() - MAX_NAMED_NODES));
         }
         text
     }
@@ -358,7 +362,7 @@ impl<'a> SchedulerPass<'a> {
     }
 
     /// Whether the node has trouble with a database that this component needs.
-    pub(super) fn troubled(&self, node: u64, record: &ProjectRecord, kind: ComponentKind) -> bool {
+    pub(super) fn has_database_errors(&self, node: u64, record: &ProjectRecord, kind: ComponentKind) -> bool {
         let needs = uses(record, kind);
         let Some(view) = self.view.nodes.get(&node) else {
             return false;
@@ -395,8 +399,8 @@ fn uses(record: &ProjectRecord, kind: ComponentKind) -> impl Iterator<Item = &st
 pub(super) fn prefix(why: &PlacementReason) -> Option<&str> {
     match why {
         PlacementReason::Start => None,
-        PlacementReason::Lost(words) | PlacementReason::CannotRun(words) | PlacementReason::Drain(words) => {
-            Some(words)
+        PlacementReason::Lost(cause) | PlacementReason::CannotRun(cause) | PlacementReason::Drain(cause) => {
+            Some(cause)
         }
     }
 }

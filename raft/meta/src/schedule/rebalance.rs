@@ -16,22 +16,22 @@ use crate::{
     view::Liveness,
 };
 
-/// What is moved before what: the less a move costs, the earlier.
+/// The relative cost of moving a component; cheaper ones move first.
 fn cost(kind: ComponentKind) -> Option<u8> {
     match kind {
         ComponentKind::IncrSync => Some(0),
         ComponentKind::FullVerification => Some(1),
         ComponentKind::FullImport => Some(2),
         ComponentKind::Store => Some(3),
-        // Over soon, and begun anew when moved.
+        // Short-lived, and restarted when moved.
         ComponentKind::Precheck | ComponentKind::SchemaMigration | ComponentKind::Switchover => None,
-        // A table's scan would begin anew.
+        // A table's scan would restart.
         ComponentKind::AntiEntropy => None,
     }
 }
 
 /// A component that may be moved.
-struct Movable<'a> {
+struct MovableComponent<'a> {
     record: &'a ProjectRecord,
     project: &'a Project,
     component: &'a ComponentRecord,
@@ -43,11 +43,14 @@ struct Movable<'a> {
 impl<'a> SchedulerPass<'a> {
     /// One move towards the right region, or else towards an even spread; none while anything else is under way.
     pub(super) fn rebalance(&mut self) -> Option<MetaCommand> {
-        if !self.quiet() {
+        if !self.is_stable() {
             return None;
         }
-        let movable: Vec<Movable<'a>> = self.state.projects().flat_map(|r| self.movable(r)).collect();
-        let (m, node, because) = self.way_home(&movable).or_else(|| self.spread(&movable))?;
+        let movable: Vec<MovableComponent<'a>> =
+            self.state.projects().flat_map(|r| self.movable(r)).collect();
+        let (m, node, because) = self
+            .move_to_preferred_region(&movable)
+            .or_else(|| self.spread(&movable))?;
         let (project, kind, component) = (m.project, m.kind, m.component);
         Some(self.give(
             project,
@@ -60,8 +63,8 @@ impl<'a> SchedulerPass<'a> {
         ))
     }
 
-    /// Nothing was moved a moment ago, nothing is being started, and the leader knows every node.
-    fn quiet(&self) -> bool {
+    /// Whether nothing was moved recently, nothing is starting, and the leader knows every node.
+    fn is_stable(&self) -> bool {
         let known = self.view.nodes.values().all(|n| n.liveness != Liveness::Unknown);
         known
             && self.state.projects().flat_map(|p| &p.components).all(|c| {
@@ -72,7 +75,7 @@ impl<'a> SchedulerPass<'a> {
             })
     }
 
-    fn movable(&self, record: &'a ProjectRecord) -> Vec<Movable<'a>> {
+    fn movable(&self, record: &'a ProjectRecord) -> Vec<MovableComponent<'a>> {
         let Some(project) = record
             .public
             .as_ref()
@@ -96,10 +99,10 @@ impl<'a> SchedulerPass<'a> {
                 && elapsed(self.now_ms, component.assigned_at_ms, self.policy.residence_ms)
                 && state_of(owner) == NodeState::Active
                 && self.view.is_alive(owner.id)
-                // A Store that moves captures anew from what was applied. As long as much of what it holds is
+                // A Store that moves captures again from what was applied. As long as much of what it holds is
                 // needed, that would ask too much of the source.
                 && (kind != ComponentKind::Store || caught_up);
-            Some(Movable {
+            Some(MovableComponent {
                 record,
                 project,
                 component,
@@ -112,7 +115,7 @@ impl<'a> SchedulerPass<'a> {
     }
 
     /// Nodes to which it may go for no other reason than a better place.
-    fn better_places<'m>(&'m self, m: &'m Movable<'a>) -> impl Iterator<Item = &'a NodeRecord> + 'm {
+    fn better_places<'m>(&'m self, m: &'m MovableComponent<'a>) -> impl Iterator<Item = &'a NodeRecord> + 'm {
         let avoided = self.avoided(Some(m.component));
         self.state.nodes().filter(move |n| {
             n.id != m.owner.id
@@ -120,29 +123,35 @@ impl<'a> SchedulerPass<'a> {
                 && !avoided.contains(&n.id)
                 // Where all are overloaded it is as good as any.
                 && (!self.overloaded(n.id) || self.overloaded(m.owner.id))
-                && !self.troubled(n.id, m.record, m.kind)
+                && !self.has_database_errors(n.id, m.record, m.kind)
         })
     }
 
-    fn way_home<'m>(&self, movable: &'m [Movable<'a>]) -> Option<(&'m Movable<'a>, u64, String)> {
+    fn move_to_preferred_region<'m>(
+        &self,
+        movable: &'m [MovableComponent<'a>],
+    ) -> Option<(&'m MovableComponent<'a>, u64, String)> {
         movable.iter().find_map(|m| {
             let (region, side) = self.region(m.record, m.kind)?;
             if m.owner.region == region {
                 return None;
             }
-            let node = self.emptiest(self.better_places(m).filter(|n| n.region == region))?;
+            let node = self.best_node(self.better_places(m).filter(|n| n.region == region))?;
             Some((m, node.id, format!("back to region {region} of the {side}")))
         })
     }
 
-    fn spread<'m>(&self, movable: &'m [Movable<'a>]) -> Option<(&'m Movable<'a>, u64, String)> {
+    fn spread<'m>(
+        &self,
+        movable: &'m [MovableComponent<'a>],
+    ) -> Option<(&'m MovableComponent<'a>, u64, String)> {
         let gains = movable.iter().filter_map(|m| {
             let belongs = |n: &NodeRecord| match self.region(m.record, m.kind) {
                 // Where it belongs is left for load only by those that are not there anyway.
                 Some((region, _)) => n.region == region || m.owner.region != region,
                 None => true,
             };
-            let node = self.emptiest(self.better_places(m).filter(|n| belongs(n)))?;
+            let node = self.best_node(self.better_places(m).filter(|n| belongs(n)))?;
             let (here, there) = (self.load_of(m.owner.id), self.load_of(node.id));
             let gain = here.saturating_sub(there);
             (gain >= self.policy.imbalance.max(2)).then_some((m, node, gain, here, there))

@@ -32,13 +32,13 @@ impl SchedulerPass<'_> {
         match project.state() {
             ProjectState::Running | ProjectState::RunningModifying | ProjectState::RunningMerging => {
                 next_join(self.state, record, project)
-                    .or_else(|| switching(self, record, project))
+                    .or_else(|| next_switchover_command(self, record, project))
                     .or_else(|| running(self, record, project))
             }
             ProjectState::Suspend => {
-                cancelling(self, record, project).or_else(|| long_running(self, record, project, true))
+                run_cancellation(self, record, project).or_else(|| long_running(self, record, project, true))
             }
-            ProjectState::Failed => cancelling(self, record, project)
+            ProjectState::Failed => run_cancellation(self, record, project)
                 .or_else(|| self.after_rewind(record))
                 .or_else(|| verifying_failed(self, record, project))
                 .or_else(|| copied_by_parent(self.state, project)),
@@ -67,7 +67,8 @@ impl SchedulerPass<'_> {
 
     /// The state of a component; one that was to stop has stopped when its node is gone.
     fn state_of_component(&self, c: &ComponentRecord) -> ComponentState {
-        let nobody_confirms = is_live(c) && c.desired() == Desired::Stop && self.gone(c.node).is_some();
+        let nobody_confirms =
+            is_live(c) && c.desired() == Desired::Stop && self.unavailable_reason(c.node).is_some();
         if nobody_confirms {
             ComponentState::Stopped
         } else {
@@ -134,7 +135,7 @@ fn running(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Proje
         }
         let endless = record.keeps_log || project.steps.iter().any(|s| s.state() == StepState::Monitoring);
         let changes = project.state() != ProjectState::Running;
-        if let Some(again) = verified_again(project, plan.now_ms).filter(|_| !changes) {
+        if let Some(again) = next_periodic_verification(project, plan.now_ms).filter(|_| !changes) {
             return Some(again);
         }
         return (!endless && !changes).then(|| project_to(project, ProjectState::Finished, None));
@@ -247,9 +248,9 @@ fn verifying_failed(
     ))
 }
 
-/// The next verification of a project that is verified again and again behind incremental synchronization, once it is due.
-/// Proposed twice it is refused: the step runs then.
-fn verified_again(project: &Project, now_ms: i64) -> Option<MetaCommand> {
+/// The next periodic verification of a project in incremental synchronization, once it is due. Proposed twice it is
+/// refused: the step runs then.
+fn next_periodic_verification(project: &Project, now_ms: i64) -> Option<MetaCommand> {
     let pause = project.spec.as_ref()?.verify?.again_after_seconds;
     let step = |kind: StepKind, state: StepState| {
         let mut steps = project.steps.iter();
@@ -269,8 +270,12 @@ fn verified_again(project: &Project, now_ms: i64) -> Option<MetaCommand> {
     })
 }
 
-/// What a switchover wants next: its own moves, and the components that make them.
-fn switching(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+/// The next command of a switchover: its own transition, or the assignment of a component that it needs.
+fn next_switchover_command(
+    plan: &mut SchedulerPass<'_>,
+    record: &ProjectRecord,
+    project: &Project,
+) -> Option<MetaCommand> {
     if under_way(project).is_some() && plan.awaits_anti_entropy(record) {
         return None;
     }
@@ -282,7 +287,7 @@ fn switching(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Pro
     if command.is_some() {
         return command;
     }
-    if let Some(report) = nobody_stops(plan, record, project) {
+    if let Some(report) = confirm_orphaned_stop(plan, record, project) {
         return Some(report);
     }
     for kind in needed {
@@ -306,7 +311,7 @@ fn switching(plan: &mut SchedulerPass<'_>, record: &ProjectRecord, project: &Pro
 }
 
 /// Runs the component that restores the source for a paused or failed project, which keeps its state and its error.
-fn cancelling(
+fn run_cancellation(
     plan: &mut SchedulerPass<'_>,
     record: &ProjectRecord,
     project: &Project,
@@ -333,8 +338,12 @@ fn cancelling(
     ))
 }
 
-/// Incremental synchronization that ended for good on a node that is gone: nobody else says that it has stopped.
-fn nobody_stops(plan: &SchedulerPass<'_>, record: &ProjectRecord, project: &Project) -> Option<MetaCommand> {
+/// Reports that permanently ended incremental synchronization has stopped, on behalf of a node that is gone.
+fn confirm_orphaned_stop(
+    plan: &SchedulerPass<'_>,
+    record: &ProjectRecord,
+    project: &Project,
+) -> Option<MetaCommand> {
     let component = find(record, ComponentKind::IncrSync).filter(|_| forward_stopped(project))?;
     let stopped = is_live(component) && plan.state_of_component(component) == ComponentState::Stopped;
     stopped.then(|| {

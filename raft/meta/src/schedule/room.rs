@@ -19,7 +19,7 @@ fn has_precedence(kind: ComponentKind) -> bool {
     matches!(kind, ComponentKind::Store | ComponentKind::IncrSync)
 }
 
-/// Whether it makes room: it goes on later from where it was, and nothing waits for it.
+/// Whether the component can be preempted: it resumes later from its checkpoint, and nothing waits for it.
 fn makes_room(c: &ComponentRecord) -> bool {
     c.kind == ComponentKind::FullVerification.as_str()
         && c.desired() == Desired::Run
@@ -29,7 +29,7 @@ fn makes_room(c: &ComponentRecord) -> bool {
 
 impl SchedulerPass<'_> {
     /// A node that is full, and would take the component if verifications there stopped, which they are to do then; and
-    /// why. A stopped verification goes on when there is room again.
+    /// why. A stopped verification resumes when there is room again.
     pub(super) fn make_room(
         &mut self,
         record: &ProjectRecord,
@@ -53,13 +53,13 @@ impl SchedulerPass<'_> {
                 && !is_removed(n)
                 && !n.witness
                 && self.view.is_alive(n.id)
-                && !(strict && (avoided.contains(&n.id) || self.troubled(n.id, record, kind)))
+                && !(strict && (avoided.contains(&n.id) || self.has_database_errors(n.id, record, kind)))
         };
         let (node, stopping) = self
             .state
             .nodes()
             .filter(candidate)
-            .filter_map(|n| Some((n, self.who_makes_room(n)?)))
+            .filter_map(|n| Some((n, self.preemption_candidates(n)?)))
             .min_by_key(|(n, stopping)| {
                 let belongs = region.is_none_or(|(r, _)| n.region == r);
                 let was_there = current.is_some_and(|c| c.node == n.id);
@@ -79,14 +79,14 @@ impl SchedulerPass<'_> {
         let names: Vec<String> = stopping.iter().map(|((p, k), _)| format!("{p}.{k}")).collect();
         let verb = if names.len() == 1 { "makes" } else { "make" };
         let room = format!("{} {verb} room", names.join(", "));
-        let because = prefix(why).map_or_else(|| room.clone(), |words| format!("{words}; {room}"));
+        let because = prefix(why).map_or_else(|| room.clone(), |message| format!("{message}; {room}"));
         self.yielding.extend(stopping);
         Some((node, because))
     }
 
     /// Components on the node that were not asked yet and make room for one more if they stop: as few as that takes, which
     /// are several where a quota was lowered below what runs there.
-    fn who_makes_room(&self, node: &NodeRecord) -> Option<Vec<((String, String), u64)>> {
+    fn preemption_candidates(&self, node: &NodeRecord) -> Option<Vec<((String, String), u64)>> {
         let quota = usize::try_from(self.state.quota(node.quota))
             .ok()
             .filter(|quota| *quota > 0)?;

@@ -1,4 +1,4 @@
-//! Schedules what belongs to a topology: its anti-entropy, and new captures of a site that went back in time.
+//! Schedules a topology's anti-entropy, and restarts capture from a site that was restored to an earlier state.
 
 use std::collections::BTreeSet;
 
@@ -76,7 +76,7 @@ impl SchedulerPass<'_> {
     /// Whether the project's anti-entropy component may still write.
     fn may_correct(&self, record: &ProjectRecord) -> bool {
         let component = self.state.component(project_id(record), KIND);
-        component.is_some_and(|c| is_live(c) && !c.removed && self.gone(c.node).is_none())
+        component.is_some_and(|c| is_live(c) && !c.removed && self.unavailable_reason(c.node).is_none())
     }
 
     /// Whether the anti-entropy of the project's topology has yet to stop.

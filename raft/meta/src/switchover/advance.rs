@@ -10,12 +10,13 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use super::{
-    end_own, fails, is_quiet, note, open_items,
-    order::{activation_waits, has_schema, items_are_complete, objects_are_made, programs_wait},
+    current_step, current_step_mut, end_switchover_component, fail_step, is_quiet, note, open_items,
+    order::{activation_waits, constraints_are_created, has_schema, items_are_complete, programs_wait},
     prepared::{
-        VerificationWork, begins_again, constraints_wait, is_following, schema_waits, verification_order,
+        VerificationWork, constraints_wait, is_following, restarts_verification, schema_waits,
+        verification_order,
     },
-    present, present_mut, shown, step_mut, under_way, under_way_mut, withdraw_confirmation, worker,
+    step_label, step_mut, under_way, under_way_mut, withdraw_confirmation, worker,
 };
 use crate::{
     MetaCommand,
@@ -26,9 +27,9 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-/// The next move.
+/// The next transition of a switchover.
 #[derive(Clone, Debug, PartialEq)]
-enum Move {
+enum SwitchoverTransition {
     /// The sub-step begins.
     Begin,
     /// It is done; one line about it.
@@ -39,102 +40,110 @@ enum Move {
     AwaitItems,
     /// They are complete.
     ItemsComplete,
-    /// Capture and application end for good.
+    /// Capture and application end permanently.
     StopForward,
     /// All sub-steps are over.
     Finish,
 }
 
-/// What is due, if anything. A function of the record: proposed by the controller, checked again when applied.
-fn due(record: &ProjectRecord, now: i64) -> Option<Move> {
+/// The transition that is due, if any. A function of the record: proposed by the controller, checked again when
+/// applied.
+fn due_transition(record: &ProjectRecord, now: i64) -> Option<SwitchoverTransition> {
     let project = record.public.as_ref()?;
     let switchover = under_way(project)
         .filter(|s| s.state() == SwitchoverState::Running && project.state() == ProjectState::Running)?;
-    let Some(step) = present(switchover) else {
-        return Some(Move::Finish);
+    let Some(step) = current_step(switchover) else {
+        return Some(SwitchoverTransition::Finish);
     };
     use SwitchStepKind as K;
     use SwitchStepState as S;
     match (step.kind(), step.state()) {
-        (_, S::Waiting) => Some(Move::Begin),
-        (K::Prepared, S::Running) if constraints_wait(record, switchover) => {
-            failed_component(record)?.error.clone().map(Move::Fail)
+        (_, S::Waiting) => Some(SwitchoverTransition::Begin),
+        (K::Prepared, S::Running) if constraints_wait(record, switchover) => failed_component(record)?
+            .error
+            .clone()
+            .map(SwitchoverTransition::Fail),
+        (K::Prepared, S::Running) if restarts_verification(record, step.attempt) => {
+            Some(SwitchoverTransition::Begin)
         }
-        (K::Prepared, S::Running) if begins_again(record, step.attempt) => Some(Move::Begin),
         // While all is well it does not end, and reports that the sub-step is done.
         (K::Prepared, S::Running) => verified(worker(record, ComponentKind::FullVerification)?, now)
-            .filter(|next| matches!(next, Move::Fail(_))),
+            .filter(|next| matches!(next, SwitchoverTransition::Fail(_))),
         (K::Drained, S::Running) if switchover.emergency => {
             let end = settled(record).and(switchover.captured.as_ref())?;
-            Some(Move::Done(format!(
+            Some(SwitchoverTransition::Done(format!(
                 "everything up to {} is applied",
                 end.description
             )))
         }
         (K::Drained, S::Running) => {
             settled(record)?;
-            is_quiet(switchover, step)
-                .then(|| Move::Done("everything up to the stop of writes is applied".to_owned()))
+            is_quiet(switchover, step).then(|| {
+                SwitchoverTransition::Done("everything up to the stop of writes is applied".to_owned())
+            })
         }
         (K::Verified, S::Running) => verified(worker(record, ComponentKind::FullVerification)?, now),
         (K::ForwardStopped, S::Running) if !switchover.forward_stopped => {
-            is_quiet(switchover, step).then_some(Move::StopForward)
+            is_quiet(switchover, step).then_some(SwitchoverTransition::StopForward)
         }
         (K::ForwardStopped, S::Running) => {
             let of = |kind: ComponentKind| record.components.iter().find(move |c| c.kind == kind.as_str());
             let stopped = of(ComponentKind::IncrSync).is_none_or(|c| !is_live(c));
             let removed = of(ComponentKind::Store).is_none_or(|c| c.removed);
-            (stopped && removed).then(|| Move::Done("nothing is captured or applied any more".to_owned()))
+            (stopped && removed)
+                .then(|| SwitchoverTransition::Done("nothing is captured or applied any more".to_owned()))
         }
-        (K::Objects, S::NeedsUser) => items_are_complete(switchover).then_some(Move::ItemsComplete),
+        (K::Objects, S::NeedsUser) => {
+            items_are_complete(switchover).then_some(SwitchoverTransition::ItemsComplete)
+        }
         (K::Objects, S::Running) => {
             let failed = failed_component(record).and_then(|c| c.error.clone());
             if let Some(error) = failed {
-                return Some(Move::Fail(error));
+                return Some(SwitchoverTransition::Fail(error));
             }
-            if !objects_are_made(record) || programs_wait(switchover) {
+            if !constraints_are_created(record) || programs_wait(switchover) {
                 return None;
             }
             let over = is_quiet(switchover, step) && !activation_waits(switchover);
             match (items_are_complete(switchover), over) {
-                (false, _) => Some(Move::AwaitItems),
+                (false, _) => Some(SwitchoverTransition::AwaitItems),
                 (true, false) => None,
-                (true, true) => Some(Move::Done(made_words(record))),
+                (true, true) => Some(SwitchoverTransition::Done(schema_summary(record))),
             }
         }
         _ => None,
     }
 }
 
-fn made_words(record: &ProjectRecord) -> String {
+fn schema_summary(record: &ProjectRecord) -> String {
     let summary = worker(record, ComponentKind::SchemaMigration)
         .and_then(|c| c.facts.as_ref())
         .map(|f| f.summary.clone());
     summary.filter(|_| has_schema(record)).unwrap_or_default()
 }
 
-fn verified(component: &ComponentRecord, now: i64) -> Option<Move> {
+fn verified(component: &ComponentRecord, now: i64) -> Option<SwitchoverTransition> {
     let facts = component.facts.as_ref();
-    let words = facts.map(|f| f.summary.clone()).unwrap_or_default();
+    let closing_summary = facts.map(|f| f.summary.clone()).unwrap_or_default();
     match component.state() {
         ComponentState::Completed => match facts.and_then(|f| f.verification) {
-            Some(result) if result.consistent => Some(Move::Done(words)),
-            _ => Some(Move::Fail(ErrorInfo {
+            Some(result) if result.consistent => Some(SwitchoverTransition::Done(closing_summary)),
+            _ => Some(SwitchoverTransition::Fail(ErrorInfo {
                 code: codes::switchover::DIFFERENT.as_str().to_owned(),
-                message: words,
+                message: closing_summary,
                 failed_at_ms: now,
                 fields: None,
             })),
         },
-        ComponentState::Failed => component.error.clone().map(Move::Fail),
+        ComponentState::Failed => component.error.clone().map(SwitchoverTransition::Fail),
         _ => None,
     }
 }
 
-/// What works for the present sub-step and has failed.
+/// The failed component of the current sub-step, if any.
 pub(crate) fn failed_component(record: &ProjectRecord) -> Option<&ComponentRecord> {
     let switchover = under_way(record.public.as_ref()?)?;
-    let step = present(switchover)?;
+    let step = current_step(switchover)?;
     let kind = match step.kind() {
         SwitchStepKind::Prepared if constraints_wait(record, switchover) => ComponentKind::SchemaMigration,
         SwitchStepKind::Prepared | SwitchStepKind::Verified => ComponentKind::FullVerification,
@@ -154,7 +163,7 @@ pub(crate) fn next_switch(
     let Some(switchover) = under_way(project) else {
         return (None, Vec::new());
     };
-    let command = due(record, now).map(|_| {
+    let command = due_transition(record, now).map(|_| {
         Body::AdvanceSwitchover(AdvanceSwitchover {
             project: project.id.clone(),
             expected_version: project.version,
@@ -162,11 +171,11 @@ pub(crate) fn next_switch(
         })
     });
     let mut needed = vec![ComponentKind::Switchover];
-    let step = present(switchover)
+    let step = current_step(switchover)
         .filter(|s| s.state() == SwitchStepState::Running && switchover.state() == SwitchoverState::Running);
     match step.map(SwitchStep::kind) {
         Some(SwitchStepKind::Verified) => needed.push(ComponentKind::FullVerification),
-        Some(SwitchStepKind::Objects) if has_schema(record) && !objects_are_made(record) => {
+        Some(SwitchStepKind::Objects) if has_schema(record) && !constraints_are_created(record) => {
             needed.push(ComponentKind::SchemaMigration);
         }
         Some(SwitchStepKind::Prepared) if schema_waits(switchover) => {}
@@ -205,7 +214,7 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     if open_items::hold(switchover, now) {
         return;
     }
-    match present(switchover).map(SwitchStep::kind) {
+    match current_step(switchover).map(SwitchStep::kind) {
         Some(SwitchStepKind::Prepared) => switchover.schema_applied = false,
         // An emergency cut-over lists the differences: nobody has accepted them.
         Some(SwitchStepKind::Drained) if !switchover.emergency => {
@@ -217,14 +226,14 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     let (set_read_only, stop) = (switchover.set_read_only, switchover.stop_position.clone());
     let (prepares_constraints, is_emergency) = (switchover.prepares_constraints, switchover.emergency);
     let is_confirmed = switchover.confirmed_at_ms != 0
-        && present(switchover).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped);
+        && current_step(switchover).is_some_and(|s| s.kind() == SwitchStepKind::WritesStopped);
     if is_confirmed {
         let confirmed_at_ms = std::mem::take(&mut switchover.confirmed_at_ms);
         if !set_read_only {
             switchover.writes_stopped_at_ms = confirmed_at_ms;
         }
     }
-    let Some(step) = present_mut(switchover) else {
+    let Some(step) = current_step_mut(switchover) else {
         return;
     };
     let kind = step.kind();
@@ -257,7 +266,7 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
             }
             if kind == SwitchStepKind::Prepared
                 && prepares_constraints
-                && (first || !objects_are_made(record))
+                && (first || !constraints_are_created(record))
             {
                 renew(record, ComponentKind::SchemaMigration, now);
             }
@@ -273,7 +282,7 @@ pub(super) fn begin(record: &mut ProjectRecord, now: i64) {
     }
 }
 
-/// Capture and application end for good: what could begin them anew is refused from now on.
+/// Ends capture and application permanently: commands that could restart them are refused from now on.
 fn stop_forward(record: &mut ProjectRecord, now: i64) {
     if let Some(switchover) = under_way_mut(record) {
         switchover.forward_stopped = true;
@@ -282,7 +291,7 @@ fn stop_forward(record: &mut ProjectRecord, now: i64) {
     }
     for component in &mut record.components {
         if component.kind == ComponentKind::IncrSync.as_str() {
-            // What it keeps at the destination goes on fencing its former owners until the project is released.
+            // Its state at the destination keeps fencing its former owners until the project is released.
             component.set_desired(Desired::Stop);
         } else if component.kind == ComponentKind::Store.as_str() {
             component.set_desired(Desired::Remove);
@@ -303,23 +312,23 @@ fn stop_forward(record: &mut ProjectRecord, now: i64) {
 }
 
 fn finish(record: &mut ProjectRecord, now: i64) {
-    let mut words = String::new();
+    let mut message = String::new();
     if let Some(switchover) = under_way_mut(record) {
         switchover.set_state(SwitchoverState::Done);
         switchover.finished_at_ms = now;
         let stopped = now.saturating_sub(switchover.writes_stopped_at_ms);
         switchover.write_stop_ms = u64::try_from(stopped).unwrap_or_default();
-        words = format!("writes were stopped for {} ms", switchover.write_stop_ms);
+        message = format!("writes were stopped for {} ms", switchover.write_stop_ms);
         if switchover.emergency {
-            words = super::emergency::outcome(switchover);
+            message = super::emergency::outcome(switchover);
         }
         if !switchover.skips.is_empty() {
-            words.push_str(&format!("; {} sub-steps were skipped", switchover.skips.len()));
+            message.push_str(&format!("; {} sub-steps were skipped", switchover.skips.len()));
         }
-        note(switchover, now, format!("done: {words}"));
+        note(switchover, now, format!("done: {message}"));
     }
     if !super::source_watch::begin(record, now) {
-        end_own(record);
+        end_switchover_component(record);
     }
     super::remove_store_again(record);
     if let Some(project) = record.public.as_mut() {
@@ -329,13 +338,13 @@ fn finish(record: &mut ProjectRecord, now: i64) {
                 step.set_state(StepState::Finished);
                 step.finished_at_ms = now;
                 step.error = None;
-                step.summary.clone_from(&words);
+                step.summary.clone_from(&message);
             }
         }
     }
 }
 
-fn done(record: &mut ProjectRecord, now: i64, words: String) {
+fn complete_step(record: &mut ProjectRecord, now: i64, message: String) {
     let drained = settled(record).cloned();
     let result: Option<VerificationResult> = worker(record, ComponentKind::FullVerification)
         .and_then(|c| c.facts.as_ref())
@@ -343,20 +352,20 @@ fn done(record: &mut ProjectRecord, now: i64, words: String) {
     let Some(switchover) = under_way_mut(record) else {
         return;
     };
-    let Some(step) = present_mut(switchover) else {
+    let Some(step) = current_step_mut(switchover) else {
         return;
     };
     let kind = step.kind();
     step.set_state(SwitchStepState::Done);
     step.finished_at_ms = now;
     step.error = None;
-    note_end(switchover, kind, now, &words);
+    note_end(switchover, kind, now, &message);
     match kind {
         SwitchStepKind::Drained => switchover.drained_position = drained.unwrap_or_default(),
         SwitchStepKind::Verified => {
             if let Some(project) = record.public.as_mut() {
                 project.verification = result;
-                end_reverification(project, StepState::Finished, &words, now);
+                end_reverification(project, StepState::Finished, &message, now);
                 project.verification_expiry = None;
             }
         }
@@ -364,17 +373,17 @@ fn done(record: &mut ProjectRecord, now: i64, words: String) {
     }
 }
 
-/// What the sub-step says in the end.
+/// Records a sub-step's closing summary.
 pub(super) fn note_end(
     switchover: &mut oms_proto::v1::Switchover,
     kind: SwitchStepKind,
     now: i64,
-    words: &str,
+    message: &str,
 ) {
     if let Some(step) = step_mut(switchover, kind) {
-        words.clone_into(&mut step.summary);
+        message.clone_into(&mut step.summary);
     }
-    note(switchover, now, format!("{}: {words}", shown(kind)));
+    note(switchover, now, format!("{}: {message}", step_label(kind)));
 }
 
 impl MetaState {
@@ -388,44 +397,45 @@ impl MetaState {
         let current = record.public.as_ref().is_some_and(|p| {
             p.version == c.expected_version && under_way(p).is_some_and(|s| s.number == c.number)
         });
-        let Some(next) = due(record, now).filter(|_| current) else {
+        let Some(next) = due_transition(record, now).filter(|_| current) else {
             return refuse(codes::api::CONFLICT, "the project has changed");
         };
-        let differs = matches!(&next, Move::Fail(e) if e.code == codes::switchover::DIFFERENT.as_str());
+        let differs =
+            matches!(&next, SwitchoverTransition::Fail(e) if e.code == codes::switchover::DIFFERENT.as_str());
         // A component that fails with that code has found changed rows, which its results per table lack.
         let has_results = failed_component(record).is_none();
         match next {
-            Move::Begin => begin(record, now),
-            Move::Done(words) => done(record, now, words),
-            Move::Fail(error) => {
+            SwitchoverTransition::Begin => begin(record, now),
+            SwitchoverTransition::Done(closing_summary) => complete_step(record, now, closing_summary),
+            SwitchoverTransition::Fail(error) => {
                 let failed = under_way_mut(record).and_then(|s| {
-                    let kind = present(s)?.kind();
+                    let kind = current_step(s)?.kind();
                     note(
                         s,
                         now,
-                        format!("{}: {} {}", shown(kind), error.code, error.message),
+                        format!("{}: {} {}", step_label(kind), error.code, error.message),
                     );
                     withdraw_confirmation(s, now);
-                    present_mut(s)
+                    current_step_mut(s)
                 });
                 if let Some(step) = failed {
-                    fails(step, error);
+                    fail_step(step, error);
                 }
             }
-            Move::AwaitItems => {
-                if let Some(step) = under_way_mut(record).and_then(present_mut) {
+            SwitchoverTransition::AwaitItems => {
+                if let Some(step) = under_way_mut(record).and_then(current_step_mut) {
                     step.set_state(SwitchStepState::NeedsUser);
                     "items are left for the user to complete".clone_into(&mut step.summary);
                 }
             }
-            Move::ItemsComplete => {
-                if let Some(step) = under_way_mut(record).and_then(present_mut) {
+            SwitchoverTransition::ItemsComplete => {
+                if let Some(step) = under_way_mut(record).and_then(current_step_mut) {
                     step.set_state(SwitchStepState::Running);
                     step.summary.clear();
                 }
             }
-            Move::StopForward => stop_forward(record, now),
-            Move::Finish => finish(record, now),
+            SwitchoverTransition::StopForward => stop_forward(record, now),
+            SwitchoverTransition::Finish => finish(record, now),
         }
         let version = bump(record, now);
         if differs {

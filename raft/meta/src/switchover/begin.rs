@@ -9,7 +9,7 @@ use oms_proto::{
 };
 use oms_types::codes;
 
-use super::{MAX_TEXT, ORDER, REMEMBERED, emergency, forward_stopped, note, shown, under_way};
+use super::{MAX_KEPT_SWITCHOVERS, MAX_TEXT, ORDER, emergency, forward_stopped, note, step_label, under_way};
 use crate::{
     capabilities_of,
     expiry::{is_reverification, requeue},
@@ -19,12 +19,12 @@ use crate::{
     steps::is_passed,
 };
 
-/// How far the destination may be behind where nothing else is said.
+/// The default limit on the destination's lag.
 pub const DEFAULT_MAX_LAG_SECONDS: u32 = 15;
-/// The most that can be said.
-const MOST_LAG_SECONDS: u32 = 86_400;
+/// The highest limit that a request may set.
+const MAX_LAG_LIMIT_SECONDS: u32 = 86_400;
 
-/// Why a project cannot switch over now as is wanted, everything at once; empty: it can.
+/// All reasons why a project cannot switch over as requested; empty if it can.
 pub fn switchover_missing(
     state: &MetaState,
     record: &ProjectRecord,
@@ -43,8 +43,8 @@ pub fn switchover_missing(
             project.parent
         ));
     }
-    if let Some(present) = under_way(project) {
-        missing.push(format!("switchover {} is under way", present.number));
+    if let Some(ongoing) = under_way(project) {
+        missing.push(format!("switchover {} is under way", ongoing.number));
     } else if forward_stopped(project) {
         missing.push("the project has switched over".to_owned());
     } else {
@@ -66,7 +66,7 @@ pub fn switchover_missing(
             missing.push(format!("the source is {}, which is not set read-only: stop its writers, and confirm that they have stopped", source.product));
         }
         let other = state
-            .way_back(project)
+            .opposite_project(project)
             .filter(|r| r.public.as_ref().is_some_and(|p| under_way(p).is_some()));
         if let Some(other) = other {
             missing.push(format!(
@@ -156,10 +156,10 @@ impl MetaState {
                 format!("project {} does not exist", c.project),
             );
         };
-        if c.max_lag_seconds > MOST_LAG_SECONDS {
+        if c.max_lag_seconds > MAX_LAG_LIMIT_SECONDS {
             return refuse(
                 codes::api::INVALID_ARGUMENT,
-                format!("a lag of at most {MOST_LAG_SECONDS} seconds can be allowed"),
+                format!("a lag of at most {MAX_LAG_LIMIT_SECONDS} seconds can be allowed"),
             );
         }
         let left_out = c.way_back.as_ref().map_or("", |w| w.left_out.as_str());
@@ -200,11 +200,11 @@ impl MetaState {
                 at_ms: now,
                 error: String::new(),
             });
-            let words = format!("{} was left out by the user: {left_out}", shown(kind));
-            note(&mut switchover, now, words);
+            let message = format!("{} was left out by the user: {left_out}", step_label(kind));
+            note(&mut switchover, now, message);
         }
         project.switchovers.push(switchover);
-        let excess = project.switchovers.len().saturating_sub(REMEMBERED);
+        let excess = project.switchovers.len().saturating_sub(MAX_KEPT_SWITCHOVERS);
         project.switchovers.drain(..excess);
         project.steps.retain(|s| s.kind() != StepKind::TransferAppSwitch);
         project.steps.push(Step {

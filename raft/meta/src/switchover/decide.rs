@@ -13,8 +13,8 @@ use oms_types::{ComponentKind, codes};
 use super::{
     MAX_SKIPS, MAX_TEXT,
     advance::{begin, renew},
-    clears_alert, emergency, end_own, end_workers, note, open_items, present, present_mut, shown,
-    source_watch, under_way_mut, worker,
+    clears_alert, current_step, current_step_mut, emergency, end_switchover_component, end_workers, note,
+    open_items, source_watch, step_label, under_way_mut, worker,
 };
 use crate::{
     changes::restart,
@@ -23,8 +23,8 @@ use crate::{
     state::{CommandResult, MetaState, refuse},
 };
 
-fn wrong(words: impl Into<String>) -> CommandResult {
-    refuse(codes::api::WRONG_STATE, words)
+fn refuse_wrong_state(message: impl Into<String>) -> CommandResult {
+    refuse(codes::api::WRONG_STATE, message)
 }
 
 impl MetaState {
@@ -54,7 +54,7 @@ impl MetaState {
         let restarts = level >= Feature::CancelInAnyState.level()
             && worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
         let Some(switchover) = under_way_mut(record).filter(|_| works) else {
-            return wrong("no switchover is under way");
+            return refuse_wrong_state("no switchover is under way");
         };
         match request.decision() {
             SwitchoverDecision::Unspecified
@@ -71,7 +71,7 @@ impl MetaState {
                 0
             }
             _ if switchover.state() == SwitchoverState::Cancelling => {
-                return wrong("the switchover is being cancelled");
+                return refuse_wrong_state("the switchover is being cancelled");
             }
             SwitchoverDecision::Confirm
                 if switchover.awaits_items && request.step() == SwitchStepKind::WritesStopped =>
@@ -124,7 +124,7 @@ fn complete(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult 
 fn is_early(switchover: &Switchover, confirmed: SwitchStepKind) -> bool {
     use {SwitchStepKind as K, SwitchStepState as S};
     let will_ask = !switchover.set_read_only || switchover.ask_before_stop;
-    let at = present(switchover).map(|s| (s.kind(), s.state()));
+    let at = current_step(switchover).map(|s| (s.kind(), s.state()));
     confirmed == K::WritesStopped
         && will_ask
         && matches!(
@@ -139,20 +139,20 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
     }
     use SwitchStepState as S;
     let was_asked =
-        switchover.set_read_only && present(switchover).is_some_and(|s| s.state() == S::NeedsUser);
-    match present_mut(switchover) {
+        switchover.set_read_only && current_step(switchover).is_some_and(|s| s.state() == S::NeedsUser);
+    match current_step_mut(switchover) {
         Some(step) if step.kind() == kind && matches!(step.state(), S::NeedsUser | S::Failed) => {
             step.set_state(S::Running);
             step.attempt = step.attempt.saturating_add(1);
             step.error = None;
         }
         Some(step) => {
-            let (kind, state) = (shown(step.kind()), step.state().name().to_owned());
-            return wrong(format!(
+            let (kind, state) = (step_label(step.kind()), step.state().name().to_owned());
+            return refuse_wrong_state(format!(
                 "the switchover is at {kind}, which is {state}; a confirmation is not awaited"
             ));
         }
-        None => return wrong("all sub-steps are over"),
+        None => return refuse_wrong_state("all sub-steps are over"),
     }
     if was_asked {
         note(
@@ -174,7 +174,7 @@ fn confirm(switchover: &mut Switchover, now: i64, kind: SwitchStepKind) -> Comma
 
 fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let Some(switchover) = under_way_mut(record) else {
-        return wrong("no switchover is under way");
+        return refuse_wrong_state("no switchover is under way");
     };
     // What a server has refused may work now, for example after a GRANT.
     let refused = |s: &SwitchStep| {
@@ -183,15 +183,15 @@ fn retry(record: &mut ProjectRecord, now: i64) -> CommandResult {
             && switchover.moves_programs
             && !switchover.programs_activated
     };
-    let Some(step) = present(switchover).filter(|s| s.state() == SwitchStepState::Failed || refused(s))
+    let Some(step) = current_step(switchover).filter(|s| s.state() == SwitchStepState::Failed || refused(s))
     else {
-        return wrong("no sub-step has failed");
+        return refuse_wrong_state("no sub-step has failed");
     };
     let kind = step.kind();
     if refused(step) {
         switchover.programs_created = false;
     }
-    note(switchover, now, format!("{}: tried again", shown(kind)));
+    note(switchover, now, format!("{}: tried again", step_label(kind)));
     begin(record, now);
     Ok(0)
 }
@@ -210,10 +210,12 @@ fn skip(
         );
     }
     let Some(switchover) = under_way_mut(record) else {
-        return wrong("no switchover is under way");
+        return refuse_wrong_state("no switchover is under way");
     };
     if switchover.skips.len() >= MAX_SKIPS {
-        return wrong("too many sub-steps were skipped; cancel the switchover and begin another");
+        return refuse_wrong_state(
+            "too many sub-steps were skipped; cancel the switchover and begin another",
+        );
     }
     let skipped = |switchover: &mut Switchover, error: String| {
         switchover.skips.push(SwitchoverSkip {
@@ -222,12 +224,12 @@ fn skip(
             at_ms: now,
             error,
         });
-        let words = format!("{} was skipped by the user: {reason}", shown(kind));
-        note(switchover, now, words);
+        let message = format!("{} was skipped by the user: {reason}", step_label(kind));
+        note(switchover, now, message);
     };
     if switchover.state() == SwitchoverState::Cancelling {
         if kind != SwitchStepKind::WritesStopped {
-            return wrong(
+            return refuse_wrong_state(
                 "the switchover is being cancelled; only the undoing of writes-stopped can be skipped",
             );
         }
@@ -235,15 +237,15 @@ fn skip(
         canceled(record, now);
         return Ok(0);
     }
-    let Some(step) = present(switchover) else {
-        return wrong("all sub-steps are over");
+    let Some(step) = current_step(switchover) else {
+        return refuse_wrong_state("all sub-steps are over");
     };
     if step.kind() != kind {
-        let at = shown(step.kind());
-        return wrong(format!("the switchover is at {at}, not at {}", shown(kind)));
+        let at = step_label(step.kind());
+        return refuse_wrong_state(format!("the switchover is at {at}, not at {}", step_label(kind)));
     }
     if step.state() == SwitchStepState::Waiting {
-        return wrong("the sub-step has not begun");
+        return refuse_wrong_state("the sub-step has not begun");
     }
     let error = step
         .error
@@ -262,7 +264,9 @@ fn skip(
     // Of these only the look at the source's log, or the wait for its transactions, can be left out.
     let unchecked = match kind {
         SwitchStepKind::ForwardStopped if switchover.forward_stopped => {
-            return wrong("forward synchronization is being stopped for good, which cannot be skipped");
+            return refuse_wrong_state(
+                "forward synchronization is being stopped for good, which cannot be skipped",
+            );
         }
         SwitchStepKind::ForwardStopped => true,
         SwitchStepKind::Objects => looks,
@@ -270,8 +274,8 @@ fn skip(
         _ => false,
     };
     skipped(switchover, error);
-    open_items::lift(switchover);
-    if let Some(step) = present_mut(switchover) {
+    open_items::undo_hold(switchover);
+    if let Some(step) = current_step_mut(switchover) {
         step.error = None;
         if unchecked {
             step.unchecked = true;
@@ -293,7 +297,7 @@ fn skip(
         end_workers(record);
     }
     if is_emergency {
-        emergency::go_on(record, now);
+        emergency::resume_without_source(record, now);
     }
     Ok(0)
 }
@@ -301,15 +305,15 @@ fn skip(
 fn cancel(record: &mut ProjectRecord, now: i64) -> CommandResult {
     let settles = record.settle;
     let Some(switchover) = under_way_mut(record) else {
-        return wrong("no switchover is under way");
+        return refuse_wrong_state("no switchover is under way");
     };
     if switchover.forward_stopped {
-        return wrong(
+        return refuse_wrong_state(
             "forward synchronization was stopped for good; the switchover can only go on: retry, complete or skip what \
              is left",
         );
     }
-    open_items::lift(switchover);
+    open_items::undo_hold(switchover);
     note(switchover, now, "cancelled by the user");
     if settles {
         note(switchover, now, "undone: incremental synchronization goes on");
@@ -342,7 +346,7 @@ fn restart_failed(record: &mut ProjectRecord, now: i64) {
     }
 }
 
-/// The project is released: nobody goes on with its switchover, which takes force, or with its watch.
+/// Abandons the switchover (which takes force) and the watch of a project that is released.
 pub(crate) fn abandon(record: &mut ProjectRecord, now: i64, level: u32) {
     if record.public.as_ref().is_some_and(super::outlives_store) {
         source_watch::end(record, now, "the project was released");
@@ -371,7 +375,7 @@ pub(super) fn canceled(record: &mut ProjectRecord, now: i64) {
         switchover.set_state(SwitchoverState::Canceled);
         switchover.finished_at_ms = now;
     }
-    end_own(record);
+    end_switchover_component(record);
     requeue(record);
     if let Some(project) = record.public.as_mut() {
         project.steps.retain(|s| s.kind() != StepKind::TransferAppSwitch);

@@ -9,7 +9,9 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{end_workers, expiry::reopen, is_over, note, present, switched_over, under_way, under_way_mut};
+use super::{
+    current_step, end_workers, expiry::reopen, is_over, note, switched_over, under_way, under_way_mut,
+};
 use crate::{
     capabilities_of,
     changes::{is_under_way, restart, restart_component},
@@ -81,7 +83,7 @@ impl MetaState {
         };
         let drains = !switchover.forward_stopped;
         leave_source(switchover, now);
-        go_on(record, now);
+        resume_without_source(record, now);
         end_workers(record);
         // It may be waiting for the source.
         restart_components(record, ComponentKind::Switchover, now);
@@ -107,7 +109,7 @@ fn leave_source(switchover: &mut Switchover, now: i64) {
     // Their passwords are at the source.
     switchover.move_accounts &= switchover.programs_created;
     (switchover.watches_source, switchover.compares_schemas) = (false, false);
-    super::open_items::lift(switchover);
+    super::open_items::undo_hold(switchover);
     switchover.confirmed_at_ms = 0;
     switchover.change_verification = None;
     if switchover.writes_stopped_at_ms == 0 {
@@ -139,7 +141,7 @@ fn leave_source(switchover: &mut Switchover, now: i64) {
 }
 
 /// Resumes a paused or failed project, without the steps that would wait for the source.
-pub(super) fn go_on(record: &mut ProjectRecord, now: i64) {
+pub(super) fn resume_without_source(record: &mut ProjectRecord, now: i64) {
     let state = record.public.as_ref().map(Project::state);
     if matches!(state, Some(ProjectState::Suspend | ProjectState::Failed)) {
         forget_blocker(record);
@@ -191,7 +193,7 @@ fn serve_log(record: &mut ProjectRecord, log_node: Option<u64>, now: i64) {
 /// Orders incremental synchronization to settle at the end of the change log.
 pub(super) fn report_captured(record: &mut ProjectRecord, now: i64, end: &CapturedEnd) -> CommandResult {
     let drains = emergency_switchover(record)
-        .and_then(present)
+        .and_then(current_step)
         .is_some_and(|step| step.kind() == SwitchStepKind::Drained);
     let Some(switchover) = under_way_mut(record).filter(|_| drains) else {
         return refuse(
@@ -211,7 +213,7 @@ pub(super) fn report_captured(record: &mut ProjectRecord, now: i64, end: &Captur
     bump(record, now)
 }
 
-/// What the destination has in the end, in one line.
+/// The destination's final state, in one line.
 pub(super) fn outcome(switchover: &Switchover) -> String {
     let is_drained = switchover
         .steps

@@ -5,7 +5,7 @@ use oms_proto::{
     v1::{SwitchStep, SwitchStepKind as K, SwitchStepState as S, SwitchoverState},
 };
 
-use super::{note, present, step_mut, under_way_mut, withdraw_confirmation};
+use super::{current_step, note, step_mut, under_way_mut, withdraw_confirmation};
 use crate::changes::{restart, settled};
 
 /// Before the write stop `prepared` is repeated; during it the drain is, and `verified` compares all rows.
@@ -18,12 +18,12 @@ pub(crate) fn expire_proof(record: &mut ProjectRecord, now: i64, reason: &str) {
     if switchover.emergency {
         return;
     }
-    let is_before_stop = match present(switchover).map(|s| (s.kind(), s.state())) {
+    let is_before_stop = match current_step(switchover).map(|s| (s.kind(), s.state())) {
         None | Some((K::Precheck, _)) => return,
         Some((K::Prepared, _) | (K::WritesStopped, S::Waiting | S::NeedsUser)) => true,
         Some(_) => false,
     };
-    super::open_items::lift(switchover);
+    super::open_items::undo_hold(switchover);
     switchover.expirations = switchover.expirations.saturating_add(1);
     switchover.change_verification = None;
     switchover.drained_position.clear();

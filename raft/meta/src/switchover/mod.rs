@@ -1,4 +1,5 @@
-//! The forward switchover of a project. The argument is in `node/docs/design/switchover.md`.
+//! The switchover state machine: the order of sub-steps, and queries shared by its modules. The design is in
+//! `node/docs/design/switchover.md`.
 
 mod advance;
 mod begin;
@@ -35,7 +36,7 @@ pub(crate) use expiry::expire_proof;
 pub(crate) use source_watch::clears_alert;
 
 /// Switchovers that a project remembers.
-const REMEMBERED: usize = 20;
+const MAX_KEPT_SWITCHOVERS: usize = 20;
 /// Lines of a switchover's log.
 const LOG_LINES: usize = 100;
 /// Characters of a reason to skip, and of other texts of users.
@@ -75,12 +76,12 @@ pub(crate) fn is_cancelling(project: &Project) -> bool {
     under_way(project).is_some_and(|s| s.state() == SwitchoverState::Cancelling)
 }
 
-/// Whether a project's capture and application of changes have ended for good.
+/// Whether a project's capture and application of changes have ended permanently.
 pub(crate) fn forward_stopped(project: &Project) -> bool {
     project.switchovers.iter().any(|s| s.forward_stopped)
 }
 
-/// The switchover that has ended a project's forward direction for good and is done itself.
+/// The switchover that has ended a project's forward direction permanently and is done itself.
 pub fn switched_over(project: &Project) -> Option<&Switchover> {
     project
         .switchovers
@@ -88,24 +89,24 @@ pub fn switched_over(project: &Project) -> Option<&Switchover> {
         .find(|s| s.forward_stopped && s.state() == SwitchoverState::Done)
 }
 
-/// Whether a switchover is about to make its way back, whose log begins here.
-pub(crate) fn makes_way_back(switchover: &Switchover, log_start: &str) -> bool {
-    let runs = present(switchover)
+/// Whether a switchover is about to create its reverse project, whose log begins here.
+pub(crate) fn creates_reverse_project(switchover: &Switchover, log_start: &str) -> bool {
+    let runs = current_step(switchover)
         .is_some_and(|s| s.kind() == SwitchStepKind::WayBack && s.state() == SwitchStepState::Running);
     runs && !log_start.is_empty() && switchover.reverse_from == log_start
 }
 
-/// Whether a sub-step is behind us.
+/// Whether a sub-step is done or skipped.
 fn is_over(step: &SwitchStep) -> bool {
     matches!(step.state(), SwitchStepState::Done | SwitchStepState::Skipped)
 }
 
-/// The first sub-step that is not behind us.
-fn present(switchover: &Switchover) -> Option<&SwitchStep> {
+/// The first sub-step that is neither done nor skipped.
+fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
     switchover.steps.iter().find(|s| !is_over(s))
 }
 
-fn present_mut(switchover: &mut Switchover) -> Option<&mut SwitchStep> {
+fn current_step_mut(switchover: &mut Switchover) -> Option<&mut SwitchStep> {
     switchover.steps.iter_mut().find(|s| !is_over(s))
 }
 
@@ -114,7 +115,7 @@ fn step_mut(switchover: &mut Switchover, kind: SwitchStepKind) -> Option<&mut Sw
 }
 
 /// A sub-step's name as the command line has it.
-fn shown(kind: SwitchStepKind) -> String {
+fn step_label(kind: SwitchStepKind) -> String {
     kind.name().replace('_', "-")
 }
 
@@ -140,7 +141,7 @@ fn worker(record: &ProjectRecord, kind: ComponentKind) -> Option<&ComponentRecor
         .find(|c| c.kind == kind.as_str() && c.step() == StepKind::TransferAppSwitch)
 }
 
-/// What works for the switchover beside its own component ends.
+/// Ends the verification and schema migration components that work for the switchover.
 fn end_workers(record: &mut ProjectRecord) {
     let of_steps = [
         ComponentKind::FullVerification.as_str(),
@@ -154,7 +155,7 @@ fn end_workers(record: &mut ProjectRecord) {
 }
 
 /// The switchover's own component has nothing more to do.
-fn end_own(record: &mut ProjectRecord) {
+fn end_switchover_component(record: &mut ProjectRecord) {
     for component in &mut record.components {
         if component.kind == ComponentKind::Switchover.as_str() {
             component.set_desired(Desired::Stop);
@@ -162,7 +163,7 @@ fn end_own(record: &mut ProjectRecord) {
     }
 }
 
-/// Whether nothing is known of changes at the source behind the stop position, as far as anybody wants to know.
+/// Whether no changes at the source after the stop position are known, or the check does not apply.
 fn is_quiet(switchover: &Switchover, step: &SwitchStep) -> bool {
     switchover.emergency
         || switchover.stop_position.is_empty()
@@ -170,7 +171,7 @@ fn is_quiet(switchover: &Switchover, step: &SwitchStep) -> bool {
         || !step.quiet_until.is_empty()
 }
 
-fn fails(step: &mut SwitchStep, error: ErrorInfo) {
+fn fail_step(step: &mut SwitchStep, error: ErrorInfo) {
     step.set_state(SwitchStepState::Failed);
     step.error = Some(error);
 }
@@ -197,7 +198,7 @@ pub fn reads_from_stop(record: &ProjectRecord) -> bool {
         _ => false,
     };
     let switchover = record.public.as_ref().and_then(under_way);
-    switchover.is_some_and(|s| !present(s).is_some_and(before_stop))
+    switchover.is_some_and(|s| !current_step(s).is_some_and(before_stop))
 }
 
 /// A Store that was removed during a switchover has left its replication slot for the last look at the log. Removing it once

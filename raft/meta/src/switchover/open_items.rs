@@ -1,4 +1,4 @@
-//! Holds up the write stop while items need the user.
+//! Defers a switchover's write stop while open items need the user's action.
 
 use oms_proto::{
     meta::ProjectRecord,
@@ -7,24 +7,24 @@ use oms_proto::{
 use oms_types::codes;
 
 use super::{
-    advance::begin, end_workers, expiry::reopen, note, prepared::verifies_changes, present, present_mut,
-    under_way_mut, withdraw_confirmation,
+    advance::begin, current_step, current_step_mut, end_workers, expiry::reopen, note,
+    prepared::verifies_changes, under_way_mut, withdraw_confirmation,
 };
 use crate::state::{CommandResult, refuse};
 
 /// Items that a line of the log names.
-const NAMED: usize = 10;
+const MAX_NAMED_ITEMS: usize = 10;
 
-fn named<'i>(items: impl Iterator<Item = &'i SwitchoverItem>) -> String {
+fn name_list<'i>(items: impl Iterator<Item = &'i SwitchoverItem>) -> String {
     let names: Vec<&str> = items.map(|i| i.name.as_str()).collect();
-    let first: Vec<&str> = names.iter().take(NAMED).copied().collect();
-    match names.len().saturating_sub(NAMED) {
+    let first: Vec<&str> = names.iter().take(MAX_NAMED_ITEMS).copied().collect();
+    match names.len().saturating_sub(MAX_NAMED_ITEMS) {
         0 => first.join(", "),
         more => format!("{} and {more} more", first.join(", ")),
     }
 }
 
-fn holds(item: &SwitchoverItem) -> bool {
+fn blocks_write_stop(item: &SwitchoverItem) -> bool {
     item.needs_user() && !item.deferred
 }
 
@@ -32,12 +32,12 @@ fn must_wait(switchover: &Switchover) -> bool {
     // To wait with writes stopped would only make the stop longer.
     let are_stopped =
         switchover.source_writes.is_some() || (switchover.confirmed_at_ms != 0 && !switchover.set_read_only);
-    switchover.compares_schemas && !are_stopped && switchover.items.iter().any(holds)
+    switchover.compares_schemas && !are_stopped && switchover.items.iter().any(blocks_write_stop)
 }
 
 /// Lets `writes-stopped` wait instead of beginning, if items need the user. Whether it does.
 pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
-    if present(switchover).is_none_or(|s| s.kind() != K::WritesStopped) || !must_wait(switchover) {
+    if current_step(switchover).is_none_or(|s| s.kind() != K::WritesStopped) || !must_wait(switchover) {
         return false;
     }
     switchover.awaits_items = true;
@@ -50,13 +50,13 @@ pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
         switchover.planned_items.extend(planned);
     }
     let code = codes::switchover::ITEMS_OPEN.as_str();
-    let names = named(switchover.items.iter().filter(|i| holds(i)));
+    let names = name_list(switchover.items.iter().filter(|i| blocks_write_stop(i)));
     note(
         switchover,
         now,
         format!("{code} open before the write stop: {names}"),
     );
-    if let Some(step) = present_mut(switchover) {
+    if let Some(step) = current_step_mut(switchover) {
         step.set_state(S::NeedsUser);
         step.error = None;
         step.summary = format!("{code} items are open; do not stop writes yet");
@@ -65,7 +65,7 @@ pub(super) fn hold(switchover: &mut Switchover, now: i64) -> bool {
 }
 
 /// Undoes [`hold`], except for the sub-step's state.
-pub(super) fn lift(switchover: &mut Switchover) {
+pub(super) fn undo_hold(switchover: &mut Switchover) {
     if std::mem::take(&mut switchover.awaits_items) {
         switchover.items.append(&mut switchover.planned_items);
         for step in switchover
@@ -83,7 +83,7 @@ pub(super) fn release(record: &mut ProjectRecord, now: i64) {
     let is_clear =
         |s: &&mut Switchover| s.awaits_items && s.state() == SwitchoverState::Running && !must_wait(s);
     if let Some(switchover) = under_way_mut(record).filter(is_clear) {
-        lift(switchover);
+        undo_hold(switchover);
         begin(record, now);
     }
 }
@@ -91,11 +91,11 @@ pub(super) fn release(record: &mut ProjectRecord, now: i64) {
 /// A confirmation while items are awaited. With `set_read_only` it takes effect when they are decided.
 pub(super) fn confirm(switchover: &mut Switchover, now: i64) {
     switchover.confirmed_at_ms = now.max(1);
-    let words = match switchover.set_read_only {
+    let message = match switchover.set_read_only {
         true => "the user confirmed writes-stopped, which follows when no item is open",
         false => "the user confirmed that writes at the source have stopped, although items are open",
     };
-    note(switchover, now, words);
+    note(switchover, now, message);
 }
 
 pub(super) fn defer(switchover: &mut Switchover, now: i64, name: &str) -> CommandResult {
@@ -124,7 +124,7 @@ pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
     let Some(switchover) = under_way_mut(record) else {
         return;
     };
-    lift(switchover);
+    undo_hold(switchover);
     withdraw_confirmation(switchover, now);
     let repeated = match verifies_changes(switchover) {
         true => K::Prepared,
@@ -139,10 +139,11 @@ pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
     end_workers(record);
 }
 
-/// Whoever has stopped the writes despite open differences goes on with them: they must not make the stop longer.
+/// Accepts the open schema differences once the user has stopped writes despite them, so that they do not prolong the
+/// stop.
 pub(super) fn accept_differences(switchover: &mut Switchover, now: i64) {
-    let is_open = |i: &SwitchoverItem| i.schema_difference && holds(i);
-    let names = named(switchover.items.iter().filter(|i| is_open(i)));
+    let is_open = |i: &SwitchoverItem| i.schema_difference && blocks_write_stop(i);
+    let names = name_list(switchover.items.iter().filter(|i| is_open(i)));
     for item in switchover.items.iter_mut().filter(|i| is_open(i)) {
         item.completed_at_ms = now.max(1);
     }

@@ -9,13 +9,13 @@ use oms_proto::{
 };
 use oms_types::ComponentKind;
 
-use super::{is_quiet, prepared::schema_waits, present, under_way, worker};
+use super::{current_step, is_quiet, prepared::schema_waits, under_way, worker};
 use crate::changes::settled;
 
 /// A task that the switchover component performs on the databases.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SwitchoverWork {
-    /// Look whether the destination is close behind the source, and for what only the user can move.
+    /// Check the destination's lag, and find the objects that only the user can migrate.
     Precheck,
     /// Apply the source's schema changes at the destination, and report the differences that remain.
     ApplySchema,
@@ -23,12 +23,12 @@ pub enum SwitchoverWork {
     StopWrites {
         /// Set the source read-only. Otherwise the user has stopped the writers.
         set_read_only: bool,
-        /// How writes were allowed before, if that was noted.
+        /// The source's earlier write settings, if they were recorded.
         before: Option<SourceWrites>,
     },
     /// Look through the source's log from the stop position to its end for changes of the project's tables.
     LookAtLog {
-        /// Where to begin; encoded.
+        /// The encoded position at which to begin.
         stop_position: String,
     },
     /// Raise the destination's counters and create programs there, with events disabled. Changes nothing at the source.
@@ -39,7 +39,7 @@ pub enum SwitchoverWork {
     WayBack,
     /// Allow writes at the source as before.
     Undo {
-        /// How that was.
+        /// The source's earlier write settings.
         before: SourceWrites,
     },
 }
@@ -53,12 +53,12 @@ pub struct SwitchoverOrder {
     pub step: SwitchStepKind,
     /// Its attempt.
     pub attempt: u32,
-    /// What to do.
+    /// The task.
     pub work: SwitchoverWork,
 }
 
-/// What the switchover's component is to do now, as a function of the record: every owner finds the same, whoever was
-/// interrupted before it. Every piece of work may be done again.
+/// The current task of the switchover component, as a function of the record, so that every owner derives the same task
+/// after an interruption. Every piece of work may be done again.
 pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
     let project = record.public.as_ref()?;
     let switchover = under_way(project)?;
@@ -70,7 +70,7 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         let before = switchover.source_writes?;
         return Some(order(switchover, step, SwitchoverWork::Undo { before }));
     }
-    let step = present(switchover).filter(|_| project.state() == ProjectState::Running)?;
+    let step = current_step(switchover).filter(|_| project.state() == ProjectState::Running)?;
     let runs = step.state() == SwitchStepState::Running;
     let looks = |due: bool| {
         let due = due && !is_quiet(switchover, step);
@@ -88,10 +88,10 @@ pub fn switchover_order(record: &ProjectRecord) -> Option<SwitchoverOrder> {
         }),
         SwitchStepKind::Drained => looks(runs && settled(record).is_some()),
         SwitchStepKind::ForwardStopped => looks(runs && !switchover.forward_stopped),
-        SwitchStepKind::Objects if !runs || !objects_are_made(record) => None,
+        SwitchStepKind::Objects if !runs || !constraints_are_created(record) => None,
         SwitchStepKind::Objects if programs_wait(switchover) => Some(SwitchoverWork::CreatePrograms),
         SwitchStepKind::Objects if !items_are_complete(switchover) => None,
-        // After the look, which notes where the way back begins: what events write from now on comes back.
+        // After the check that records where reverse replication begins: what events write from now on comes back.
         SwitchStepKind::Objects => {
             looks(true).or_else(|| activation_waits(switchover).then_some(SwitchoverWork::ActivatePrograms))
         }
@@ -116,7 +116,7 @@ pub(super) fn has_schema(record: &ProjectRecord) -> bool {
 }
 
 /// Whether foreign keys and checks that waited have been created.
-pub(super) fn objects_are_made(record: &ProjectRecord) -> bool {
+pub(super) fn constraints_are_created(record: &ProjectRecord) -> bool {
     let made = worker(record, ComponentKind::SchemaMigration)
         .is_some_and(|c| c.state() == ComponentState::Completed);
     made || !has_schema(record)

@@ -1,4 +1,4 @@
-//! The sub-step `prepared`, and the verification that goes on from there until writes have stopped.
+//! The switchover sub-step `prepared`, and the verification that continues from there until writes have stopped.
 
 use oms_proto::{
     meta::{Desired, ProjectRecord},
@@ -6,11 +6,11 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{order::objects_are_made, present, under_way, worker};
+use super::{current_step, order::constraints_are_created, under_way, worker};
 use crate::component::is_live;
 
 /// Attempts of the sub-step that are made without the user when a log cannot be read on.
-const OWN_ATTEMPTS: u32 = 3;
+const MAX_AUTOMATIC_ATTEMPTS: u32 = 3;
 
 /// The task of a prepared switchover's verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,14 +32,14 @@ pub struct VerificationOrder {
     pub tracking: u32,
     /// The attempt of the present sub-step.
     pub attempt: u32,
-    /// What to do.
+    /// The task.
     pub work: VerificationWork,
 }
 
-/// What the verification is to do now. `None`: nothing, or to compare all rows at rest as in any other verification.
+/// The current task of the verification. `None`: nothing, or to compare all rows at rest as in any other verification.
 pub fn verification_order(record: &ProjectRecord) -> Option<VerificationOrder> {
     let switchover = under_way(record.public.as_ref()?).filter(|s| verifies_changes(s))?;
-    let step = present(switchover)?;
+    let step = current_step(switchover)?;
     let runs = step.state() == SwitchStepState::Running;
     let work = match step.kind() {
         SwitchStepKind::Prepared
@@ -70,7 +70,7 @@ pub fn opens_logs(record: &ProjectRecord) -> bool {
 
 /// Whether a schema migration that works for the project's switchover does so before writes stop.
 pub fn prepares_constraints(record: &ProjectRecord) -> bool {
-    let step = record.public.as_ref().and_then(under_way).and_then(present);
+    let step = record.public.as_ref().and_then(under_way).and_then(current_step);
     step.is_some_and(|s| s.kind() == SwitchStepKind::Prepared)
 }
 
@@ -87,7 +87,7 @@ pub(super) fn schema_waits(switchover: &Switchover) -> bool {
 
 /// Constraints come first: their DDL would make the verification give up on their tables.
 pub(super) fn constraints_wait(record: &ProjectRecord, switchover: &Switchover) -> bool {
-    switchover.prepares_constraints && !objects_are_made(record)
+    switchover.prepares_constraints && !constraints_are_created(record)
 }
 
 /// Whether the verification is at work, so that it ends without a restart.
@@ -103,9 +103,10 @@ pub(super) fn is_following(record: &ProjectRecord) -> bool {
 }
 
 /// Whether the verification has lost its place in a log, and simply begins again.
-pub(super) fn begins_again(record: &ProjectRecord, attempt: u32) -> bool {
+pub(super) fn restarts_verification(record: &ProjectRecord, attempt: u32) -> bool {
     let failed =
         worker(record, ComponentKind::FullVerification).filter(|c| c.state() == ComponentState::Failed);
     let error = failed.and_then(|c| c.error.as_ref());
-    attempt < OWN_ATTEMPTS && error.is_some_and(|e| e.code == codes::switchover::CHANGES_NOT_TRACKED.as_str())
+    attempt < MAX_AUTOMATIC_ATTEMPTS
+        && error.is_some_and(|e| e.code == codes::switchover::CHANGES_NOT_TRACKED.as_str())
 }

@@ -1,7 +1,7 @@
 //! Applies the switchover component's reports to the state.
 
 use oms_proto::{
-    meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as Said},
+    meta::{ProjectRecord, ReportSwitchover, report_switchover::Outcome as ReportOutcome},
     v1::{ErrorInfo, SwitchStepKind, SwitchStepState, Switchover, SwitchoverState},
 };
 use oms_types::{ComponentKind, codes};
@@ -9,10 +9,11 @@ use oms_types::{ComponentKind, codes};
 use super::{
     MAX_TEXT,
     advance::{note_end, renew},
+    current_step, current_step_mut,
     decide::canceled,
-    end_workers, fails, note,
+    end_workers, fail_step, note,
     prepared::verifies_changes,
-    present, present_mut, shown, step_mut, under_way_mut, withdraw_confirmation,
+    step_label, step_mut, under_way_mut, withdraw_confirmation,
 };
 use crate::{
     changes::restart,
@@ -28,14 +29,16 @@ pub const MAX_PROGRAM_ITEMS: usize = 5_000;
 impl MetaState {
     pub(crate) fn report_switchover(&mut self, now: i64, c: &ReportSwitchover) -> CommandResult {
         let reporter = match c.outcome {
-            Some(Said::ChangeVerification(_) | Said::Prepared(_)) => ComponentKind::FullVerification,
-            Some(Said::Captured(_)) => ComponentKind::Store,
+            Some(ReportOutcome::ChangeVerification(_) | ReportOutcome::Prepared(_)) => {
+                ComponentKind::FullVerification
+            }
+            Some(ReportOutcome::Captured(_)) => ComponentKind::Store,
             _ => ComponentKind::Switchover,
         };
         let record = self.owned(&c.project, reporter, c.epoch)?;
         match &c.outcome {
-            Some(Said::Watched(found)) => return super::source_watch::report(record, now, found),
-            Some(Said::Captured(end)) => return super::emergency::report_captured(record, now, end),
+            Some(ReportOutcome::Watched(found)) => return super::source_watch::report(record, now, found),
+            Some(ReportOutcome::Captured(end)) => return super::emergency::report_captured(record, now, end),
             _ => {}
         }
         let Some(switchover) = under_way_mut(record).filter(|s| s.number == c.number) else {
@@ -44,15 +47,15 @@ impl MetaState {
         let Some(said) = &c.outcome else {
             return refuse(codes::api::INVALID_ARGUMENT, "the report is empty");
         };
-        if let Said::Undone(words) = said {
+        if let ReportOutcome::Undone(message) = said {
             if switchover.state() != SwitchoverState::Cancelling {
                 return refuse(codes::api::CONFLICT, "nothing is to be undone");
             }
-            note(switchover, now, format!("undone: {words}"));
+            note(switchover, now, format!("undone: {message}"));
             canceled(record, now);
             return bump(record, now);
         }
-        if let Said::ChangeVerification(known) = said {
+        if let ReportOutcome::ChangeVerification(known) = said {
             if !verifies_changes(switchover) {
                 return refuse(codes::api::CONFLICT, "all rows are compared at rest");
             }
@@ -64,55 +67,63 @@ impl MetaState {
             return version;
         }
         let is_present = switchover.state() == SwitchoverState::Running
-            && present(switchover).is_some_and(|s| {
+            && current_step(switchover).is_some_and(|s| {
                 s.kind() == c.step() && s.attempt == c.attempt && s.state() == SwitchStepState::Running
             });
         if !is_present {
             return refuse(codes::api::CONFLICT, "the switchover is not there any more");
         }
         match (said, c.step()) {
-            (Said::Failed(error), kind) => failed(switchover, now, kind, error),
-            (Said::Note(words), kind) => {
-                let words: String = words.chars().take(4 * MAX_TEXT).collect();
-                note_end(switchover, kind, now, &words);
+            (ReportOutcome::Failed(error), kind) => failed(switchover, now, kind, error),
+            (ReportOutcome::Note(message), kind) => {
+                let message: String = message.chars().take(4 * MAX_TEXT).collect();
+                note_end(switchover, kind, now, &message);
             }
-            (Said::Done(words), kind @ SwitchStepKind::Precheck) if switchover.moves_programs => {
+            (ReportOutcome::Done(message), kind @ SwitchStepKind::Precheck) if switchover.moves_programs => {
                 record_items(switchover, now, c);
-                over(switchover, now, kind, words);
+                complete_step(switchover, now, kind, message);
             }
-            (Said::SchemaApplied(words), SwitchStepKind::Prepared) if switchover.compares_schemas => {
+            (ReportOutcome::SchemaApplied(message), SwitchStepKind::Prepared)
+                if switchover.compares_schemas =>
+            {
                 switchover.schema_applied = true;
                 record_items(switchover, now, c);
-                note(switchover, now, format!("prepared: {words}"));
+                note(switchover, now, format!("prepared: {message}"));
             }
-            (Said::ProgramsCreated(words), SwitchStepKind::Objects) if switchover.moves_programs => {
+            (ReportOutcome::ProgramsCreated(message), SwitchStepKind::Objects)
+                if switchover.moves_programs =>
+            {
                 // A report that comes twice must not reopen what was completed since.
                 if switchover.programs_created {
                     return refuse(codes::api::CONFLICT, "routines have been created");
                 }
                 switchover.programs_created = true;
                 record_items(switchover, now, c);
-                note(switchover, now, format!("objects: {words}"));
+                note(switchover, now, format!("objects: {message}"));
             }
-            (Said::ProgramsActivated(words), SwitchStepKind::Objects) if switchover.programs_created => {
+            (ReportOutcome::ProgramsActivated(message), SwitchStepKind::Objects)
+                if switchover.programs_created =>
+            {
                 if switchover.programs_activated {
                     return refuse(codes::api::CONFLICT, "routines have been activated");
                 }
                 switchover.programs_activated = true;
                 record_items(switchover, now, c);
-                note(switchover, now, format!("objects: {words}"));
+                note(switchover, now, format!("objects: {message}"));
             }
-            (Said::Done(words), kind @ SwitchStepKind::Precheck) => {
+            (ReportOutcome::Done(message), kind @ SwitchStepKind::Precheck) => {
                 for item in c.items.iter().take(MAX_ITEMS) {
                     if !switchover.items.iter().any(|i| i.name == item.name) {
                         switchover.items.push(item.clone());
                     }
                 }
-                over(switchover, now, kind, words);
+                complete_step(switchover, now, kind, message);
             }
-            (Said::Done(words), kind @ SwitchStepKind::WayBack)
-            | (Said::Prepared(words), kind @ SwitchStepKind::Prepared) => over(switchover, now, kind, words),
-            (Said::Before(before), SwitchStepKind::WritesStopped) => {
+            (ReportOutcome::Done(message), kind @ SwitchStepKind::WayBack)
+            | (ReportOutcome::Prepared(message), kind @ SwitchStepKind::Prepared) => {
+                complete_step(switchover, now, kind, message)
+            }
+            (ReportOutcome::Before(before), SwitchStepKind::WritesStopped) => {
                 // The first is how it really was.
                 if switchover.source_writes.is_none() {
                     switchover.source_writes = Some(*before);
@@ -123,32 +134,36 @@ impl MetaState {
                     );
                 }
             }
-            (Said::StoppedAt(position), kind @ SwitchStepKind::WritesStopped) if !position.is_empty() => {
+            (ReportOutcome::StoppedAt(position), kind @ SwitchStepKind::WritesStopped)
+                if !position.is_empty() =>
+            {
                 switchover.stop_position.clone_from(position);
                 // An early confirmation has set it.
                 if switchover.writes_stopped_at_ms == 0 {
                     switchover.writes_stopped_at_ms = now;
                 }
-                over(switchover, now, kind, "writes have stopped");
+                complete_step(switchover, now, kind, "writes have stopped");
             }
             (
-                Said::QuietUntil(position),
+                ReportOutcome::QuietUntil(position),
                 SwitchStepKind::Drained | SwitchStepKind::ForwardStopped | SwitchStepKind::Objects,
             ) if !position.is_empty() => {
-                if let Some(step) = present_mut(switchover) {
+                if let Some(step) = current_step_mut(switchover) {
                     step.quiet_until.clone_from(position);
                 }
                 if c.step() == SwitchStepKind::Objects {
                     switchover.reverse_from.clone_from(&c.destination_end);
                 }
             }
-            (Said::Written(error), SwitchStepKind::Drained | SwitchStepKind::ForwardStopped)
+            (ReportOutcome::Written(error), SwitchStepKind::Drained | SwitchStepKind::ForwardStopped)
                 if !switchover.forward_stopped =>
             {
-                back(record, now, error);
+                undo_write_stop(record, now, error);
             }
             // Too late to bring it over: the user must know.
-            (Said::Written(error), kind @ SwitchStepKind::Objects) => failed(switchover, now, kind, error),
+            (ReportOutcome::Written(error), kind @ SwitchStepKind::Objects) => {
+                failed(switchover, now, kind, error)
+            }
             _ => {
                 return refuse(
                     codes::api::INVALID_ARGUMENT,
@@ -197,25 +212,25 @@ fn failed(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, error: &E
     note(
         switchover,
         now,
-        format!("{}: {} {}", shown(kind), error.code, error.message),
+        format!("{}: {} {}", step_label(kind), error.code, error.message),
     );
     withdraw_confirmation(switchover, now);
-    if let Some(step) = present_mut(switchover) {
-        fails(step, error);
+    if let Some(step) = current_step_mut(switchover) {
+        fail_step(step, error);
     }
 }
 
-fn over(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, words: &str) {
+fn complete_step(switchover: &mut Switchover, now: i64, kind: SwitchStepKind, message: &str) {
     if let Some(step) = step_mut(switchover, kind) {
         step.set_state(SwitchStepState::Done);
         step.finished_at_ms = now;
         step.error = None;
     }
-    note_end(switchover, kind, now, words);
+    note_end(switchover, kind, now, message);
 }
 
-/// Writes have not stopped: synchronization goes on, and the switchover waits before the stop of writes.
-fn back(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
+/// Writes have not stopped: synchronization continues, and the switchover waits before the write stop.
+fn undo_write_stop(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
     let Some(switchover) = under_way_mut(record) else {
         return;
     };
@@ -232,7 +247,7 @@ fn back(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
     switchover.writes_stopped_at_ms = 0;
     switchover.drained_position.clear();
     for step in &mut switchover.steps {
-        // The way back may have been left out from the start.
+        // Reverse replication may have been left out from the start.
         if matches!(
             step.kind(),
             SwitchStepKind::Precheck | SwitchStepKind::Prepared | SwitchStepKind::WayBack
@@ -245,7 +260,7 @@ fn back(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
         step.unchecked = false;
         step.error = None;
         if step.kind() == SwitchStepKind::WritesStopped {
-            fails(step, error.clone());
+            fail_step(step, error.clone());
         } else {
             step.set_state(SwitchStepState::Waiting);
         }
@@ -253,7 +268,7 @@ fn back(record: &mut ProjectRecord, now: i64, error: &ErrorInfo) {
     let follows = verifies_changes(switchover);
     end_workers(record);
     if follows {
-        // It may have ended; it goes on from its checkpoint.
+        // It may have ended; it resumes from its checkpoint.
         renew(record, ComponentKind::FullVerification, now);
     }
     if record.settle {

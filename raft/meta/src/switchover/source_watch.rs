@@ -1,4 +1,4 @@
-//! The state of the watch for writes at the old database, which follows a switchover while its reverse project runs.
+//! The state of the monitor that detects writes at the old source after a switchover, while the reverse project runs.
 
 use oms_proto::{
     meta::{Desired, ProjectRecord},
@@ -8,7 +8,7 @@ use oms_proto::{
 };
 use oms_types::{ComponentKind, codes};
 
-use super::{MAX_TEXT, end_own, note, remove_store_again, report::bounded};
+use super::{MAX_TEXT, end_switchover_component, note, remove_store_again, report::bounded};
 use crate::{
     changes::restart_component,
     project::bump,
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Written tables that are recorded.
-const MAX_WRITTEN: usize = 100;
+const MAX_WRITTEN_TABLES: usize = 100;
 
 /// The project's watch, unless it has ended.
 pub fn running_watch(project: &Project) -> Option<&SourceWatch> {
@@ -73,9 +73,9 @@ pub(super) fn end(record: &mut ProjectRecord, now: i64, why: &str) {
     };
     watch.ended = why.chars().take(MAX_TEXT).collect();
     watch.failure = None;
-    let words = format!("the old database is not watched for writes: {}", watch.ended);
-    note(switchover, now, words);
-    end_own(record);
+    let message = format!("the old database is not watched for writes: {}", watch.ended);
+    note(switchover, now, message);
+    end_switchover_component(record);
     remove_store_again(record);
 }
 
@@ -91,7 +91,7 @@ pub(super) fn report(record: &mut ProjectRecord, now: i64, found: &SourceWatch) 
     for table in &found.written {
         if let Some(known) = watch.written.iter_mut().find(|known| known.table == table.table) {
             known.by_ddl &= table.by_ddl;
-        } else if watch.written.len() < MAX_WRITTEN {
+        } else if watch.written.len() < MAX_WRITTEN_TABLES {
             watch.written.push(WrittenTable {
                 found_at_ms: now,
                 ..table.clone()
@@ -129,12 +129,12 @@ pub(super) fn clear(record: &mut ProjectRecord, now: i64, decision: SwitchoverDe
     };
     watch.gap = None;
     let tables: Vec<String> = watch.written.drain(..).map(|written| written.table).collect();
-    let mut words = "the user cleared the alert about the old database".to_owned();
+    let mut message = "the user cleared the alert about the old database".to_owned();
     if !tables.is_empty() {
-        words.push_str(": ");
-        words.extend(tables.join(", ").chars().take(MAX_TEXT));
+        message.push_str(": ");
+        message.extend(tables.join(", ").chars().take(MAX_TEXT));
     }
-    note(switchover, now, words);
+    note(switchover, now, message);
     if decision == SwitchoverDecision::StopWatching {
         end(record, now, "the user has stopped the watch");
     }

@@ -1,4 +1,4 @@
-//! A cluster made by hand: a state, what its leader sees, and owners that do what they are told.
+//! Test fixture: a metadata state, its leader's view of the nodes, and simulated component owners.
 #![allow(dead_code)]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ use oms_proto::{
 use oms_types::ComponentKind;
 use prost::Message as _;
 
-/// See the module.
+/// A metadata state with its leader's view, a clock and a scheduling policy.
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
     pub(crate) state: MetaState,
@@ -31,11 +31,11 @@ pub(crate) struct Cluster {
 
 impl Cluster {
     /// A cluster of node 1 in this region and zone.
-    pub(crate) fn of(region: &str, zone: &str) -> Self {
+    pub(crate) fn in_zone(region: &str, zone: &str) -> Self {
         Self::at_level(region, zone, FEATURE_LEVEL)
     }
 
-    /// The same with a node of this feature level.
+    /// A cluster with one node of this feature level.
     pub(crate) fn at_level(region: &str, zone: &str, feature_level: u32) -> Self {
         let mut cluster = Self {
             state: MetaState::default(),
@@ -151,7 +151,7 @@ impl Cluster {
         self.start(id, project(id, source, destination));
     }
 
-    /// The same, which is verified, too.
+    /// Creates a project that also has a verification.
     pub(crate) fn verified_project(&mut self, id: &str, source: &str, destination: &str) {
         let mut record = project(id, source, destination);
         let steps = record
@@ -191,7 +191,7 @@ impl Cluster {
         n
     }
 
-    /// What owners that are there do about what is wanted of them. True if somebody did something.
+    /// Lets the owners on live nodes report the states that are desired of them. True if somebody did something.
     pub(crate) fn owners(&mut self) -> bool {
         let mut did = false;
         let components: Vec<(String, ComponentRecord)> = self
@@ -288,7 +288,7 @@ impl Cluster {
     }
 }
 
-/// What a node that is there and well says.
+/// The view of a healthy node.
 pub(crate) fn well() -> NodeView {
     NodeView {
         liveness: Liveness::Alive,
@@ -359,7 +359,7 @@ pub(crate) fn project(id: &str, source: &str, destination: &str) -> ProjectRecor
     }
 }
 
-/// What an owner that can do everything at once reports.
+/// The report of an owner that completes everything at once.
 pub(crate) fn answer(project: &str, c: &ComponentRecord) -> Option<ReportComponent> {
     let report = |state: ComponentState| ReportComponent {
         project: project.to_owned(),

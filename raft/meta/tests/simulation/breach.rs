@@ -1,11 +1,11 @@
-//! Rules that a run may leave out, to show that their absence is noticed.
+//! Safety rules that a simulation run can disable, to prove that the simulation detects their absence.
 
-/// One rule that does not hold. Everything else does.
+/// The one safety rule that a run disables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Breach {
+pub(crate) enum DisabledRule {
     /// The destination compares neither epoch nor claim.
     Fence,
-    /// The same, and nobody watches epochs: only the data can tell.
+    /// Like `Fence`, and epochs are not checked: only the data can reveal it.
     FenceUnwatched,
     /// A claim raises the rows of the lanes that it will use, not those of all that there ever were.
     OldLanes,
@@ -13,13 +13,13 @@ pub(crate) enum Breach {
     WatermarkAlone,
     /// A lane begins without what others applied above the watermark, and overwrites a row that named it.
     ForgetfulLane,
-    /// The metadata are told what is applied before the destination could tell it after a claim.
+    /// The applied position is reported to the metadata before a claim could read it from the destination.
     HastyNote,
     /// A chunk is noted as compared before the candidates that were found in it.
     ChunkBeforeCandidates,
     /// Candidates are removed before what became of them is noted.
     DrainBeforeFound,
-    /// A run of verification goes on with the journal of an earlier one.
+    /// A verification run continues the journal of an earlier one.
     FormerJournal,
     /// Voters change in one step, without a time in which both sets must agree, and another than the leader may be the only
     /// one afterwards.
@@ -32,6 +32,6 @@ pub(crate) enum Breach {
     HalfwayUnseen,
     /// A vote is given also to those who lack entries.
     ShortLogs,
-    /// What captures or applies changes waits until a verification ends by itself.
+    /// A component that captures or applies changes waits until a verification ends by itself.
     NoRoom,
 }

@@ -1,19 +1,19 @@
-//! The logs of all nodes: a tree, because a leader that was deposed may have entries that nobody else has.
+//! Models the Raft logs of all nodes as one tree, because a deposed leader may have entries that no other node has.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_meta::MetaState;
 use oms_proto::meta::ReportComponent;
 
-/// Who takes part in consensus, by id.
+/// The Raft voters and learners, by id.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Config {
+pub(crate) struct MemberConfig {
     /// Sets of voters of which each must agree: two while a change is under way.
     pub(crate) sets: Vec<BTreeSet<u64>>,
     pub(crate) learners: BTreeSet<u64>,
 }
 
-impl Config {
+impl MemberConfig {
     pub(crate) fn votes(&self, id: u64) -> bool {
         self.sets.iter().any(|s| s.contains(&id))
     }
@@ -38,13 +38,13 @@ pub(crate) fn is_majority(set: &BTreeSet<u64>, yes: impl Fn(u64) -> bool) -> boo
     set.iter().filter(|id| yes(**id)).count() > set.len() / 2
 }
 
-/// An entry, with what the metadata and the members are behind it.
+/// A log entry, with the metadata and membership after it.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     parent: usize,
     pub(crate) index: u64,
     pub(crate) term: u64,
-    pub(crate) config: Arc<Config>,
+    pub(crate) config: Arc<MemberConfig>,
     pub(crate) state: MetaState,
     /// The report that was taken with it, if it is one.
     pub(crate) report: Option<Box<ReportComponent>>,
@@ -55,7 +55,7 @@ pub(crate) struct Entry {
 pub(crate) struct Log(Vec<Entry>);
 
 impl Log {
-    pub(crate) fn new(state: MetaState, config: Config) -> Self {
+    pub(crate) fn new(state: MetaState, config: MemberConfig) -> Self {
         Self(vec![Entry {
             parent: 0,
             index: 0,
@@ -70,12 +70,12 @@ impl Log {
         &self.0[number]
     }
 
-    /// An entry behind another one. What is not given is as before.
+    /// Appends an entry after another one. What is not given is as before.
     pub(crate) fn append(
         &mut self,
         parent: usize,
         term: u64,
-        config: Option<Config>,
+        config: Option<MemberConfig>,
         state: Option<MetaState>,
         report: Option<Box<ReportComponent>>,
     ) -> usize {
@@ -102,7 +102,7 @@ impl Log {
         at == entry
     }
 
-    /// The entries behind `from` up to `to`, which follows it.
+    /// The entries after `from` up to `to`, which descends from it.
     pub(crate) fn between(&self, from: usize, to: usize) -> Vec<usize> {
         let mut path = Vec::new();
         let mut at = to;

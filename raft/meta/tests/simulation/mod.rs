@@ -1,4 +1,4 @@
-//! A cluster in which everything goes wrong, many times over.
+//! Deterministic simulation of a cluster under random faults.
 //!
 //! A seed gives nodes, regions, clocks, faults and users. At every tick the rules of the metadata and of the
 //! destinations are checked; then everything is healed, and all projects must catch up within a bound.
@@ -22,28 +22,28 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-use breach::Breach;
+use breach::DisabledRule;
 use database::Violation;
-use world::{Tally, World};
+use world::{EventCounts, Simulation};
 
 /// Length of a tick.
 pub(crate) const TICK_MS: u64 = 100;
 /// Ticks in which things go wrong.
-const CHAOS: u64 = 400;
+const FAULT_TICKS: u64 = 400;
 /// Ticks within which everything must have caught up after that.
-const BOUND: u64 = 900;
+const RECOVERY_TICKS: u64 = 900;
 
 /// Runs one seed to its end.
-fn run(seed: u64, breach: Option<Breach>) -> Result<Tally, Violation> {
+fn run(seed: u64, breach: Option<DisabledRule>) -> Result<EventCounts, Violation> {
     let mut world = setup::world(seed, breach);
-    let at = |world: &World, v: Violation| format!("seed {seed}, tick {}: {v}", world.tick);
-    for _ in 0..CHAOS {
+    let at = |world: &Simulation, v: Violation| format!("seed {seed}, tick {}: {v}", world.tick);
+    for _ in 0..FAULT_TICKS {
         world.disturb().map_err(|v| at(&world, v))?;
         world.squeeze().map_err(|v| at(&world, v))?;
         world.advance().map_err(|v| at(&world, v))?;
     }
     world.heal();
-    for tick in 0..BOUND {
+    for tick in 0..RECOVERY_TICKS {
         if tick.is_multiple_of(50) {
             world.let_go_on().map_err(|v| at(&world, v))?;
         }
@@ -67,15 +67,15 @@ fn setting(name: &str, default: u64) -> u64 {
         .map_or(default, |text| text.parse().unwrap())
 }
 
-/// Runs seeds on all processors until that many runs broke a rule in these words; the sum of what happened, and what was
-/// broken.
+/// Runs seeds on all processors until enough runs have failed with the given message; returns the event counts and the
+/// violations.
 fn run_all(
     seeds: std::ops::Range<u64>,
-    breach: Option<Breach>,
+    breach: Option<DisabledRule>,
     enough: (usize, &str),
-) -> (Tally, Vec<Violation>) {
+) -> (EventCounts, Vec<Violation>) {
     let next = AtomicU64::new(seeds.start);
-    let all = Mutex::new((Tally::default(), Vec::<Violation>::new()));
+    let all = Mutex::new((EventCounts::default(), Vec::<Violation>::new()));
     let threads = std::thread::available_parallelism().map_or(2, usize::from);
     let work = || loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -148,21 +148,21 @@ fn a_seed_gives_the_same_run_again() {
 #[test]
 fn every_rule_that_is_left_out_is_noticed() {
     for (breach, words) in [
-        (Breach::Fence, "had claimed"),
-        (Breach::FenceUnwatched, "was applied twice"),
-        (Breach::OldLanes, "was applied twice"),
-        (Breach::WatermarkAlone, "was applied twice"),
-        (Breach::ForgetfulLane, "no lane says so"),
-        (Breach::HastyNote, "begins behind"),
-        (Breach::ChunkBeforeCandidates, "did not find it"),
-        (Breach::DrainBeforeFound, "did not find it"),
-        (Breach::FormerJournal, "told no result"),
-        (Breach::OneStep, "committed"),
-        (Breach::BlindVoters, "no majority of them is there"),
-        (Breach::EarlyEnd, "no majority of the voters is left"),
-        (Breach::HalfwayUnseen, "never finished"),
-        (Breach::ShortLogs, "committed"),
-        (Breach::NoRoom, "waits for a verification"),
+        (DisabledRule::Fence, "had claimed"),
+        (DisabledRule::FenceUnwatched, "was applied twice"),
+        (DisabledRule::OldLanes, "was applied twice"),
+        (DisabledRule::WatermarkAlone, "was applied twice"),
+        (DisabledRule::ForgetfulLane, "no lane says so"),
+        (DisabledRule::HastyNote, "begins behind"),
+        (DisabledRule::ChunkBeforeCandidates, "did not find it"),
+        (DisabledRule::DrainBeforeFound, "did not find it"),
+        (DisabledRule::FormerJournal, "told no result"),
+        (DisabledRule::OneStep, "committed"),
+        (DisabledRule::BlindVoters, "no majority of them is there"),
+        (DisabledRule::EarlyEnd, "no majority of the voters is left"),
+        (DisabledRule::HalfwayUnseen, "never finished"),
+        (DisabledRule::ShortLogs, "committed"),
+        (DisabledRule::NoRoom, "waits for a verification"),
     ] {
         let begun = std::time::Instant::now();
         let (_, violations) = run_all(1..2_001, Some(breach), (1, words));

@@ -1,4 +1,4 @@
-//! Faults, and users who do things at the wrong moment.
+//! Injects faults and badly timed user actions into the simulation.
 
 use oms_proto::{
     meta::{
@@ -11,15 +11,15 @@ use oms_proto::{
 use crate::simulation::{
     database::Violation,
     node::Node,
-    world::{Outcome, World},
+    world::{ProposalOutcome, Simulation},
 };
 
 /// Nodes that there may be.
-const MOST_NODES: usize = 7;
+const MAX_NODES: usize = 7;
 /// Ticks that a cluster gets to recover from the loss of a node before the next one.
-const BETWEEN_LOSSES: u64 = 100;
+const TICKS_BETWEEN_LOSSES: u64 = 100;
 
-impl World {
+impl Simulation {
     /// Perhaps a fault, perhaps a user.
     pub(crate) fn disturb(&mut self) -> Result<(), Violation> {
         if self.random.percent(7) {
@@ -99,7 +99,7 @@ impl World {
 
     /// A node burns down with its disk, if the metadata survive that.
     fn lose(&mut self, n: usize) {
-        if self.tick > self.lost_at + BETWEEN_LOSSES && self.may_lose(n) {
+        if self.tick > self.lost_at + TICKS_BETWEEN_LOSSES && self.may_lose(n) {
             self.lost_at = self.tick;
             self.tally.gone += 1;
             let node = &mut self.nodes[n];
@@ -138,7 +138,7 @@ impl World {
                 ..Default::default()
             })
         };
-        // One node always takes something, so that what is healed can go on.
+        // One node always takes something, so that a healed cluster can make progress.
         let keeps_one = self
             .state()
             .nodes()
@@ -154,7 +154,7 @@ impl World {
             7 if keeps_one && self.random.percent(30) && self.state().nodes().count() > 3 => {
                 Body::RemoveNode(RemoveNode { id: node_id })
             }
-            8 if self.nodes.len() < MOST_NODES => return self.join(leader),
+            8 if self.nodes.len() < MAX_NODES => return self.join(leader),
             // Whoever lost a node for good says so, sooner or later.
             12 => {
                 let lost = self.nodes.iter().find(|n| n.gone).map(|n| n.id);
@@ -214,7 +214,7 @@ impl World {
                 ..Default::default()
             }),
         });
-        if let Outcome::Done(id) = self.commit(leader, body)? {
+        if let ProposalOutcome::Done(id) = self.commit(leader, body)? {
             let (rate, skew) = (self.clock_rate(), self.clock_skew());
             let mut node = Node::new(id, rate, skew);
             node.heard_at = self.tick;
@@ -248,7 +248,7 @@ impl World {
         }
     }
 
-    /// Users let go on what they stopped, and what failed.
+    /// Resumes paused and failed projects, as users would.
     pub(crate) fn let_go_on(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.speaker() else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! A node: a process with clocks of its own, a copy of the metadata, a lease and workers.
+//! A simulated node: a process with its own clocks, a copy of the metadata, a lease and workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,14 +6,14 @@ use oms_meta::{ClusterView, Liveness, NodeView};
 use oms_proto::peer::Trouble;
 use oms_types::ComponentKind;
 
-use crate::simulation::{TICK_MS, breach::Breach, worker::Worker};
+use crate::simulation::{TICK_MS, breach::DisabledRule, worker::Worker};
 
 pub(crate) const LEASE_US: i64 = 2_500_000;
-const PATIENCE_US: i64 = LEASE_US * 6 / 5;
+const FAILURE_TIMEOUT_US: i64 = LEASE_US * 6 / 5;
 
-/// What a leader remembers, and who only believes to be one.
+/// The state of a node that leads, or believes that it does.
 #[derive(Clone, Debug)]
-pub(crate) struct Leading {
+pub(crate) struct LeaderState {
     /// When it was elected, in ticks.
     pub(crate) elected: u64,
     since: i64,
@@ -23,7 +23,7 @@ pub(crate) struct Leading {
     pub(crate) changing: Option<BTreeSet<u64>>,
     /// When each member last answered it, in ticks. What really was, not what it concludes from heartbeats.
     pub(crate) answered: BTreeMap<u64, u64>,
-    /// What it last planned for.
+    /// The inputs of its last scheduling pass.
     pub(crate) planned: (usize, Vec<Liveness>),
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub(crate) leader: Option<usize>,
     pub(crate) lease_until: i64,
     pub(crate) next_beat: i64,
-    pub(crate) leading: Option<Leading>,
+    pub(crate) leading: Option<LeaderState>,
     pub(crate) workers: BTreeMap<(usize, ComponentKind), Worker>,
     /// The change logs on its disk.
     pub(crate) disk: BTreeMap<usize, (u64, u64)>,
@@ -93,7 +93,7 @@ impl Node {
 
     pub(crate) fn pass(&mut self, tick: u64) {
         self.mono_us += i64::try_from(TICK_MS).unwrap() * self.rate;
-        // What waited in its sockets tells it that everybody was there when it fell asleep.
+        // Messages buffered in its sockets show all nodes as alive when it froze.
         if self.up
             && self.frozen_until > tick
             && let Some(leading) = self.leading.as_mut()
@@ -139,7 +139,7 @@ impl Node {
     }
 
     pub(crate) fn lead(&mut self, tick: u64) {
-        self.leading = Some(Leading {
+        self.leading = Some(LeaderState {
             elected: tick,
             since: self.mono_us,
             confirmed: self.mono_us,
@@ -169,13 +169,13 @@ impl Node {
         from: u64,
         leased: bool,
         troubles: Vec<Trouble>,
-        breach: Option<Breach>,
+        breach: Option<DisabledRule>,
     ) -> Option<i64> {
         let now = self.mono_us;
         let leading = self.leading.as_mut()?;
         let last = leading.heard.get(&from).map(|(at, _)| *at);
         // Among voters that hear their leader one step between sets is hardly ever noticed.
-        let hasty = breach == Some(Breach::OneStep);
+        let hasty = breach == Some(DisabledRule::OneStep);
         let at = match leased {
             true => Some(now),
             false => last.or(hasty.then_some(now)),
@@ -199,7 +199,7 @@ impl Node {
                 Liveness::Alive
             } else if self.mono_us - leading.confirmed > LEASE_US {
                 Liveness::Unknown
-            } else if silent > PATIENCE_US {
+            } else if silent > FAILURE_TIMEOUT_US {
                 Liveness::Lost {
                     for_ms: u64::try_from(silent / 1000).unwrap(),
                 }

@@ -1,4 +1,4 @@
-//! Randomness that a seed determines.
+//! The simulation's seeded random generator.
 
 /// SplitMix64.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! What must hold of the metadata at every moment.
+//! Checks the invariants of the metadata at every tick.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,19 @@ use oms_types::ComponentKind;
 
 use crate::simulation::database::Violation;
 
-/// Remembers what was seen.
+/// The history against which invariants are checked.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rules {
+pub(crate) struct InvariantChecker {
     /// The node of each epoch of each component.
     owners: BTreeMap<(String, String, u64), u64>,
     epochs: BTreeMap<(String, String), u64>,
     /// The process that runs each epoch: node and its start.
     running: BTreeMap<(usize, ComponentKind, u64), usize>,
-    /// Who led each term.
+    /// The leader of each term.
     leaders: BTreeMap<u64, usize>,
 }
 
-impl Rules {
+impl InvariantChecker {
     /// After every command.
     pub(crate) fn state(&mut self, state: &MetaState) -> Result<(), Violation> {
         let active = state.nodes().filter(|n| n.state() != NodeState::Removed).count();
@@ -52,7 +52,7 @@ impl Rules {
         Ok(())
     }
 
-    /// What is wrong with taking this report, if it is of a former owner.
+    /// The violation that accepting this report causes, if it is from a former owner.
     pub(crate) fn is_former(&self, report: &ReportComponent) -> Option<Violation> {
         let (id, kind) = (&report.project, &report.kind);
         let epoch = self.epochs.get(&(id.clone(), kind.clone()))?;

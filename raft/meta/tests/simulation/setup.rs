@@ -1,4 +1,4 @@
-//! The cluster that a seed describes.
+//! Builds the simulated cluster and its projects from a seed.
 
 use oms_meta::{FEATURE_LEVEL, MetaState};
 use oms_proto::{
@@ -10,7 +10,7 @@ use oms_proto::{
     v1::{DataSource, Project, ProjectSpec, Steps, Token},
 };
 
-use crate::simulation::{breach::Breach, node::Node, random::Random, world::World};
+use crate::simulation::{breach::DisabledRule, node::Node, random::Random, world::Simulation};
 
 fn apply(state: &mut MetaState, body: Body) {
     let reply = state.apply(&Command {
@@ -52,7 +52,7 @@ fn project(id: &str, verification: bool) -> ProjectRecord {
 }
 
 /// The cluster that a seed describes.
-pub(crate) fn world(seed: u64, breach: Option<Breach>) -> World {
+pub(crate) fn world(seed: u64, breach: Option<DisabledRule>) -> Simulation {
     let mut random = Random::new(seed);
     let nodes = random.within(3, 5);
     let regions = random.within(1, 3);
@@ -127,7 +127,7 @@ pub(crate) fn world(seed: u64, breach: Option<Breach>) -> World {
     // Whether there are quotas is drawn apart, so that a seed without them is the same run as ever.
     let mut apart = Random::new(seed ^ 0x7175_6f74_6173);
     // Other rules that are left out are found by the runs that they were found by.
-    let tight = apart.percent(50) && matches!(breach, None | Some(Breach::NoRoom));
+    let tight = apart.percent(50) && matches!(breach, None | Some(DisabledRule::NoRoom));
     if tight {
         for id in 1..=nodes {
             let quota = u32::try_from(apart.within(1, 3)).unwrap();
@@ -144,7 +144,7 @@ pub(crate) fn world(seed: u64, breach: Option<Breach>) -> World {
             Node::new(id, rate, skew)
         })
         .collect();
-    World::new(
+    Simulation::new(
         random,
         breach,
         state,

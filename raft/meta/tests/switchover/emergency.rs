@@ -1,4 +1,4 @@
-//! Cut-overs without the source.
+//! Tests emergency cut-overs, which do not use the source.
 
 use oms_meta::{emergency_switchover, keeps_slot};
 use oms_proto::v1::CapturedEnd;
@@ -19,7 +19,7 @@ fn log_ends(c: &mut Cluster, position: &str) -> Result<u64, String> {
     c.propose(Body::ReportSwitchover(ReportSwitchover {
         project: "p".into(),
         epoch,
-        outcome: Some(Said::Captured(CapturedEnd {
+        outcome: Some(ReportOutcome::Captured(CapturedEnd {
             position: position.into(),
             description: position.into(),
             source_time_ms: 1,
@@ -33,10 +33,10 @@ fn ends_with_an_item(c: &mut Cluster) {
     assert_eq!(at(c), (K::Objects, S::Running));
     says_of_items(
         c,
-        Said::ProgramsCreated("created".into()),
+        ReportOutcome::ProgramsCreated("created".into()),
         &[("table/d.t", false)],
     );
-    says(c, Said::ProgramsActivated("activated".into())).unwrap();
+    report_outcome(c, ReportOutcome::ProgramsActivated("activated".into())).unwrap();
     c.settle();
     assert_eq!((public(c).state(), last(c).forward_stopped), (P::Finished, true));
     assert_eq!(last(c).items[0].completed_at_ms, 0);

@@ -1,4 +1,4 @@
-//! Expired verifications, early confirmations, and cancellations of projects that do not run.
+//! Tests switchovers with expired verifications, early confirmations, and cancellation while the project does not run.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn preparing(asks_for_read_only: bool) -> Cluster {
     begin_prepared(&mut c, wanted).unwrap();
     c.settle();
     assert!(confirm(&mut c).is_err(), "not during the precheck");
-    says(&mut c, Said::Done("close".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("close".into())).unwrap();
     assigned(&mut c);
     c
 }
@@ -78,7 +78,7 @@ fn a_switchover_takes_the_place_of_the_repeated_verification_until_it_is_cancell
     let mut cancelled = c.clone();
     decide(&mut cancelled, D::Cancel, K::Unspecified, "").unwrap();
     cancelled.settle();
-    says(&mut c, Said::QuietUntil("6".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("6".into())).unwrap();
     verifies(&mut c, true);
     for c in [c, cancelled] {
         assert_eq!(step_state(&c, StepKind::FullVerifier), StepState::Finished);
@@ -105,7 +105,7 @@ fn assert_expired(c: &Cluster) {
 fn differences_in_the_write_stop_expire_an_earlier_equal() {
     let mut c = with_equal(&running());
     drained(&mut c);
-    says(&mut c, Said::QuietUntil("6".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("6".into())).unwrap();
     verifies(&mut c, false);
     assert_eq!(at(&c), (K::Verified, S::Failed));
     assert_expired(&c);
@@ -139,7 +139,7 @@ fn changed_rows_that_differ_expire_an_earlier_equal_and_stay_tracked() {
             project: "p".into(),
             epoch,
             number: order.number,
-            outcome: Some(Said::ChangeVerification(known)),
+            outcome: Some(ReportOutcome::ChangeVerification(known)),
             ..Default::default()
         }))
         .unwrap();
@@ -161,10 +161,10 @@ fn expiry_repeats_the_preparation_or_the_drain() {
     assert_eq!(at(&c), (K::WritesStopped, S::NeedsUser));
 
     confirm(&mut c).unwrap();
-    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("5".into())).unwrap();
     assigned(&mut c);
     settles(&mut c, "5");
-    says(&mut c, Said::QuietUntil("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("5".into())).unwrap();
     assigned(&mut c);
     verifies(&mut c, true);
     assert_eq!(at(&c), (K::ForwardStopped, S::Running));
@@ -214,9 +214,9 @@ fn a_paused_or_failed_project_is_cancelled_and_a_refused_undo_is_repeated() {
         let mut c = running();
         begin(&mut c, true).unwrap();
         c.settle();
-        says(&mut c, Said::Done("close".into())).unwrap();
+        report_outcome(&mut c, ReportOutcome::Done("close".into())).unwrap();
         c.settle();
-        says(&mut c, Said::Before(SourceWrites::default())).unwrap();
+        report_outcome(&mut c, ReportOutcome::Before(SourceWrites::default())).unwrap();
         match failing {
             Some(component) => c.fail(component, "OMS-SRC-0002"),
             None => c.change("p", ProjectChange::Pause).map(drop).unwrap(),
@@ -234,7 +234,7 @@ fn a_paused_or_failed_project_is_cancelled_and_a_refused_undo_is_repeated() {
                 assert_eq!(step_state(&c, StepKind::TransferAppSwitch), StepState::Failed);
             }
         }
-        says(&mut c, Said::Undone("writable".into())).unwrap();
+        report_outcome(&mut c, ReportOutcome::Undone("writable".into())).unwrap();
         c.settle();
         assert_eq!(last(&c).state(), SwitchoverState::Canceled);
         assert_eq!((c.project_state("p"), public(&c).error), before);

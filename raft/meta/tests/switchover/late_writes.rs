@@ -1,4 +1,4 @@
-//! The wait for open transactions, the watch of the old database, and for how long the replication slot is held.
+//! Tests the wait for open transactions, the watch of the old database, and how long the replication slot is held.
 
 use oms_meta::{keeps_slot, running_watch};
 use oms_proto::v1::{SourceWatch, WrittenTable};
@@ -16,28 +16,28 @@ fn watching() -> Cluster {
     }))
     .unwrap();
     c.settle();
-    says(&mut c, Said::Done("close".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("close".into())).unwrap();
     c.settle();
     decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
-    says(&mut c, Said::Note("waiting".into())).unwrap();
-    says(&mut c, Said::Failed(error("OMS-SWITCH-0013"))).unwrap();
+    report_outcome(&mut c, ReportOutcome::Note("waiting".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Failed(error("OMS-SWITCH-0013"))).unwrap();
     // This omits only the wait: there is a stop position, and so a reverse project.
     decide(&mut c, D::Skip, K::WritesStopped, "of another application").unwrap();
     assert_eq!(at(&c), (K::WritesStopped, S::Running));
-    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("5".into())).unwrap();
     c.settle();
     settles(&mut c, "6");
     c.settle();
-    says(&mut c, Said::QuietUntil("6".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::QuietUntil("6".into())).unwrap();
     verifies(&mut c, true);
     for said in [
-        Said::QuietUntil("7".into()),
-        Said::ProgramsCreated("created".into()),
-        Said::QuietUntil("8".into()),
-        Said::ProgramsActivated("activated".into()),
-        Said::Done("changes come back".into()),
+        ReportOutcome::QuietUntil("7".into()),
+        ReportOutcome::ProgramsCreated("created".into()),
+        ReportOutcome::QuietUntil("8".into()),
+        ReportOutcome::ProgramsActivated("activated".into()),
+        ReportOutcome::Done("changes come back".into()),
     ] {
-        says(&mut c, said).unwrap();
+        report_outcome(&mut c, said).unwrap();
         c.settle();
     }
     assert_eq!(public(&c).state(), P::Finished);
@@ -53,7 +53,7 @@ fn finds(c: &mut Cluster, position: &str, tables: &[&str]) -> Result<u64, String
     c.propose(Body::ReportSwitchover(ReportSwitchover {
         project: "p".into(),
         epoch,
-        outcome: Some(Said::Watched(SourceWatch {
+        outcome: Some(ReportOutcome::Watched(SourceWatch {
             position: position.into(),
             written: tables.iter().map(written).collect(),
             ..Default::default()
@@ -104,7 +104,7 @@ fn the_slot_stands_still_until_the_verification_has_opened_the_logs() {
     let mut c = running();
     begin_prepared(&mut c, StartSwitchover::default()).unwrap();
     c.settle();
-    says(&mut c, Said::Done("close".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::Done("close".into())).unwrap();
     c.settle_until(|c| work_of_verification(c) == Some(VerificationWork::Prepare));
     assert!(keeps_slot(&record(&c)));
     let opened = ComponentFacts {

@@ -1,4 +1,4 @@
-//! Items that need the user hold up the write stop.
+//! Tests that open items defer the write stop.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn item(name: &str, error: &str, schema_difference: bool) -> SwitchoverItem {
     }
 }
 
-fn reports(c: &mut Cluster, said: Said, items: Vec<SwitchoverItem>) {
+fn reports(c: &mut Cluster, said: ReportOutcome, items: Vec<SwitchoverItem>) {
     let order = switchover_order(&record(c)).expect("nothing is to be done");
     let mut body = report(&order, c.component("p.switchover").epoch, said);
     if let Body::ReportSwitchover(r) = &mut body {
@@ -23,7 +23,7 @@ fn reports(c: &mut Cluster, said: Said, items: Vec<SwitchoverItem>) {
 
 fn prepare(c: &mut Cluster, items: Vec<SwitchoverItem>) {
     assert_eq!(work_of_verification(c), None, "the schema comes first");
-    reports(c, Said::SchemaApplied("applied".into()), items);
+    reports(c, ReportOutcome::SchemaApplied("applied".into()), items);
     prepared(c).unwrap();
     assigned(c);
 }
@@ -40,7 +40,7 @@ fn held(set_read_only: bool) -> Cluster {
     begin_prepared(&mut c, wanted).unwrap();
     c.settle();
     let listed = vec![item("trigger", "", false), item("event", "refused", false)];
-    reports(&mut c, Said::Done("close".into()), listed);
+    reports(&mut c, ReportOutcome::Done("close".into()), listed);
     prepare(&mut c, vec![item("default", "lost", true)]);
     assert_eq!(at(&c), (K::WritesStopped, S::NeedsUser));
     assert!(last(&c).awaits_items && switchover_order(&record(&c)).is_none());
@@ -69,7 +69,7 @@ fn the_source_is_set_read_only_when_every_item_is_decided() {
 fn a_confirmation_accepts_the_differences_and_keeps_the_tasks() {
     let mut c = held(false);
     decide(&mut c, D::Confirm, K::WritesStopped, "").unwrap();
-    says(&mut c, Said::StoppedAt("5".into())).unwrap();
+    report_outcome(&mut c, ReportOutcome::StoppedAt("5".into())).unwrap();
     assigned(&mut c);
     assert_eq!(at(&c), (K::Drained, S::Running));
     assert_eq!(open(&c), ["trigger", "event"]);

@@ -1,4 +1,4 @@
-//! Schemas and values of the PostgreSQL connector.
+//! Column schemas and value encodings of Debezium's PostgreSQL connector.
 
 mod defaults;
 mod notes;

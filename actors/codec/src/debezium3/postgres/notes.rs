@@ -1,4 +1,4 @@
-//! Tells a preview where a PostgreSQL table's messages differ from Debezium's, or from its rows.
+//! Builds the preview's notes on where a PostgreSQL table's messages differ from Debezium's, or from its rows.
 
 use oms_core::{Column, PostgresColumn, PostgresType, TableSchema};
 
@@ -72,7 +72,7 @@ pub fn postgres_notes(table: &TableSchema, settings: &DebeziumSettings) -> Vec<S
     notes
 }
 
-/// The server's text of an example value, where the column's [`oms_core::ColumnType`] does not tell its form.
+/// The server's text of an example value, where the column's [`oms_core::ColumnType`] does not determine its form.
 pub fn postgres_example(ty: &PostgresType) -> Option<&'static str> {
     if ty.is_array {
         return Some("{}");

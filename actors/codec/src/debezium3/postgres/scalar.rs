@@ -16,7 +16,7 @@ use crate::{
         calendar::{self, DAY_MICROS},
         from_hex, geometry, hstore, interval, numeric,
     },
-    temporal::{self, Fraction},
+    temporal::{self, FractionStyle},
 };
 
 /// The representation of a value that is no array, or of an array's elements.
@@ -138,7 +138,7 @@ impl ScalarForm {
             Self::Time(unit) => unit.write_time(calendar::time_of_day(text)?, writer)?,
             Self::ZonedTime => {
                 let of_day = Duration(calendar::time_of_day(text)?.rem_euclid(DAY_MICROS));
-                in_utc(writer, |out| temporal::time(of_day, Fraction::Trimmed, out))?;
+                in_utc(writer, |out| temporal::time(of_day, FractionStyle::Trimmed, out))?;
             }
             Self::ZonedTimestamp(_) if text.ends_with("infinity") => writer.text(text),
             Self::Timestamp(_) | Self::ZonedTimestamp(_) => {
@@ -196,8 +196,8 @@ impl ScalarForm {
 
     fn write_timestamp(self, micros: i128, writer: &mut ValueWriter<'_>) -> Option<()> {
         let fraction = match self {
-            Self::ZonedTimestamp(digits) => Fraction::Digits(digits),
-            Self::Timestamp(TimeUnit::Iso) => Fraction::Trimmed,
+            Self::ZonedTimestamp(digits) => FractionStyle::Digits(digits),
+            Self::Timestamp(TimeUnit::Iso) => FractionStyle::Trimmed,
             Self::Timestamp(unit) => return unit.write_timestamp(calendar::saturated(micros), writer),
             _ => return None,
         };

@@ -1,4 +1,4 @@
-//! Canal's own flat messages.
+//! Encodes flat messages as Canal itself does.
 
 use crate::{
     Change, CodecError, EncodeOutcome, TablePlan,
@@ -10,12 +10,12 @@ use crate::{
 
 /// Members are in the order of their names, as Canal's serializer has it.
 pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
-    let (moment, change) = (input.moment, input.change);
+    let (metadata, change) = (input.metadata, input.change);
     let ends = |ddl: bool, out: &mut Vec<u8>| {
         json::raw(",\"es\":", out);
-        as_ms(moment.event_seconds, out);
+        as_ms(metadata.event_seconds, out);
         json::raw(",\"gtid\":\"\",\"id\":", out);
-        json::raw(moment.unique_id.unwrap_or("0"), out);
+        json::raw(metadata.unique_id.unwrap_or("0"), out);
         json::raw(
             if ddl {
                 ",\"isDdl\":true"
@@ -34,13 +34,13 @@ pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
         json::raw(",\"sqlType\":null,\"table\":", out);
         json::string(ddl.table.unwrap_or_default(), out);
         json::raw(",\"ts\":", out);
-        number::signed(moment.processed_ms, out);
+        number::signed(metadata.processed_ms, out);
         json::raw(",\"type\":", out);
         json::string(ddl.kind.event_name(), out);
         out.push(b'}');
         return Ok(EncodeOutcome::Message);
     }
-    let Some(images) = RowImages::of(change) else {
+    let Some(images) = RowImages::from_change(change) else {
         return Ok(EncodeOutcome::Nothing);
     };
     let table = images.table;
@@ -91,7 +91,7 @@ pub(crate) fn canal(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeRes
     json::raw(",\"table\":", out);
     out.extend_from_slice(&table.text.table);
     json::raw(",\"ts\":", out);
-    number::signed(moment.processed_ms, out);
+    number::signed(metadata.processed_ms, out);
     json::raw(",\"type\":\"", out);
     json::raw(
         match change {

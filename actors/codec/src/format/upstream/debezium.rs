@@ -1,4 +1,4 @@
-//! Debezium's own messages.
+//! Encodes messages as Debezium itself does.
 
 use oms_core::Row;
 
@@ -15,7 +15,7 @@ use crate::{
 pub(crate) const VERSION: &str = "3.5.0.Final";
 
 pub(crate) fn debezium(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
-    let Some(images) = RowImages::of(input.change) else {
+    let Some(images) = RowImages::from_change(input.change) else {
         return Ok(EncodeOutcome::Nothing);
     };
     let table = images.table;
@@ -56,14 +56,14 @@ fn after_rows(input: &EnvelopeInput<'_>, images: &RowImages<'_>, value_writer: &
         Change::Truncate { .. } => "t",
         _ => "c",
     });
-    times(input.moment.processed_ms, value_writer);
+    times(input.metadata.processed_ms, value_writer);
 }
 
 fn source(input: &EnvelopeInput<'_>, images: &RowImages<'_>, value_writer: &mut ValueWriter<'_>) {
-    let (settings, moment) = (input.settings, input.moment);
+    let (settings, metadata) = (input.settings, input.metadata);
     let name = images.table.name();
-    let transaction = moment.transaction.filter(|_| !images.full);
-    let event_ms = moment.event_seconds.saturating_mul(1_000);
+    let transaction = metadata.transaction.filter(|_| !images.full);
+    let event_ms = metadata.event_seconds.saturating_mul(1_000);
     value_writer.field(b"\"source\":");
     value_writer.open();
     value_writer.field(b"\"version\":");
@@ -101,11 +101,11 @@ fn source(input: &EnvelopeInput<'_>, images: &RowImages<'_>, value_writer: &mut 
         }
     }
     value_writer.field(b"\"file\":");
-    value_writer.text(moment.file.unwrap_or_default());
+    value_writer.text(metadata.file.unwrap_or_default());
     value_writer.field(b"\"pos\":");
-    value_writer.integer(i64::try_from(moment.offset).unwrap_or(i64::MAX));
+    value_writer.integer(i64::try_from(metadata.offset).unwrap_or(i64::MAX));
     value_writer.field(b"\"row\":");
-    value_writer.integer(i64::from(moment.ordinal.saturating_sub(1).min(i32::MAX as u32)));
+    value_writer.integer(i64::from(metadata.ordinal.saturating_sub(1).min(i32::MAX as u32)));
     value_writer.field(b"\"thread\":");
     value_writer.null();
     value_writer.field(b"\"query\":");
@@ -145,7 +145,7 @@ pub(crate) enum MessagePart {
     Value,
 }
 
-/// What stands in front of a payload. Whether a brace must follow it.
+/// Writes the schema or schema id that precedes a payload. Returns whether a closing brace must follow the payload.
 pub(crate) fn head(table: &TablePlan, part: MessagePart, out: &mut Vec<u8>) -> bool {
     let Some(schemas) = &table.schemas else {
         return false;

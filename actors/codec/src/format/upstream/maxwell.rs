@@ -1,4 +1,4 @@
-//! Maxwell's own messages.
+//! Encodes messages as Maxwell itself does.
 
 use oms_core::Row;
 
@@ -11,9 +11,9 @@ use crate::{
 };
 
 pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeResult {
-    let (moment, change) = (input.moment, input.change);
-    // Maxwell tells statements only if asked to, with definitions in a form of its own.
-    let Some(images) = RowImages::of(change) else {
+    let (metadata, change) = (input.metadata, input.change);
+    // Maxwell sends DDL only if asked to, with definitions in a form of its own.
+    let Some(images) = RowImages::from_change(change) else {
         return Ok(EncodeOutcome::Nothing);
     };
     let Some(latest) = images.latest() else {
@@ -35,11 +35,11 @@ pub(crate) fn maxwell(input: &EnvelopeInput<'_>, out: &mut Vec<u8>) -> EnvelopeR
         out,
     );
     json::raw("\",\"ts\":", out);
-    number::signed(moment.event_seconds, out);
-    if let Some(number) = moment.unique_id.filter(|_| !images.full) {
+    number::signed(metadata.event_seconds, out);
+    if let Some(number) = metadata.unique_id.filter(|_| !images.full) {
         json::raw(",\"xid\":", out);
         json::raw(number, out);
-        if moment.last {
+        if metadata.last {
             json::raw(",\"commit\":true", out);
         }
     }

@@ -15,7 +15,7 @@ use tokio::{
     sync::{Semaphore, mpsc, oneshot},
 };
 
-use super::{ended, read_back::ReadBackRequest};
+use super::{parts, read_back::ReadBackRequest, task_ended};
 use crate::{
     cluster::{Cluster, RowSelection},
     family::Family,
@@ -29,17 +29,17 @@ use crate::{
 const OF_COLUMN: [u8; 3] = [4, 8, 12];
 /// The deletes of a family's cells at a timestamp, and up to one.
 const OF_ROW: [u8; 2] = [10, 14];
-/// Most cells and bytes of edits that are read back together.
-const GROUP: (usize, usize) = (1_000, 4 << 20);
+/// Most cells and bytes of edits that are merged, so that a place is read back once for all of them.
+const GROUP_LIMITS: (usize, usize) = (16_000, 16 << 20);
 /// Batches that are read at a time.
-const READING: usize = 4;
+const MAX_CONCURRENT_BATCHES: usize = 4;
 /// Batches that are known when they come again.
-const REMEMBERED: usize = 4_096;
+const MAX_REMEMBERED_BATCHES: usize = 4_096;
 
 pub(super) enum BatchError {
     /// The caller's connection is of no more use.
     Connection(Failure),
-    /// The capture cannot go on.
+    /// The capture cannot continue.
     Capture(Failure),
 }
 
@@ -62,9 +62,9 @@ pub(super) struct BatchHandler {
     known: Mutex<VecDeque<(Vec<u8>, u64)>>,
 }
 
-/// What the edits since the last group touch.
+/// The rows and columns that the edits since the last group touch.
 #[derive(Default)]
-struct Group {
+struct EditGroup {
     touched: BTreeMap<(String, Bytes), (Arc<Family>, RowSelection)>,
     cells: usize,
     bytes: usize,
@@ -90,7 +90,7 @@ impl BatchHandler {
             families,
             drops_tags,
             work,
-            reading: Semaphore::new(READING),
+            reading: Semaphore::new(MAX_CONCURRENT_BATCHES),
             known: Mutex::default(),
         }
     }
@@ -100,11 +100,11 @@ impl BatchHandler {
         &self,
         reader: &mut FrameReader<impl AsyncRead + Unpin>,
     ) -> Result<u64, BatchError> {
-        let _permit = self.reading.acquire().await.map_err(ended)?;
+        let _permit = self.reading.acquire().await.map_err(task_ended)?;
         let request: ReplicateRequest = reader.message().await?;
         tracing::debug!(
             edits = request.entries.len(),
-            cell_bytes = reader.left(),
+            cell_bytes = reader.remaining(),
             "a batch has come"
         );
         let identity = digest(&SHA256, &request.encode_to_vec()).as_ref().to_vec();
@@ -125,15 +125,16 @@ impl BatchHandler {
         self.wait_until_visible(&request.entries)
             .await
             .map_err(BatchError::Capture)?;
-        let mut group = Group::default();
+        let mut group = EditGroup::default();
         for entry in &request.entries {
             for _ in 0..entry.cells {
                 let cell = reader
                     .cell()
                     .await?
                     .ok_or_else(|| malformed("a batch lacks cells"))?;
-                self.note(&mut group, entry, cell).map_err(BatchError::Capture)?;
-                if group.cells >= GROUP.0 || group.bytes >= GROUP.1 {
+                self.add_to_group(&mut group, entry, cell)
+                    .map_err(BatchError::Capture)?;
+                if group.cells >= GROUP_LIMITS.0 || group.bytes >= GROUP_LIMITS.1 {
                     self.send(std::mem::take(&mut group)).await?;
                 }
             }
@@ -148,11 +149,11 @@ impl BatchHandler {
         self.work
             .send(ReadBackRequest::TellRecord(tell))
             .await
-            .map_err(ended)?;
-        let record = told.await.map_err(ended)?;
+            .map_err(task_ended)?;
+        let record = told.await.map_err(task_ended)?;
         let mut known = self.known.lock();
         known.push_front((identity, record));
-        known.truncate(REMEMBERED);
+        known.truncate(MAX_REMEMBERED_BATCHES);
         Ok(record)
     }
 
@@ -170,7 +171,7 @@ impl BatchHandler {
         Ok(())
     }
 
-    fn note(&self, group: &mut Group, entry: &WalEntry, cell: Cell) -> Result<(), Failure> {
+    fn add_to_group(&self, group: &mut EditGroup, entry: &WalEntry, cell: Cell) -> Result<(), Failure> {
         let table = &entry.key.table;
         let Some(families) = self.families.get(table) else {
             return Ok(());
@@ -192,9 +193,13 @@ impl BatchHandler {
         group.time_ms = entry.key.write_time_ms;
         let place = group.touched.entry((table.clone(), family.family.clone()));
         let (_, touched) = place.or_insert_with(|| (family.clone(), RowSelection::default()));
+        // A slice would keep the cell's value in memory.
+        let row = Bytes::copy_from_slice(&cell.key.row);
         match cell.kind {
-            kind if OF_COLUMN.contains(&kind) => touched.add_column(cell.key.row, cell.key.qualifier),
-            kind if OF_ROW.contains(&kind) => touched.add_row(cell.key.row),
+            kind if OF_COLUMN.contains(&kind) => {
+                touched.add_column(row, Bytes::copy_from_slice(&cell.key.qualifier))
+            }
+            kind if OF_ROW.contains(&kind) => touched.add_row(row),
             kind => {
                 return Err(Failure::new(
                     codes::src::UNKNOWN_EVENT,
@@ -205,17 +210,17 @@ impl BatchHandler {
         Ok(())
     }
 
-    async fn send(&self, group: Group) -> Result<(), Failure> {
+    async fn send(&self, group: EditGroup) -> Result<(), Failure> {
         let time_ms = i64::try_from(group.time_ms).unwrap_or_default();
         for (family, touched) in group.touched.into_values() {
-            self.work
-                .send(ReadBackRequest::Read {
-                    family,
+            for touched in parts::split(touched, group.cells, group.bytes) {
+                let request = ReadBackRequest::Read {
+                    family: family.clone(),
                     touched,
                     time_ms,
-                })
-                .await
-                .map_err(ended)?;
+                };
+                self.work.send(request).await.map_err(task_ended)?;
+            }
         }
         Ok(())
     }
@@ -233,8 +238,8 @@ mod tests {
         },
     };
 
-    /// What the project with the family `a` of the table `t` says to a cell.
-    fn noted(
+    /// Adds one cell to a group, for a project that replicates the family `a` of the table `t`.
+    fn count_touched(
         table: &str,
         family: &'static str,
         qualifier: &'static str,
@@ -281,22 +286,22 @@ mod tests {
             value: Bytes::new(),
             tagged: false,
         };
-        let mut group = Group::default();
+        let mut group = EditGroup::default();
         batches
-            .note(&mut group, &entry, cell)
+            .add_to_group(&mut group, &entry, cell)
             .map_err(|failure| failure.code().as_str())?;
         Ok(group.cells)
     }
 
     #[test]
     fn what_cannot_be_followed_stops_only_for_the_projects_tables() {
-        assert_eq!(noted("t", "a", "q", 4), Ok(1));
-        assert_eq!(noted("t", "b", "q", 4), Ok(0));
-        assert_eq!(noted("t", "a", "q", 6), Err("OMS-SRC-0009"));
+        assert_eq!(count_touched("t", "a", "q", 4), Ok(1));
+        assert_eq!(count_touched("t", "b", "q", 4), Ok(0));
+        assert_eq!(count_touched("t", "a", "q", 6), Err("OMS-SRC-0009"));
         assert_eq!(
-            noted("t", "METAFAMILY", "HBASE::BULK_LOAD", 4),
+            count_touched("t", "METAFAMILY", "HBASE::BULK_LOAD", 4),
             Err("OMS-HBASE-0007")
         );
-        assert_eq!(noted("u", "METAFAMILY", "HBASE::BULK_LOAD", 4), Ok(0));
+        assert_eq!(count_touched("u", "METAFAMILY", "HBASE::BULK_LOAD", 4), Ok(0));
     }
 }

@@ -5,8 +5,10 @@
 //! is acknowledged once the destination has the cells that were read for it.
 
 mod batch;
+mod parts;
 mod read_back;
 mod receiver;
+mod replacement;
 mod watch;
 
 use std::sync::Arc;
@@ -20,10 +22,10 @@ use tokio_util::task::AbortOnDropHandle;
 use self::{
     batch::BatchHandler, read_back::ReadBackWorker, receiver::EditReceiver, watch::ReplicationProgress,
 };
-use crate::{family::Family, peer::Peer, source::max_versions};
+use crate::{family::Family, peer::ReplicationPeer, source::max_versions};
 
-/// Records, and groups of touched cells, that may wait for their reader.
-const WAITING: usize = 4;
+/// Records, and parts of touched cells, that may wait for their reader.
+const CHANNEL_CAPACITY: usize = 4;
 
 pub(crate) struct PeerCapture {
     records: mpsc::Receiver<CapturedRecord>,
@@ -35,7 +37,7 @@ pub(crate) struct PeerCapture {
 
 impl PeerCapture {
     pub(crate) async fn open(
-        peer: Peer,
+        peer: ReplicationPeer,
         families: Vec<Family>,
         options: &HbaseOptions,
     ) -> Result<Self, Failure> {
@@ -44,15 +46,15 @@ impl PeerCapture {
         let generation = peer.take_over().await?;
         let number = generation.number;
         let receiver = EditReceiver::announce(&peer, options.receiver_port, number).await?;
-        // Nothing later is known to have come, until HBase tells its lag.
+        // Nothing later is known to have come, until HBase reports its lag.
         let time_ms = watch::sent_until(&peer).await?.unwrap_or(generation.added_at_ms);
         let (reached, reached_so_far) = channel(ReplicationProgress {
             barrier: generation.barrier,
             time_ms,
         });
         let (applied, applied_so_far) = channel(0);
-        let (touched, to_read) = mpsc::channel(WAITING);
-        let (read, records) = mpsc::channel(WAITING);
+        let (touched, to_read) = mpsc::channel(CHANNEL_CAPACITY);
+        let (read, records) = mpsc::channel(CHANNEL_CAPACITY);
         let names: Vec<_> = families.iter().map(|family| family.name.clone()).collect();
         let batches = Arc::new(BatchHandler::new(
             cluster.clone(),
@@ -67,16 +69,17 @@ impl PeerCapture {
                 generation: number,
                 record: 0,
             },
-            cluster,
-            max_versions: max_versions(options),
             reached: reached_so_far,
             records: read,
         };
+        let versions = max_versions(options);
+        let replace =
+            move |family, rows, out| replacement::read(cluster.clone(), versions, family, rows, out);
         let work = async move {
             let znode = receiver.znode.clone();
             let Err(failure) = tokio::select! {
                 ended = Box::pin(receiver.serve(batches, applied_so_far)) => ended,
-                ended = Box::pin(read_back.run(to_read)) => ended,
+                ended = Box::pin(read_back.run(to_read, replace)) => ended,
                 ended = Box::pin(watch::barriers(&peer, &names, generation, &reached)) => ended,
                 ended = Box::pin(watch::settings(&peer, &names, &znode, &reached)) => ended,
             };
@@ -115,7 +118,7 @@ impl Capture for PeerCapture {
     }
 }
 
-/// The task that works with the caller has ended, and tells why itself.
-fn ended<E>(_: E) -> Failure {
+/// The error for a peer task that has ended. That task reports the cause itself.
+fn task_ended<E>(_: E) -> Failure {
     Failure::new(codes::src::TRANSIENT, "the capture has ended")
 }

@@ -16,10 +16,10 @@ use zookeeper_client::CreateMode;
 
 use super::{
     batch::{BatchError, BatchHandler},
-    ended,
+    task_ended,
 };
 use crate::{
-    peer::Peer,
+    peer::ReplicationPeer,
     wire::{
         FrameReader, frame, malformed,
         messages::{ConnectionHeader, RequestHeader, ResponseHeader},
@@ -27,25 +27,29 @@ use crate::{
 };
 
 /// Most connections; a region server has one.
-const CONNECTIONS: usize = 2_048;
+const MAX_CONNECTIONS: usize = 2_048;
 /// Calls of a connection that may wait for their answers. A region server that waits calls again about once a minute.
-const CALLS: usize = 1_024;
+const MAX_PENDING_CALLS: usize = 1_024;
 /// After a connection could not be accepted, as for want of file descriptors.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Accepts replication calls from region servers.
 pub(super) struct EditReceiver {
     listener: TcpListener,
-    /// Tells region servers of it, as long as the ZooKeeper session lasts.
+    /// Announces the receiver to region servers as long as the ZooKeeper session lasts.
     pub(super) znode: String,
 }
 
 /// A call, and the record that must be applied before it is answered.
-type Call = (u32, u64);
+type PendingCall = (u32, u64);
 
 impl EditReceiver {
     /// Listens at the address from which this machine reaches HBase, in place of all earlier receivers.
-    pub(super) async fn announce(peer: &Peer, port: u32, generation: u64) -> Result<Self, Failure> {
+    pub(super) async fn announce(
+        peer: &ReplicationPeer,
+        port: u32,
+        generation: u64,
+    ) -> Result<Self, Failure> {
         let ip = peer.cluster.local_ip().await?;
         let refused =
             |e: std::io::Error| Failure::new(codes::hbase::RECEIVER, format!("{ip}, port {port}: {e}"));
@@ -53,7 +57,10 @@ impl EditReceiver {
             .await
             .map_err(refused)?;
         let port = listener.local_addr().map_err(refused)?.port();
-        let (zookeeper, servers) = (peer.cluster.zookeeper().await?, format!("{}/rs", peer.home()));
+        let (zookeeper, servers) = (
+            peer.cluster.zookeeper().await?,
+            format!("{}/rs", peer.cluster_znode()),
+        );
         for earlier in zookeeper.children(&servers).await? {
             zookeeper.delete(&format!("{servers}/{earlier}")).await?;
         }
@@ -74,14 +81,14 @@ impl EditReceiver {
         let mut connections = JoinSet::new();
         loop {
             tokio::select! {
-                accepted = self.listener.accept(), if connections.len() < CONNECTIONS => match accepted {
+                accepted = self.listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                     Ok((stream, _)) => drop(connections.spawn(connection(stream, batches.clone(), applied.clone()))),
                     Err(error) => {
                         tracing::warn!("a region server's connection was not accepted: {error}");
-                        tokio::time::sleep(PAUSE).await;
+                        tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                     }
                 },
-                Some(done) = connections.join_next() => match done.map_err(ended)? {
+                Some(done) = connections.join_next() => match done.map_err(task_ended)? {
                     Err(BatchError::Capture(failure)) => return Err(failure),
                     // Its calls have no answer, so they come again.
                     Err(BatchError::Connection(failure)) if failure.is_transient() => tracing::debug!("{failure}"),
@@ -99,11 +106,11 @@ async fn connection(
     applied: watch::Receiver<u64>,
 ) -> Result<(), BatchError> {
     let (reader, writer) = stream.into_split();
-    let (calls, waiting) = mpsc::channel(CALLS);
+    let (calls, waiting) = mpsc::channel(MAX_PENDING_CALLS);
     // A batch that was begun is read to its end even if nobody can be answered: it may come again, and is then known.
     let (read, ()) = tokio::join!(
         read_calls(FrameReader::new(reader), &batches, calls),
-        answer(writer, waiting, applied)
+        write_responses(writer, waiting, applied)
     );
     read
 }
@@ -111,17 +118,17 @@ async fn connection(
 async fn read_calls(
     mut reader: FrameReader<OwnedReadHalf>,
     batches: &BatchHandler,
-    calls: mpsc::Sender<Call>,
+    calls: mpsc::Sender<PendingCall>,
 ) -> Result<(), BatchError> {
     if !reader.has_preamble().await? {
         return Err(malformed("the caller is no HBase with simple authentication").into());
     }
     reader.begin().await?;
-    let header: ConnectionHeader = reader.whole().await?;
+    let header: ConnectionHeader = reader.last_message().await?;
     let codec = header.codec.unwrap_or_default();
     if header.compressor.is_some() || !codec.contains(".KeyValueCodec") {
-        let words = "region servers must send plain cells: unset hbase.replication.rpc.codec and hbase.client.rpc.compressor";
-        return Err(BatchError::Capture(Failure::new(codes::hbase::REFUSED, words)));
+        let message = "region servers must send plain cells: unset hbase.replication.rpc.codec and hbase.client.rpc.compressor";
+        return Err(BatchError::Capture(Failure::new(codes::hbase::REFUSED, message)));
     }
     loop {
         reader.begin().await?;
@@ -137,9 +144,9 @@ async fn read_calls(
 }
 
 /// Ends when the connection does.
-async fn answer(
+async fn write_responses(
     mut writer: OwnedWriteHalf,
-    mut calls: mpsc::Receiver<Call>,
+    mut calls: mpsc::Receiver<PendingCall>,
     mut applied: watch::Receiver<u64>,
 ) {
     while let Some((call_id, record)) = calls.recv().await {

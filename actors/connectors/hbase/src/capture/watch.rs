@@ -10,13 +10,13 @@ use tokio::sync::watch;
 
 use crate::{
     family::Family,
-    peer::{Peer, ReceiverGeneration},
+    peer::{ReceiverGeneration, ReplicationPeer},
 };
 
 /// Between two looks for a requested barrier.
-const BARRIERS: Duration = Duration::from_millis(200);
+const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Between two looks at the settings and the lag. Region servers report every 3 s.
-const SETTINGS: Duration = Duration::from_secs(2);
+const SETTINGS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The last passed barrier, and the approximate time up to which edits have arrived.
 #[derive(Clone, Copy)]
@@ -29,13 +29,13 @@ pub(super) struct ReplicationProgress {
 
 /// Passes the barriers that are requested; those of one wait together.
 pub(super) async fn barriers(
-    peer: &Peer,
+    peer: &ReplicationPeer,
     families: &[TableName],
     mut generation: ReceiverGeneration,
     reached: &watch::Sender<ReplicationProgress>,
 ) -> Result<Infallible, Failure> {
     loop {
-        tokio::time::sleep(BARRIERS).await;
+        tokio::time::sleep(BARRIER_POLL_INTERVAL).await;
         let requested = peer.requested_barrier().await?;
         if requested <= generation.barrier {
             continue;
@@ -44,7 +44,7 @@ pub(super) async fn barriers(
             Ok(()) => {}
             Err(failure) if failure.is_transient() => {
                 tracing::debug!(peer = peer.id, "a barrier waits: {failure}");
-                tokio::time::sleep(SETTINGS).await;
+                tokio::time::sleep(SETTINGS_POLL_INTERVAL).await;
                 continue;
             }
             Err(failure) => return Err(failure),
@@ -52,20 +52,20 @@ pub(super) async fn barriers(
         // Queues are empty, too, when the peer is gone or a family is not replicated.
         peer.start().await?;
         check_replicated(&peer.cluster.families(families).await?)?;
-        peer.pass(&mut generation, requested).await?;
+        peer.record_barrier(&mut generation, requested).await?;
         reached.send_modify(|reached| reached.barrier = requested);
     }
 }
 
 /// Follows the lag, and fails when the peer, the receiver's znode or the replication of a family is gone.
 pub(super) async fn settings(
-    peer: &Peer,
+    peer: &ReplicationPeer,
     families: &[TableName],
     znode: &str,
     reached: &watch::Sender<ReplicationProgress>,
 ) -> Result<Infallible, Failure> {
     loop {
-        tokio::time::sleep(SETTINGS).await;
+        tokio::time::sleep(SETTINGS_POLL_INTERVAL).await;
         peer.start().await?;
         if peer.cluster.zookeeper().await?.get(znode).await?.is_none() {
             return Err(Failure::new(
@@ -100,7 +100,7 @@ pub(super) fn check_replicated(families: &[Family]) -> Result<(), Failure> {
 }
 
 /// The present less the greatest lag that a region server reports; `None` where edits may wait that no report covers.
-pub(super) async fn sent_until(peer: &Peer) -> Result<Option<i64>, Failure> {
+pub(super) async fn sent_until(peer: &ReplicationPeer) -> Result<Option<i64>, Failure> {
     let (status, queues) = (peer.cluster.status().await?, peer.queues().await?);
     if queues.has_recovered || !peer.is_enabled().await? {
         return Ok(None);

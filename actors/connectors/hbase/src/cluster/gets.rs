@@ -8,11 +8,11 @@ use std::{
 use bytes::Bytes;
 use oms_core::{Failure, codes};
 
-use super::{Cluster, Retries};
+use super::{Cluster, RegionRetries};
 use crate::{
     family::Family,
     wire::{
-        Cell, Connection, Service, failure_of_class, malformed,
+        Cell, Connection, RpcService, failure_of_class, malformed,
         messages::{Action, Column, Get, MultiRequest, MultiResponse, RegionAction},
     },
 };
@@ -37,13 +37,13 @@ impl RowSelection {
 pub(crate) struct MultiGetReader {
     cluster: Arc<Cluster>,
     table: String,
-    /// Those without an answer, by row.
+    /// The unanswered Gets, by row.
     left: Vec<Get>,
     /// It has cells of an answer.
     reading: Option<Connection>,
     /// Why a get of that answer failed.
     refused: Option<Failure>,
-    retries: Retries,
+    retries: RegionRetries,
 }
 
 impl MultiGetReader {
@@ -67,7 +67,7 @@ impl MultiGetReader {
             left: touched.0.iter().map(get).collect(),
             reading: None,
             refused: None,
-            retries: Retries::default(),
+            retries: RegionRetries::default(),
         }
     }
 
@@ -80,20 +80,20 @@ impl MultiGetReader {
                 return Ok(Some(cell));
             }
             if let Some(connection) = self.reading.take() {
-                self.cluster.keep(connection);
+                self.cluster.return_to_pool(connection);
             }
             if let Some(failure) = self.refused.take() {
-                self.retries.after(failure, &self.cluster, &self.table).await?;
+                self.retries.back_off(failure, &self.cluster, &self.table).await?;
             }
             if self.left.is_empty() {
                 return Ok(None);
             }
-            self.refused = self.ask().await.err();
+            self.refused = self.fetch_batch().await.err();
         }
     }
 
     /// Sends the server of the first get all that are its own. Fails if it answers none.
-    async fn ask(&mut self) -> Result<(), Failure> {
+    async fn fetch_batch(&mut self) -> Result<(), Failure> {
         let (mut request, mut server) = (MultiRequest::default(), None);
         for (index, get) in (0..).zip(&self.left) {
             let region = self.cluster.region_of(&self.table, &get.row).await?;
@@ -118,7 +118,7 @@ impl MultiGetReader {
         }
         let mut connection = self
             .cluster
-            .connection(&server.unwrap_or_default(), Service::Client)
+            .connection(&server.unwrap_or_default(), RpcService::Client)
             .await?;
         let answer: MultiResponse = connection.call("Multi", &request).await?;
         self.reading = Some(connection);
@@ -139,7 +139,7 @@ impl MultiGetReader {
         self.left
             .retain(|_| indexes.next().is_some_and(|index| !answered.contains(&index)));
         if !answered.is_empty() {
-            self.retries = Retries::default();
+            self.retries = RegionRetries::default();
             return Ok(());
         }
         Err(match exception {

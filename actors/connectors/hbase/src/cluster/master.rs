@@ -9,7 +9,7 @@ use super::Cluster;
 use crate::{
     family::Family,
     wire::{
-        Service,
+        RpcService,
         messages::{
             ClusterStatus, ClusterStatusResponse, LiveServer, NamespacesResponse, ServerName, ServerZnode,
             TableDescriptorsRequest, TableDescriptorsResponse, Text,
@@ -44,7 +44,7 @@ impl Cluster {
         request: &impl Message,
     ) -> Result<A, Failure> {
         self.call(
-            (&self.server_of("master").await?, Service::Master),
+            (&self.server_of("master").await?, RpcService::Master),
             method,
             request,
         )
@@ -54,7 +54,7 @@ impl Cluster {
     /// This machine's address in the cluster's network.
     pub(crate) async fn local_ip(&self) -> Result<IpAddr, Failure> {
         let connection = self
-            .connection(&self.server_of("master").await?, Service::Master)
+            .connection(&self.server_of("master").await?, RpcService::Master)
             .await?;
         Ok(connection.local_ip)
     }
@@ -71,7 +71,7 @@ impl Cluster {
 
     /// The families of all tables that the user may see.
     pub(crate) async fn all_families(&self) -> Result<BTreeMap<TableName, Family>, Failure> {
-        self.described(TableDescriptorsRequest::default()).await
+        self.table_descriptors(TableDescriptorsRequest::default()).await
     }
 
     /// These families, in the order asked for.
@@ -81,7 +81,9 @@ impl Cluster {
     pub(crate) async fn families(&self, names: &[TableName]) -> Result<Vec<Family>, Failure> {
         let mut tables: Vec<_> = names.iter().map(Family::table_of).collect();
         tables.dedup();
-        let found = self.described(TableDescriptorsRequest { names: tables }).await?;
+        let found = self
+            .table_descriptors(TableDescriptorsRequest { names: tables })
+            .await?;
         let missing: Vec<String> = names
             .iter()
             .filter(|n| !found.contains_key(n))
@@ -93,7 +95,7 @@ impl Cluster {
         Ok(names.iter().filter_map(|name| found.get(name).cloned()).collect())
     }
 
-    async fn described(
+    async fn table_descriptors(
         &self,
         request: TableDescriptorsRequest,
     ) -> Result<BTreeMap<TableName, Family>, Failure> {
@@ -105,7 +107,7 @@ impl Cluster {
 
 impl ClusterStatus {
     /// The first number of the version; 0 if it has none.
-    pub(crate) fn major(&self) -> u32 {
+    pub(crate) fn major_version(&self) -> u32 {
         self.version
             .text
             .split('.')

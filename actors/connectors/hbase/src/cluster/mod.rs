@@ -1,4 +1,4 @@
-//! A client of one cluster.
+//! The HBase client: caches connections and region locations, and retries calls while regions move.
 
 mod gets;
 mod master;
@@ -24,12 +24,12 @@ pub(crate) use self::{
     range_scan::RangeScan,
     zookeeper::{ZooKeeper, with_magic},
 };
-use crate::wire::{Connection, Service};
+use crate::wire::{Connection, RpcService};
 
 /// Idle connections that are kept, and for how long: servers close them after two minutes.
-const IDLE: (usize, Duration) = (16, Duration::from_secs(20));
+const IDLE_POOL_LIMITS: (usize, Duration) = (16, Duration::from_secs(20));
 /// For how long a region is looked for while it splits or moves.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REGION_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// The ZooKeeper address of a cluster, and the user to connect as.
@@ -77,10 +77,10 @@ impl Cluster {
         format!("{}/{name}", self.endpoint.parent)
     }
 
-    async fn connection(&self, address: &str, service: Service) -> Result<Connection, Failure> {
+    async fn connection(&self, address: &str, service: RpcService) -> Result<Connection, Failure> {
         let kept = {
             let mut idle = self.idle.lock();
-            idle.retain(|(_, since)| since.elapsed() < IDLE.1);
+            idle.retain(|(_, since)| since.elapsed() < IDLE_POOL_LIMITS.1);
             let fits = idle
                 .iter()
                 .rposition(|(c, _)| c.address == address && c.service == service);
@@ -92,9 +92,9 @@ impl Cluster {
         }
     }
 
-    fn keep(&self, connection: Connection) {
+    fn return_to_pool(&self, connection: Connection) {
         let mut idle = self.idle.lock();
-        if connection.is_idle() && idle.len() < IDLE.0 {
+        if connection.is_idle() && idle.len() < IDLE_POOL_LIMITS.0 {
             idle.push((connection, Instant::now()));
         }
     }
@@ -102,29 +102,31 @@ impl Cluster {
     /// A call whose answer has no cells.
     pub(crate) async fn call<A: Message + Default>(
         &self,
-        (address, service): (&str, Service),
+        (address, service): (&str, RpcService),
         method: &str,
         request: &impl Message,
     ) -> Result<A, Failure> {
         let mut connection = self.connection(address, service).await?;
         let answer = connection.call(method, request).await?;
-        self.keep(connection);
+        self.return_to_pool(connection);
         Ok(answer)
     }
 }
 
 /// Failures in a row of calls to a table's regions.
 #[derive(Default)]
-struct Retries {
+struct RegionRetries {
     first: Option<Instant>,
     count: u32,
 }
 
-impl Retries {
-    /// Forgets where the table's regions are and waits; or gives the failure back, if it stands or has lasted.
-    async fn after(&mut self, failure: Failure, cluster: &Cluster, table: &str) -> Result<(), Failure> {
+impl RegionRetries {
+    /// Drops the table's cached regions and waits. Returns the failure if it is permanent or has lasted too long.
+    async fn back_off(&mut self, failure: Failure, cluster: &Cluster, table: &str) -> Result<(), Failure> {
         cluster.regions.lock().remove(table);
-        if !failure.is_transient() || self.first.get_or_insert_with(Instant::now).elapsed() > PATIENCE {
+        if !failure.is_transient()
+            || self.first.get_or_insert_with(Instant::now).elapsed() > REGION_RETRY_TIMEOUT
+        {
             return Err(failure.context(format_args!("table {table}")));
         }
         tracing::debug!(table, "trying again: {failure}");

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oms_core::Failure;
 use prost::Message;
 
-use super::{Cluster, Retries, scanner::Scanner};
+use super::{Cluster, RegionRetries, scanner::RegionScanner};
 use crate::{
     family::Family,
     wire::{
@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// `FilterList.Operator.MUST_PASS_ALL`.
-const ALL: i32 = 1;
+const MUST_PASS_ALL: i32 = 1;
 
 /// Gives each cell with `after < key <= through` once, in order.
 pub(crate) struct RangeScan {
@@ -30,7 +30,7 @@ pub(crate) struct RangeScan {
     /// The row at which the next scanner begins; `None` at the end.
     from: Option<Bytes>,
     /// With the row at which the one after it begins.
-    open: Option<(Scanner, Option<Bytes>)>,
+    open: Option<(RegionScanner, Option<Bytes>)>,
 }
 
 impl RangeScan {
@@ -52,7 +52,7 @@ impl RangeScan {
         }
     }
 
-    /// The same, with empty values.
+    /// Makes the scan return empty values.
     pub(crate) fn keys_only(self) -> Self {
         Self {
             keys_only: true,
@@ -62,12 +62,16 @@ impl RangeScan {
 
     /// The next cells, at least one; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<Cell>>, Failure> {
-        let mut retries = Retries::default();
+        let mut retries = RegionRetries::default();
         while self.from.is_some() {
             match self.step().await {
                 Ok(cells) if cells.is_empty() => {}
                 Ok(cells) => return Ok(Some(cells)),
-                Err(failure) => retries.after(failure, &self.cluster, &self.family.table).await?,
+                Err(failure) => {
+                    retries
+                        .back_off(failure, &self.cluster, &self.family.table)
+                        .await?
+                }
             }
         }
         Ok(None)
@@ -105,7 +109,7 @@ impl RangeScan {
         }
     }
 
-    async fn begin(&self) -> Result<(Scanner, Option<Bytes>), Failure> {
+    async fn begin(&self) -> Result<(RegionScanner, Option<Bytes>), Failure> {
         let from = self.from.clone().unwrap_or_default();
         // The rest of a row is read by a scanner of its own, which passes over the columns before: rows may be very wide.
         let within = self.after.as_ref().filter(|after| after.row >= from);
@@ -145,7 +149,7 @@ impl RangeScan {
                 _ => Some(filter(
                     "FilterList",
                     &FilterList {
-                        operator: ALL,
+                        operator: MUST_PASS_ALL,
                         filters,
                     },
                 )),
@@ -155,7 +159,7 @@ impl RangeScan {
             cache_blocks: false,
             ..Scan::default()
         };
-        Ok((Scanner::new(&self.cluster, &region, scan).await?, next))
+        Ok((RegionScanner::new(&self.cluster, &region, scan).await?, next))
     }
 }
 

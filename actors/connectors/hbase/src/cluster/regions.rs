@@ -6,7 +6,7 @@ use bytes::Bytes;
 use oms_core::{Failure, codes};
 use prost::Message as _;
 
-use super::{Cluster, scanner::Scanner, zookeeper::without_magic};
+use super::{Cluster, scanner::RegionScanner, zookeeper::without_magic};
 use crate::wire::{
     Cell, malformed,
     messages::{Column, RegionInfo, RegionSpecifier, Scan},
@@ -74,9 +74,11 @@ impl Cluster {
             ..Scan::default()
         };
         let mut regions = Vec::new();
-        let mut scanner = Scanner::new(self, &meta, scan).await?;
+        let mut scanner = RegionScanner::new(self, &meta, scan).await?;
         while let Some(cells) = scanner.next().await? {
-            cells.iter().try_for_each(|cell| note(&mut regions, cell))?;
+            cells
+                .iter()
+                .try_for_each(|cell| add_meta_cell(&mut regions, cell))?;
         }
         scanner.close(self).await;
         let regions: Arc<[Region]> = regions.into();
@@ -85,7 +87,7 @@ impl Cluster {
     }
 }
 
-fn note(regions: &mut Vec<Region>, cell: &Cell) -> Result<(), Failure> {
+fn add_meta_cell(regions: &mut Vec<Region>, cell: &Cell) -> Result<(), Failure> {
     if cell.key.qualifier == "server" {
         if let Some(region) = regions.last_mut().filter(|region| region.name == cell.key.row) {
             region.server = String::from_utf8_lossy(&cell.value).into_owned();

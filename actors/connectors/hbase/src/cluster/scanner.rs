@@ -4,36 +4,36 @@ use oms_core::Failure;
 
 use super::{Cluster, regions::Region};
 use crate::wire::{
-    Cell, Connection, Service, malformed,
+    Cell, Connection, RpcService, malformed,
     messages::{Scan, ScanRequest, ScanResponse},
 };
 
 /// About the most bytes and rows of one answer. A wider row comes in parts.
-const ANSWER: (u64, u32) = (1 << 20, 10_000);
+const RESPONSE_LIMITS: (u64, u32) = (1 << 20, 10_000);
 
 /// A scanner of one region. It must be dropped after an error; the server expires it within a minute.
-pub(super) struct Scanner {
+pub(super) struct RegionScanner {
     connection: Connection,
     request: ScanRequest,
     ended: bool,
 }
 
-impl Scanner {
+impl RegionScanner {
     pub(super) async fn new(cluster: &Cluster, region: &Region, scan: Scan) -> Result<Self, Failure> {
         let request = ScanRequest {
             region: Some(region.specifier()),
             scan: Some(Scan {
-                max_result_size: ANSWER.0,
+                max_result_size: RESPONSE_LIMITS.0,
                 allow_partial_results: true,
                 ..scan
             }),
-            number_of_rows: ANSWER.1,
+            number_of_rows: RESPONSE_LIMITS.1,
             next_call_seq: Some(0),
             handles_partials: true,
             handles_heartbeats: true,
             ..ScanRequest::default()
         };
-        let connection = cluster.connection(&region.server, Service::Client).await?;
+        let connection = cluster.connection(&region.server, RpcService::Client).await?;
         Ok(Self {
             connection,
             request,
@@ -82,7 +82,7 @@ impl Scanner {
             ..ScanRequest::default()
         };
         if request.scanner_id.is_none() || self.connection.call::<()>("Scan", &request).await.is_ok() {
-            cluster.keep(self.connection);
+            cluster.return_to_pool(self.connection);
         }
     }
 }

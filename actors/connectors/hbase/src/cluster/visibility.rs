@@ -5,11 +5,11 @@ use bytes::Bytes;
 use oms_core::{Failure, codes};
 use prost::Message as _;
 
-use super::{Cluster, Retries, regions::Region};
+use super::{Cluster, RegionRetries, regions::Region};
 use crate::{
     family::Family,
     wire::{
-        Service,
+        RpcService,
         messages::{
             BinaryComparator, ByteArrayComparable, ColumnValue, Comparator, Condition, MutateRequest,
             Mutation, QualifierValue, Scan, ScanRequest, ScanResponse,
@@ -18,9 +18,9 @@ use crate::{
 };
 
 /// `CompareType.EQUAL`.
-const EQUAL: i32 = 2;
+const COMPARE_EQUAL: i32 = 2;
 /// `MutationType.DELETE`.
-const DELETE: i32 = 3;
+const MUTATION_DELETE: i32 = 3;
 
 impl Cluster {
     /// Returns when reads of the family's table see the edits of a region up to a sequence number.
@@ -30,9 +30,9 @@ impl Cluster {
         encoded_region: &[u8],
         sequence: u64,
     ) -> Result<(), Failure> {
-        let mut retries = Retries::default();
+        let mut retries = RegionRetries::default();
         while let Err(failure) = self.visible(family, encoded_region, sequence).await {
-            retries.after(failure, self, &family.table).await?;
+            retries.back_off(failure, self, &family.table).await?;
         }
         Ok(())
     }
@@ -64,7 +64,7 @@ impl Cluster {
             ..ScanRequest::default()
         };
         let opened: ScanResponse = self
-            .call((&region.server, Service::Client), "Scan", &request)
+            .call((&region.server, RpcService::Client), "Scan", &request)
             .await?;
         match opened.read_point {
             Some(point) if point >= sequence => Ok(()),
@@ -76,7 +76,7 @@ impl Cluster {
         }
     }
 
-    /// Before 1.4 a server tells no read point, but waits for all earlier writes of the region before it checks a condition.
+    /// Before 1.4 a server reports no read point, but waits for all earlier writes of the region before it checks a condition.
     /// This one is never true, so nothing is written.
     async fn wait_for_writes(&self, family: &Family, region: &Region) -> Result<(), Failure> {
         let row = match region.start.is_empty() {
@@ -104,14 +104,14 @@ impl Cluster {
             region: region.specifier(),
             mutation: Mutation {
                 row: row.clone(),
-                kind: DELETE,
+                kind: MUTATION_DELETE,
                 columns: vec![column],
             },
             condition: Condition {
                 row,
                 family: family.family.clone(),
                 qualifier: random,
-                compare_type: EQUAL,
+                compare_type: COMPARE_EQUAL,
                 comparator: Comparator {
                     class: "org.apache.hadoop.hbase.filter.BinaryComparator".to_owned(),
                     serialized: expected.encode_to_vec().into(),
@@ -119,7 +119,7 @@ impl Cluster {
             },
         };
         match self
-            .call((&region.server, Service::Client), "Mutate", &request)
+            .call((&region.server, RpcService::Client), "Mutate", &request)
             .await
         {
             // It was opened again to become read-only.

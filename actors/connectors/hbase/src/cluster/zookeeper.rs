@@ -8,7 +8,7 @@ use zookeeper_client::{Acls, Client, CreateMode, Error, Stat};
 
 use crate::wire::malformed;
 
-const SESSION: Duration = Duration::from_secs(20);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(20);
 const MAGIC: &[u8] = b"PBUF";
 
 /// A session. It ends with its last clone.
@@ -20,7 +20,7 @@ impl ZooKeeper {
         let quorum = quorum.join(",");
         // Requests of version 3.4 are understood by all later ones.
         let connector = Client::connector()
-            .with_session_timeout(SESSION)
+            .with_session_timeout(SESSION_TIMEOUT)
             .with_server_version(3, 4, 0);
         let connected = Box::pin(connector.with_fail_eagerly().connect(&quorum)).await;
         let unreachable = |e| {
@@ -38,7 +38,7 @@ impl ZooKeeper {
 
     /// `None`: there is no such znode.
     pub(crate) async fn get(&self, path: &str) -> Result<Option<(Vec<u8>, Stat)>, Failure> {
-        present(self.0.get_data(path).await, path)
+        if_node_exists(self.0.get_data(path).await, path)
     }
 
     /// The message that HBase has written there.
@@ -52,12 +52,12 @@ impl ZooKeeper {
 
     /// None of a znode that is not there.
     pub(crate) async fn children(&self, path: &str) -> Result<Vec<String>, Failure> {
-        Ok(present(self.0.list_children(path).await, path)?.unwrap_or_default())
+        Ok(if_node_exists(self.0.list_children(path).await, path)?.unwrap_or_default())
     }
 
-    /// What is read afterwards is as recent as the leader's state now.
+    /// Makes later reads as recent as the leader's current state.
     pub(crate) async fn sync(&self, path: &str) -> Result<(), Failure> {
-        present(self.0.sync(path).await, path).map(drop)
+        if_node_exists(self.0.sync(path).await, path).map(drop)
     }
 
     /// Creates a znode, unless it is there.
@@ -81,7 +81,7 @@ impl ZooKeeper {
     ) -> Result<Option<Stat>, Failure> {
         match self.0.set_data(path, value, version).await {
             Err(Error::BadVersion) => Ok(None),
-            set => present(set, path),
+            set => if_node_exists(set, path),
         }
     }
 
@@ -89,7 +89,7 @@ impl ZooKeeper {
     pub(crate) async fn delete(&self, path: &str) -> Result<(), Failure> {
         match self.0.delete(path, None).await {
             Err(Error::NotEmpty) => Ok(()),
-            deleted => present(deleted, path).map(drop),
+            deleted => if_node_exists(deleted, path).map(drop),
         }
     }
 
@@ -98,11 +98,11 @@ impl ZooKeeper {
         for child in self.children(path).await? {
             Box::pin(self.delete_tree(&format!("{path}/{child}"))).await?;
         }
-        present(self.0.delete(path, None).await, path).map(drop)
+        if_node_exists(self.0.delete(path, None).await, path).map(drop)
     }
 }
 
-fn present<T>(answer: Result<T, Error>, path: &str) -> Result<Option<T>, Failure> {
+fn if_node_exists<T>(answer: Result<T, Error>, path: &str) -> Result<Option<T>, Failure> {
     match answer {
         Ok(found) => Ok(Some(found)),
         Err(Error::NoNode) => Ok(None),

@@ -1,4 +1,4 @@
-//! A project as a replication peer.
+//! The HBase replication peer that a project registers to receive WAL edits.
 //!
 //! To HBase it is a cluster whose znode is `PARENT-omsnode/PEER`, with an id and one region server. Its child `state` holds the
 //! last barrier that has passed. A write to `PARENT-omsnode` requests a barrier.
@@ -15,13 +15,13 @@ pub(crate) use self::state::ReceiverGeneration;
 use crate::cluster::Cluster;
 
 #[derive(Clone)]
-pub(crate) struct Peer {
+pub(crate) struct ReplicationPeer {
     pub(crate) cluster: Arc<Cluster>,
     /// Without `-`, which separates the parts of a queue's name.
     pub(crate) id: String,
 }
 
-impl Peer {
+impl ReplicationPeer {
     pub(crate) fn new(cluster: Arc<Cluster>, project: &ProjectId) -> Self {
         Self {
             cluster,
@@ -30,12 +30,12 @@ impl Peer {
     }
 
     /// The znode of the cluster that it poses as.
-    pub(crate) fn home(&self) -> String {
+    pub(crate) fn cluster_znode(&self) -> String {
         format!("{}/{}", barrier_znode(&self.cluster), self.id)
     }
 
     /// The znode in which HBase keeps it.
-    fn entry(&self) -> String {
+    fn peer_znode(&self) -> String {
         self.cluster.znode(&format!("replication/peers/{}", self.id))
     }
 

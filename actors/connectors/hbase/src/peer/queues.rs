@@ -7,13 +7,13 @@ use std::{
 
 use oms_core::Failure;
 
-use super::Peer;
-use crate::wire::Service;
+use super::ReplicationPeer;
+use crate::wire::RpcService;
 
 /// Between two looks at the queues.
-const LOOK: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// After this time a server without a new log is asked again: it drops a request that comes during a roll.
-const ROLL: Duration = Duration::from_secs(3);
+const ROLL_RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A snapshot of a peer's replication queues.
 #[derive(Default)]
@@ -26,7 +26,7 @@ pub(crate) struct ReplicationQueues {
     pub(crate) has_recovered: bool,
 }
 
-impl Peer {
+impl ReplicationPeer {
     pub(crate) async fn queues(&self) -> Result<ReplicationQueues, Failure> {
         let (zookeeper, root) = (
             self.cluster.zookeeper().await?,
@@ -65,7 +65,7 @@ impl Peer {
         let mut queues = self.queues().await?;
         let (old, mut rolled) = (queues.logs.clone(), None::<Instant>);
         while !queues.logs.is_disjoint(&old) {
-            if rolled.is_none_or(|at| at.elapsed() > ROLL) {
+            if rolled.is_none_or(|at| at.elapsed() > ROLL_RETRY_INTERVAL) {
                 let live = self
                     .cluster
                     .zookeeper()
@@ -76,13 +76,13 @@ impl Peer {
                     if live.contains(server) && logs.iter().all(|log| old.contains(log)) {
                         let address = server.split(',').take(2).collect::<Vec<_>>().join(":");
                         self.cluster
-                            .call::<()>((&address, Service::Admin), "RollWALWriter", &())
+                            .call::<()>((&address, RpcService::Admin), "RollWALWriter", &())
                             .await?;
                     }
                 }
                 rolled = Some(Instant::now());
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             queues = self.queues().await?;
         }
         Ok(())

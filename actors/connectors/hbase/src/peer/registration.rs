@@ -1,11 +1,11 @@
-//! Adding and removing the peer.
+//! Registers and removes the replication peer.
 
 use std::time::{Duration, Instant};
 
 use oms_core::{Failure, TableName, codes};
 use zookeeper_client::CreateMode;
 
-use super::{Peer, barrier_znode};
+use super::{ReplicationPeer, barrier_znode};
 use crate::{
     cluster::with_magic,
     family::Family,
@@ -13,20 +13,20 @@ use crate::{
 };
 
 /// For how long region servers are waited for, and how often they are looked at.
-const WAIT: (Duration, Duration) = (Duration::from_secs(60), Duration::from_millis(100));
+const TIMEOUT_AND_POLL_INTERVAL: (Duration, Duration) = (Duration::from_secs(60), Duration::from_millis(100));
 
-impl Peer {
+impl ReplicationPeer {
     /// When this has returned, HBase keeps every later edit of the families for the peer. Idempotent.
     pub(crate) async fn register(&self, families: &[TableName]) -> Result<(), Failure> {
         let zookeeper = self.cluster.zookeeper().await?;
-        zookeeper.sync(&self.home()).await?;
+        zookeeper.sync(&self.cluster_znode()).await?;
         if zookeeper.get(&self.state_znode()).await?.is_some() {
             return Ok(());
         }
         let id = with_magic(&Text {
             text: uuid::Uuid::new_v4().to_string(),
         });
-        let home = self.home();
+        let home = self.cluster_znode();
         for (path, value) in [
             (barrier_znode(&self.cluster), &[][..]),
             (home.clone(), &[]),
@@ -35,7 +35,7 @@ impl Peer {
         ] {
             zookeeper.create(&path, value, CreateMode::Persistent).await?;
         }
-        if zookeeper.get(&self.entry()).await?.is_none() {
+        if zookeeper.get(&self.peer_znode()).await?.is_none() {
             self.add(families).await?;
         }
         self.wait_for_servers(true).await?;
@@ -49,16 +49,16 @@ impl Peer {
             cluster_key: self.cluster_key(),
             ..PeerConfig::default()
         };
-        if self.cluster.status().await?.major() < 2 {
+        if self.cluster.status().await?.major_version() < 2 {
             // Without a list of tables: its form differs between the releases of 1.x, and what a server does not understand
             // of it is not replicated. The receiver drops the edits of other tables.
             let znodes = [
-                (self.entry(), with_magic(&config)),
+                (self.peer_znode(), with_magic(&config)),
                 (
-                    format!("{}/peer-state", self.entry()),
+                    format!("{}/peer-state", self.peer_znode()),
                     with_magic(&PeerState::default()),
                 ),
-                (format!("{}/tableCFs", self.entry()), Vec::new()),
+                (format!("{}/tableCFs", self.peer_znode()), Vec::new()),
             ];
             // One by one, as HBase itself may: the client's transactions need ZooKeeper 3.5.
             let zookeeper = self.cluster.zookeeper().await?;
@@ -82,7 +82,7 @@ impl Peer {
         self.cluster.ask_master("AddReplicationPeer", &request).await
     }
 
-    /// `hosts:port:path`; with a port behind each host where they differ.
+    /// `hosts:port:path`; with a port after each host where they differ.
     fn cluster_key(&self) -> String {
         let quorum = &self.cluster.endpoint.quorum;
         let (hosts, ports): (Vec<&str>, Vec<&str>) = quorum.iter().filter_map(|s| s.rsplit_once(':')).unzip();
@@ -90,19 +90,19 @@ impl Peer {
             .first()
             .filter(|first| ports.iter().all(|port| port == *first))
         {
-            Some(port) => format!("{}:{port}:{}", hosts.join(","), self.home()),
-            None => format!("{}:{}", quorum.join(","), self.home()),
+            Some(port) => format!("{}:{port}:{}", hosts.join(","), self.cluster_znode()),
+            None => format!("{}:{}", quorum.join(","), self.cluster_znode()),
         }
     }
 
-    /// Removes all that [`Peer::register`] has made. Idempotent.
+    /// Removes all that [`ReplicationPeer::register`] has made. Idempotent.
     pub(crate) async fn remove(&self) -> Result<(), Failure> {
         let zookeeper = self.cluster.zookeeper().await?;
-        zookeeper.sync(&self.home()).await?;
+        zookeeper.sync(&self.cluster_znode()).await?;
         zookeeper.delete(&self.state_znode()).await?;
-        if zookeeper.get(&self.entry()).await?.is_some() {
-            if self.cluster.status().await?.major() < 2 {
-                zookeeper.delete_tree(&self.entry()).await?;
+        if zookeeper.get(&self.peer_znode()).await?.is_some() {
+            if self.cluster.status().await?.major_version() < 2 {
+                zookeeper.delete_tree(&self.peer_znode()).await?;
             } else {
                 let request = RemovePeerRequest {
                     peer_id: self.id.clone(),
@@ -114,7 +114,7 @@ impl Peer {
         }
         // A queue that is left would be taken for that of the next peer of this id.
         self.wait_for_servers(false).await?;
-        zookeeper.delete_tree(&self.home()).await?;
+        zookeeper.delete_tree(&self.cluster_znode()).await?;
         zookeeper.delete(&barrier_znode(&self.cluster)).await
     }
 
@@ -138,20 +138,20 @@ impl Peer {
                     late.push(server.name.address());
                 }
             }
-            let is_stored = zookeeper.get(&self.entry()).await?.is_some();
+            let is_stored = zookeeper.get(&self.peer_znode()).await?.is_some();
             if late.is_empty() && is_stored == with_queue {
                 return Ok(());
             }
-            if began.elapsed() > WAIT.0 {
+            if began.elapsed() > TIMEOUT_AND_POLL_INTERVAL.0 {
                 let what = if with_queue { "taken up" } else { "dropped" };
-                let words = format!(
+                let message = format!(
                     "HBase has not {what} the peer {}; see the logs of [{}]",
                     self.id,
                     late.join(", ")
                 );
-                return Err(Failure::new(codes::src::TRANSIENT, words));
+                return Err(Failure::new(codes::src::TRANSIENT, message));
             }
-            tokio::time::sleep(WAIT.1).await;
+            tokio::time::sleep(TIMEOUT_AND_POLL_INTERVAL.1).await;
         }
     }
 }

@@ -3,7 +3,7 @@
 use oms_core::{Failure, PeerPosition, codes};
 use zookeeper_client::Stat;
 
-use super::Peer;
+use super::ReplicationPeer;
 use crate::wire::messages::PeerState;
 
 /// A receiver's exclusive right to receive edits, valid until the next receiver takes over.
@@ -17,24 +17,24 @@ pub(crate) struct ReceiverGeneration {
     version: i32,
 }
 
-impl Peer {
+impl ReplicationPeer {
     pub(super) fn state_znode(&self) -> String {
-        format!("{}/state", self.home())
+        format!("{}/state", self.cluster_znode())
     }
 
-    fn lost(&self, how: &str) -> Failure {
+    fn lost_failure(&self, how: &str) -> Failure {
         Failure::new(codes::hbase::PEER_LOST, format!("the peer {} {how}", self.id))
     }
 
-    /// The last barrier that has passed; at first the moment when the peer was added.
+    /// The last barrier that has passed; at first the time at which the peer was added.
     async fn state(&self) -> Result<(u64, Stat), Failure> {
         let zookeeper = self.cluster.zookeeper().await?;
-        zookeeper.sync(&self.home()).await?;
+        zookeeper.sync(&self.cluster_znode()).await?;
         let (Some((value, stat)), Some(_)) = (
             zookeeper.get(&self.state_znode()).await?,
-            zookeeper.get(&self.entry()).await?,
+            zookeeper.get(&self.peer_znode()).await?,
         ) else {
-            return Err(self.lost("was removed"));
+            return Err(self.lost_failure("was removed"));
         };
         let barrier = match value.is_empty() {
             true => Some(stat.czxid.unsigned_abs()),
@@ -43,7 +43,7 @@ impl Peer {
                 .and_then(|text| text.parse().ok()),
         };
         Ok((
-            barrier.ok_or_else(|| self.lost("has a state that omsnode did not write"))?,
+            barrier.ok_or_else(|| self.lost_failure("has a state that omsnode did not write"))?,
             stat,
         ))
     }
@@ -62,12 +62,12 @@ impl Peer {
     pub(crate) async fn check(&self, position: &PeerPosition) -> Result<(), Failure> {
         let cluster = self.cluster.id().await?;
         if cluster != position.cluster {
-            let words = format!("the cluster's id is {cluster}, not {}", position.cluster);
-            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+            let message = format!("the cluster's id is {cluster}, not {}", position.cluster);
+            return Err(Failure::new(codes::src::SERVER_CHANGED, message));
         }
         match self.start().await?.barrier <= position.barrier {
             true => Ok(()),
-            false => Err(self.lost("was removed, and added again")),
+            false => Err(self.lost_failure("was removed, and added again")),
         }
     }
 
@@ -80,15 +80,15 @@ impl Peer {
         if barrier >= position.barrier && stat.mzxid.unsigned_abs() >= position.generation {
             return Ok(());
         }
-        let words = format!(
+        let message = format!(
             "the state of the peer {} in ZooKeeper is older than {position}",
             self.id
         );
-        Err(Failure::new(codes::src::LOG_DIVERGED, words))
+        Err(Failure::new(codes::src::LOG_DIVERGED, message))
     }
 
     pub(crate) async fn is_enabled(&self) -> Result<bool, Failure> {
-        let path = format!("{}/peer-state", self.entry());
+        let path = format!("{}/peer-state", self.peer_znode());
         let state: Option<PeerState> = self.cluster.zookeeper().await?.message(&path).await?;
         Ok(state == Some(PeerState::default()))
     }
@@ -102,12 +102,12 @@ impl Peer {
             added_at_ms: stat.ctime,
             version: stat.version,
         };
-        generation.number = self.pass(&mut generation, barrier).await?;
+        generation.number = self.record_barrier(&mut generation, barrier).await?;
         Ok(generation)
     }
 
     /// Notes that a barrier has passed, and gives the number of that write.
-    pub(crate) async fn pass(
+    pub(crate) async fn record_barrier(
         &self,
         generation: &mut ReceiverGeneration,
         barrier: u64,

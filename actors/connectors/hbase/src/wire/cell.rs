@@ -1,4 +1,4 @@
-//! A cell in the form of `KeyValueCodec`.
+//! Encodes and decodes cells in the format of HBase's `KeyValueCodec`.
 
 use bytes::{Buf as _, Bytes};
 

@@ -15,19 +15,19 @@ use tokio::{
 use super::{
     Cell, FrameReader, PREAMBLE,
     exception::failure_of,
-    frame::{frame, in_time},
+    frame::{frame, with_read_timeout},
     malformed,
     messages::{ConnectionHeader, RequestHeader, ResponseHeader, UserInformation, VersionInfo},
 };
 
-const CONNECT: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const CODEC: &str = "org.apache.hadoop.hbase.codec.KeyValueCodec";
 /// Servers bound the size of an answer only for clients of this version or later.
 const CLIENT_VERSION: &str = "1.2.0";
 
 /// The RPC service that a connection calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Service {
+pub(crate) enum RpcService {
     Master,
     Client,
     Admin,
@@ -37,7 +37,7 @@ pub(crate) enum Service {
 pub(crate) struct Connection {
     /// `host:port`.
     pub(crate) address: String,
-    pub(crate) service: Service,
+    pub(crate) service: RpcService,
     /// Our own address, as the server sees it.
     pub(crate) local_ip: IpAddr,
     reader: FrameReader<OwnedReadHalf>,
@@ -46,12 +46,13 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) async fn open(address: &str, service: Service, user: &str) -> Result<Self, Failure> {
+    pub(crate) async fn open(address: &str, service: RpcService, user: &str) -> Result<Self, Failure> {
         let unreachable = |why: &dyn std::fmt::Display| {
-            let words = format!("HBase's server {address}, under the name that it has in its cluster: {why}");
-            Failure::new(codes::src::UNREACHABLE, words)
+            let message =
+                format!("HBase's server {address}, under the name that it has in its cluster: {why}");
+            Failure::new(codes::src::UNREACHABLE, message)
         };
-        let connecting = tokio::time::timeout(CONNECT, TcpStream::connect(address)).await;
+        let connecting = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
         let stream = connecting
             .map_err(|e| unreachable(&e))?
             .map_err(|e| unreachable(&e))?;
@@ -72,7 +73,7 @@ impl Connection {
         .encode_to_vec();
         let length = u32::try_from(header.len()).unwrap_or(u32::MAX).to_be_bytes();
         let (reader, mut writer) = stream.into_split();
-        in_time(writer.write_all(&[PREAMBLE, &length, &header].concat())).await?;
+        with_read_timeout(writer.write_all(&[PREAMBLE, &length, &header].concat())).await?;
         Ok(Self {
             address: address.to_owned(),
             service,
@@ -105,7 +106,7 @@ impl Connection {
             method: method.to_owned(),
             has_request: true,
         };
-        in_time(self.writer.write_all(&frame(&header, request))).await?;
+        with_read_timeout(self.writer.write_all(&frame(&header, request))).await?;
         self.reader.begin_answer().await?;
         let header: ResponseHeader = self.reader.message().await?;
         if let Some(exception) = &header.exception {

@@ -4,8 +4,8 @@ use oms_core::{Failure, codes};
 
 use super::messages::Exception;
 
-/// They pass, although some say "do not retry": that is meant for the very call.
-const PASSING: [&str; 7] = [
+/// Transient, although some say "do not retry": that applies only to the failed call.
+const TRANSIENT_EXCEPTIONS: [&str; 7] = [
     "UnknownScannerException",
     "OutOfOrderScannerNextException",
     "ScannerResetException",
@@ -15,8 +15,8 @@ const PASSING: [&str; 7] = [
     "RpcThrottlingException",
 ];
 
-/// They stand, also where nothing says "do not retry".
-const STANDING: [&str; 2] = ["DoNotRetryIOException", "RowTooBigException"];
+/// Permanent, also where nothing says "do not retry".
+const PERMANENT_EXCEPTIONS: [&str; 2] = ["DoNotRetryIOException", "RowTooBigException"];
 
 /// The failure of a whole call.
 pub(super) fn failure_of(exception: &Exception) -> Failure {
@@ -36,8 +36,8 @@ pub(crate) fn failure_of_class(class: &str, do_not_retry: bool) -> Failure {
     let code = match name {
         "AccessDeniedException" => codes::src::PRIVILEGE_MISSING,
         "TableNotFoundException" | "NoSuchColumnFamilyException" => codes::src::TABLE_MISSING,
-        _ if PASSING.contains(&name) => codes::src::TRANSIENT,
-        _ if do_not_retry || STANDING.contains(&name) => codes::hbase::REFUSED,
+        _ if TRANSIENT_EXCEPTIONS.contains(&name) => codes::src::TRANSIENT,
+        _ if do_not_retry || PERMANENT_EXCEPTIONS.contains(&name) => codes::hbase::REFUSED,
         _ => codes::src::TRANSIENT,
     };
     Failure::new(code, format!("HBase answers {name}"))

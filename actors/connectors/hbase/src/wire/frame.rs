@@ -1,4 +1,5 @@
-//! Frames: a length, delimited messages, and cells. Cells are read one at a time, so a frame need not fit into memory.
+//! Reads and writes RPC frames: a length, delimited messages, and cells. Cells are read one at a time, so a frame need
+//! not fit into memory.
 
 use std::{io, time::Duration};
 
@@ -12,9 +13,9 @@ use super::{Cell, malformed};
 /// `HBas`, version 0, simple authentication.
 pub(crate) const PREAMBLE: &[u8] = b"HBas\0\x50";
 /// Longest silence within a frame. A server that scans long says so every 30 s.
-const SILENCE: Duration = Duration::from_secs(90);
+const READ_TIMEOUT: Duration = Duration::from_secs(90);
 /// Longest message or cell.
-const LONGEST: usize = 256 << 20;
+const MAX_MESSAGE_BYTES: usize = 256 << 20;
 
 /// A frame without cells.
 pub(crate) fn frame(header: &impl Message, body: &impl Message) -> Vec<u8> {
@@ -50,18 +51,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Waits for the next frame, however long. The one before must have been read to its end.
     pub(crate) async fn begin(&mut self) -> Result<(), Failure> {
-        self.left = self.reader.read_u32().await.map_err(lost)? as usize;
+        self.left = self.reader.read_u32().await.map_err(io_failure)? as usize;
         Ok(())
     }
 
     /// As [`FrameReader::begin`], for an answer that is due.
     pub(super) async fn begin_answer(&mut self) -> Result<(), Failure> {
-        self.left = in_time(self.reader.read_u32()).await? as usize;
+        self.left = with_read_timeout(self.reader.read_u32()).await? as usize;
         Ok(())
     }
 
     /// Bytes of the frame that were not read.
-    pub(crate) fn left(&self) -> usize {
+    pub(crate) fn remaining(&self) -> usize {
         self.left
     }
 
@@ -70,7 +71,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// The message that fills the rest of the frame.
-    pub(crate) async fn whole<M: Message + Default>(&mut self) -> Result<M, Failure> {
+    pub(crate) async fn last_message<M: Message + Default>(&mut self) -> Result<M, Failure> {
         M::decode(self.bytes(self.left).await?).map_err(malformed)
     }
 
@@ -79,7 +80,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let mut length = 0usize;
         for shift in (0..32).step_by(7) {
             self.count(1)?;
-            let byte = in_time(self.reader.read_u8()).await?;
+            let byte = with_read_timeout(self.reader.read_u8()).await?;
             length |= usize::from(byte & 0x7f) << shift;
             if byte < 0x80 {
                 return M::decode(self.bytes(length).await?).map_err(malformed);
@@ -94,7 +95,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             return Ok(None);
         }
         self.count(4)?;
-        let length = in_time(self.reader.read_u32()).await?;
+        let length = with_read_timeout(self.reader.read_u32()).await?;
         let cell = Cell::parse(self.bytes(length as usize).await?);
         cell.map(Some)
             .ok_or_else(|| malformed("the lengths of a cell do not add up"))
@@ -109,7 +110,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     fn count(&mut self, length: usize) -> Result<(), Failure> {
-        let left = self.left.checked_sub(length).filter(|_| length <= LONGEST);
+        let left = self
+            .left
+            .checked_sub(length)
+            .filter(|_| length <= MAX_MESSAGE_BYTES);
         self.left = left.ok_or_else(|| malformed(format!("a part of {length} bytes is too long")))?;
         Ok(())
     }
@@ -121,18 +125,18 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         while bytes.len() < length {
             let known = bytes.len();
             bytes.resize(length.min(known + (1 << 20)), 0);
-            in_time(self.reader.read_exact(bytes.get_mut(known..).unwrap_or_default())).await?;
+            with_read_timeout(self.reader.read_exact(bytes.get_mut(known..).unwrap_or_default())).await?;
         }
         Ok(bytes.into())
     }
 }
 
-pub(super) async fn in_time<T>(io: impl Future<Output = io::Result<T>>) -> Result<T, Failure> {
-    let done = tokio::time::timeout(SILENCE, io).await;
+pub(super) async fn with_read_timeout<T>(io: impl Future<Output = io::Result<T>>) -> Result<T, Failure> {
+    let done = tokio::time::timeout(READ_TIMEOUT, io).await;
     done.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-        .map_err(lost)
+        .map_err(io_failure)
 }
 
-fn lost(error: io::Error) -> Failure {
+fn io_failure(error: io::Error) -> Failure {
     Failure::new(codes::src::UNREACHABLE, error.to_string())
 }

@@ -7,6 +7,6 @@ mod frame;
 pub(crate) mod messages;
 
 pub(crate) use cell::{Cell, CellKey};
-pub(crate) use connection::{Connection, Service};
+pub(crate) use connection::{Connection, RpcService};
 pub(crate) use exception::{failure_of_class, malformed};
 pub(crate) use frame::{FrameReader, PREAMBLE, frame};

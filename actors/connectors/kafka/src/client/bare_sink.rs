@@ -11,12 +11,12 @@ use oms_core::{
 
 use super::{
     KafkaSink,
-    clients::Clients,
+    clients::ClientFactory,
     connect,
     failure::failure,
     handover::hand_over,
-    native::settle,
-    producer::{CALL_BOUND, RdkafkaProducer},
+    native::flush_and_wait,
+    producer::{CALL_TIMEOUT, RdkafkaProducer},
     sink::blocking,
 };
 use crate::KafkaSettings;
@@ -101,7 +101,7 @@ impl MessageClaim for BareClaim {
     }
 
     fn producer(&self, _: LaneId) -> Result<Box<dyn MessageProducer>, Failure> {
-        let lane = Clients::new(self.settings.clone()).producer(&connect::sender(&self.settings))?;
+        let lane = ClientFactory::new(self.settings.clone()).producer(&connect::sender(&self.settings))?;
         Ok(Box::new(BareProducer(Arc::new(lane))))
     }
 }
@@ -111,7 +111,7 @@ struct BareProducer(Arc<RdkafkaProducer>);
 impl BareProducer {
     async fn settled(&self) -> Result<(), Failure> {
         let lane = self.0.clone();
-        blocking(move || match settle(&lane, CALL_BOUND).is_zero() {
+        blocking(move || match flush_and_wait(&lane, CALL_TIMEOUT).is_zero() {
             true => Err(Failure::new(
                 codes::dst::TRANSIENT,
                 "messages are not answered for",

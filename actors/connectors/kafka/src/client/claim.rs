@@ -9,20 +9,20 @@ use oms_core::{
 use rdkafka::producer::Producer;
 
 use super::{
-    clients::Clients,
+    clients::ClientFactory,
     connect,
     failure::{failure, is_fence},
     handover::send,
-    native::settle,
+    native::flush_and_wait,
     positions::{self, CLAIM_KEY, ClaimRecord},
-    producer::{CALL_BOUND, LaneProducer, RdkafkaProducer, initialize},
+    producer::{CALL_TIMEOUT, LaneProducer, RdkafkaProducer, initialize},
     sink::KafkaSink,
 };
 
 /// The state that a claim's producers share.
 #[derive(Debug)]
 pub(crate) struct ClaimContext {
-    clients: Clients,
+    clients: ClientFactory,
     /// The topic of positions.
     pub(crate) topic: String,
     pub(crate) sink: KafkaSink,
@@ -33,7 +33,7 @@ pub(crate) struct ClaimContext {
 
 impl ClaimContext {
     /// Why a producer was fenced. Blocks.
-    pub(crate) fn why_fenced(&self) -> Failure {
+    pub(crate) fn fencing_cause(&self) -> Failure {
         match positions::read(&self.clients, &self.topic) {
             Ok(now) if (now.claim.epoch, now.claim.number) != (self.mine.epoch, self.mine.number) => {
                 Failure::new(
@@ -66,7 +66,7 @@ impl KafkaClaim {
     /// Claims. Blocks.
     pub(crate) fn new(
         sink: KafkaSink,
-        clients: Clients,
+        clients: ClientFactory,
         batch_bytes: u64,
         token: &ClaimToken,
         wanted: u32,
@@ -75,7 +75,7 @@ impl KafkaClaim {
         let mut lanes: Vec<RdkafkaProducer> = Vec::new();
         let mut needed = wanted.max(1);
         // Every lane that any claim has had is fenced before the positions are read for good: what an earlier owner
-        // has under way is then ended, and nothing of it can be committed behind what is read.
+        // has under way is then ended, and nothing of it can be committed after what is read.
         let found = loop {
             for number in lanes.len()..needed as usize {
                 let id =
@@ -120,7 +120,7 @@ impl KafkaClaim {
             let written = first
                 .begin_transaction()
                 .and_then(|()| send(first, &shared.topic, 0, CLAIM_KEY.as_bytes(), Some(&text), &[]))
-                .and_then(|()| first.commit_transaction(settle(first, CALL_BOUND)));
+                .and_then(|()| first.commit_transaction(flush_and_wait(first, CALL_TIMEOUT)));
             match written {
                 Err(error) if is_fence(&error) => {
                     let detail = "somebody else claimed at the same time";

@@ -15,24 +15,24 @@ use super::{
     connect,
     failure::failure,
     native::set_token,
-    oauth::Tokens,
+    oauth::TokenCache,
     producer::{DeliveryTracker, RdkafkaProducer},
 };
 use crate::KafkaSettings;
 
 /// Creates the clients of one cluster, which share its OAuth tokens. Cheap to share. All calls block.
 #[derive(Clone, Debug)]
-pub(crate) struct Clients {
+pub(crate) struct ClientFactory {
     pub(crate) settings: Arc<KafkaSettings>,
-    tokens: Option<Arc<Tokens>>,
+    tokens: Option<Arc<TokenCache>>,
 }
 
-impl Clients {
+impl ClientFactory {
     pub(crate) fn new(settings: KafkaSettings) -> Self {
         let tokens = settings
             .oauth
             .clone()
-            .map(|oauth| Tokens::new(oauth, settings.https_ca_pem.clone()));
+            .map(|oauth| TokenCache::new(oauth, settings.https_ca_pem.clone()));
         Self {
             settings: Arc::new(settings),
             tokens: tokens.map(Arc::new),
@@ -40,7 +40,7 @@ impl Clients {
     }
 
     /// Gives a client the current token, where there are tokens. librdkafka would ask only clients that are polled, and
-    /// tell a failure only as a time-out.
+    /// report a failure only as a time-out.
     pub(crate) fn authorize<C: ClientContext>(&self, client: &Client<C>) -> Result<(), Failure> {
         match &self.tokens {
             Some(tokens) => set_token(client, &tokens.current()?),
@@ -75,7 +75,7 @@ impl Clients {
 
 /// A consumer context that ignores the error callback, because polling returns the same events. One of them is the
 /// end of a partition, which is not an error.
-pub(crate) struct QuietConsumerContext(pub(super) Clients);
+pub(crate) struct QuietConsumerContext(pub(super) ClientFactory);
 
 impl ClientContext for QuietConsumerContext {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;

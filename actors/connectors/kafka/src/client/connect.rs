@@ -5,7 +5,7 @@ use rdkafka::ClientConfig;
 
 use crate::{KafkaSettings, Mechanism, OldBrokers};
 
-/// What every client of a cluster is made with.
+/// The configuration that all clients of a cluster share.
 pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &settings.bootstrap);
@@ -40,7 +40,7 @@ pub(crate) fn base(settings: &KafkaSettings) -> ClientConfig {
         config.set("api.version.request", "false");
         config.set("broker.version.fallback", "0.9.0.1");
         // librdkafka unpacks metadata into four times its size, too little for 0.9's short answers about a topic with a short name.
-        // With a rack it takes five times; 0.9 is never told it.
+        // With a rack it takes five times; the rack is never sent to 0.9.
         config.set("client.rack", "none");
     }
     if settings.oauth.is_some() {
@@ -68,7 +68,7 @@ pub(crate) fn producer(settings: &KafkaSettings, transactional_id: &str, batch_b
         "transaction.timeout.ms",
         settings.transaction_timeout_ms.to_string(),
     );
-    // Below the transaction's own bound, so that a message's error is told before the brokers give the transaction up.
+    // Below the transaction's own bound, so that a message's error is reported before the brokers give the transaction up.
     let bound = settings.transaction_timeout_ms.min(60_000);
     config.set("delivery.timeout.ms", bound.to_string());
     config
@@ -83,13 +83,13 @@ pub(crate) fn plain_producer(settings: &KafkaSettings) -> ClientConfig {
     config
 }
 
-/// What every producer is made with.
+/// The configuration that all producers share.
 pub(crate) fn sender(settings: &KafkaSettings) -> ClientConfig {
     let mut config = base(settings);
     if settings.compression != MessageCompression::Unspecified {
         config.set("compression.type", settings.compression.name());
     }
-    // Larger requests cost brokers less. The end of a transaction does not wait for it (`producer::settle`).
+    // Larger requests cost brokers less. The end of a transaction does not wait for it (`native::flush_and_wait`).
     config.set("linger.ms", "20");
     // Enough small messages for all partitions to fill their requests: more take memory and make nothing faster.
     config.set("queue.buffering.max.messages", "32768");
@@ -107,7 +107,7 @@ pub(crate) fn reader(settings: &KafkaSettings) -> ClientConfig {
     config.set("isolation.level", "read_committed");
     config.set("enable.partition.eof", "true");
     config.set("auto.offset.reset", "earliest");
-    // The end of a topic is only told with an answer, and a broker that has nothing waits so long with it.
+    // The end of a topic is only reported with an answer, and a broker that has nothing waits so long with it.
     config.set("fetch.wait.max.ms", "10");
     config
 }

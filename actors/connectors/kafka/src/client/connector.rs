@@ -40,20 +40,20 @@ impl Connector for KafkaConnector {
 
     fn open(&self, connection: &Connection, credentials: &Credentials) -> Result<Arc<dyn Database>, Failure> {
         check(connection, credentials)?;
-        Ok(Arc::new(Cluster(settings(connection, credentials)?)))
+        Ok(Arc::new(KafkaDatabase(settings(connection, credentials)?)))
     }
 }
 
-struct Cluster(KafkaSettings);
+struct KafkaDatabase(KafkaSettings);
 
-impl Cluster {
+impl KafkaDatabase {
     fn client(&self) -> KafkaSink {
         KafkaSink::new(self.0.clone())
     }
 }
 
 #[async_trait]
-impl Database for Cluster {
+impl Database for KafkaDatabase {
     async fn probe(&self) -> Result<ServerFacts, Failure> {
         let client = self.client();
         let facts = client.look().await?;
@@ -61,7 +61,7 @@ impl Database for Cluster {
             facts.require_transactions()?;
         }
         if let Some(login) = &self.0.registry_login {
-            client.registry(&login.address)?.look().await?;
+            client.registry(&login.address)?.check_reachable().await?;
         }
         Ok(ServerFacts {
             version: format!("{} brokers", facts.brokers),
@@ -76,7 +76,7 @@ impl Database for Cluster {
 }
 
 #[async_trait]
-impl Queue for Cluster {
+impl Queue for KafkaDatabase {
     fn sink(&self, spec: &ProjectSpec) -> Arc<dyn MessageSink> {
         let settings = KafkaSettings {
             compression: spec
@@ -125,9 +125,9 @@ impl Queue for Cluster {
     }
 }
 
-/// What only a Kafka cluster's connection can have wrong.
+/// Validates the Kafka-specific connection settings.
 fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failure> {
-    let invalid = |words: String| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+    let invalid = |message: String| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
     if connection.tls() == TlsMode::Prefer {
         return invalid(
             "tls: brokers have ports with and without encryption; say disable, require or verify".to_owned(),
@@ -153,7 +153,7 @@ fn check(connection: &Connection, credentials: &Credentials) -> Result<(), Failu
     }
     if !connection.tls_cert_pem.is_empty() {
         check_certificate(connection, credentials.tls_key.expose())
-            .or_else(|words| invalid(words.to_owned()))?;
+            .or_else(|message| invalid(message.to_owned()))?;
     }
     match old_brokers(connection)? {
         Some(OldBrokers::V0_9) if !connection.user.is_empty() => invalid(

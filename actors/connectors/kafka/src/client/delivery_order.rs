@@ -11,7 +11,7 @@ pub(crate) struct DeliveryOrder {
 }
 
 impl DeliveryOrder {
-    /// Notes the acknowledgement of a message with this number, and tells whether none with a higher one came before it.
+    /// Records the acknowledgement of a message with this number, and returns whether none with a higher one came before it.
     pub(crate) fn is_kept_by(&mut self, topic: &str, partition: i32, number: usize) -> bool {
         let partitions = match self.latest.get_mut(topic) {
             Some(partitions) => partitions,

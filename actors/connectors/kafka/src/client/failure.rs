@@ -56,8 +56,8 @@ pub(crate) fn failure(doing: &str, error: KafkaError) -> Failure {
         KafkaError::AdminOp(code) => advice(*code),
         other => other.rdkafka_error_code().map_or("", advice),
     };
-    if let KafkaError::ClientCreation(words) = &error {
-        return Failure::new(code, format!("{doing}: {words}"));
+    if let KafkaError::ClientCreation(message) = &error {
+        return Failure::new(code, format!("{doing}: {message}"));
     }
     // The error would repeat the setting's value, which may be a secret.
     if let KafkaError::ClientConfig(_, _, name, _) = &error {
@@ -66,7 +66,7 @@ pub(crate) fn failure(doing: &str, error: KafkaError) -> Failure {
     Failure::new(code, format!("{doing}{advice}")).with_source(error)
 }
 
-/// What to do where the brokers' words do not say it.
+/// Advice for errors whose broker message gives none.
 fn advice(code: Code) -> &'static str {
     match code {
         Code::UnsupportedFeature | Code::UnsupportedVersion | Code::UnsupportedForMessageFormat => {
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn what_brokers_will_never_take_is_not_retried() {
-        for (code, words) in [
+        for (code, message) in [
             (Code::UnsupportedFeature, "--broker-version"),
             (Code::UnsupportedVersion, "0.11 or later"),
             (Code::InvalidTransactionTimeout, "transaction.max.timeout.ms"),
@@ -101,7 +101,7 @@ mod tests {
                 failure("writing", KafkaError::AdminOp(code)),
             ] {
                 assert_eq!(failure.code(), codes::message::BROKER_REFUSED);
-                assert!(failure.detail().contains(words), "{failure}");
+                assert!(failure.detail().contains(message), "{failure}");
             }
         }
         assert!(refused("writing", Code::NotLeaderForPartition).is_transient());

@@ -16,12 +16,12 @@ use rdkafka::{
 
 use super::{
     native::enqueue,
-    producer::{CALL_BOUND, RdkafkaProducer},
+    producer::{CALL_TIMEOUT, RdkafkaProducer},
 };
 
 /// Between two looks at a queue that is full.
-const PAUSE: Duration = Duration::from_millis(1);
-const FULL: KafkaError = KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull);
+const QUEUE_FULL_DELAY: Duration = Duration::from_millis(1);
+const QUEUE_FULL: KafkaError = KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull);
 
 /// Hands messages over, partition by partition and those of each in their order; waits while the queue is full. After an error or a
 /// dropped call any of them may have been taken.
@@ -34,7 +34,7 @@ pub(crate) async fn hand_over(lane: &RdkafkaProducer, messages: &[Message]) -> R
             let mut full_since = None;
             while !rest.is_empty() {
                 let taken = match rest {
-                    [m] => offer(
+                    [m] => try_enqueue(
                         lane,
                         &m.topic,
                         m.partition,
@@ -48,10 +48,10 @@ pub(crate) async fn hand_over(lane: &RdkafkaProducer, messages: &[Message]) -> R
                 rest = rest.get(taken..).unwrap_or_default();
                 if taken > 0 {
                     full_since = None;
-                } else if full_since.get_or_insert_with(Instant::now).elapsed() < CALL_BOUND {
-                    tokio::time::sleep(PAUSE).await;
+                } else if full_since.get_or_insert_with(Instant::now).elapsed() < CALL_TIMEOUT {
+                    tokio::time::sleep(QUEUE_FULL_DELAY).await;
                 } else {
-                    return Err(FULL);
+                    return Err(QUEUE_FULL);
                 }
             }
         }
@@ -83,17 +83,17 @@ pub(crate) fn send(
     headers: &[(&'static str, Bytes)],
 ) -> Result<(), KafkaError> {
     let begun = Instant::now();
-    while !offer(lane, topic, partition, key, value, headers)? {
-        if begun.elapsed() >= CALL_BOUND {
-            return Err(FULL);
+    while !try_enqueue(lane, topic, partition, key, value, headers)? {
+        if begun.elapsed() >= CALL_TIMEOUT {
+            return Err(QUEUE_FULL);
         }
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(QUEUE_FULL_DELAY);
     }
     Ok(())
 }
 
 /// Hands a message over if the queue has room for it.
-fn offer(
+fn try_enqueue(
     lane: &RdkafkaProducer,
     topic: &str,
     partition: u32,
@@ -123,7 +123,7 @@ fn offer(
     }
     match lane.send(record) {
         Ok(()) => Ok(true),
-        Err((error, _)) if error == FULL => Ok(false),
+        Err((error, _)) if error == QUEUE_FULL => Ok(false),
         Err((error, _)) => Err(error),
     }
 }

@@ -8,8 +8,8 @@ use reqwest::{Certificate, Client, ClientBuilder, Url};
 /// How long an answer may take.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
-/// What to do about a server's certificate that is not trusted.
-pub(super) const UNTRUSTED: &str = "its certificate is not trusted: give the data source the CA that signed it with --tls-ca FILE, and use a host name that the certificate has";
+/// The advice for an untrusted server certificate.
+pub(super) const UNTRUSTED_CERTIFICATE_ADVICE: &str = "its certificate is not trusted: give the data source the CA that signed it with --tls-ca FILE, and use a host name that the certificate has";
 
 /// An address of HTTP or HTTPS. `example` is one for the error.
 pub(super) fn address(text: &str, example: &str) -> Result<Url, Failure> {

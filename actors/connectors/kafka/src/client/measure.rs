@@ -15,7 +15,7 @@ use super::{connect, failure::failure};
 use crate::KafkaSettings;
 
 /// How long reading or writing may stand still.
-const BOUND: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An owned copy of a consumed message, which can be produced again.
 #[derive(Clone, Debug)]
@@ -87,7 +87,7 @@ impl BareKafka {
                 let mut moved = Instant::now();
                 loop {
                     match reader.poll(Duration::from_millis(200)) {
-                        None if moved.elapsed() > BOUND => {
+                        None if moved.elapsed() > STALL_TIMEOUT => {
                             return Err(Failure::new(codes::dst::TRANSIENT, "no end of a partition"));
                         }
                         None => {}
@@ -95,7 +95,7 @@ impl BareKafka {
                         Some(Err(error)) => return Err(failed(error)),
                         Some(Ok(message)) => {
                             moved = Instant::now();
-                            see(ready(&message));
+                            see(to_ready_message(&message));
                         }
                     }
                 }
@@ -113,13 +113,13 @@ impl BareKafka {
         let failed = |e| failure("writing messages", e);
         let producer = self.producer().map_err(failed)?;
         send(&producer, messages).map_err(failed)?;
-        producer.flush(BOUND).map_err(failed)
+        producer.flush(STALL_TIMEOUT).map_err(failed)
     }
 
     fn producer(&self) -> Result<BaseProducer, KafkaError> {
         let mut config = connect::base(&self.settings);
         config.set("acks", "all");
-        // Without it a message may come twice, or behind later ones.
+        // Without it a message may come twice, or after later ones.
         config.set("enable.idempotence", "true");
         config.set("message.max.bytes", "60000000");
         config.create()
@@ -145,7 +145,7 @@ impl std::fmt::Debug for Watermarks {
 }
 
 impl Watermarks {
-    /// What [`BareKafka::offsets`] tells.
+    /// The result of [`BareKafka::offsets`], over the open connection.
     ///
     /// # Errors
     /// Those of asking.
@@ -154,7 +154,7 @@ impl Watermarks {
         for (topic, partition) in &self.partitions {
             let (low, high) = self
                 .reader
-                .fetch_watermarks(topic, *partition, BOUND)
+                .fetch_watermarks(topic, *partition, STALL_TIMEOUT)
                 .map_err(|e| failure("asking for the end of a partition", e))?;
             sum += u64::try_from(high - low).unwrap_or_default();
         }
@@ -187,13 +187,13 @@ fn send(producer: &BaseProducer, messages: &[ReadyMessage]) -> Result<(), KafkaE
 
 fn partitions(reader: &BaseConsumer, topic: &str) -> Result<Vec<i32>, Failure> {
     let found = reader
-        .fetch_metadata(Some(topic), BOUND)
+        .fetch_metadata(Some(topic), STALL_TIMEOUT)
         .map_err(|e| failure("looking for a topic", e))?;
     let topic = found.topics().first();
     Ok(topic.map_or_else(Vec::new, |t| t.partitions().iter().map(|p| p.id()).collect()))
 }
 
-fn ready(message: &rdkafka::message::BorrowedMessage<'_>) -> ReadyMessage {
+fn to_ready_message(message: &rdkafka::message::BorrowedMessage<'_>) -> ReadyMessage {
     use rdkafka::message::Headers;
     let bytes = |content: Option<&[u8]>| content.map_or_else(Bytes::new, Bytes::copy_from_slice);
     let headers = message.headers().map_or_else(Vec::new, |all| {

@@ -23,11 +23,11 @@ use rdkafka::{
 use super::producer::RdkafkaProducer;
 
 /// Has everything sent at once, waits until brokers have answered for it or the time is over, and gives what is left of the
-/// time. What is answered for was told to the lane's context: librdkafka counts a message until then. Blocks.
+/// time. Every acknowledgement has reached the lane's context: librdkafka counts a message until then. Blocks.
 ///
-/// To be called before each call that would `flush`. While rdkafka's own waits, librdkafka goes on waiting for more messages, as
+/// To be called before each call that would `flush`. While rdkafka's own waits, librdkafka keeps waiting for more messages, as
 /// long as `linger.ms` says. So a transaction of ten messages would take 29 ms, and takes 7 or 8.
-pub(crate) fn settle(lane: &RdkafkaProducer, bound: Duration) -> Duration {
+pub(crate) fn flush_and_wait(lane: &RdkafkaProducer, bound: Duration) -> Duration {
     let end = Instant::now() + bound;
     let bound = i32::try_from(bound.as_millis()).unwrap_or(i32::MAX);
     // SAFETY: any thread may call it with the handle of a producer, and `lane` keeps the handle for the whole call. It calls
@@ -40,7 +40,7 @@ pub(crate) fn settle(lane: &RdkafkaProducer, bound: Duration) -> Duration {
 /// Gives how many of them, from the first on, the queue had room for. Does not block.
 ///
 /// # Errors
-/// One is refused. Others may have been taken, also behind it: the transaction must not be committed.
+/// One is refused. Others may have been taken, also after it: the transaction must not be committed.
 pub(crate) fn enqueue(lane: &RdkafkaProducer, messages: &[&Message]) -> Result<usize, KafkaError> {
     let Some(first) = messages.first() else {
         return Ok(0);
@@ -52,9 +52,9 @@ pub(crate) fn enqueue(lane: &RdkafkaProducer, messages: &[&Message]) -> Result<u
     let count = i32::try_from(messages.len()).map_err(|_| refused(RDKafkaErrorCode::InvalidArgument))?;
     let mut batch: Vec<_> = (lane.context().take_numbers(messages.len())..)
         .zip(messages)
-        .map(|(number, message)| borrowed(message, number))
+        .map(|(number, message)| to_native_message(message, number))
         .collect();
-    // SAFETY: `lane` keeps the producer's handle, and the topic's is given back behind its only use. `batch` has `count` entries, whose
+    // SAFETY: `lane` keeps the producer's handle, and the topic's is given back after its only use. `batch` has `count` entries, whose
     // pointers are null or into `messages`; with the flag librdkafka copies what they point to before it returns, and writes only `err`.
     unsafe {
         let topic = bindings::rd_kafka_topic_new(lane.client().native_ptr(), name.as_ptr(), null_mut());
@@ -74,7 +74,7 @@ pub(crate) fn enqueue(lane: &RdkafkaProducer, messages: &[&Message]) -> Result<u
         .iter()
         .take_while(|m| m.err == Answer::RD_KAFKA_RESP_ERR_NO_ERROR)
         .count();
-    // Behind the first that finds the queue full librdkafka takes none; if it did, sending the rest again would double that one.
+    // After the first that finds the queue full librdkafka takes none; if it did, sending the rest again would double that one.
     match batch
         .iter()
         .skip(taken)
@@ -95,7 +95,7 @@ pub(crate) fn set_token<C: ClientContext>(client: &Client<C>, token: &OAuthToken
     };
     let text = CString::new(&*token.token).map_err(|_| unusable())?;
     let principal = CString::new(&*token.principal_name).map_err(|_| unusable())?;
-    let mut words: [c_char; 256] = [0; 256];
+    let mut error_buffer: [c_char; 256] = [0; 256];
     // SAFETY: `client` keeps the handle. librdkafka copies both texts, reads no extensions, and writes at most `words.len()` bytes.
     let answer = unsafe {
         bindings::rd_kafka_oauthbearer_set_token(
@@ -105,8 +105,8 @@ pub(crate) fn set_token<C: ClientContext>(client: &Client<C>, token: &OAuthToken
             principal.as_ptr(),
             null_mut(),
             0,
-            words.as_mut_ptr(),
-            words.len(),
+            error_buffer.as_mut_ptr(),
+            error_buffer.len(),
         )
     };
     match answer {
@@ -115,7 +115,7 @@ pub(crate) fn set_token<C: ClientContext>(client: &Client<C>, token: &OAuthToken
     }
 }
 
-fn borrowed(message: &Message, number: usize) -> rd_kafka_message_t {
+fn to_native_message(message: &Message, number: usize) -> rd_kafka_message_t {
     let parts = |bytes: Option<&[u8]>| {
         bytes.map_or((null_mut(), 0), |b| {
             (b.as_ptr().cast_mut().cast::<c_void>(), b.len())

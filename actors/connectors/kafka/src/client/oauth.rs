@@ -11,13 +11,13 @@ use serde_json::Value;
 use super::http;
 use crate::OAuth;
 
-/// The lifetime of a token whose endpoint does not tell one, and the longest that is believed.
-const UNTOLD_LIFETIME: Duration = Duration::from_secs(60);
-const LONGEST_LIFETIME: Duration = Duration::from_secs(86_400);
+/// The lifetime of a token whose endpoint gives none, and the longest that is accepted.
+const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
+const MAX_LIFETIME: Duration = Duration::from_secs(86_400);
 /// How long a failure is repeated without asking again: all clients of a claim come at about the same time.
 const FAILURE_KEPT: Duration = Duration::from_secs(2);
 /// A larger answer holds no token.
-const MOST_BYTES: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// The address of a token endpoint.
 pub(super) fn endpoint(text: &str) -> Result<Url, Failure> {
@@ -25,38 +25,38 @@ pub(super) fn endpoint(text: &str) -> Result<Url, Failure> {
 }
 
 /// The OAuth token cache that all clients of a cluster share.
-pub(crate) struct Tokens {
+pub(crate) struct TokenCache {
     oauth: OAuth,
     authorities: Option<String>,
-    state: Mutex<State>,
+    state: Mutex<TokenState>,
 }
 
 #[derive(Default)]
-struct State {
-    token: Option<Token>,
+struct TokenState {
+    token: Option<AccessToken>,
     failed: Option<(Instant, ErrorCode, String)>,
 }
 
-struct Token {
+struct AccessToken {
     text: String,
     /// By the wall clock, which is librdkafka's for tokens.
     asked: SystemTime,
     lifetime: Duration,
 }
 
-impl Token {
+impl AccessToken {
     fn is_younger(&self, than: Duration) -> bool {
         self.asked.elapsed().is_ok_and(|age| age < than)
     }
 }
 
-impl std::fmt::Debug for Tokens {
+impl std::fmt::Debug for TokenCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Tokens({})", self.oauth.client_id)
+        write!(f, "TokenCache({})", self.oauth.client_id)
     }
 }
 
-impl Tokens {
+impl TokenCache {
     pub(super) fn new(oauth: OAuth, authorities: Option<String>) -> Self {
         Self {
             oauth,
@@ -74,7 +74,7 @@ impl Tokens {
             .as_ref()
             .is_some_and(|(at, ..)| at.elapsed() < FAILURE_KEPT);
         if !is_fresh && !has_just_failed {
-            match self.fetch_apart() {
+            match self.fetch_on_own_thread() {
                 Ok(token) => (state.token, state.failed) = (Some(token), None),
                 Err(failure) => {
                     tracing::warn!("no new token for Kafka: {failure}");
@@ -99,7 +99,7 @@ impl Tokens {
                     lifetime_ms: i64::try_from(end.as_millis()).unwrap_or(i64::MAX),
                 })
             }
-            (None, Some((_, code, words))) => Err(Failure::new(*code, words.clone())),
+            (None, Some((_, code, message))) => Err(Failure::new(*code, message.clone())),
             (None, None) => Err(Failure::new(
                 codes::dst::TRANSIENT,
                 "the token had expired when it came",
@@ -108,7 +108,7 @@ impl Tokens {
     }
 
     /// On a thread and a runtime of its own: librdkafka asks from threads with and without one.
-    fn fetch_apart(&self) -> Result<Token, Failure> {
+    fn fetch_on_own_thread(&self) -> Result<AccessToken, Failure> {
         let internal = || Failure::new(codes::apply::INTERNAL, "asking for a token");
         let fetch = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -125,7 +125,7 @@ impl Tokens {
         })
     }
 
-    async fn fetch(&self) -> Result<Token, Failure> {
+    async fn fetch(&self) -> Result<AccessToken, Failure> {
         let OAuth {
             token_url,
             scope,
@@ -140,7 +140,10 @@ impl Tokens {
         let silent = |error: reqwest::Error| match http::is_untrusted(&error) {
             true => Failure::new(
                 codes::dst::TLS_REQUIRED,
-                format!("token endpoint {token_url}: {}", http::UNTRUSTED),
+                format!(
+                    "token endpoint {token_url}: {}",
+                    http::UNTRUSTED_CERTIFICATE_ADVICE
+                ),
             ),
             false => Failure::new(codes::dst::UNREACHABLE, format!("token endpoint {token_url}"))
                 .with_source(error.without_url()),
@@ -159,13 +162,13 @@ impl Tokens {
             .await
             .map_err(silent)?;
         let mut body = Vec::new();
-        while body.len() < MOST_BYTES
+        while body.len() < MAX_RESPONSE_BYTES
             && let Some(chunk) = answer.chunk().await.map_err(silent)?
         {
             body.extend(chunk);
         }
         let (text, lifetime) = read_answer(token_url, answer.status(), &body)?;
-        Ok(Token {
+        Ok(AccessToken {
             text,
             asked,
             lifetime,
@@ -182,15 +185,15 @@ fn form_encoded(text: &str) -> String {
     text.bytes().map(byte).collect()
 }
 
-/// The token and its lifetime. Of a refusal only the error's name is told: other words might repeat the request.
+/// The token and its lifetime. Only the error name of a refusal is reported: other text might repeat the request.
 fn read_answer(url: &str, status: StatusCode, body: &[u8]) -> Result<(String, Duration), Failure> {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     let token = json["access_token"].as_str().filter(|t| !t.is_empty());
     if let (true, Some(token)) = (status.is_success(), token) {
         let told = &json["expires_in"];
         let seconds = told.as_u64().or_else(|| told.as_str()?.parse().ok());
-        let lifetime = seconds.map_or(UNTOLD_LIFETIME, Duration::from_secs);
-        return Ok((token.to_owned(), lifetime.min(LONGEST_LIFETIME)));
+        let lifetime = seconds.map_or(DEFAULT_LIFETIME, Duration::from_secs);
+        return Ok((token.to_owned(), lifetime.min(MAX_LIFETIME)));
     }
     let error: String = json["error"]
         .as_str()

@@ -15,18 +15,18 @@ use rdkafka::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{clients::Clients, failure::failure};
+use super::{clients::ClientFactory, failure::failure};
 
 /// How long reading the positions may take.
-const READ_BOUND: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The key of the claim; the others are numbers of lanes.
 pub(crate) const CLAIM_KEY: &str = "claim";
-/// What keys of notes begin with.
-const NOTE: &str = "note/";
+/// The key prefix of notes.
+const NOTE_PREFIX: &str = "note/";
 
 /// The key of a note.
 pub(crate) fn note_key(name: &str) -> String {
-    format!("{NOTE}{name}")
+    format!("{NOTE_PREFIX}{name}")
 }
 
 /// The topic of a component.
@@ -65,7 +65,7 @@ impl StoredPositions {
 /// Hands the records of a topic's first partition to `see`, from an offset or its beginning to where it ends now, as far as
 /// transactions are decided. Blocks.
 pub(crate) fn scan(
-    clients: &Clients,
+    clients: &ClientFactory,
     topic: &str,
     from: Option<i64>,
     mut see: impl FnMut(&BorrowedMessage<'_>) -> Result<(), Failure>,
@@ -73,9 +73,9 @@ pub(crate) fn scan(
     let doing = format!("reading positions from topic `{topic}`");
     let failed = |error| failure(&doing, error);
     let reader = clients.reader()?;
-    // A topic that is written all the time has no moment in which nothing comes: what was there at the beginning is enough. And who
+    // A topic that is written all the time is never idle: the messages that existed at the start are enough. A reader that
     // begins at a number need not ask for it, which librdkafka does half a second later if it does not know the leader yet.
-    let (first, behind) = match reader.fetch_watermarks(topic, 0, READ_BOUND) {
+    let (first, behind) = match reader.fetch_watermarks(topic, 0, READ_TIMEOUT) {
         Ok((first, behind)) => (Offset::Offset(first), behind),
         Err(_) => (Offset::Beginning, i64::MAX),
     };
@@ -83,7 +83,7 @@ pub(crate) fn scan(
     list.add_partition_offset(topic, 0, from.map_or(first, Offset::Offset))
         .map_err(failed)?;
     reader.assign(&list).map_err(failed)?;
-    let end = Instant::now() + READ_BOUND;
+    let end = Instant::now() + READ_TIMEOUT;
     let mut reached = false;
     loop {
         if reached {
@@ -92,7 +92,7 @@ pub(crate) fn scan(
         if Instant::now() > end {
             return Err(Failure::new(
                 codes::dst::TRANSIENT,
-                format!("{doing}: no end within {READ_BOUND:?}"),
+                format!("{doing}: no end within {READ_TIMEOUT:?}"),
             ));
         }
         let message = match reader.poll(Duration::from_millis(200)) {
@@ -113,7 +113,7 @@ pub(crate) fn scan(
 }
 
 /// Reads the topic to where it ends now, as far as transactions are decided. Blocks.
-pub(crate) fn read(clients: &Clients, topic: &str) -> Result<StoredPositions, Failure> {
+pub(crate) fn read(clients: &ClientFactory, topic: &str) -> Result<StoredPositions, Failure> {
     let mut positions = StoredPositions::default();
     scan(clients, topic, None, |message| {
         let broken = |what: &str| {
@@ -124,7 +124,7 @@ pub(crate) fn read(clients: &Clients, topic: &str) -> Result<StoredPositions, Fa
         };
         let key = message.key().and_then(|k| std::str::from_utf8(k).ok());
         let key = key.ok_or_else(|| broken("a record without a key"))?;
-        if let Some(name) = key.strip_prefix(NOTE) {
+        if let Some(name) = key.strip_prefix(NOTE_PREFIX) {
             match message.payload() {
                 Some(note) => positions
                     .notes

@@ -12,7 +12,7 @@ use oms_publish::{OversizePolicy, PublishedTable};
 use super::{KafkaFacts, KafkaSink};
 use crate::OldBrokers;
 
-/// Bytes that a message may have beside its content without being told.
+/// Bytes that a message may have beside its content without a warning.
 const PART_EXTRA: u64 = 1_000;
 
 /// The items of the cluster and of these tables' topics. `creates`: the project creates topics that are missing.
@@ -90,7 +90,7 @@ fn delivery(old: Option<OldBrokers>, facts: KafkaFacts, options: &KafkaOptions) 
             "Leave `kafka.oversized` out, and raise the topics' limit.",
         );
     }
-    let mut words = "at least once: brokers before 0.11 have no transactions, so changes may be sent again after an error or \
+    let mut detail = "at least once: brokers before 0.11 have no transactions, so changes may be sent again after an error or \
                      a failover. They have no headers, so a change whose row is not logged in full stops the project"
         .to_owned();
     if options.format() == MessageFormat::Debezium
@@ -99,14 +99,14 @@ fn delivery(old: Option<OldBrokers>, facts: KafkaFacts, options: &KafkaOptions) 
             MessageDialect::Upstream | MessageDialect::Debezium3
         )
     {
-        words.push_str(", and `__debezium.oldkey` and `__debezium.newkey` are left out");
+        detail.push_str(", and `__debezium.oldkey` and `__debezium.newkey` are left out");
     }
     if old == OldBrokers::V0_9 {
-        words.push_str(". Records of 0.9 have no timestamp");
+        detail.push_str(". Records of 0.9 have no timestamp");
     }
     warning(
         key,
-        words,
+        detail,
         "Make consumers idempotent, or use Kafka 0.11 or later.",
     )
 }
@@ -193,11 +193,11 @@ async fn topics_exist(
             let failure = Failure::new(codes::message::TOPIC_MISSING, what);
             return PrecheckItem::failed(key, PrecheckSide::Destination, &failure, action);
         }
-        let words = format!(
+        let detail = format!(
             "Kafka 0.9 creates topics only with auto.create.topics.enable, and with its num.partitions instead of `kafka.partitions`: {}",
             listed(&missing)
         );
-        return warning(key, words, action);
+        return warning(key, detail, action);
     }
     if creates {
         return PrecheckItem::passed(
@@ -215,7 +215,7 @@ async fn topics_exist(
 async fn registry(kafka: &KafkaSink, options: &KafkaOptions) -> PrecheckItem {
     let key = "MQ_REGISTRY";
     let looked = match kafka.registry(&options.registry) {
-        Ok(registry) => registry.look().await,
+        Ok(registry) => registry.check_reachable().await,
         Err(failure) => Err(failure),
     };
     match looked {
@@ -233,7 +233,7 @@ async fn registry(kafka: &KafkaSink, options: &KafkaOptions) -> PrecheckItem {
     }
 }
 
-/// Tells the least bound on messages, which rows may exceed that nobody has seen yet.
+/// Reports the smallest limit on message size, which future rows may exceed.
 async fn message_size(kafka: &KafkaSink, options: &KafkaOptions, tables: &[PublishedTable]) -> PrecheckItem {
     let key = "MQ_MESSAGE_SIZE";
     let mut least: Option<(u64, &str)> = None;
@@ -261,7 +261,7 @@ async fn message_size(kafka: &KafkaSink, options: &KafkaOptions, tables: &[Publi
             }
         }
     }
-    let words = match least {
+    let detail = match least {
         None => "no topic tells how large its messages may be".to_owned(),
         Some((bytes, topic)) => match oversized(options) {
             OversizePolicy::Whole => {
@@ -285,5 +285,5 @@ async fn message_size(kafka: &KafkaSink, options: &KafkaOptions, tables: &[Publi
             }
         },
     };
-    PrecheckItem::passed(key, PrecheckSide::Destination, words)
+    PrecheckItem::passed(key, PrecheckSide::Destination, detail)
 }

@@ -13,14 +13,14 @@ use rdkafka::{
     producer::{BaseProducer, Producer as _, ProducerContext},
 };
 
-use super::{clients::Clients, connect, failure::failure, http::UNTRUSTED};
+use super::{clients::ClientFactory, connect, failure::failure, http::UNTRUSTED_CERTIFICATE_ADVICE};
 use crate::OldBrokers;
 
 /// How long the first attempt waits. Each further one waits twice as long.
 const FIRST_WAIT: Duration = Duration::from_millis(1_500);
-const PAUSE: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Far more events than a look causes.
-const MOST_EVENTS: usize = 100_000;
+const MAX_EVENTS: usize = 100_000;
 
 /// The broker count and features that a probe found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ impl KafkaFacts {
 }
 
 #[derive(Default)]
-struct Heard {
+struct ProbeObservations {
     transactions: bool,
     zstd: bool,
     /// The last refusal that will not pass, and the last other reason for which a connection ended.
@@ -54,9 +54,9 @@ struct Heard {
 }
 
 #[derive(Default)]
-struct Listener(Mutex<Heard>);
+struct ProbeListener(Mutex<ProbeObservations>);
 
-impl ClientContext for Listener {
+impl ClientContext for ProbeListener {
     /// librdkafka has no call for what brokers support.
     fn log(&self, _: RDKafkaLogLevel, facility: &str, line: &str) {
         let mut heard = self.0.lock();
@@ -74,7 +74,7 @@ impl ClientContext for Listener {
     }
 }
 
-impl ProducerContext for Listener {
+impl ProducerContext for ProbeListener {
     type DeliveryOpaque = ();
 
     fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
@@ -83,12 +83,12 @@ impl ProducerContext for Listener {
 /// The failure, if a connection ended for a reason that will not pass. The codes alone also stand for a broker that went away
 /// during the handshake.
 fn refusal(code: Code, reason: &str) -> Option<Failure> {
-    let says = |words: &[&str]| words.iter().any(|w| reason.contains(w));
+    let says = |phrases: &[&str]| phrases.iter().any(|w| reason.contains(w));
     let (code, advice) = if says(&["certificate verify failed"]) {
         let broker = reason.split_once(": ").map_or("", |(broker, _)| broker);
         return Some(Failure::new(
             codes::dst::TLS_REQUIRED,
-            format!("broker {broker}: {UNTRUSTED}"),
+            format!("broker {broker}: {UNTRUSTED_CERTIFICATE_ADVICE}"),
         ));
     } else if says(&["alert bad certificate", "alert certificate", "alert unknown ca"]) {
         (
@@ -115,15 +115,15 @@ fn refusal(code: Code, reason: &str) -> Option<Failure> {
 }
 
 /// Opens a new connection and asks for the brokers, for at most `bound`. Blocks.
-pub(super) fn look(clients: &Clients, bound: Duration) -> Result<KafkaFacts, Failure> {
+pub(super) fn probe_cluster(clients: &ClientFactory, bound: Duration) -> Result<KafkaFacts, Failure> {
     let mut config = connect::base(&clients.settings);
     config
         .set("debug", "feature")
         // Some brokers of 0.9 leave that request unanswered. It must time out before the probe does, to give the reason.
         .set("api.version.request.timeout.ms", "7000")
         .set_log_level(RDKafkaLogLevel::Debug);
-    let client: BaseProducer<Listener> = config
-        .create_with_context(Listener::default())
+    let client: BaseProducer<ProbeListener> = config
+        .create_with_context(ProbeListener::default())
         .map_err(|e| failure("opening a client", e))?;
     clients.authorize(client.client())?;
     let (end, mut wait) = (Instant::now() + bound, FIRST_WAIT);
@@ -131,7 +131,7 @@ pub(super) fn look(clients: &Clients, bound: Duration) -> Result<KafkaFacts, Fai
         let left = end.saturating_duration_since(Instant::now());
         let found = client.client().fetch_metadata(None, wait.min(left));
         // The count is also that of the events that wait.
-        for _ in (0..MOST_EVENTS).take_while(|_| client.in_flight_count() > 0) {
+        for _ in (0..MAX_EVENTS).take_while(|_| client.in_flight_count() > 0) {
             client.poll(Duration::ZERO);
         }
         let mut heard = client.context().0.lock();
@@ -161,7 +161,7 @@ pub(super) fn look(clients: &Clients, bound: Duration) -> Result<KafkaFacts, Fai
         }
         drop(heard);
         // An attempt may fail at once.
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(POLL_INTERVAL);
         wait = bound.min(wait * 2);
     }
 }

@@ -23,16 +23,16 @@ use rdkafka::{
 
 use super::{
     claim::ClaimContext,
-    clients::Clients,
+    clients::ClientFactory,
     delivery_order::DeliveryOrder,
     failure::{failure, is_fence, refused},
     handover::{hand_over, send},
-    native::settle,
+    native::flush_and_wait,
     positions::note_key,
 };
 
 /// How long one call to the brokers may take.
-pub(crate) const CALL_BOUND: Duration = Duration::from_secs(30);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the messages of a transaction that is given up may take to arrive.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
 
@@ -40,27 +40,27 @@ const HEARD_WITHIN: Duration = Duration::from_secs(5);
 /// the transaction's error.
 #[derive(Debug)]
 pub(crate) struct DeliveryTracker {
-    clients: Clients,
+    clients: ClientFactory,
     /// The number of the next message that is handed over.
     next: AtomicUsize,
     /// Where brokers do not keep the order themselves.
     order: Option<Mutex<DeliveryOrder>>,
-    /// Whether a message was ever lost, or stored behind a later one.
+    /// Whether a message was ever lost, or stored after a later one.
     spoiled: AtomicBool,
     first: Mutex<Option<(RDKafkaErrorCode, String)>>,
     /// The partition to which messages are placed, and where the first of them is.
-    placing: Mutex<Option<Placing>>,
+    placing: Mutex<Option<PlacementWatch>>,
 }
 
 #[derive(Debug)]
-struct Placing {
+struct PlacementWatch {
     topic: Arc<str>,
     partition: i32,
     first: Option<i64>,
 }
 
 impl DeliveryTracker {
-    pub(crate) fn new(clients: Clients) -> Self {
+    pub(crate) fn new(clients: ClientFactory) -> Self {
         Self {
             order: clients.settings.old_brokers.map(|_| Mutex::default()),
             clients,
@@ -133,10 +133,10 @@ impl ProducerContext<NoCustomPartitioner> for DeliveryTracker {
 
 /// Why a message is not taken. A transaction that has failed takes none and does not say why, but says it when it is to be committed, which
 /// cannot be done any more.
-fn reason(lane: &RdkafkaProducer, error: KafkaError) -> KafkaError {
+fn rejection_cause(lane: &RdkafkaProducer, error: KafkaError) -> KafkaError {
     match &error {
         KafkaError::MessageProduction(RDKafkaErrorCode::State) => {
-            lane.commit_transaction(CALL_BOUND).err().unwrap_or(error)
+            lane.commit_transaction(CALL_TIMEOUT).err().unwrap_or(error)
         }
         _ => error,
     }
@@ -151,7 +151,7 @@ pub(crate) fn place(lane: &RdkafkaProducer, messages: &[Message]) -> Result<u64,
     let Some(first) = messages.first() else {
         return Ok(0);
     };
-    *lane.context().placing.lock() = Some(Placing {
+    *lane.context().placing.lock() = Some(PlacementWatch {
         topic: first.topic.clone(),
         partition: i32::try_from(first.partition).unwrap_or(i32::MAX),
         first: None,
@@ -160,9 +160,9 @@ pub(crate) fn place(lane: &RdkafkaProducer, messages: &[Message]) -> Result<u64,
         let value = m.value.as_deref();
         send(lane, &m.topic, m.partition, &m.key, value, &m.headers)?;
     }
-    lane.flush(settle(lane, CALL_BOUND))?;
+    lane.flush(flush_and_wait(lane, CALL_TIMEOUT))?;
     let placed = lane.context().placing.lock().take().and_then(|p| p.first);
-    // Else a delivery failed, which is told with the error.
+    // Else a delivery failed, which is reported with the error.
     let lost = KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut);
     placed.and_then(|at| u64::try_from(at).ok()).ok_or(lost)
 }
@@ -171,10 +171,10 @@ pub(crate) fn place(lane: &RdkafkaProducer, messages: &[Message]) -> Result<u64,
 pub(crate) fn initialize(lane: &RdkafkaProducer, topic: &str) -> Result<(), Failure> {
     // Without a connection librdkafka looks for the coordinator again only after half a second. The first question connects, and
     // its answer replaces that connection by those to the brokers it names; the second one waits for one of them.
-    let ask = || lane.client().fetch_metadata(Some(topic), CALL_BOUND);
+    let ask = || lane.client().fetch_metadata(Some(topic), CALL_TIMEOUT);
     ask()
         .and_then(|_| ask())
-        .and_then(|_| lane.init_transactions(CALL_BOUND))
+        .and_then(|_| lane.init_transactions(CALL_TIMEOUT))
         .map_err(|e| failure("beginning to write transactions", e))
 }
 
@@ -203,7 +203,7 @@ impl LaneProducer {
         })
     }
 
-    /// Runs a call that blocks. After an error the lane is void.
+    /// Runs a call that blocks. After an error the producer is unusable.
     async fn call<T: Send + 'static>(
         &mut self,
         doing: &'static str,
@@ -214,10 +214,10 @@ impl LaneProducer {
         let done = tokio::task::spawn_blocking(move || {
             let error = match work(&lane, &shared) {
                 Ok(value) => return Ok(value),
-                Err(error) => reason(&lane, error),
+                Err(error) => rejection_cause(&lane, error),
             };
             if is_fence(&error) {
-                return Err(shared.why_fenced());
+                return Err(shared.fencing_cause());
             }
             Err(match &*lane.context().first.lock() {
                 Some((code, topic)) => refused(&format!("{doing}, to topic `{topic}`"), *code),
@@ -243,7 +243,7 @@ impl LaneProducer {
 
     async fn end(&mut self) -> Result<(), Failure> {
         self.call("committing a transaction", |lane, _| {
-            lane.commit_transaction(settle(lane, CALL_BOUND))
+            lane.commit_transaction(flush_and_wait(lane, CALL_TIMEOUT))
         })
         .await
         .map_err(|failure| {
@@ -307,8 +307,8 @@ impl MessageProducer for LaneProducer {
         self.call("giving a transaction up", |lane, _| {
             // Brokers refuse to end a transaction that they have not heard of yet, and librdkafka does not wait for that
             // (its issue 4849). Once its messages are there they have. That they do not arrive is no reason to keep it.
-            settle(lane, HEARD_WITHIN);
-            lane.abort_transaction(CALL_BOUND)
+            flush_and_wait(lane, HEARD_WITHIN);
+            lane.abort_transaction(CALL_TIMEOUT)
         })
         .await
     }

@@ -17,18 +17,18 @@ use rdkafka::{
 };
 
 use super::{
-    clients::{Clients, QuietConsumerContext},
+    clients::{ClientFactory, QuietConsumerContext},
     connect,
     failure::failure,
-    producer::CALL_BOUND,
+    producer::CALL_TIMEOUT,
     sink::{KafkaSink, blocking},
 };
 
 /// How long a partition may yield nothing, or a transaction in it stay open.
-const SILENCE: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(50);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 /// The most messages and bytes of a batch, apart from its last message.
-const BATCH: (usize, usize) = (2_000, 1 << 20);
+const BATCH_LIMITS: (usize, usize) = (2_000, 1 << 20);
 
 type SharedConsumer = Arc<BaseConsumer<QuietConsumerContext>>;
 
@@ -43,7 +43,7 @@ pub(super) struct CommittedReader {
     end: Option<u64>,
 }
 
-fn consumer(clients: &Clients, isolation: &str) -> Result<SharedConsumer, Failure> {
+fn consumer(clients: &ClientFactory, isolation: &str) -> Result<SharedConsumer, Failure> {
     let consumer: BaseConsumer<QuietConsumerContext> = connect::reader(&clients.settings)
         .set("isolation.level", isolation)
         // Skipping what retention removes during a read would pass for missing rows.
@@ -86,7 +86,7 @@ impl Drop for CommittedReader {
     }
 }
 
-fn stored(message: &BorrowedMessage<'_>) -> StoredMessage {
+fn to_stored_message(message: &BorrowedMessage<'_>) -> StoredMessage {
     let copied = |bytes: Option<&[u8]>| Bytes::copy_from_slice(bytes.unwrap_or_default());
     let mut headers = Vec::new();
     if let Some(all) = message.headers() {
@@ -104,10 +104,10 @@ fn stored(message: &BorrowedMessage<'_>) -> StoredMessage {
 /// The next messages before `end`, and whether they are the last. Blocks.
 fn poll(consumer: &SharedConsumer, end: u64, doing: &str) -> Result<(Vec<StoredMessage>, bool), Failure> {
     let (mut messages, mut bytes) = (Vec::new(), 0);
-    let deadline = Instant::now() + SILENCE;
-    while messages.len() < BATCH.0 && bytes < BATCH.1 {
-        let message = match consumer.poll(POLL) {
-            Some(Ok(message)) => stored(&message),
+    let deadline = Instant::now() + STALL_TIMEOUT;
+    while messages.len() < BATCH_LIMITS.0 && bytes < BATCH_LIMITS.1 {
+        let message = match consumer.poll(POLL_TIMEOUT) {
+            Some(Ok(message)) => to_stored_message(&message),
             // No transaction before `end` is open, so the end of the committed messages is not before it.
             Some(Err(KafkaError::PartitionEOF(_))) => return Ok((messages, true)),
             // The client looks for its group's coordinator, which it does not need.
@@ -120,8 +120,8 @@ fn poll(consumer: &SharedConsumer, end: u64, doing: &str) -> Result<(Vec<StoredM
             None if !messages.is_empty() => break,
             None if Instant::now() < deadline => continue,
             None => {
-                let words = format!("{doing}: nothing came within {SILENCE:?}");
-                return Err(Failure::new(codes::dst::TRANSIENT, words));
+                let detail = format!("{doing}: nothing came within {STALL_TIMEOUT:?}");
+                return Err(Failure::new(codes::dst::TRANSIENT, detail));
             }
         };
         if message.offset >= end {
@@ -137,16 +137,16 @@ fn poll(consumer: &SharedConsumer, end: u64, doing: &str) -> Result<(Vec<StoredM
 impl MessageReader for CommittedReader {
     async fn extent(&mut self, topic: &str) -> Result<TopicExtent, Failure> {
         let Some(count) = self.sink.partitions(topic).await? else {
-            let words = format!("topic `{topic}`");
-            return Err(Failure::new(codes::message::TOPIC_MISSING, words));
+            let detail = format!("topic `{topic}`");
+            return Err(Failure::new(codes::message::TOPIC_MISSING, detail));
         };
         let consumers = self.consumers()?;
         let (name, clients) = (topic.to_owned(), self.sink.clients.clone());
         let partitions: Vec<Range<u64>> = blocking(move || {
             let doing = format!("reading the offsets of topic `{name}`");
             let offsets = |consumer: &SharedConsumer, partition: i32| {
-                let found = consumer.fetch_watermarks(&name, partition, CALL_BOUND);
-                // The topic was there a moment ago: its leader is not known yet, or is away.
+                let found = consumer.fetch_watermarks(&name, partition, CALL_TIMEOUT);
+                // The topic existed just before: its leader is not known yet, or is unavailable.
                 let (first, end) =
                     found.map_err(|e| Failure::new(codes::dst::TRANSIENT, doing.clone()).with_source(e))?;
                 let number = |offset: i64| u64::try_from(offset).unwrap_or_default();
@@ -155,15 +155,15 @@ impl MessageReader for CommittedReader {
             // Only a client that is polled renews its token.
             clients.authorize(consumers.0.client())?;
             clients.authorize(consumers.1.client())?;
-            let (mut all, deadline) = (Vec::new(), Instant::now() + SILENCE);
+            let (mut all, deadline) = (Vec::new(), Instant::now() + STALL_TIMEOUT);
             for partition in 0..i32::try_from(count).unwrap_or(i32::MAX) {
                 let written = offsets(&consumers.1, partition)?;
                 while offsets(&consumers.0, partition)?.end < written.end {
                     if Instant::now() > deadline {
-                        let words = format!("{doing}: a transaction stays open in partition {partition}");
-                        return Err(Failure::new(codes::dst::TRANSIENT, words));
+                        let detail = format!("{doing}: a transaction stays open in partition {partition}");
+                        return Err(Failure::new(codes::dst::TRANSIENT, detail));
                     }
-                    std::thread::sleep(POLL);
+                    std::thread::sleep(POLL_TIMEOUT);
                 }
                 all.push(written);
             }

@@ -10,8 +10,8 @@ use super::http;
 use crate::{KafkaSettings, RegistryLogin};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-/// Bytes of a refusal that are told.
-const MOST_WORDS: usize = 600;
+/// The most bytes of a refusal's message that are reported.
+const MAX_REFUSAL_BYTES: usize = 600;
 
 /// A client for a schema registry with Confluent's REST API.
 #[derive(Clone, Debug)]
@@ -72,32 +72,32 @@ impl HttpRegistry {
         url
     }
 
-    /// Asks whether it is there.
+    /// Checks that the registry answers.
     ///
     /// # Errors
     /// `OMS-MESSAGE-0011` when it does not answer as a registry does.
-    pub async fn look(&self) -> Result<(), Failure> {
+    pub async fn check_reachable(&self) -> Result<(), Failure> {
         let answer = self.request(Method::GET, &["subjects"]).send().await;
-        let answer = answer.map_err(|e| self.silent(e))?;
+        let answer = answer.map_err(|e| self.unreachable_failure(e))?;
         if answer.status().is_success() {
             return Ok(());
         }
-        Err(self.refused("listing its subjects", answer).await)
+        Err(self.response_failure("listing its subjects", answer).await)
     }
 
-    fn silent(&self, error: reqwest::Error) -> Failure {
+    fn unreachable_failure(&self, error: reqwest::Error) -> Failure {
         let what = match http::is_untrusted(&error) {
-            true => format!("{}: {}", self.base, http::UNTRUSTED),
+            true => format!("{}: {}", self.base, http::UNTRUSTED_CERTIFICATE_ADVICE),
             false => self.base.to_string(),
         };
         Failure::new(codes::message::REGISTRY_UNREACHABLE, what).with_source(error.without_url())
     }
 
-    async fn refused(&self, doing: &str, answer: reqwest::Response) -> Failure {
+    async fn response_failure(&self, doing: &str, answer: reqwest::Response) -> Failure {
         let status = answer.status();
         let text = answer.text().await.unwrap_or_default();
-        let words = serde_json::from_str::<Refusal>(&text).map_or(text, |r| r.message);
-        let words: String = words.chars().take(MOST_WORDS).collect();
+        let detail = serde_json::from_str::<Refusal>(&text).map_or(text, |r| r.message);
+        let detail: String = detail.chars().take(MAX_REFUSAL_BYTES).collect();
         let passing = status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS;
         let code = if passing {
             codes::message::REGISTRY_UNREACHABLE
@@ -115,7 +115,7 @@ impl HttpRegistry {
         };
         Failure::new(
             code,
-            format!("{} answers {status} to {doing}: {words}{advice}", self.base),
+            format!("{} answers {status} to {doing}: {detail}{advice}", self.base),
         )
     }
 }
@@ -124,14 +124,16 @@ impl HttpRegistry {
 impl SchemaRegistry for HttpRegistry {
     async fn schema(&self, id: u32) -> Result<Option<String>, Failure> {
         let request = self.request(Method::GET, &["schemas", "ids", &id.to_string()]);
-        let answer = request.send().await.map_err(|e| self.silent(e))?;
+        let answer = request.send().await.map_err(|e| self.unreachable_failure(e))?;
         if answer.status() == StatusCode::NOT_FOUND {
             return Ok(None);
         }
         if !answer.status().is_success() {
-            return Err(self.refused(&format!("reading schema {id}"), answer).await);
+            return Err(self
+                .response_failure(&format!("reading schema {id}"), answer)
+                .await);
         }
-        let stored: StoredSchema = answer.json().await.map_err(|e| self.silent(e))?;
+        let stored: StoredSchema = answer.json().await.map_err(|e| self.unreachable_failure(e))?;
         Ok(Some(stored.schema))
     }
 
@@ -142,13 +144,13 @@ impl SchemaRegistry for HttpRegistry {
             .body(json!({ "schema": schema }).to_string())
             .send()
             .await
-            .map_err(|e| self.silent(e))?;
+            .map_err(|e| self.unreachable_failure(e))?;
         if !answer.status().is_success() {
             return Err(self
-                .refused(&format!("a schema of subject `{subject}`"), answer)
+                .response_failure(&format!("a schema of subject `{subject}`"), answer)
                 .await);
         }
-        let registered: Registered = answer.json().await.map_err(|e| self.silent(e))?;
+        let registered: Registered = answer.json().await.map_err(|e| self.unreachable_failure(e))?;
         Ok(registered.id)
     }
 }

@@ -1,4 +1,4 @@
-//! A Kafka cluster as destination.
+//! The transactional message sink for a Kafka cluster, and the administration of its topics.
 
 use std::{
     collections::BTreeMap,
@@ -26,41 +26,49 @@ use rdkafka::{
 
 use super::{
     claim::KafkaClaim,
-    clients::Clients,
+    clients::ClientFactory,
     connect,
     failure::{failure, refused},
     positions,
     probe::{self, KafkaFacts},
-    producer::CALL_BOUND,
+    producer::CALL_TIMEOUT,
     registry::HttpRegistry,
 };
 use crate::KafkaSettings;
 
 /// How long a look at the cluster may take: somebody waits for it.
-const LOOK_BOUND: Duration = Duration::from_secs(10);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a look for the reason of a failure may take.
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(3);
+
+/// How long an admin client is reused. Once librdkafka has metadata without brokers, which a broker sends after a long stall, it
+/// never connects again. This is no longer than any timeout, so the attempt after a timeout has a new client.
+const ADMIN_LIFETIME: Duration = PROBE_TIMEOUT;
 
 /// librdkafka's default, which topics with default settings take.
 const BATCH_BYTES: u64 = 1_000_000;
 
 /// How many copies a component's own topic has, where there are brokers for them, whatever new topics have there: without it nothing can
 /// be written, so it shall outlive a broker.
-pub(super) const COPIES: [Option<u32>; 3] = [Some(3), Some(2), None];
+pub(super) const REPLICATION_FACTORS: [Option<u32>; 3] = [Some(3), Some(2), None];
 
 /// The setting without which a positions topic loses its records by age.
-const POLICY: (&str, &str) = ("cleanup.policy", "compact");
+const COMPACTION_POLICY: (&str, &str) = ("cleanup.policy", "compact");
 
 /// The admin client, which describes and changes topics.
 pub(super) type Admin = AdminClient<DefaultClientContext>;
 
+/// An admin client and the time of its creation.
+type CachedAdmin = (Arc<Admin>, Instant);
+
 /// A Kafka cluster.
 #[derive(Clone, Debug)]
 pub struct KafkaSink {
-    pub(super) clients: Clients,
-    /// Made when it is first used, and kept: closing one takes up to a tenth of a second, and a project looks at each of its topics.
-    admin: Arc<Mutex<Option<Arc<Admin>>>>,
+    pub(super) clients: ClientFactory,
+    /// Reused for [`ADMIN_LIFETIME`]: closing one takes up to a tenth of a second,
+    /// and a project looks at each of its topics.
+    admin: Arc<Mutex<Option<CachedAdmin>>>,
     /// The size of a batch for the producers of the next claim.
     batch_bytes: Arc<AtomicU64>,
 }
@@ -69,23 +77,23 @@ impl KafkaSink {
     /// The cluster of these settings. Connects when it is first used.
     pub fn new(settings: KafkaSettings) -> Self {
         Self {
-            clients: Clients::new(settings),
+            clients: ClientFactory::new(settings),
             admin: Arc::default(),
             batch_bytes: Arc::new(AtomicU64::new(BATCH_BYTES)),
         }
     }
 
-    /// Looks at the cluster: how many brokers it has. Connects.
+    /// Probes the cluster for its number of brokers. Connects.
     ///
     /// # Errors
     /// Those of connecting.
     pub async fn look(&self) -> Result<KafkaFacts, Failure> {
         let clients = self.clients.clone();
-        blocking(move || probe::look(&clients, LOOK_BOUND)).await
+        blocking(move || probe::probe_cluster(&clients, PROBE_TIMEOUT)).await
     }
 
-    /// The failure, or the lasting reason behind it: most calls tell a refused certificate or login as a time-out.
-    async fn explained(&self, failure: Failure) -> Failure {
+    /// The failure, or its permanent cause: most calls report a refused certificate or login as a time-out.
+    async fn with_root_cause(&self, failure: Failure) -> Failure {
         let settings = &self.clients.settings;
         if !failure.is_transient()
             || (settings.tls.is_none() && settings.sasl.is_none() && settings.oauth.is_none())
@@ -93,24 +101,24 @@ impl KafkaSink {
             return failure;
         }
         let clients = self.clients.clone();
-        match blocking(move || probe::look(&clients, EXPLAINED_WITHIN)).await {
+        match blocking(move || probe::probe_cluster(&clients, EXPLAINED_WITHIN)).await {
             Err(reason) if !reason.is_transient() => reason,
             _ => failure,
         }
     }
 
-    /// Runs what blocks and opens a new connection.
-    async fn connecting<T: Send + 'static>(
+    /// Runs blocking work that opens a new connection.
+    async fn run_connecting<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Failure> {
         match blocking(work).await {
-            Err(failure) => Err(self.explained(failure).await),
+            Err(failure) => Err(self.with_root_cause(failure).await),
             done => done,
         }
     }
 
-    /// The largest batch of messages that a topic takes, in bytes, as its brokers tell. `None`: they do not.
+    /// The largest batch of messages that a topic takes, in bytes, as its brokers report. `None`: they do not.
     ///
     /// # Errors
     /// `OMS-DST-0005` when its settings may not be read.
@@ -138,13 +146,13 @@ impl KafkaSink {
         }
     }
 
-    /// The settings of a topic; none if the brokers do not tell them.
+    /// The settings of a topic; none if the brokers do not report them.
     pub(super) async fn topic_settings(&self, topic: &str) -> Result<Vec<ConfigEntry>, Failure> {
         if self.clients.settings.old_brokers.is_some() {
             return Ok(Vec::new());
         }
         let doing = format!("reading the settings of topic `{topic}`");
-        let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
+        let options = AdminOptions::new().request_timeout(Some(CALL_TIMEOUT));
         let found = self
             .admin()
             .await?
@@ -161,13 +169,13 @@ impl KafkaSink {
     /// The oldest offset of a topic's first partition. The topic exists, but a broker may not know of it yet, and the client may
     /// remember that it was missing.
     async fn first_offset(&self, topic: &str, doing: &str) -> Result<i64, Failure> {
-        let end = Instant::now() + LOOK_BOUND;
+        let end = Instant::now() + PROBE_TIMEOUT;
         loop {
             let (admin, name, doing) = (self.admin().await?, topic.to_owned(), doing.to_owned());
             let marks = blocking(move || {
                 let client = admin.inner();
-                let known = client.fetch_metadata(Some(&name), CALL_BOUND);
-                let marks = known.and_then(|_| client.fetch_watermarks(&name, 0, CALL_BOUND));
+                let known = client.fetch_metadata(Some(&name), CALL_TIMEOUT);
+                let marks = known.and_then(|_| client.fetch_watermarks(&name, 0, CALL_TIMEOUT));
                 marks.map_err(|e| failure(&doing, e))
             });
             match marks.await {
@@ -182,14 +190,14 @@ impl KafkaSink {
     /// [`MessageSink::partitions`] of a topic that is expected to exist. A broker that has just started under ZooKeeper learns of
     /// the other brokers before it learns of any topic, so one without topics is asked again for a while.
     async fn partitions_once_started(&self, topic: &str) -> Result<Option<u32>, Failure> {
-        let end = Instant::now() + LOOK_BOUND;
+        let end = Instant::now() + PROBE_TIMEOUT;
         loop {
             if let Some(partitions) = self.partitions(topic).await? {
                 return Ok(Some(partitions));
             }
             let admin = self.admin().await?;
             let knows_topics = blocking(move || {
-                let found = admin.inner().fetch_metadata(None, CALL_BOUND);
+                let found = admin.inner().fetch_metadata(None, CALL_TIMEOUT);
                 let found = found.map_err(|e| failure("listing topics", e))?;
                 Ok(!found.topics().is_empty())
             });
@@ -204,13 +212,19 @@ impl KafkaSink {
     /// created gets our settings, unless it has lost records already.
     async fn ensure_compacted(&self, plan: &TopicPlan) -> Result<(), Failure> {
         let topic = &plan.name;
-        let policy = |entries: &[ConfigEntry]| entries.iter().find(|e| e.name == POLICY.0)?.value.clone();
+        let policy = |entries: &[ConfigEntry]| {
+            entries
+                .iter()
+                .find(|e| e.name == COMPACTION_POLICY.0)?
+                .value
+                .clone()
+        };
         let entries = self.topic_settings(topic).await?;
         let Some(found) = policy(&entries) else {
             tracing::warn!("cannot check that topic `{topic}` is compacted: its settings may not be read");
             return Ok(());
         };
-        if found == POLICY.1 {
+        if found == COMPACTION_POLICY.1 {
             return Ok(());
         }
         let doing = format!("setting cleanup.policy=compact on topic `{topic}`");
@@ -218,7 +232,7 @@ impl KafkaSink {
         let mut why = "older positions are deleted already, so changes may be sent twice";
         if first == 0 {
             // The request replaces all settings of the topic.
-            // Brokers before 1.1 tell only whether a value is the default.
+            // Brokers before 1.1 report only whether a value is the default.
             let own = entries.iter().filter(|e| {
                 e.source == ConfigSource::DynamicTopic || (e.source == ConfigSource::Unknown && !e.is_default)
             });
@@ -227,13 +241,13 @@ impl KafkaSink {
             let new = kept
                 .chain(&plan.config)
                 .fold(new, |new, (name, value)| new.set(name, value));
-            let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
+            let options = AdminOptions::new().request_timeout(Some(CALL_TIMEOUT));
             let altered = self.admin().await?.alter_configs([&new], &options).await;
             altered.map_err(|e| failure(&doing, e))?;
             // The client does not report a refusal, and brokers learn of a change a moment later.
-            let end = Instant::now() + LOOK_BOUND;
+            let end = Instant::now() + PROBE_TIMEOUT;
             while Instant::now() < end {
-                if policy(&self.topic_settings(topic).await?).is_some_and(|now| now == POLICY.1) {
+                if policy(&self.topic_settings(topic).await?).is_some_and(|now| now == COMPACTION_POLICY.1) {
                     return Ok(());
                 }
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -257,7 +271,7 @@ impl KafkaSink {
         HttpRegistry::new(address, &self.clients.settings)
     }
 
-    /// Creates a topic unless it is there, and tells whether it is new. The inner error is the brokers' reason to refuse.
+    /// Creates a topic unless it is there, and returns whether it is new. The inner error is the brokers' reason to refuse.
     pub(super) async fn create(
         &self,
         topic: &TopicPlan,
@@ -278,7 +292,7 @@ impl KafkaSink {
             created => created,
         };
         match created {
-            Err(failure) => Err(self.explained(failure).await),
+            Err(failure) => Err(self.with_root_cause(failure).await),
             created => created,
         }
     }
@@ -306,8 +320,8 @@ impl KafkaSink {
             new = new.set(name, value);
         }
         let options = AdminOptions::new()
-            .request_timeout(Some(CALL_BOUND))
-            .operation_timeout(Some(CALL_BOUND));
+            .request_timeout(Some(CALL_TIMEOUT))
+            .operation_timeout(Some(CALL_TIMEOUT));
         let results = match self.admin().await?.create_topics([&new], &options).await {
             Err(KafkaError::AdminOp(code @ RDKafkaErrorCode::UnsupportedFeature)) => return Ok(Err(code)),
             results => results.map_err(|e| failure(doing, e))?,
@@ -322,20 +336,20 @@ impl KafkaSink {
         Ok(Ok(true))
     }
 
-    /// How many copies new topics have by default, for brokers before 2.4, which must be told a number. Where they do not tell:
+    /// How many copies new topics have by default, for brokers before 2.4, which must be given a number. Where they report none:
     /// three, or as many as there are brokers.
     async fn default_replication(&self) -> Result<u32, Failure> {
         let admin = self.admin().await?;
         let asking = admin.clone();
         let brokers: Vec<i32> = blocking(move || {
-            let found = asking.inner().fetch_metadata(None, CALL_BOUND);
+            let found = asking.inner().fetch_metadata(None, CALL_TIMEOUT);
             let found = found.map_err(|e| failure("looking at the brokers", e))?;
             Ok(found.brokers().iter().map(|broker| broker.id()).collect())
         })
         .await?;
         let mut told = None;
         if let (Some(first), None) = (brokers.first(), self.clients.settings.old_brokers) {
-            let options = AdminOptions::new().request_timeout(Some(CALL_BOUND));
+            let options = AdminOptions::new().request_timeout(Some(CALL_TIMEOUT));
             let found = admin
                 .describe_configs(&[ResourceSpecifier::Broker(*first)], &options)
                 .await;
@@ -358,11 +372,12 @@ impl KafkaSink {
         blocking(move || {
             let mut kept = kept.lock();
             let admin = match &*kept {
-                Some(admin) => admin.clone(),
-                None => {
+                Some((admin, created)) if created.elapsed() < ADMIN_LIFETIME => admin.clone(),
+                _ => {
                     let made = connect::base(&clients.settings).create();
-                    kept.insert(Arc::new(made.map_err(|e| failure("opening a client", e))?))
-                        .clone()
+                    let admin: Arc<Admin> = Arc::new(made.map_err(|e| failure("opening a client", e))?);
+                    *kept = Some((admin.clone(), Instant::now()));
+                    admin
                 }
             };
             clients.authorize(admin.inner())?;
@@ -372,7 +387,7 @@ impl KafkaSink {
     }
 }
 
-/// Runs what blocks.
+/// Runs blocking work.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
@@ -388,13 +403,13 @@ impl MessageSink for KafkaSink {
         let (admin, topic) = (self.admin().await?, topic.to_owned());
         // Brokers before 0.11 create a topic that is asked for by name.
         let by_name = self.clients.settings.old_brokers.is_none();
-        self.connecting(move || {
+        self.run_connecting(move || {
             let doing = format!("looking for topic `{topic}`");
             let found = admin
                 .inner()
-                .fetch_metadata(by_name.then_some(&*topic), CALL_BOUND)
+                .fetch_metadata(by_name.then_some(&*topic), CALL_TIMEOUT)
                 .map_err(|e| failure(&doing, e))?;
-            // A broker that ZooKeeper's controller has not told anything yet knows no topic either.
+            // A broker that ZooKeeper's controller has not updated yet knows no topic either.
             if found.brokers().is_empty() {
                 return Err(Failure::new(
                     codes::dst::TRANSIENT,
@@ -428,7 +443,7 @@ impl MessageSink for KafkaSink {
             replication: None,
             // Small segments, so that what is outdated goes soon and a claim reads little.
             config: BTreeMap::from([
-                (POLICY.0.to_owned(), POLICY.1.to_owned()),
+                (COMPACTION_POLICY.0.to_owned(), COMPACTION_POLICY.1.to_owned()),
                 // Whatever the brokers compress other topics with, we can read this one.
                 ("compression.type".to_owned(), "producer".to_owned()),
                 ("segment.bytes".to_owned(), "16777216".to_owned()),
@@ -436,7 +451,7 @@ impl MessageSink for KafkaSink {
             ]),
         };
         let doing = format!("creating topic `{}`", plan.name);
-        for copies in COPIES {
+        for copies in REPLICATION_FACTORS {
             plan.replication = copies;
             match self.create(&plan, &doing).await? {
                 Ok(true) => break,
@@ -451,7 +466,7 @@ impl MessageSink for KafkaSink {
         let (sink, clients) = (self.clone(), self.clients.clone());
         let batch_bytes = self.batch_bytes.load(Ordering::Relaxed);
         let claim = self
-            .connecting(move || KafkaClaim::new(sink, clients, batch_bytes, &token, lanes))
+            .run_connecting(move || KafkaClaim::new(sink, clients, batch_bytes, &token, lanes))
             .await?;
         Ok(Arc::new(claim))
     }
@@ -462,7 +477,7 @@ impl MessageSink for KafkaSink {
             return Ok(None);
         }
         let clients = self.clients.clone();
-        self.connecting(move || Ok(positions::read(&clients, &topic)?.checkpoint()))
+        self.run_connecting(move || Ok(positions::read(&clients, &topic)?.checkpoint()))
             .await
     }
 
@@ -472,7 +487,7 @@ impl MessageSink for KafkaSink {
             return Ok(BTreeMap::new());
         }
         let clients = self.clients.clone();
-        self.connecting(move || Ok(positions::read(&clients, &topic)?.notes))
+        self.run_connecting(move || Ok(positions::read(&clients, &topic)?.notes))
             .await
     }
 
@@ -480,8 +495,8 @@ impl MessageSink for KafkaSink {
         let topic = positions::topic_of(component);
         let doing = format!("removing topic `{topic}`");
         let options = AdminOptions::new()
-            .request_timeout(Some(CALL_BOUND))
-            .operation_timeout(Some(CALL_BOUND));
+            .request_timeout(Some(CALL_TIMEOUT))
+            .operation_timeout(Some(CALL_TIMEOUT));
         let results = self
             .admin()
             .await?
@@ -506,8 +521,8 @@ impl MessageSink for KafkaSink {
         blocking(move || {
             let mut sum = 0u64;
             for partition in 0..i32::try_from(partitions).unwrap_or(i32::MAX) {
-                let marks = admin.inner().fetch_watermarks(&topic, partition, LOOK_BOUND);
-                // The topic was there a moment ago: its leader is not known yet, or is away.
+                let marks = admin.inner().fetch_watermarks(&topic, partition, PROBE_TIMEOUT);
+                // The topic existed just before: its leader is not known yet, or is unavailable.
                 let (_, end) = marks.map_err(|e| {
                     Failure::new(
                         codes::dst::TRANSIENT,

@@ -13,18 +13,18 @@ use rdkafka::{
 
 use super::{
     KafkaSink,
-    clients::{Clients, QuietConsumerContext},
+    clients::{ClientFactory, QuietConsumerContext},
     connect, connector,
     failure::failure,
 };
 
 /// How long a question to the brokers may take.
-const CALL_BOUND: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A topic of a Kafka data source. Failures have the codes of a source; a topic that does not exist is `OMS-SRC-0011`.
 #[derive(Clone, Debug)]
 pub struct Topic {
-    clients: Clients,
+    clients: ClientFactory,
     name: String,
 }
 
@@ -34,7 +34,7 @@ impl Topic {
     /// # Errors
     /// `OMS-API-0001` for a data source of another kind, and for a name that no topic can have.
     pub fn new(login: &DataSourceLogin, name: &str) -> Result<Self, Failure> {
-        let invalid = |words: String| Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
+        let invalid = |detail: String| Err(Failure::new(codes::api::INVALID_ARGUMENT, detail));
         if login.connection.kind() != DataSourceKind::Kafka {
             let kind = login.connection.kind().name();
             return invalid(format!("the data source is {kind}, not kafka"));
@@ -46,7 +46,7 @@ impl Topic {
             ));
         }
         Ok(Self {
-            clients: Clients::new(connector::settings(&login.connection, &login.credentials)?),
+            clients: ClientFactory::new(connector::settings(&login.connection, &login.credentials)?),
             name: name.to_owned(),
         })
     }
@@ -56,7 +56,7 @@ impl Topic {
         &self.name
     }
 
-    /// Its `retention.ms`; `None` without a limit, or where the brokers do not tell.
+    /// Its `retention.ms`; `None` without a limit, or where the brokers do not report it.
     ///
     /// # Errors
     /// When its settings cannot be read.
@@ -78,7 +78,7 @@ impl Topic {
         config.set("enable.partition.eof", "false");
         // Messages that are gone are an error, never passed over.
         config.set("auto.offset.reset", "error");
-        // A broker answers one request of a connection after the other, so questions wait this long behind a fetch.
+        // A broker answers one request of a connection after the other, so requests wait this long behind a fetch.
         config.set("fetch.wait.max.ms", "100");
         config.set("queued.max.messages.kbytes", "16384");
         config.set("fetch.queue.backoff.ms", "10");
@@ -104,9 +104,9 @@ impl Topic {
     }
 }
 
-/// The same failure with the code that it has at a source.
+/// Converts a failure's code to its counterpart for a source.
 fn of_source(failure: Failure) -> Failure {
-    const CODES: [(ErrorCode, ErrorCode); 6] = [
+    const SOURCE_CODES: [(ErrorCode, ErrorCode); 6] = [
         (codes::message::TOPIC_MISSING, codes::src::TABLE_MISSING),
         (codes::dst::ACCESS_DENIED, codes::src::ACCESS_DENIED),
         (codes::dst::PRIVILEGE_MISSING, codes::src::PRIVILEGE_MISSING),
@@ -114,7 +114,7 @@ fn of_source(failure: Failure) -> Failure {
         (codes::dst::UNREACHABLE, codes::src::UNREACHABLE),
         (codes::dst::TRANSIENT, codes::src::TRANSIENT),
     ];
-    let found = CODES.iter().find(|(code, _)| *code == failure.code());
+    let found = SOURCE_CODES.iter().find(|(code, _)| *code == failure.code());
     let code = found.map_or(codes::src::STATEMENT_FAILED, |(_, code)| *code);
     match std::error::Error::source(&failure) {
         Some(cause) => Failure::new(code, format!("{}: {cause}", failure.detail())),
@@ -149,7 +149,9 @@ impl TopicReader {
     /// # Errors
     /// Those of asking.
     pub fn partitions(&self) -> Result<usize, Failure> {
-        let found = self.consumer.fetch_metadata(Some(&self.topic.name), CALL_BOUND);
+        let found = self
+            .consumer
+            .fetch_metadata(Some(&self.topic.name), REQUEST_TIMEOUT);
         let found = found.map_err(|e| self.topic.failed(e))?;
         let code = match found.topics().first().map(|t| (t.error(), t.partitions().len())) {
             Some((None, count @ 1..)) => return Ok(count),
@@ -167,7 +169,7 @@ impl TopicReader {
         let count = self.partitions()?;
         let ends = |end| {
             let list = self.list((0..count).map(|partition| (partition, end)))?;
-            let found = self.consumer.offsets_for_times(list, CALL_BOUND)?;
+            let found = self.consumer.offsets_for_times(list, REQUEST_TIMEOUT)?;
             let offset = |partition| {
                 let element = found.find_partition(&self.topic.name, number(partition));
                 match element.map(|e| e.error().map(|()| e.offset())).transpose()? {
@@ -202,7 +204,7 @@ impl TopicReader {
             .map_err(|e| self.topic.failed(e))
     }
 
-    /// Stops reading a partition, or goes on behind the last message that was given of it.
+    /// Stops reading a partition, or resumes after its last delivered message.
     ///
     /// # Errors
     /// When the client refuses.
@@ -215,7 +217,7 @@ impl TopicReader {
         .map_err(|e| self.topic.failed(e))
     }
 
-    /// What `see` makes of the next message; `None` if none comes within the time.
+    /// Applies `see` to the next message; `None` if none comes within the time.
     ///
     /// # Errors
     /// `OMS-SRC-0008` when the next message of a partition was removed; those of reading.

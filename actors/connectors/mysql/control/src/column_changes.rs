@@ -30,7 +30,7 @@ pub struct ColumnHistory {
 }
 
 impl MysqlFamilyDestination {
-    /// What [`oms_connector::ColumnChanges::plan`] gives for these tables.
+    /// Implements [`oms_connector::ColumnChanges::plan`] for these tables.
     ///
     /// # Errors
     /// Those of that method, and of both connections.
@@ -81,7 +81,7 @@ impl MysqlFamilyDestination {
                     number: Some(*number),
                     ..change(column)
                 };
-                change.statements = dropping(&mut server, &change, &present).await?;
+                change.statements = plan_drop_column(&mut server, &change, &present).await?;
                 changes.push(change);
             }
             let query = "SELECT column_name FROM information_schema.columns WHERE table_schema = ? AND table_name = ? AND column_comment = ?";
@@ -90,8 +90,8 @@ impl MysqlFamilyDestination {
                 let change = change(column);
                 let is_begun = contains(&unfinished, &change.column);
                 if is_begun || !contains(&present.columns, &change.column) {
-                    let mut change =
-                        adding(change, object, existing.as_ref(), &traits).map_err(|f| f.of_table(&name))?;
+                    let mut change = plan_add_column(change, object, existing.as_ref(), &traits)
+                        .map_err(|f| f.of_table(&name))?;
                     change
                         .statements
                         .drain(..usize::from(is_begun).min(change.statements.len()));
@@ -105,7 +105,7 @@ impl MysqlFamilyDestination {
                     ..change(column)
                 };
                 changes.push(
-                    widening(&mut server, change, object, &traits)
+                    plan_widen_column(&mut server, change, object, &traits)
                         .await
                         .map_err(|f| f.of_table(&name))?,
                 );
@@ -137,7 +137,7 @@ async fn names(
     found.map_err(|e| failure(e, Side::Destination).context(table))
 }
 
-fn adding(
+fn plan_add_column(
     mut change: ColumnChange,
     table: &PlannedObject,
     existing: Option<&DefaultValue>,
@@ -180,18 +180,18 @@ fn adding(
     Ok(change)
 }
 
-async fn widening(
+async fn plan_widen_column(
     server: &mut ServerSession,
     mut change: ColumnChange,
     table: &PlannedObject,
     traits: &DestinationTraits,
 ) -> Result<ColumnChange, Failure> {
     let definition = table.definition.as_ref().ok_or_else(|| {
-        let words = format!(
+        let message = format!(
             "{} cannot be widened: its definition cannot be converted",
             change.table
         );
-        Failure::new(codes::dst::COLUMN_MISSING, words)
+        Failure::new(codes::dst::COLUMN_MISSING, message)
     })?;
     if let Some(mut column) = definition.column(&change.column).cloned() {
         // The source may have got NOT NULL after changes that are still to come.
@@ -203,7 +203,7 @@ async fn widening(
 }
 
 /// Drops its keys and constraints with it: MySQL would keep a unique key over the other columns, which then refuses rows.
-async fn dropping(
+async fn plan_drop_column(
     server: &mut ServerSession,
     change: &ColumnChange,
     present: &TableOutline,

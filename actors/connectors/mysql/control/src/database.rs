@@ -81,7 +81,7 @@ impl MysqlFamilyDatabase {
         &self.member.descriptor().capabilities
     }
 
-    /// What the member adds to the prechecks of a source that answers.
+    /// The product-specific capture prechecks of a reachable source.
     pub(crate) async fn precheck_capture(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
         match plan.steps.incr {
             true => self.member.precheck_capture(&self.endpoint, plan).await,

@@ -30,7 +30,7 @@ use crate::{
     schema_drift,
     server::ServerSession,
     switchover::{conversion_triggers, counters},
-    traits::{Refusals, destination_traits_with},
+    traits::{RefusalHandling, destination_traits_with},
 };
 
 /// A source outside the MySQL family that translates its schema to MySQL DDL.
@@ -87,7 +87,7 @@ pub struct MysqlFamilyDestination(pub(crate) Endpoint);
 
 impl MysqlFamilyDestination {
     /// `None`: the data source is of another family.
-    pub fn of(data_source: &DataSource) -> Option<Self> {
+    pub fn from_data_source(data_source: &DataSource) -> Option<Self> {
         Some(Self(
             data_source.downcast::<MysqlFamilyDatabase>()?.endpoint.clone(),
         ))
@@ -129,7 +129,7 @@ impl MysqlFamilyDestination {
         counters::raise_to(&self.0, scope.is_read_back, wanted, left).await
     }
 
-    /// What schema migration would do, and the tables that are here already.
+    /// Plans the schema migration, and lists the tables that exist already.
     ///
     /// # Errors
     /// Those of both connections.
@@ -139,7 +139,7 @@ impl MysqlFamilyDestination {
         spec: &ProjectSpec,
         selection: &[SelectedObject],
     ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        Box::pin(self.plan_with(source, spec, selection, Refusals::Applied)).await
+        Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Applied)).await
     }
 
     /// As [`oms_connector::Route::rehearse_schema`].
@@ -153,7 +153,7 @@ impl MysqlFamilyDestination {
         selection: &[SelectedObject],
     ) -> Result<(MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>), Failure> {
         let (mut plan, mut existing) =
-            Box::pin(self.plan_with(source, spec, selection, Refusals::Ignored)).await?;
+            Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Ignored)).await?;
         let outcome = rehearse(&self.0, &spec.name, &plan).await;
         if outcome.outdates_plan {
             (plan, existing) = self.plan(source, spec, selection).await?;
@@ -166,7 +166,7 @@ impl MysqlFamilyDestination {
         source: &dyn ForeignSource,
         spec: &ProjectSpec,
         selection: &[SelectedObject],
-        refusals: Refusals,
+        refusals: RefusalHandling,
     ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
         let mut server = ServerSession::open(&self.0, Side::Destination).await?;
         let destination = destination_traits_with(&mut server.conn, &server.info, refusals).await?;
@@ -201,7 +201,7 @@ impl MysqlFamilyDestination {
         Ok((plan, existing_tables.into_keys().collect()))
     }
 
-    /// What [`oms_connector::Route::schema_drift`] gives for a route to this server.
+    /// Implements [`oms_connector::Route::schema_drift`] for a route to this server.
     ///
     /// # Errors
     /// Those of that method.
@@ -215,7 +215,7 @@ impl MysqlFamilyDestination {
         Box::pin(schema_drift::compare(&source, &self.0, scope, action)).await
     }
 
-    /// What [`oms_connector::Route::schema_drift`] gives for a route from this server on which no definition is translated: an
+    /// Implements [`oms_connector::Route::schema_drift`] for a route from this server on which no definition is translated: an
     /// item for each view that was created, changed or dropped here since the switchover.
     ///
     /// # Errors

@@ -128,7 +128,7 @@ fn privileges(
     (own, others)
 }
 
-/// What lets a switchover create triggers, routines and events, and keep their definers.
+/// The grants that let a switchover create triggers, routines and events, and keep their definers.
 fn for_stored_programs(flavor: Flavor, account: &str) -> Vec<String> {
     let mut lines = vec!["-- To move triggers, routines and events with their definers:".to_owned()];
     if flavor != Flavor::OceanBase {
@@ -157,7 +157,7 @@ fn for_stored_programs(flavor: Flavor, account: &str) -> Vec<String> {
     lines
 }
 
-/// What the options of a switchover need, as comments.
+/// The grants that a switchover's options need, as comments.
 fn for_options(flavor: Flavor, account: &str, scopes: &[String]) -> Vec<String> {
     let read_only = match flavor {
         Flavor::OceanBase => None,

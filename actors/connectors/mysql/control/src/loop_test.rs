@@ -15,7 +15,7 @@ use crate::database::MysqlFamilyDatabase;
 
 const KEY: &str = "LOOP_TEST";
 /// How long a marker may take to come out of the log.
-const PATIENCE: Duration = Duration::from_secs(60);
+const MARKER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes a marker at one end under a name of the component's family, and looks for it in the log with the code that incremental
 /// synchronization uses. Nothing of it stays but what the log keeps.
@@ -37,27 +37,27 @@ pub(crate) async fn item(
         action: action.to_owned(),
     };
     if end.capabilities().loop_prevention == LoopPrevention::Journal {
-        let words =
+        let detail =
             "this end is read by comparing rows, from an SCN after everything that the other direction wrote";
-        return item(PrecheckStatus::Passed, None, words.to_owned(), "");
+        return item(PrecheckStatus::Passed, None, detail.to_owned(), "");
     }
     let name = side.name();
     let number = server_id(&format!("{}.{name}", writer.component));
     let looked = async {
         let plain = plain_tables(end, tables).await?;
         if !plain.is_empty() {
-            return Ok(Seen::Unmarked(plain));
+            return Ok(MarkerOutcome::Unmarked(plain));
         }
-        timeout(PATIENCE, comes_back(writer, end, number))
+        timeout(MARKER_TIMEOUT, read_marker_back(writer, end, number))
             .await
-            .unwrap_or(Ok(Seen::Nothing))
+            .unwrap_or(Ok(MarkerOutcome::Nothing))
     };
     match looked.await {
-        Ok(Seen::Mark) => {
-            let words = "what this link writes here is told from what applications write";
-            item(PrecheckStatus::Passed, None, words.to_owned(), "")
+        Ok(MarkerOutcome::Mark) => {
+            let detail = "what this link writes here is told from what applications write";
+            item(PrecheckStatus::Passed, None, detail.to_owned(), "")
         }
-        Ok(Seen::Nothing) => item(
+        Ok(MarkerOutcome::Nothing) => item(
             PrecheckStatus::Failed,
             Some(codes::src::LOG_FORMAT),
             "the log does not show the rows of `omsnode_meta` that mark what this link writes here, so that changes would be replicated in a loop"
@@ -65,7 +65,7 @@ pub(crate) async fn item(
             "Let the server log the database omsnode_meta: it must not be left out by binlog_ignore_db, binlog_do_db or, at a \
              replica, by replicate-ignore-db.",
         ),
-        Ok(Seen::Unmarked(tables)) => unmarked(side, &tables),
+        Ok(MarkerOutcome::Unmarked(tables)) => unmarked_tables_item(side, &tables),
         Err(failure) => item(
             PrecheckStatus::Failed,
             Some(failure.code()),
@@ -75,7 +75,7 @@ pub(crate) async fn item(
     }
 }
 
-fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
+fn unmarked_tables_item(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
     PrecheckItem {
         key: KEY,
         side,
@@ -91,10 +91,10 @@ fn unmarked(side: PrecheckSide, tables: &[String]) -> PrecheckItem {
     }
 }
 
-/// What came of it.
-enum Seen {
+/// The result of reading the marker back from the log.
+enum MarkerOutcome {
     Mark,
-    /// The log went on after the marker and did not show it, or did not go on at all.
+    /// The log advanced after the marker and did not show it, or did not advance at all.
     Nothing,
     /// Tables whose changes are logged outside of transactions.
     Unmarked(Vec<String>),
@@ -110,7 +110,11 @@ async fn plain_tables(end: &MysqlFamilyDatabase, tables: &[TableName]) -> Result
     Ok(plain.map(|t| format!("{} ({})", t.name, t.engine)).collect())
 }
 
-async fn comes_back(writer: ClaimToken, end: &MysqlFamilyDatabase, number: u32) -> Result<Seen, Failure> {
+async fn read_marker_back(
+    writer: ClaimToken,
+    end: &MysqlFamilyDatabase,
+    number: u32,
+) -> Result<MarkerOutcome, Failure> {
     let component = writer.component.clone();
     let filter = LoopFilter::of(component.project());
     let source = end.source(SourceOptions {
@@ -138,10 +142,10 @@ async fn comes_back(writer: ClaimToken, end: &MysqlFamilyDatabase, number: u32) 
             events.clear();
         }
         if filter.markers() > 0 {
-            break Seen::Mark;
+            break MarkerOutcome::Mark;
         }
         if record.position.is_some_and(|p| p >= until) {
-            break Seen::Nothing;
+            break MarkerOutcome::Nothing;
         }
     };
     drop(capture);

@@ -9,10 +9,10 @@ use oms_mysql::connection::Flavor;
 use crate::server::{ServerSession, StatementResult};
 
 /// The columns of the queries: the transaction, its session, user, host, default database, and age in seconds.
-type Rows = Vec<Vec<String>>;
+type TransactionRows = Vec<Vec<String>>;
 
 /// `trx_started` is in the system's time zone. A prepared XA transaction may have no session.
-const INNODB: &str = "SELECT t.trx_id, t.trx_mysql_thread_id, p.user, p.host, p.db, \
+const INNODB_QUERY: &str = "SELECT t.trx_id, t.trx_mysql_thread_id, p.user, p.host, p.db, \
     TIMESTAMPDIFF(SECOND, t.trx_started, CONVERT_TZ(NOW(), @@session.time_zone, 'SYSTEM')) \
     FROM information_schema.innodb_trx t LEFT JOIN information_schema.processlist p ON p.id = t.trx_mysql_thread_id \
     WHERE t.trx_rows_modified > 0 OR t.trx_state = 'LOCK WAIT'";
@@ -20,7 +20,7 @@ const INNODB: &str = "SELECT t.trx_id, t.trx_mysql_thread_id, p.user, p.host, p.
 const LOCKED_TABLES: &str = "SELECT t.processlist_id, l.object_schema, l.object_name FROM performance_schema.metadata_locks l \
     JOIN performance_schema.threads t ON t.thread_id = l.owner_thread_id \
     WHERE l.object_type = 'TABLE' AND l.lock_type NOT IN ('SHARED', 'SHARED_HIGH_PRIO', 'SHARED_READ')";
-const TIDB: &str = "SELECT t.id, t.session_id, t.user, p.host, t.db, TIMESTAMPDIFF(SECOND, t.start_time, NOW()) \
+const TIDB_QUERY: &str = "SELECT t.id, t.session_id, t.user, p.host, t.db, TIMESTAMPDIFF(SECOND, t.start_time, NOW()) \
     FROM information_schema.cluster_tidb_trx t LEFT JOIN information_schema.cluster_processlist p \
     ON p.id = t.session_id AND p.instance = t.instance WHERE t.mem_buffer_keys > 0 OR t.state = 'LockWaiting'";
 
@@ -48,15 +48,15 @@ pub(crate) async fn list(
         }
         _ => Vec::new(),
     };
-    Ok(OpenTransactions::Listed(concerning(&rows, &locks, tables)))
+    Ok(OpenTransactions::Listed(possible_writers(&rows, &locks, tables)))
 }
 
-async fn of_innodb(server: &mut ServerSession) -> StatementResult<Rows> {
-    let mut rows = match server.rows(INNODB).await? {
+async fn of_innodb(server: &mut ServerSession) -> StatementResult<TransactionRows> {
+    let mut rows = match server.rows(INNODB_QUERY).await? {
         Ok(rows) if !rows.is_empty() => rows,
         other => return Ok(other),
     };
-    // Prepared transactions that still have their session look like any other, so they are told by their number.
+    // Prepared transactions that still have their session look like any other, so they are recognized by their number.
     if server
         .rows("XA RECOVER")
         .await?
@@ -68,7 +68,7 @@ async fn of_innodb(server: &mut ServerSession) -> StatementResult<Rows> {
     Ok(Ok(rows))
 }
 
-async fn of_tidb(server: &mut ServerSession) -> StatementResult<Rows> {
+async fn of_tidb(server: &mut ServerSession) -> StatementResult<TransactionRows> {
     // Without PROCESS this is refused, while the list would just lack the transactions of others.
     if let Err(refusal) = server
         .execute("SELECT 1 FROM information_schema.deadlocks LIMIT 1")
@@ -76,11 +76,11 @@ async fn of_tidb(server: &mut ServerSession) -> StatementResult<Rows> {
     {
         return Ok(Err(refusal));
     }
-    server.rows(TIDB).await
+    server.rows(TIDB_QUERY).await
 }
 
 /// seekdb has only the views of one node.
-async fn of_oceanbase(server: &mut ServerSession) -> StatementResult<Rows> {
+async fn of_oceanbase(server: &mut ServerSession) -> StatementResult<TransactionRows> {
     match of_oceanbase_views(server, "GV").await? {
         Err(_) => of_oceanbase_views(server, "V").await,
         found => Ok(found),
@@ -88,7 +88,7 @@ async fn of_oceanbase(server: &mut ServerSession) -> StatementResult<Rows> {
 }
 
 /// Readers have a transaction, too. Only writers have table locks, which take longer to list.
-async fn of_oceanbase_views(server: &mut ServerSession, prefix: &str) -> StatementResult<Rows> {
+async fn of_oceanbase_views(server: &mut ServerSession, prefix: &str) -> StatementResult<TransactionRows> {
     let sessions = format!(
         "SELECT trans_id, id, user, host, NULLIF(db, 'NULL') FROM oceanbase.{prefix}$OB_PROCESSLIST WHERE trans_id > 0"
     );
@@ -115,7 +115,11 @@ fn cell(row: &[String], at: usize) -> &str {
 }
 
 /// The transactions that may have written the tables. `locks` has session, database and table. Servers differ in the case of names.
-fn concerning(rows: &[Vec<String>], locks: &[Vec<String>], tables: &[TableName]) -> Vec<OpenTransaction> {
+fn possible_writers(
+    rows: &[Vec<String>],
+    locks: &[Vec<String>],
+    tables: &[TableName],
+) -> Vec<OpenTransaction> {
     let folded = |database: &str, table: &str| (database.to_lowercase(), table.to_lowercase());
     let tables: BTreeSet<(String, String)> = tables.iter().map(|t| folded(&t.database, &t.table)).collect();
     let databases: BTreeSet<&str> = tables.iter().map(|(database, _)| database.as_str()).collect();
@@ -148,7 +152,7 @@ fn concerning(rows: &[Vec<String>], locks: &[Vec<String>], tables: &[TableName])
 mod tests {
     use super::*;
 
-    fn rows(lines: &[&str]) -> Rows {
+    fn rows(lines: &[&str]) -> TransactionRows {
         lines
             .iter()
             .map(|line| line.split(',').map(str::to_owned).collect())
@@ -165,7 +169,7 @@ mod tests {
             "5,14,u,h,SHOP,1",
         ]);
         let locks = rows(&["10,other,t", "10,Shop,Orders", "11,shop,notes"]);
-        let found = concerning(&open, &locks, &[TableName::new("shop", "orders")]);
+        let found = possible_writers(&open, &locks, &[TableName::new("shop", "orders")]);
         let found: Vec<_> = found
             .iter()
             .map(|t| (t.session.as_str(), t.other_database.as_deref(), t.age_seconds))

@@ -1,4 +1,4 @@
-//! The route between two MySQL-family servers.
+//! Prechecks, schema migration and switchover between two MySQL-family servers.
 
 use std::sync::Arc;
 

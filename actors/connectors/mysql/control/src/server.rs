@@ -1,4 +1,4 @@
-//! A server connection that tells permanently refused statements from transient failures.
+//! A server connection that distinguishes permanently refused statements from transient failures.
 
 use std::collections::BTreeSet;
 

@@ -43,7 +43,7 @@ fn logged_generated(info: &ServerInfo) -> Vec<oms_core::GeneratedKind> {
 
 /// Whether traits take account of the constructs that the destination has refused in a rehearsal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Refusals {
+pub(crate) enum RefusalHandling {
     Applied,
     /// For the plan that is to be rehearsed.
     Ignored,
@@ -53,18 +53,18 @@ pub(crate) async fn destination_traits(
     conn: &mut Conn,
     info: &ServerInfo,
 ) -> Result<DestinationTraits, Failure> {
-    destination_traits_with(conn, info, Refusals::Applied).await
+    destination_traits_with(conn, info, RefusalHandling::Applied).await
 }
 
 pub(crate) async fn destination_traits_with(
     conn: &mut Conn,
     info: &ServerInfo,
-    refusals: Refusals,
+    refusals: RefusalHandling,
 ) -> Result<DestinationTraits, Failure> {
     let mut traits = family_traits(conn, info).await?;
     let explicit = has_explicit_timestamp_defaults(conn, info.flavor).await;
     traits.supports.timestamp_without_default = explicit.map_err(|e| failure(e, Side::Destination))?;
-    if refusals == Refusals::Applied {
+    if refusals == RefusalHandling::Applied {
         for construct in recorded_refusals(conn).await? {
             traits.supports.remove(construct);
         }
@@ -96,7 +96,7 @@ async fn has_explicit_timestamp_defaults(
     }
 }
 
-/// What the newest releases of the server's family have, with this server's character sets and types.
+/// The traits of the newest releases of the server's family, with this server's character sets and types.
 pub(crate) async fn family_traits(conn: &mut Conn, info: &ServerInfo) -> Result<DestinationTraits, Failure> {
     let side = Side::Destination;
     let collations = collations(conn, info, side).await?;
@@ -133,14 +133,17 @@ pub(crate) async fn collations(
     // From 10.10 on one collation of MariaDB may serve several character sets, and only this table has a row for each.
     const FULL_NAMES: &str = "SELECT id, full_collation_name, character_set_name FROM \
                               information_schema.collation_character_set_applicability";
-    const NAMES: &str = "SELECT id, collation_name, character_set_name FROM information_schema.collations";
+    const COLLATIONS_QUERY: &str =
+        "SELECT id, collation_name, character_set_name FROM information_schema.collations";
     let first = if info.flavor == Flavor::MariaDb {
         FULL_NAMES
     } else {
-        NAMES
+        COLLATIONS_QUERY
     };
     let rows: Vec<(Option<u64>, String, Option<String>)> = match conn.query(first).await {
-        Err(mysql_async::Error::Server(error)) if error.code == UNKNOWN_COLUMN => conn.query(NAMES).await,
+        Err(mysql_async::Error::Server(error)) if error.code == UNKNOWN_COLUMN => {
+            conn.query(COLLATIONS_QUERY).await
+        }
         other => other,
     }
     .map_err(|e| failure(e, side).context("listing collations"))?;

@@ -12,7 +12,7 @@ use oms_proto::v1::SourceWrites;
 use crate::database::MysqlFamilyDatabase;
 
 /// How long a setting may wait for transactions and locks of others.
-const WAIT: Duration = Duration::from_secs(30);
+const LOCK_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// `ER_OPTION_PREVENTS_STATEMENT`.
 const READ_ONLY: u16 = 1290;
 /// `ER_UNKNOWN_SYSTEM_VARIABLE`.
@@ -41,17 +41,17 @@ impl WriteFreeze for MysqlFamilyDatabase {
 
     async fn restore(&self, before: &SourceWrites) -> Result<String, Failure> {
         let mut conn = connect(&self.endpoint, Side::Source).await?;
-        let mut words = Vec::new();
+        let mut descriptions = Vec::new();
         // Off in this order: the one switches the other on.
         if let Some(on) = before.super_read_only {
             set(&mut conn, "super_read_only", on).await?;
-            words.push(format!("super_read_only is {}", shown(on)));
+            descriptions.push(format!("super_read_only is {}", on_or_off(on)));
         }
         if !before.read_only {
             set(&mut conn, "read_only", false).await?;
         }
-        words.push(format!("read_only is {}", shown(before.read_only)));
-        Ok(words.join(" and "))
+        descriptions.push(format!("read_only is {}", on_or_off(before.read_only)));
+        Ok(descriptions.join(" and "))
     }
 }
 
@@ -94,23 +94,23 @@ async fn may_write(conn: &mut Conn) -> Result<(), Failure> {
     }
 }
 
-fn shown(on: bool) -> &'static str {
+fn on_or_off(on: bool) -> &'static str {
     if on { "ON" } else { "OFF" }
 }
 
 async fn set(conn: &mut Conn, name: &str, on: bool) -> Result<(), Failure> {
-    let wait = format!("SET SESSION lock_wait_timeout = {}", WAIT.as_secs());
+    let wait = format!("SET SESSION lock_wait_timeout = {}", LOCK_WAIT_TIMEOUT.as_secs());
     conn.query_drop(wait)
         .await
         .map_err(|e| failure(e, Side::Source))?;
-    let statement = format!("SET GLOBAL {name} = {}", shown(on));
+    let statement = format!("SET GLOBAL {name} = {}", on_or_off(on));
     let refused = |why: String| {
         Failure::new(
             codes::switchover::CANNOT_STOP_WRITES,
             format!("{statement}: {why}"),
         )
     };
-    match tokio::time::timeout(2 * WAIT, conn.query_drop(statement.as_str())).await {
+    match tokio::time::timeout(2 * LOCK_WAIT_TIMEOUT, conn.query_drop(statement.as_str())).await {
         Ok(Ok(())) => Ok(()),
         Ok(Err(Error::Server(e))) => Err(refused(format!("{} {}", e.code, e.message))),
         Ok(Err(e)) => Err(failure(e, Side::Source)),

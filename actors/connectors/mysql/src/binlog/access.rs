@@ -20,8 +20,8 @@ impl ChangeKinds {
     const DELETE: Self = Self(4);
     const ALL: Self = Self(7);
 
-    /// Those that keywords among these tokens name.
-    pub(crate) fn named(tokens: &[Token]) -> Self {
+    /// The kinds of change that keywords among these tokens name.
+    pub(crate) fn from_keywords(tokens: &[Token]) -> Self {
         let kinds = [
             ("INSERT", Self::INSERT),
             ("UPDATE", Self::UPDATE),
@@ -108,7 +108,7 @@ const MODIFIERS: [&str; 7] = [
 
 impl ObjectAccess {
     /// Whether statements that begin with this word, in upper case, change no definitions and at most the rows that
-    /// [`ObjectAccess::of_statement`] tells. MariaDB's ANALYZE runs the statement that follows it.
+    /// [`ObjectAccess::of_statement`] determines. MariaDB's ANALYZE runs the statement that follows it.
     pub(crate) fn is_verb(word: &str) -> bool {
         [
             "INSERT", "REPLACE", "UPDATE", "DELETE", "LOAD", "WITH", "SELECT", "DO", "CALL", "TABLE",
@@ -176,7 +176,7 @@ impl ObjectAccess {
             };
             if token.is_any(&["INSERT", "REPLACE"]) && !is_called && !follows(&["OR"]) {
                 let changes = match token.is("INSERT") {
-                    true => ChangeKinds(ChangeKinds::INSERT.0 | ChangeKinds::named(statement()).0),
+                    true => ChangeKinds(ChangeKinds::INSERT.0 | ChangeKinds::from_keywords(statement()).0),
                     false => ChangeKinds::ALL,
                 };
                 name_end = tokens.len() - access.write_first(database, rest, changes).len();
@@ -276,8 +276,8 @@ impl ObjectAccess {
     }
 
     /// Notes the tables with these names or aliases as written; all of them unless each target is found.
-    fn write_among(&mut self, listed: Vec<Listed<'_>>, targets: &[Option<&str>], changes: ChangeKinds) {
-        let is = |(name, alias): &Listed<'_>, target: &Option<&str>| {
+    fn write_among(&mut self, listed: Vec<AliasedTable<'_>>, targets: &[Option<&str>], changes: ChangeKinds) {
+        let is = |(name, alias): &AliasedTable<'_>, target: &Option<&str>| {
             target.is_some_and(|target| target.to_lowercase() == alias.unwrap_or(&name.table).to_lowercase())
         };
         let all = targets.is_empty() || !targets.iter().all(|target| listed.iter().any(|l| is(l, target)));
@@ -304,10 +304,10 @@ fn changes_of(statement: &[Token], usual: ChangeKinds) -> ChangeKinds {
 }
 
 /// A table and its alias.
-type Listed<'t> = (TableName, Option<&'t str>);
+type AliasedTable<'t> = (TableName, Option<&'t str>);
 
 /// The tables of a list with commas and joins, and the tokens after the list. Subqueries are left out.
-fn tables<'t>(database: &str, mut tokens: &'t [Token]) -> (Vec<Listed<'t>>, &'t [Token]) {
+fn tables<'t>(database: &str, mut tokens: &'t [Token]) -> (Vec<AliasedTable<'t>>, &'t [Token]) {
     let (mut listed, mut expected, mut depth) = (Vec::new(), true, 0usize);
     while let [token, rest @ ..] = tokens {
         let is_query = rest
@@ -349,7 +349,7 @@ fn tables<'t>(database: &str, mut tokens: &'t [Token]) -> (Vec<Listed<'t>>, &'t 
     (listed, tokens)
 }
 
-/// What follows the parenthesis that closes one which is open.
+/// The tokens after the parenthesis that closes one which is open.
 fn after_parenthesis(mut tokens: &[Token]) -> &[Token] {
     let mut depth = 1usize;
     while let ([token, rest @ ..], 1..) = (tokens, depth) {
@@ -363,7 +363,7 @@ fn after_parenthesis(mut tokens: &[Token]) -> &[Token] {
     tokens
 }
 
-/// What follows the next comma of this clause outside of parentheses.
+/// The tokens after the next comma of this clause outside of parentheses.
 fn after_comma(mut tokens: &[Token]) -> Option<&[Token]> {
     loop {
         tokens = match tokens {

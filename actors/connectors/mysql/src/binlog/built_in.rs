@@ -2,7 +2,7 @@
 
 /// Keywords, types and the usual functions that every server of the family has built in. A word that is missing here is
 /// looked up at the source.
-const WORDS: &str = "ABS ADDDATE ADDTIME AGAINST ALL AND ANY AS ASCII AVG BETWEEN BIGINT BIN BINARY BIT BIT_AND BIT_LENGTH \
+const BUILT_IN_NAMES: &str = "ABS ADDDATE ADDTIME AGAINST ALL AND ANY AS ASCII AVG BETWEEN BIGINT BIN BINARY BIT BIT_AND BIT_LENGTH \
     BIT_OR BIT_XOR BY CASE CAST CEIL CEILING CHAR CHARACTER CHARACTER_LENGTH CHAR_LENGTH CHECK COALESCE COLUMNS CONCAT \
     CONCAT_WS CONNECTION_ID CONV CONVERT CONVERT_TZ COUNT CRC32 CURDATE CURRENT_DATE CURRENT_TIME CURRENT_TIMESTAMP \
     CURRENT_USER CURTIME DATABASE DATE DATEDIFF DATETIME DATE_ADD DATE_FORMAT DATE_SUB DAY DAYOFMONTH DAYOFWEEK DEC DECIMAL \
@@ -19,6 +19,6 @@ const WORDS: &str = "ABS ADDDATE ADDTIME AGAINST ALL AND ANY AS ASCII AVG BETWEE
 /// Whether a word without quotes and without a database is one of them.
 pub(super) fn is_built_in(word: &str) -> bool {
     static SET: std::sync::LazyLock<std::collections::HashSet<&str>> =
-        std::sync::LazyLock::new(|| WORDS.split_ascii_whitespace().collect());
+        std::sync::LazyLock::new(|| BUILT_IN_NAMES.split_ascii_whitespace().collect());
     SET.contains(word.to_ascii_uppercase().as_str())
 }

@@ -33,21 +33,21 @@ impl std::fmt::Debug for BinlogCapture {
 }
 
 impl BinlogCapture {
-    /// Starts behind a position.
+    /// Starts after a position.
     ///
     /// A position that names transactions is looked up by them, also on another server than the
     /// one it was taken from; one without, by file and offset, on the same server only.
     ///
     /// # Errors
     /// `OMS-SRC-0014` when another server answers and the position cannot be translated,
-    /// `OMS-SRC-0008` when the log behind the position is gone, `-0001` to `-0005` for the
+    /// `OMS-SRC-0008` when the log after the position is gone, `-0001` to `-0005` for the
     /// connection and the account.
     pub async fn open(
         endpoint: &Endpoint,
         options: &CaptureOptions,
         from: &Position,
     ) -> Result<Self, Failure> {
-        let stages = Box::new(Stages {
+        let stages = Box::new(CapturePipeline {
             transactions: CommittedStream::new(LogStream::open(endpoint, options, from).await?),
             inspector: StatementInspector::default(),
             statement: None,
@@ -62,14 +62,14 @@ impl BinlogCapture {
     }
 }
 
-struct Stages {
+struct CapturePipeline {
     transactions: CommittedStream,
     inspector: StatementInspector,
     /// The statement whose effects were given last.
     statement: Option<CapturedRecord>,
 }
 
-impl Stages {
+impl CapturePipeline {
     async fn next(&mut self) -> Result<CapturedRecord, Failure> {
         if let Some(statement) = self.statement.take() {
             return Ok(statement);

@@ -85,7 +85,7 @@ struct Transcoder<'a> {
     rest: &'a [u8],
     charset: &'static str,
     decoder: Decoder,
-    /// What the server converts strings without an introducer to.
+    /// The character set to which the server converts strings without an introducer.
     connection: Option<&'static str>,
     sql_mode: u64,
     out: String,
@@ -148,7 +148,7 @@ impl<'a> Transcoder<'a> {
         }
     }
 
-    /// What a comment holds means nothing, and need not be text.
+    /// Converts a comment. Its content has no meaning, and need not be valid text.
     fn comment(&mut self, end: &[u8]) {
         let length = memchr::memmem::find(self.rest, end).map_or(self.rest.len(), |at| at + end.len());
         let (comment, rest) = self.rest.split_at(length);
@@ -238,7 +238,7 @@ impl<'a> Transcoder<'a> {
         }
     }
 
-    /// What replaces `out` from an offset on, if the string that begins there at `start` is not text of the client.
+    /// The replacement of `out` from an offset on, if the string that begins there at `start` is not text of the client.
     fn rewritten(&mut self, start: usize, value: &[u8]) -> Option<(usize, String)> {
         let hex = || format!(" X'{}' ", hex::encode_upper(value));
         let [word, before, earlier] = self.words.each_ref().map(String::as_str);
@@ -282,7 +282,7 @@ fn is_name(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
 }
 
-/// What a character stands for after a backslash.
+/// Resolves the character after a backslash.
 fn unescaped(character: &[u8]) -> &[u8] {
     match character {
         b"0" => b"\0",

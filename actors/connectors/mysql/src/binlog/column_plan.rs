@@ -49,7 +49,7 @@ pub(crate) enum ColumnPlan {
     MariaDbTimestamp {
         fraction: u8,
     },
-    /// Characters behind a length of 1 to 4 bytes.
+    /// Characters after a length of 1 to 4 bytes.
     Text {
         prefix: u8,
     },
@@ -87,7 +87,7 @@ pub(crate) enum ColumnPlan {
 impl ColumnPlan {
     /// Plans a column, if definition and storage type fit.
     pub(crate) fn new(column: &Column, stored: StorageType) -> Result<Self, EventError> {
-        Self::fit(&column.ty, stored).ok_or_else(|| {
+        Self::for_storage_type(&column.ty, stored).ok_or_else(|| {
             EventError::definition(format!(
                 "column `{}` was read as {}, but the log stores it as type {} with {:#06x}",
                 column.name,
@@ -98,7 +98,7 @@ impl ColumnPlan {
         })
     }
 
-    fn fit(ty: &ColumnType, stored: StorageType) -> Option<Self> {
+    fn for_storage_type(ty: &ColumnType, stored: StorageType) -> Option<Self> {
         let meta = stored.metadata;
         let [low, high] = meta.to_le_bytes();
         let number = stored.number;

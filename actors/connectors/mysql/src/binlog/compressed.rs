@@ -1,4 +1,4 @@
-//! MariaDB's compression inside events (`log_bin_compress`).
+//! Decompresses MariaDB's compressed events (`log_bin_compress`).
 
 use flate2::{Decompress, FlushDecompress, Status};
 
@@ -24,15 +24,15 @@ pub(crate) fn inflate(bytes: &[u8], limit: usize) -> Result<Vec<u8>, EventError>
 
 /// Inflates a zlib (or raw deflate) stream to exactly `length` bytes.
 pub(crate) fn inflate_stream(bytes: &[u8], length: usize, zlib: bool) -> Result<Vec<u8>, EventError> {
-    const STEP: usize = 1 << 20;
+    const INFLATE_STEP_BYTES: usize = 1 << 20;
     let mut stream = Decompress::new(zlib);
-    let mut out = Vec::with_capacity(length.min(STEP));
+    let mut out = Vec::with_capacity(length.min(INFLATE_STEP_BYTES));
     loop {
         let consumed = usize::try_from(stream.total_in()).unwrap_or(usize::MAX);
         let input = bytes.get(consumed..).unwrap_or_default();
         let before = out.len();
         if out.capacity() == out.len() {
-            out.reserve((length - out.len()).clamp(1, STEP.max(out.len())));
+            out.reserve((length - out.len()).clamp(1, INFLATE_STEP_BYTES.max(out.len())));
         }
         let status = stream
             .decompress_vec(input, &mut out, FlushDecompress::None)

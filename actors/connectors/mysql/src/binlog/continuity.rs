@@ -24,9 +24,9 @@ use crate::connection::{Endpoint, Flavor, ServerInfo, Side, failure};
 
 /// `ER_MASTER_FATAL_ERROR_READING_BINLOG`.
 const CANNOT_READ: u16 = 1236;
-const SILENCE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// A server notices a closed dump only when it sends.
-const HEARTBEAT: Duration = Duration::from_millis(100);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 fn diverged(at: &BinlogPosition, why: &str) -> Failure {
     Failure::new(
@@ -106,7 +106,7 @@ pub async fn check_proof(endpoint: &Endpoint, flavor: Flavor, at: &BinlogPositio
         .filter(|last| Some(last.file) == at.file_number() && u32::try_from(last.offset).is_ok());
     let offset = last.map_or(FIRST_EVENT, |last| last.offset);
     let differs = || diverged(at, &format!("that file now has other events at offset {offset}"));
-    let mut probe = Box::pin(Probe::open(endpoint, flavor, at, offset)).await?;
+    let mut probe = Box::pin(ProbeDump::open(endpoint, flavor, at, offset)).await?;
     let found = probe.file_proof().await?.ok_or_else(differs)?;
     // Nothing says that two instances of the Binlog Service date their files alike.
     if flavor != Flavor::OceanBase && proof.created.zip(found.created).is_some_and(|(a, b)| a != b) {
@@ -137,20 +137,20 @@ pub(crate) async fn with_proof(
     if let Position::Binlog(at) = &mut position
         && at.proof.is_none()
     {
-        let mut probe = Box::pin(Probe::open(endpoint, flavor, at, FIRST_EVENT)).await?;
+        let mut probe = Box::pin(ProbeDump::open(endpoint, flavor, at, FIRST_EVENT)).await?;
         std::sync::Arc::make_mut(at).proof = ContinuityProof(probe.file_proof().await?);
     }
     Ok(position)
 }
 
 /// A short dump from an offset at which no event may begin any more.
-struct Probe {
+struct ProbeDump {
     dump: BinlogDump,
     follower: LogFollower,
     ready: VecDeque<CapturedRecord>,
 }
 
-impl Probe {
+impl ProbeDump {
     async fn open(
         endpoint: &Endpoint,
         flavor: Flavor,
@@ -166,7 +166,7 @@ impl Probe {
         let options = CaptureOptions {
             // A server ends the older of two dumps with one number.
             server_id: RandomState::new().hash_one(()) as u32 | 0x8000_0000,
-            heartbeat: HEARTBEAT,
+            heartbeat: HEARTBEAT_INTERVAL,
             ..CaptureOptions::default()
         };
         Ok(Box::new(Self {
@@ -190,13 +190,13 @@ impl Probe {
     async fn next(&mut self) -> Result<Option<CapturedRecord>, Failure> {
         let begun = Instant::now();
         while self.ready.is_empty() {
-            match self.dump.next(SILENCE).await.map_err(login::broken)? {
+            match self.dump.next(READ_TIMEOUT).await.map_err(login::broken)? {
                 Some(DumpPacket::Event(event))
                     if event
                         .get(4)
                         .is_some_and(|kind| event_kind::role(*kind) == event_kind::EventRole::Heartbeat) =>
                 {
-                    if begun.elapsed() > SILENCE {
+                    if begun.elapsed() > READ_TIMEOUT {
                         return Ok(None);
                     }
                 }
@@ -209,7 +209,7 @@ impl Probe {
                     // The file was purged since it was listed, or the dump was killed.
                     let passes = ["not find", "not open", "killed"]
                         .iter()
-                        .any(|words| error.message.contains(words));
+                        .any(|phrase| error.message.contains(phrase));
                     return match passes {
                         true => Err(Failure::new(codes::src::TRANSIENT, error.message)),
                         false => Ok(None),

@@ -4,10 +4,10 @@
 use super::{bytes_reader::BytesReader, error::EventError};
 
 /// Bytes of so many digits that do not fill a group.
-const PARTIAL: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
+const PARTIAL_GROUP_BYTES: [usize; 10] = [0, 1, 1, 2, 2, 3, 3, 4, 4, 4];
 
-/// What a group of so many digits is less than.
-const BOUNDS: [u32; 10] = [
+/// The exclusive upper bound of a group, by its number of digits.
+const GROUP_BOUNDS: [u32; 10] = [
     1,
     10,
     100,
@@ -21,7 +21,7 @@ const BOUNDS: [u32; 10] = [
 ];
 
 fn partial(digits: usize) -> usize {
-    PARTIAL.get(digits).copied().unwrap_or_default()
+    PARTIAL_GROUP_BYTES.get(digits).copied().unwrap_or_default()
 }
 
 /// Bytes of a number.
@@ -49,7 +49,7 @@ pub(crate) fn read<'t>(
     };
     let negative = first & 0x80 == 0;
     let (whole, scale) = (usize::from(precision.saturating_sub(scale)), usize::from(scale));
-    let mut digits = Digits {
+    let mut digits = DigitDecoder {
         stored,
         flip: if negative { u8::MAX } else { 0 },
         at: text.len(),
@@ -63,7 +63,7 @@ pub(crate) fn read<'t>(
     let point = digits.at;
     (0..whole / 9).try_for_each(|_| digits.group(9))?;
     digits.group(whole % 9)?;
-    // Leading zeros are left out, but one digit stays in front of the point.
+    // Leading zeros are left out, but one digit stays before the point.
     while digits.at < point && digits.text.get(digits.at) == Some(&b'0') {
         digits.at += 1;
     }
@@ -78,17 +78,17 @@ pub(crate) fn read<'t>(
 }
 
 /// A number on its way from its end to its beginning.
-struct Digits<'s, 't> {
+struct DigitDecoder<'s, 't> {
     /// The groups that are not written yet.
     stored: &'s [u8],
-    /// What undoes the complement.
+    /// The mask that undoes the complement.
     flip: u8,
     text: &'t mut DecimalBuffer,
     /// Where the text so far begins.
     at: usize,
 }
 
-impl Digits<'_, '_> {
+impl DigitDecoder<'_, '_> {
     /// Writes the last of the groups, which has so many digits.
     #[inline(always)]
     fn group(&mut self, digits: usize) -> Result<(), EventError> {
@@ -104,10 +104,10 @@ impl Digits<'_, '_> {
         if front.is_empty() {
             n ^= 1 << (8 * length - 1);
         }
-        if BOUNDS.get(digits).is_none_or(|bound| n >= *bound) {
+        if GROUP_BOUNDS.get(digits).is_none_or(|bound| n >= *bound) {
             return Err(EventError::corrupt("a decimal has a digit group out of range"));
         }
-        let [first, rest @ ..] = self.room::<9>()?;
+        let [first, rest @ ..] = self.reserve::<9>()?;
         *first = b'0' + (n / 100_000_000) as u8;
         *rest = eight_digits(n % 100_000_000);
         self.at -= digits;
@@ -116,13 +116,13 @@ impl Digits<'_, '_> {
 
     #[inline(always)]
     fn put(&mut self, byte: u8) -> Result<(), EventError> {
-        *self.room()? = [byte];
+        *self.reserve()? = [byte];
         self.at -= 1;
         Ok(())
     }
 
     #[inline(always)]
-    fn room<const N: usize>(&mut self) -> Result<&mut [u8; N], EventError> {
+    fn reserve<const N: usize>(&mut self) -> Result<&mut [u8; N], EventError> {
         let room = self
             .text
             .get_mut(..self.at)
@@ -173,7 +173,7 @@ mod tests {
                     .chain(fraction.as_bytes().chunks(9))
                 {
                     let n: u32 = std::str::from_utf8(group).unwrap().parse().unwrap();
-                    stored.extend(&n.to_be_bytes()[4 - PARTIAL[group.len()]..]);
+                    stored.extend(&n.to_be_bytes()[4 - PARTIAL_GROUP_BYTES[group.len()]..]);
                 }
                 stored[0] ^= 0x80;
                 let wanted = format!("{:0>1}.{fraction}", whole.trim_start_matches('0'));

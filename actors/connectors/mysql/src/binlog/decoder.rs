@@ -54,12 +54,12 @@ pub struct BinlogDecoder {
     maps: BTreeMap<u64, MappedTable>,
     scratch: RowScratch,
     transaction: u64,
-    open: Option<Open>,
+    open: Option<OpenTransaction>,
     payload: Option<PayloadReader>,
     last: Position,
     limit: usize,
     refuse_partial_rows: bool,
-    /// Whose transactions are left out.
+    /// Recognizes the transactions that loop prevention leaves out.
     own: Option<OwnWrites>,
     /// Of the current event, if they are wanted.
     coordinates: Option<EventCoordinates>,
@@ -67,7 +67,7 @@ pub struct BinlogDecoder {
 
 /// The transaction that is being decoded.
 #[derive(Debug, Default)]
-struct Open {
+struct OpenTransaction {
     id: Option<Gtid>,
     /// `Begin` was given.
     begun: bool,
@@ -75,9 +75,9 @@ struct Open {
     own: bool,
     /// It changed rows of the project that are left out.
     left_out: bool,
-    /// What the capture noted of the statement that follows.
+    /// The indirect writes that the capture recorded for the next statement.
     effects: Option<Box<IndirectWrites>>,
-    /// What its only statement means, if it is one.
+    /// The transaction's only statement, if it consists of one.
     statement: Option<Box<LoggedStatement>>,
 }
 
@@ -90,18 +90,18 @@ struct LoggedStatement {
     context: DdlContext,
 }
 
-/// What a table number means.
+/// The table that a table id refers to.
 #[derive(Debug)]
 struct MappedTable {
     /// The transaction that used it last. A number is only valid in the transaction of its map.
     transaction: u64,
     map: Vec<u8>,
-    holds: Holds,
+    holds: TableRole,
 }
 
-/// What a table is to the project.
+/// The role of a table in the project.
 #[derive(Clone, Debug)]
-enum Holds {
+enum TableRole {
     /// Nothing.
     Nothing,
     /// A table of it.
@@ -111,7 +111,7 @@ enum Holds {
 }
 
 impl BinlogDecoder {
-    /// A decoder for records behind `from`.
+    /// A decoder for records after `from`.
     pub fn new(tables: Arc<TableMap>, from: Position) -> Self {
         let indexes = (0u32..)
             .zip(tables.iter())
@@ -156,13 +156,17 @@ impl BinlogDecoder {
         self
     }
 
-    fn place(&self, kind: u8, end: u32) -> String {
+    fn describe_event(&self, kind: u8, end: u32) -> String {
         format!("event of type {kind} ending at {end}, after {}", self.last)
     }
 
     /// Decodes a record that is content of a transaction and nothing else, as nearly all are. `None`: it is more than that.
     #[inline(always)]
-    fn inside(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Option<Result<(), EventError>> {
+    fn decode_transaction_content(
+        &mut self,
+        record: &CapturedRecord,
+        out: &mut Vec<LogEvent>,
+    ) -> Option<Result<(), EventError>> {
         if record.flags != RecordFlags::default() || self.open.is_none() || self.payload.is_some() {
             return None;
         }
@@ -176,12 +180,12 @@ impl BinlogDecoder {
     #[cold]
     fn failed(&self, record: &CapturedRecord, error: EventError) -> Failure {
         match EventHeader::parse(&record.payload) {
-            Ok((header, _)) => error.at(self.place(header.kind, header.end)),
+            Ok((header, _)) => error.at(self.describe_event(header.kind, header.end)),
             Err(_) => error.at(format_args!("after {}", self.last)),
         }
     }
 
-    fn go_on(
+    fn decode_next_part(
         &mut self,
         record: &CapturedRecord,
         out: &mut Vec<LogEvent>,
@@ -247,7 +251,7 @@ impl BinlogDecoder {
         self.payload_events(out, max_bytes)
     }
 
-    /// Goes on with the events of a transaction payload until `out` has grown by about `max_bytes`.
+    /// Continues with the events of a transaction payload until `out` has grown by about `max_bytes`.
     fn payload_events(
         &mut self,
         out: &mut Vec<LogEvent>,
@@ -293,7 +297,7 @@ impl BinlogDecoder {
 
     fn begin_transaction(&mut self) {
         self.transaction += 1;
-        self.open = Some(Open::default());
+        self.open = Some(OpenTransaction::default());
         if let Some(at) = &mut self.coordinates {
             *at = EventCoordinates::default();
         }
@@ -302,7 +306,7 @@ impl BinlogDecoder {
         }
     }
 
-    /// An event of a kind that changes of rows are told with. `None`: it is of another.
+    /// Decodes an event of a kind that describes row changes. `None`: it is of another kind.
     // With each event, so that a call for each is all there is between the choice and the work.
     #[inline(always)]
     fn content(&mut self, kind: u8, body: &[u8], out: &mut Vec<LogEvent>) -> Option<Result<(), EventError>> {
@@ -384,7 +388,7 @@ impl BinlogDecoder {
         if is_word(text, "BEGIN") || is_word(text, "COMMIT") {
             if let (Some(own), Some(open)) = (&self.own, &mut self.open)
                 && open.begun
-                && own.seems_made(event.session.sql_mode)
+                && own.seems_own(event.session.sql_mode)
             {
                 open.begun = false;
                 out.push(LogEvent::Abort);
@@ -392,22 +396,22 @@ impl BinlogDecoder {
             return Ok(());
         }
         let database = String::from_utf8_lossy(event.database).into_owned();
-        let read = StatementText::of(header, &event, last);
+        let read = StatementText::from_event(header, &event, last);
         let tokens = read.tokens();
         let effects = self.open.as_mut().and_then(|open| open.effects.take());
         let (mut statement, mut meaning) = (read.text, StatementClass::Definition);
         let (mut defines, mut leads) = (true, false);
         if let Some(tokens) = &tokens {
-            meaning = self.names.judge(&database, tokens);
+            meaning = self.names.classify(&database, tokens);
             defines = ProjectNames::may_define_tables(tokens);
             leads = self.tables.follows_definitions() && ProjectNames::creates_table(tokens);
             if let Some(table) = emptied_at_start(tokens).filter(|name| self.names.is_in_memory(name)) {
                 statement = format!("TRUNCATE TABLE {table}");
                 (meaning, leads) = (StatementClass::Definition, true);
             } else if let Some(access) = ObjectAccess::of_statement(&database, tokens)
-                && let Some(what) = self.names.written(&access, effects.as_deref())
+                && let Some(what) = self.names.describe_writes(&access, effects.as_deref())
             {
-                return Err(EventError::of(
+                return Err(EventError::with_code(
                     codes::src::LOG_FORMAT,
                     format!(
                         "a statement ({}, default database `{database}`) was logged as text and {what}",
@@ -497,19 +501,19 @@ impl BinlogDecoder {
         let (mut map, is_own) = (map.to_vec(), self.open.as_ref().is_some_and(|open| open.own));
         let holds = match known.and_then(|index| Some((index, self.tables.get(index)?))) {
             Some((index, schema)) => match TablePlan::new(index, schema, &event) {
-                Ok(plan) => Holds::Rows(Arc::new(plan)),
+                Ok(plan) => TableRole::Rows(Arc::new(plan)),
                 // These rows are left out, whatever their definition. Without its map, the entry serves no other transaction.
                 Err(_) if is_own => {
                     map.clear();
-                    Holds::Nothing
+                    TableRole::Nothing
                 }
                 Err(error) => return Err(error),
             },
             None => match &self.own {
                 Some(own) => own
                     .plan(&event)?
-                    .map_or(Holds::Nothing, |plan| Holds::Marks(Arc::new(plan))),
-                None => Holds::Nothing,
+                    .map_or(TableRole::Nothing, |plan| TableRole::Marks(Arc::new(plan))),
+                None => TableRole::Nothing,
             },
         };
         self.maps.insert(
@@ -530,9 +534,9 @@ impl BinlogDecoder {
         };
         let (plan, marks) = match self.maps.get(&id) {
             Some(table) if table.transaction == self.transaction => match &table.holds {
-                Holds::Rows(plan) => (plan, false),
-                Holds::Marks(plan) => (plan, true),
-                Holds::Nothing => return Ok(()),
+                TableRole::Rows(plan) => (plan, false),
+                TableRole::Marks(plan) => (plan, true),
+                TableRole::Nothing => return Ok(()),
             },
             _ => {
                 return Err(EventError::corrupt(format!(
@@ -554,7 +558,7 @@ impl BinlogDecoder {
         let carried = event.present.count() + event.present_after.count();
         if event.rows.is_empty() || carried == 0 {
             // Rows of no columns take no bytes: there is no telling how many they are.
-            return Err(EventError::of(
+            return Err(EventError::with_code(
                 codes::src::ROW_IMAGE,
                 format!(
                     "{}: the log holds rows without any column (binlog_row_image)",
@@ -564,10 +568,10 @@ impl BinlogDecoder {
         }
         if self.refuse_partial_rows && !marks {
             let missing = plan
-                .missing(event.present)
-                .or_else(|| plan.missing(event.present_after));
+                .first_missing_column(event.present)
+                .or_else(|| plan.first_missing_column(event.present_after));
             if let Some(column) = missing {
-                return Err(EventError::of(
+                return Err(EventError::with_code(
                     codes::src::ROW_IMAGE,
                     format!(
                         "{}: the log holds rows without column {column} (binlog_row_image was not FULL in the \
@@ -613,12 +617,12 @@ impl BinlogDecoder {
             let mut mark = RowChange::EMPTY;
             plan.read_change(&mut r, &event, &mut self.scratch, &mut mark)?;
             let made = match &self.own {
-                Some(own) => own.made(&mark)?,
+                Some(own) => own.is_own_change(&mark)?,
                 None => false,
             };
             // Whoever reads has got changes of it already, and cannot give them back.
             if made && open.begun {
-                return Err(EventError::of(
+                return Err(EventError::with_code(
                     codes::src::MARK_TOO_LATE,
                     "a transaction of the other direction of this link has changes before its loop-prevention marker",
                 ));
@@ -678,12 +682,12 @@ impl BinlogDecoder {
 impl LogDecoder for BinlogDecoder {
     #[inline]
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
-        match self.inside(record, out) {
+        match self.decode_transaction_content(record, out) {
             Some(Ok(())) => return Ok(()),
             Some(Err(error)) => return Err(self.failed(record, error)),
             None => {}
         }
-        while self.go_on(record, out, usize::MAX)? == DecodeProgress::More {}
+        while self.decode_next_part(record, out, usize::MAX)? == DecodeProgress::More {}
         Ok(())
     }
 
@@ -693,10 +697,10 @@ impl LogDecoder for BinlogDecoder {
         out: &mut Vec<LogEvent>,
         max_bytes: usize,
     ) -> Result<DecodeProgress, Failure> {
-        match self.inside(record, out) {
+        match self.decode_transaction_content(record, out) {
             Some(Ok(())) => Ok(DecodeProgress::Done),
             Some(Err(error)) => Err(self.failed(record, error)),
-            None => self.go_on(record, out, max_bytes),
+            None => self.decode_next_part(record, out, max_bytes),
         }
     }
 }

@@ -29,7 +29,7 @@ pub struct CaptureOptions {
     pub refuse_partial_rows: bool,
     /// Decoders give the coordinates of rows and statements.
     pub coordinates: bool,
-    /// Whose transactions decoders leave out. Readers of rows judge all.
+    /// Recognizes the transactions that decoders leave out. Snapshot readers consider all.
     pub own_writes: Option<OwnWrites>,
 }
 
@@ -63,7 +63,7 @@ pub struct BinlogDump {
 }
 
 impl BinlogDump {
-    /// Logs in, prepares the session and starts the dump behind `from`: by its transactions if it
+    /// Logs in, prepares the session and starts the dump after `from`: by its transactions if it
     /// names them, else by file and offset.
     pub async fn start(
         endpoint: &Endpoint,

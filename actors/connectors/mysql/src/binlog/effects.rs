@@ -28,7 +28,7 @@ impl IndirectWrites {
 
     pub(crate) fn event(&self, timestamp: u32) -> Bytes {
         let body = serde_json::to_vec(self).unwrap_or_default();
-        EventHeader::made_up(Self::KIND, timestamp, FLAG_IGNORABLE, &body)
+        EventHeader::synthetic_event(Self::KIND, timestamp, FLAG_IGNORABLE, &body)
     }
 
     pub(crate) fn parse(body: &[u8]) -> Result<Self, EventError> {

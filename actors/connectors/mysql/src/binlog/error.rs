@@ -11,10 +11,10 @@ use super::bytes_reader::UnexpectedEnd;
 /// pointer-sized because every per-value function can return one.
 #[derive(Debug, Error)]
 #[error("{}", .0.detail)]
-pub(crate) struct EventError(Box<Cause>);
+pub(crate) struct EventError(Box<ErrorDetails>);
 
 #[derive(Debug)]
-struct Cause {
+struct ErrorDetails {
     code: ErrorCode,
     detail: Cow<'static, str>,
 }
@@ -23,25 +23,25 @@ impl EventError {
     /// The bytes break the format.
     #[cold]
     pub(crate) fn corrupt(detail: impl Into<Cow<'static, str>>) -> Self {
-        Self::of(codes::src::CORRUPT_EVENT, detail)
+        Self::with_code(codes::src::CORRUPT_EVENT, detail)
     }
 
     /// The bytes may be right, but their meaning is not known.
     #[cold]
     pub(crate) fn unknown(detail: impl Into<Cow<'static, str>>) -> Self {
-        Self::of(codes::src::UNKNOWN_EVENT, detail)
+        Self::with_code(codes::src::UNKNOWN_EVENT, detail)
     }
 
     /// The event does not fit the definition of its table.
     #[cold]
     pub(crate) fn definition(detail: impl Into<Cow<'static, str>>) -> Self {
-        Self::of(codes::schema::DEFINITION_DIFFERS, detail)
+        Self::with_code(codes::schema::DEFINITION_DIFFERS, detail)
     }
 
     /// An error with any code.
     #[cold]
-    pub(crate) fn of(code: ErrorCode, detail: impl Into<Cow<'static, str>>) -> Self {
-        Self(Box::new(Cause {
+    pub(crate) fn with_code(code: ErrorCode, detail: impl Into<Cow<'static, str>>) -> Self {
+        Self(Box::new(ErrorDetails {
             code,
             detail: detail.into(),
         }))
@@ -55,8 +55,8 @@ impl EventError {
 
     /// Puts words in front.
     #[cold]
-    pub(crate) fn context(mut self, words: impl std::fmt::Display) -> Self {
-        self.0.detail = format!("{words}: {}", self.0.detail).into();
+    pub(crate) fn context(mut self, prefix: impl std::fmt::Display) -> Self {
+        self.0.detail = format!("{prefix}: {}", self.0.detail).into();
         self
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct EventHeader {
     pub(crate) server_id: u32,
     /// Bytes of the event with this header and the checksum.
     pub(crate) size: u32,
-    /// Low 32 bits of the offset behind the event in its file; 0 when it is in none.
+    /// Low 32 bits of the offset after the event in its file; 0 when it is in none.
     pub(crate) end: u32,
     pub(crate) flags: u16,
 }
@@ -47,7 +47,7 @@ impl EventHeader {
     }
 
     /// An event that the capture adds to what the server logged.
-    pub(crate) fn made_up(kind: u8, timestamp: u32, flags: u16, body: &[u8]) -> Bytes {
+    pub(crate) fn synthetic_event(kind: u8, timestamp: u32, flags: u16, body: &[u8]) -> Bytes {
         let size = u32::try_from(HEADER_LENGTH + body.len()).unwrap_or(u32::MAX);
         let mut event = Vec::with_capacity(HEADER_LENGTH + body.len());
         event.extend(timestamp.to_le_bytes());

@@ -17,7 +17,7 @@ const VARIABLES: [&str; 3] = [
     "binlog_expire_logs_auto_purge",
 ];
 
-/// The age at which files are removed; `None`: they are not, or a managed service does not tell.
+/// The age at which files are removed; `None`: they are not, or a managed service does not report it.
 ///
 /// `unmanaged` remembers that no service answers, so that a server does not audit a refused call twice a minute.
 pub(crate) async fn expiry(conn: &mut Conn, unmanaged: &AtomicBool) -> Result<Option<Duration>, Failure> {
@@ -25,7 +25,10 @@ pub(crate) async fn expiry(conn: &mut Conn, unmanaged: &AtomicBool) -> Result<Op
     let names = [VARIABLES, managed_retention::VARIABLES].concat();
     let settings = variables(conn, &names).await.map_err(refused)?;
     if !unmanaged.load(Ordering::Relaxed) {
-        match managed_retention::ask(conn, &settings).await.map_err(refused)? {
+        match managed_retention::query_retention(conn, &settings)
+            .await
+            .map_err(refused)?
+        {
             Some(ManagedRetention::Hours(hours)) => {
                 return Ok(Some(Duration::from_secs(u64::from(hours) * 3_600)));
             }

@@ -14,7 +14,7 @@ use super::{
     event_kind::{self, EventRole},
     format_description::FormatDescription,
     gtid_event::GtidEvent,
-    outcome::beginning,
+    outcome::transaction_start,
     query_event::{QueryEvent, begins_with, ends_in_rollback, is_word},
     sampler::TransactionSampler,
 };
@@ -27,36 +27,36 @@ use super::{
 #[derive(Debug)]
 pub struct LogFollower {
     place: BinlogPosition,
-    /// What the dump was asked to follow, if that is a place in this server's files.
+    /// The requested start of the dump, if that is a place in this server's files.
     asked: Option<BinlogPosition>,
     checksums: bool,
     described: bool,
-    group: Group,
-    /// What names the transaction that is read.
+    group: TransactionPhase,
+    /// The GTID event of the current transaction.
     named: Option<GtidEvent>,
     sampler: Option<TransactionSampler>,
 }
 
 /// Where the follower stands in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Group {
+enum TransactionPhase {
     /// Between two transactions.
     Between,
     /// In one of which it is not known yet whether it is a single statement.
     Begun,
-    /// Behind BEGIN.
+    /// After BEGIN.
     Inside,
 }
 
 impl LogFollower {
-    /// Starts behind a position, which lies between transactions. Its server is the one followed.
+    /// Starts after a position, which lies between transactions. Its server is the one followed.
     pub fn new(from: BinlogPosition) -> Self {
         Self {
             place: from,
             asked: None,
             checksums: false,
             described: false,
-            group: Group::Between,
+            group: TransactionPhase::Between,
             named: None,
             sampler: None,
         }
@@ -65,7 +65,7 @@ impl LogFollower {
     /// Notes that the start is a place in the files of the server that is followed.
     ///
     /// A dump that is asked for by transactions begins at the head of a file and leaves out what was
-    /// asked to be left out. Some servers (MySQL 5.6) tell heartbeats the place of the last event that
+    /// asked to be left out. Some servers (MySQL 5.6) put into heartbeats the place of the last event that
     /// was sent, which then lies before the start. As long as no further transaction has come, the
     /// start is what was reached.
     pub fn resumed(mut self) -> Self {
@@ -73,7 +73,7 @@ impl LogFollower {
         self
     }
 
-    /// The place reached: behind the last event, while [`BinlogPosition::gtid`] holds the
+    /// The place reached: after the last event, while [`BinlogPosition::gtid`] holds the
     /// transactions that are complete.
     pub fn place(&self) -> &BinlogPosition {
         &self.place
@@ -81,7 +81,7 @@ impl LogFollower {
 
     /// Whether no transaction is open.
     pub fn is_between_transactions(&self) -> bool {
-        self.group == Group::Between
+        self.group == TransactionPhase::Between
     }
 
     /// Takes the next event of the dump, as sent, and appends what it means to `out`.
@@ -134,11 +134,11 @@ impl LogFollower {
         match role {
             EventRole::Heartbeat => {
                 self.heartbeat(&header, body)?;
-                if self.group == Group::Between {
+                if self.group == TransactionPhase::Between {
                     out.push_back(CapturedRecord {
                         flags: RecordFlags::HEARTBEAT,
                         source_time_us: now_us,
-                        position: Some(self.at_rest()),
+                        position: Some(self.boundary_position()),
                         payload: Bytes::new(),
                     });
                 }
@@ -171,11 +171,15 @@ impl LogFollower {
         self.advance(&header);
         match role {
             EventRole::TransactionName => {
-                if self.group != Group::Between {
+                if self.group != TransactionPhase::Between {
                     return Err(EventError::corrupt("a transaction begins inside another"));
                 }
                 let named = GtidEvent::parse(&header, body)?;
-                self.group = if named.begins { Group::Inside } else { Group::Begun };
+                self.group = if named.begins {
+                    TransactionPhase::Inside
+                } else {
+                    TransactionPhase::Begun
+                };
                 self.named = Some(named);
                 flags = RecordFlags::TXN_FIRST;
             }
@@ -184,25 +188,25 @@ impl LogFollower {
                 flags = self.statement(word, header.kind)?;
             }
             EventRole::End => {
-                if self.group == Group::Between {
+                if self.group == TransactionPhase::Between {
                     return Err(EventError::corrupt("a transaction ends that did not begin"));
                 }
                 flags = RecordFlags::TXN_LAST;
             }
             EventRole::WholeTransaction => {
-                if self.group != Group::Begun {
+                if self.group != TransactionPhase::Begun {
                     return Err(EventError::corrupt(
                         "a transaction payload without its GTID event",
                     ));
                 }
                 flags = RecordFlags::TXN_LAST;
             }
-            EventRole::StatementInput if self.group == Group::Between => {
-                self.group = Group::Begun;
+            EventRole::StatementInput if self.group == TransactionPhase::Between => {
+                self.group = TransactionPhase::Begun;
                 flags = RecordFlags::TXN_FIRST;
             }
-            EventRole::Body if self.group == Group::Between => {
-                // Statement texts for people may stand in front of BEGIN; nothing else may.
+            EventRole::Body if self.group == TransactionPhase::Between => {
+                // Statement texts for people may stand before BEGIN; nothing else may.
                 if !matches!(
                     header.kind,
                     event_kind::ROWS_QUERY | event_kind::MARIADB_ANNOTATE_ROWS
@@ -212,7 +216,7 @@ impl LogFollower {
                 return Ok(());
             }
             EventRole::Incident => {
-                return Err(EventError::of(
+                return Err(EventError::with_code(
                     codes::src::LOG_PURGED,
                     "the server notes here that events were lost, so the log has a gap",
                 ));
@@ -246,7 +250,8 @@ impl LogFollower {
     fn sample(&mut self, header: &EventHeader, flags: RecordFlags, event: &[u8]) {
         if flags.has(RecordFlags::TXN_FIRST) {
             let file = self.place.file_number().filter(|_| header.end != 0);
-            self.sampler = file.map(|file| TransactionSampler::new(file, beginning(header, &self.place)));
+            self.sampler =
+                file.map(|file| TransactionSampler::new(file, transaction_start(header, &self.place)));
         }
         if let Some(sampler) = &mut self.sampler {
             sampler.add(event);
@@ -301,7 +306,7 @@ impl LogFollower {
         Ok(())
     }
 
-    /// Moves behind the event. Headers hold only the low 32 bits of the offset.
+    /// Moves after the event. Headers hold only the low 32 bits of the offset.
     fn advance(&mut self, header: &EventHeader) {
         if header.end == 0 || header.is_artificial() {
             return;
@@ -339,10 +344,10 @@ impl LogFollower {
         };
         let file = file_name(file)?;
         if file == self.place.file {
-            if self.group == Group::Between {
+            if self.group == TransactionPhase::Between {
                 self.place.offset = self.place.offset.max(offset);
             }
-        } else if self.group == Group::Between && offset != 0 {
+        } else if self.group == TransactionPhase::Between && offset != 0 {
             self.move_to(file, offset);
         }
         Ok(())
@@ -355,7 +360,7 @@ impl LogFollower {
         out: &mut VecDeque<CapturedRecord>,
     ) -> Result<(), EventError> {
         let starts_file = header.kind == event_kind::FORMAT_DESCRIPTION && header.end != 0;
-        if self.group != Group::Between && (starts_file || header.kind == event_kind::ROTATE) {
+        if self.group != TransactionPhase::Between && (starts_file || header.kind == event_kind::ROTATE) {
             // The server died while it wrote the transaction.
             self.finish_group();
             out.push_back(CapturedRecord {
@@ -391,31 +396,31 @@ impl LogFollower {
         let text = word.unwrap_or_default();
         let begins = is_word(text, "BEGIN") || begins_with(text, "XA START") || begins_with(text, "XA BEGIN");
         match self.group {
-            Group::Between if begins => {
-                self.group = Group::Inside;
+            TransactionPhase::Between if begins => {
+                self.group = TransactionPhase::Inside;
                 Ok(RecordFlags::TXN_FIRST)
             }
-            Group::Between if is_word(text, "COMMIT") || is_word(text, "ROLLBACK") => {
+            TransactionPhase::Between if is_word(text, "COMMIT") || is_word(text, "ROLLBACK") => {
                 Err(EventError::corrupt("a transaction ends that did not begin"))
             }
-            Group::Between if kind == event_kind::EXECUTE_LOAD_QUERY => {
+            TransactionPhase::Between if kind == event_kind::EXECUTE_LOAD_QUERY => {
                 Ok(RecordFlags::TXN_FIRST.with(RecordFlags::TXN_LAST))
             }
-            Group::Between => Ok(RecordFlags::TXN_FIRST.with(RecordFlags::TXN_LAST)),
-            Group::Begun if begins => {
-                self.group = Group::Inside;
+            TransactionPhase::Between => Ok(RecordFlags::TXN_FIRST.with(RecordFlags::TXN_LAST)),
+            TransactionPhase::Begun if begins => {
+                self.group = TransactionPhase::Inside;
                 Ok(RecordFlags::default())
             }
-            Group::Begun => Ok(RecordFlags::TXN_LAST),
-            Group::Inside if is_word(text, "COMMIT") => Ok(RecordFlags::TXN_LAST),
-            Group::Inside if ends_in_rollback(text) => Ok(RecordFlags::TXN_ABORT),
-            Group::Inside => Ok(RecordFlags::default()),
+            TransactionPhase::Begun => Ok(RecordFlags::TXN_LAST),
+            TransactionPhase::Inside if is_word(text, "COMMIT") => Ok(RecordFlags::TXN_LAST),
+            TransactionPhase::Inside if ends_in_rollback(text) => Ok(RecordFlags::TXN_ABORT),
+            TransactionPhase::Inside => Ok(RecordFlags::default()),
         }
     }
 
     /// Counts the transaction as seen and leaves it.
     fn finish_group(&mut self) {
-        self.group = Group::Between;
+        self.group = TransactionPhase::Between;
         let Some(named) = self.named.take() else { return };
         match named.gtid {
             Some(Gtid::Mysql { server, tag, number }) => {
@@ -446,7 +451,7 @@ impl LogFollower {
     }
 
     /// The position between two transactions, which never lies before the start.
-    fn at_rest(&self) -> Position {
+    fn boundary_position(&self) -> Position {
         match &self.asked {
             Some(asked) if asked.gtid == self.place.gtid && self.place < *asked => {
                 Position::from(asked.clone())
@@ -519,7 +524,7 @@ mod tests {
             gtid: GtidState::None,
             proof: oms_core::ContinuityProof::default(),
         });
-        (follower.described, follower.checksums, follower.group) = (true, true, Group::Inside);
+        (follower.described, follower.checksums, follower.group) = (true, true, TransactionPhase::Inside);
         let mut out = VecDeque::new();
         follower.accept(intact.into(), 0, &mut out).unwrap();
         assert_eq!(out[0].payload.len(), summed);
@@ -527,7 +532,7 @@ mod tests {
         assert_eq!(failure.code(), codes::src::CORRUPT_EVENT);
     }
 
-    /// MySQL 5.6 tells heartbeats the place of the last event that it sent, not of those it skipped.
+    /// In heartbeats, MySQL 5.6 reports the offset of the last event that it sent, not of those it skipped.
     #[test]
     fn heartbeats_do_not_go_back_behind_the_start() {
         let file = b"log.000007";

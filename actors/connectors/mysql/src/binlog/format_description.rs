@@ -35,7 +35,7 @@ const RELIED_ON: [(u8, u8); 13] = [
 ];
 
 impl FormatDescription {
-    /// Reads the body (all behind the event header). A checksum may be behind it or not.
+    /// Reads the body (everything after the event header). A checksum may follow it or not.
     pub(crate) fn parse(body: &[u8]) -> Result<Self, EventError> {
         let mut r = BytesReader::new(body);
         let version = r.u16()?;
@@ -52,7 +52,7 @@ impl FormatDescription {
             )));
         }
         let server_version = String::from_utf8_lossy(name).into_owned();
-        // Behind the lengths: one byte for the checksum algorithm and four for a checksum, which
+        // After the lengths: one byte for the checksum algorithm and four for a checksum, which
         // are there even if the other events have none.
         let rest = r.rest();
         let knows_checksums = knows_checksums(&server_version);
@@ -86,7 +86,7 @@ impl FormatDescription {
     }
 }
 
-/// Only the version tells whether a description ends with a checksum algorithm: from MySQL 5.6.1 and MariaDB 5.3 on.
+/// Only the version shows whether a description ends with a checksum algorithm: from MySQL 5.6.1 and MariaDB 5.3 on.
 fn knows_checksums(version: &str) -> bool {
     let numbers = version.split(|c: char| !c.is_ascii_digit()).take(3);
     let numbers: Vec<u32> = numbers.map_while(|n| n.parse().ok()).collect();

@@ -37,7 +37,7 @@ impl GtidEvent {
                     let tag = Box::default();
                     Some(Gtid::Mysql { server, tag, number })
                 };
-                // From MySQL 5.7: two logical time stamps behind a type byte; from 8.0 the time of
+                // From MySQL 5.7: two logical time stamps after a type byte; from 8.0 the time of
                 // the commit. The top bit says that the original server's time follows.
                 let committed_us = match r.u8() {
                     Ok(2) => r

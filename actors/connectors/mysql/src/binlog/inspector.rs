@@ -21,14 +21,14 @@ use super::{
 };
 
 /// How much of the older files of the log is read for triggers that the account cannot see, and for how long.
-const HISTORY_BYTES: u64 = 512 << 20;
-const HISTORY_TIME: Duration = Duration::from_secs(30);
+const MAX_HISTORY_BYTES: u64 = 512 << 20;
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A statement that changes rows.
 #[derive(Debug)]
 pub(super) struct DmlStatement {
     access: ObjectAccess,
-    /// The databases of all tables that it opened, where the log tells.
+    /// The databases of all tables that it opened, where the log lists them.
     opened: Vec<String>,
     uses_temporary: bool,
     /// It has the form in which a server logs that a MEMORY table is empty.
@@ -44,7 +44,8 @@ pub(super) struct StatementInspector {
     longer: Option<TriggerHistory>,
 }
 
-struct Logged {
+/// A statement of the log, with its session's context.
+struct LoggedStatement {
     database: String,
     tokens: Option<Vec<Token>>,
     opened: Vec<String>,
@@ -52,7 +53,7 @@ struct Logged {
 }
 
 /// The statement of a record, unless it has none or one that frames a transaction.
-fn logged(record: &CapturedRecord, log: &LogStream) -> Result<Option<Logged>, Failure> {
+fn logged_statement(record: &CapturedRecord, log: &LogStream) -> Result<Option<LoggedStatement>, Failure> {
     let Ok((header, body)) = EventHeader::parse(&record.payload) else {
         return Ok(None);
     };
@@ -65,34 +66,35 @@ fn logged(record: &CapturedRecord, log: &LogStream) -> Result<Option<Logged>, Fa
     }
     let name = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let opened = event.session.databases.split(|b| *b == 0);
-    Ok(Some(Logged {
+    Ok(Some(LoggedStatement {
         database: name(event.database),
-        tokens: StatementText::of(&header, &event, record.flags.has(RecordFlags::TXN_LAST)).tokens(),
+        tokens: StatementText::from_event(&header, &event, record.flags.has(RecordFlags::TXN_LAST)).tokens(),
         opened: opened.filter(|bytes| !bytes.is_empty()).map(name).collect(),
         flags: header.flags,
     }))
 }
 
+/// An access to a table, view or routine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Use {
+enum ObjectUse {
     Write(TableWrite),
     Read(TableName),
     Call(RoutineCall),
 }
 
-/// The walk from a statement through all that it uses.
+/// A traversal of the objects that a statement uses, directly or indirectly.
 #[derive(Default)]
-struct Walk {
+struct DependencyWalk {
     /// Each with the object that uses it; `None` is the statement.
-    waiting: Vec<(Use, Option<String>)>,
-    seen: BTreeSet<Use>,
+    waiting: Vec<(ObjectUse, Option<String>)>,
+    seen: BTreeSet<ObjectUse>,
     effects: IndirectWrites,
-    /// What the account may not see, and the statement that lets it.
+    /// An object that is hidden from the account, and the statement that grants access.
     hidden: Option<(String, String)>,
 }
 
-impl Walk {
-    fn add(&mut self, used: Use, by: Option<&str>) {
+impl DependencyWalk {
+    fn add(&mut self, used: ObjectUse, by: Option<&str>) {
         if self.seen.insert(used.clone()) {
             self.waiting.push((used, by.map(str::to_owned)));
         }
@@ -102,30 +104,30 @@ impl Walk {
         if let (false, Some(by)) = (access.understood, by) {
             self.effects.anything = Some(format!("{by} is not understood"));
         }
-        let writes = access.writes.iter().cloned().map(Use::Write);
-        let reads = access.reads.iter().cloned().map(Use::Read);
+        let writes = access.writes.iter().cloned().map(ObjectUse::Write);
+        let reads = access.reads.iter().cloned().map(ObjectUse::Read);
         for used in writes
             .chain(reads)
-            .chain(access.calls.iter().cloned().map(Use::Call))
+            .chain(access.calls.iter().cloned().map(ObjectUse::Call))
         {
             self.add(used, by);
         }
     }
 
-    fn hide(&mut self, what: String, privileges: &str, database: &str) {
-        let grant = format!("GRANT {privileges} ON `{}`.*", database.replace('`', "``"));
+    fn note_hidden(&mut self, what: String, privileges: &str, database: &str) {
+        let grant = format!("GRANT {privileges} ON {}.*", oms_sql::quote_identifier(database));
         self.hidden.get_or_insert((what, grant));
     }
 }
 
 impl StatementInspector {
-    /// Takes the next statement, and tells whether its effects are to be found out.
+    /// Takes the next statement, and returns whether its effects must be determined.
     pub(super) fn read(
         &mut self,
         record: &CapturedRecord,
         log: &LogStream,
     ) -> Result<Option<DmlStatement>, Failure> {
-        let Some(logged) = logged(record, log)? else {
+        let Some(logged) = logged_statement(record, log)? else {
             return Ok(None);
         };
         let tokens = logged.tokens.as_deref();
@@ -148,7 +150,7 @@ impl StatementInspector {
         }))
     }
 
-    /// What the statement may write beside the tables that it names.
+    /// Determines what the statement may write beside the tables that it names.
     ///
     /// # Errors
     /// `OMS-SRC-0007` when the account may not see that. It is the capture that stops, so that a GRANT and a resume help.
@@ -157,20 +159,20 @@ impl StatementInspector {
         question: DmlStatement,
         log: &LogStream,
     ) -> Result<IndirectWrites, Failure> {
-        let mut walk = Walk::default();
+        let mut walk = DependencyWalk::default();
         walk.add_all(&question.access, None);
         while let Some((used, by)) = walk.waiting.pop() {
             match used {
-                Use::Write(write) => {
+                ObjectUse::Write(write) => {
                     walk.effects.tables.extend(by.map(|by| (write.table.clone(), by)));
                     Box::pin(self.write(&write, &question, log, &mut walk)).await?;
                 }
-                Use::Read(name) => {
+                ObjectUse::Read(name) => {
                     if let RelationLookup::View(view) = self.objects.relation(log.endpoint(), &name).await? {
-                        view_of(&name, view.as_deref(), None, &mut walk);
+                        add_view_uses(&name, view.as_deref(), None, &mut walk);
                     }
                 }
-                Use::Call(call) => {
+                ObjectUse::Call(call) => {
                     let kind = if call.procedure { "procedure" } else { "function" };
                     let what = format!("{kind} {}", call.name);
                     match self.objects.routine(log.endpoint(), &call).await? {
@@ -195,13 +197,13 @@ impl StatementInspector {
         write: &TableWrite,
         question: &DmlStatement,
         log: &LogStream,
-        walk: &mut Walk,
+        walk: &mut DependencyWalk,
     ) -> Result<(), Failure> {
         let table = &write.table;
         let (mut triggers, exists, is_seen, holds_checksums) =
             match self.objects.relation(log.endpoint(), table).await? {
                 RelationLookup::View(view) => {
-                    view_of(table, view.as_deref(), Some(write), walk);
+                    add_view_uses(table, view.as_deref(), Some(write), walk);
                     return Ok(());
                 }
                 RelationLookup::Table { in_memory: true, .. } if question.empties => return Ok(()),
@@ -231,14 +233,14 @@ impl StatementInspector {
         }
         let longer = self.longer.as_ref();
         if !is_known && !holds_checksums && !longer.is_some_and(|history| history.knows(table, exists)) {
-            walk.hide(
+            walk.note_hidden(
                 format!("the triggers of {table}"),
                 "SELECT, TRIGGER",
                 &table.database,
             );
         }
         let logged = [Some(&self.since_start), longer].into_iter().flatten();
-        triggers.extend(logged.flat_map(|history| history.of(table)).cloned());
+        triggers.extend(logged.flat_map(|history| history.triggers_on(table)).cloned());
         for trigger in triggers.iter().filter(|t| t.fired_by.overlaps(write.changes)) {
             walk.add_all(&trigger.access, Some(&format!("trigger {}", trigger.name)));
         }
@@ -247,20 +249,25 @@ impl StatementInspector {
 }
 
 /// A view calls its functions when it is read, and passes a write on to its tables.
-fn view_of(name: &TableName, view: Option<&ObjectAccess>, write: Option<&TableWrite>, walk: &mut Walk) {
+fn add_view_uses(
+    name: &TableName,
+    view: Option<&ObjectAccess>,
+    write: Option<&TableWrite>,
+    walk: &mut DependencyWalk,
+) {
     let what = format!("view {name}");
     let Some(view) = view else {
-        return walk.hide(what, "SELECT, SHOW VIEW", &name.database);
+        return walk.note_hidden(what, "SELECT, SHOW VIEW", &name.database);
     };
     walk.add_all(view, Some(&what));
     if let Some(&TableWrite { changes, .. }) = write {
         for table in view.reads.iter().cloned() {
-            walk.add(Use::Write(TableWrite { table, changes }), Some(&what));
+            walk.add(ObjectUse::Write(TableWrite { table, changes }), Some(&what));
         }
     }
 }
 
-fn conclude(question: &DmlStatement, walk: Walk) -> Result<IndirectWrites, EventError> {
+fn conclude(question: &DmlStatement, walk: DependencyWalk) -> Result<IndirectWrites, EventError> {
     let mut effects = walk.effects;
     let Some((what, grant)) = walk.hidden else {
         return Ok(effects);
@@ -276,7 +283,7 @@ fn conclude(question: &DmlStatement, walk: Walk) -> Result<IndirectWrites, Event
     if question.opened.is_empty() || !question.opened.iter().all(is_target) {
         let named = question.access.writes.first();
         let named = named.map_or(String::new(), |write| format!(" that writes {}", write.table));
-        return Err(EventError::of(
+        return Err(EventError::with_code(
             codes::src::LOG_FORMAT,
             format!(
                 "a statement{named} was logged as text, and {why}. A change of the project's tables in this form \
@@ -298,20 +305,20 @@ async fn longer_history(log: &LogStream) -> Result<TriggerHistory, Failure> {
         let mut bytes = 0;
         let older = files.iter().skip(1).take_while(|(_, size)| {
             bytes += size;
-            bytes <= HISTORY_BYTES
+            bytes <= MAX_HISTORY_BYTES
         });
         let first = older.last().map_or(&log.place().file, |(name, _)| name);
-        let mut stream = log.beside(first, FIRST_EVENT).await?;
+        let mut stream = log.open_second(first, FIRST_EVENT).await?;
         let mut history = TriggerHistory::default();
         while stream.place() < log.place() {
             let record = stream.next().await?;
-            if let Some(logged) = logged(&record, &stream)? {
+            if let Some(logged) = logged_statement(&record, &stream)? {
                 history.accept(&logged.database, logged.tokens.as_deref());
             }
         }
         Ok::<_, Failure>(history)
     };
-    match tokio::time::timeout(HISTORY_TIME, read).await {
+    match tokio::time::timeout(HISTORY_TIMEOUT, read).await {
         Ok(Ok(history)) => return Ok(history),
         Ok(Err(failure)) if failure.is_transient() => return Err(failure),
         Ok(Err(failure)) => tracing::warn!("the source's log cannot be searched for triggers: {failure}"),

@@ -13,7 +13,7 @@ use super::{
     event_header::{EventHeader, HEADER_LENGTH},
 };
 
-/// What every file begins with.
+/// The first bytes of every file.
 const MAGIC: &[u8] = b"\xfebin";
 
 /// The events of a file, as a server would send them. Ends with an error where the file breaks off

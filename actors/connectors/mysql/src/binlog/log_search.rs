@@ -15,14 +15,14 @@ use super::{
 use crate::connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure};
 
 /// How soon the server says that its log ends: somebody waits for it.
-const HEARTBEAT: Duration = Duration::from_millis(100);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct LogSearch<'a> {
     endpoint: &'a Endpoint,
     options: CaptureOptions,
     conn: Conn,
     info: ServerInfo,
-    /// What is committed after the search began lies behind this.
+    /// Transactions that commit after the search began lie after this position.
     pub(super) end: Position,
     /// The names and sizes of the log's files, the oldest first.
     pub(super) files: Vec<(String, u64)>,
@@ -35,7 +35,7 @@ impl<'a> LogSearch<'a> {
         Ok(Self {
             endpoint,
             options: CaptureOptions {
-                heartbeat: HEARTBEAT,
+                heartbeat: HEARTBEAT_INTERVAL,
                 own_writes: None,
                 ..options.clone()
             },
@@ -53,7 +53,7 @@ impl<'a> LogSearch<'a> {
     }
 
     /// The position at the beginning of a file, with the transactions before it.
-    pub(super) async fn beginning(&mut self, file: &str) -> Result<Position, Failure> {
+    pub(super) async fn file_start(&mut self, file: &str) -> Result<Position, Failure> {
         let at = |e| failure(e, Side::Source);
         let gtid = match self.info.flavor {
             Flavor::MariaDb => {
@@ -91,7 +91,7 @@ impl<'a> LogSearch<'a> {
 
     /// Reads from the beginning of a file, whose position it gives, too.
     pub(super) async fn read(&mut self, file: &str) -> Result<(TransactionScan, Position), Failure> {
-        let from = self.beginning(file).await?;
+        let from = self.file_start(file).await?;
         let capture = LogStream::open(self.endpoint, &self.options, &from).await?;
         let reading = TransactionScan {
             capture,

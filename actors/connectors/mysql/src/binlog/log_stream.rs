@@ -1,4 +1,4 @@
-//! The records of one dump connection, in the order of the log.
+//! Streams the records of one binary log dump connection, in log order.
 
 use std::{
     collections::VecDeque,
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::connection::{Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost};
 
-/// What MariaDB answers instead of 1236 when another reader has come under our number: its
+/// The error that MariaDB returns instead of 1236 when another reader has come under our number: its
 /// `ER_SLAVE_SAME_ID`.
 const SAME_SERVER_ID: u16 = 4052;
 /// How long the server may look for the start, which it does in silence. Meanwhile it is looked whether it can be
@@ -45,7 +45,7 @@ pub(super) struct LogStream {
 }
 
 impl LogStream {
-    /// Starts behind a position, as [`super::BinlogCapture::open`] describes.
+    /// Starts after a position, as [`super::BinlogCapture::open`] describes.
     pub(super) async fn open(
         endpoint: &Endpoint,
         options: &CaptureOptions,
@@ -89,7 +89,7 @@ impl LogStream {
 
     /// A second connection to the same server, from the beginning of a transaction or a file. Beyond the 4 GiB that the
     /// protocol can ask for it starts at the beginning of the file.
-    pub(super) async fn beside(&self, file: &str, offset: u64) -> Result<Self, Failure> {
+    pub(super) async fn open_second(&self, file: &str, offset: u64) -> Result<Self, Failure> {
         let from = Position::from(BinlogPosition {
             server: self.place().server.clone(),
             file: file.to_owned(),
@@ -128,13 +128,13 @@ impl LogStream {
         self.options.max_event
     }
 
-    /// The place reached: behind the last record.
+    /// The place reached: after the last record.
     pub(super) fn place(&self) -> &BinlogPosition {
         self.follower.place()
     }
 
     /// The next packet. A server that is at the end of its log says so by heartbeats. Before the first record it
-    /// may be looking for the start, without a word: then a server that cannot be reached is told from a busy one by
+    /// may be looking for the start, silently: then a server that cannot be reached is distinguished from a busy one by
     /// logins beside this connection.
     async fn packet(&mut self) -> Result<DumpPacket, Failure> {
         let silence = if self.started { self.silence } else { START_SILENCE };
@@ -155,10 +155,10 @@ impl LogStream {
         })
     }
 
-    fn refused(&self, error: ServerError) -> Failure {
+    fn dump_failure(&self, error: ServerError) -> Failure {
         let text = error.message.clone();
         let lower = text.to_ascii_lowercase();
-        // Behind every reason servers tell which events they read last, in words that mean no damage.
+        // Servers append to every reason which events they read last. That text does not indicate damage.
         let lower = lower.split("; the first event ").next().unwrap_or_default();
         let at = self.follower.place();
         if error.code == SAME_SERVER_ID {
@@ -170,7 +170,7 @@ impl LogStream {
         if error.code != 1236 {
             return failure(mysql_async::Error::Server(error), Side::Source).context(&self.place);
         }
-        let has = |words: &str| lower.contains(words);
+        let has = |phrase: &str| lower.contains(phrase);
         let wanted = match &at.gtid {
             GtidState::None => format!("wanted {}:{}", at.file, at.offset),
             _ => format!("wanted the changes after {at}"),
@@ -227,7 +227,7 @@ impl LogStream {
                     let context = |r: &CapturedRecord| r.flags.has(oms_core::RecordFlags::CONTEXT);
                     self.started |= self.ready.back().is_some_and(|r| !context(r));
                 }
-                DumpPacket::Error(error) => return Err(self.refused(error)),
+                DumpPacket::Error(error) => return Err(self.dump_failure(error)),
                 DumpPacket::End => {
                     return Err(Failure::new(
                         codes::src::UNREACHABLE,

@@ -14,12 +14,12 @@ pub(crate) enum ManagedRetention {
     Hours(u32),
     /// It is not set: files go as soon as the service has no use for them.
     Unset,
-    /// The service of this name does not tell, or not this account.
+    /// The named service does not report its retention, at least not to this account.
     Unknown(&'static str),
 }
 
 /// `None`: nothing shows that the server is managed.
-pub(crate) async fn ask(
+pub(crate) async fn query_retention(
     conn: &mut Conn,
     variables: &BTreeMap<String, String>,
 ) -> Result<Option<ManagedRetention>, Error> {

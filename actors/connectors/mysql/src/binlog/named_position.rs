@@ -9,7 +9,7 @@ use super::{CaptureOptions, log_search::LogSearch, place::files_text};
 use crate::connection::Endpoint;
 
 /// Begins a position that may lie inside a transaction.
-const RESUME: &str = "resume=";
+const RESUME_PREFIX: &str = "resume=";
 
 /// Where an offset lies among the transactions of its file.
 struct OffsetPlace {
@@ -21,22 +21,22 @@ struct OffsetPlace {
     is_inside: bool,
 }
 
-/// See [`oms_core::Source::position_named`].
+/// See [`oms_core::NamedPositions::position_named`].
 pub(crate) async fn position_named(
     endpoint: &Endpoint,
     options: &CaptureOptions,
     text: &str,
 ) -> Result<Position, Failure> {
     let mut search = LogSearch::open(endpoint, options).await?;
-    let found = match text.trim().strip_prefix(RESUME) {
-        Some(rest) => Box::pin(resumed(&mut search, rest)).await,
-        None => Box::pin(exact(&mut search, text)).await,
+    let found = match text.trim().strip_prefix(RESUME_PREFIX) {
+        Some(rest) => Box::pin(find_resume_position(&mut search, rest)).await,
+        None => Box::pin(find_exact_position(&mut search, text)).await,
     };
     search.close().await;
     found
 }
 
-async fn exact(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
+async fn find_exact_position(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
     let Some((file, offset)) = file_and_offset(text)? else {
         return after_gtids(search, text).await;
     };
@@ -56,7 +56,7 @@ async fn exact(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failu
 ///
 /// The offset goes first, because Debezium's set may already hold that transaction. The set shows whether the offset is one of
 /// this server's log, and takes its place after a failover.
-async fn resumed(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
+async fn find_resume_position(search: &mut LogSearch<'_>, text: &str) -> Result<Position, Failure> {
     let (place, gtids) = text
         .split_once(" gtids=")
         .map_or((text, None), |(place, gtids)| (place, Some(gtids)));
@@ -91,8 +91,8 @@ fn file_and_offset(text: &str) -> Result<Option<(&str, u64)>, Failure> {
     }
 }
 
-fn invalid(words: String) -> Failure {
-    Failure::new(codes::api::INVALID_ARGUMENT, words)
+fn invalid(message: String) -> Failure {
+    Failure::new(codes::api::INVALID_ARGUMENT, message)
 }
 
 async fn at_offset(search: &mut LogSearch<'_>, file: &str, offset: u64) -> Result<OffsetPlace, Failure> {
@@ -171,7 +171,7 @@ async fn after_gtids(search: &mut LogSearch<'_>, text: &str) -> Result<Position,
         )));
     }
     for (file, _) in search.files.clone().iter().rev() {
-        if !is_covered(&search.beginning(file).await?) {
+        if !is_covered(&search.file_start(file).await?) {
             continue;
         }
         let (mut scan, mut before) = search.read(file).await?;
@@ -179,18 +179,18 @@ async fn after_gtids(search: &mut LogSearch<'_>, text: &str) -> Result<Position,
             match scan.next().await? {
                 Some((_, after)) if is_covered(&after) => before = after,
                 _ => {
-                    let words = format!(
+                    let message = format!(
                         "the log never had exactly the transactions {compact}; the last position within them is {before}"
                     );
-                    return Err(invalid(words));
+                    return Err(invalid(message));
                 }
             }
         }
         return Ok(before);
     }
-    let words = format!(
+    let message = format!(
         "transactions after {compact} were purged; the log has {}",
         files_text(&search.files)
     );
-    Err(Failure::new(codes::src::LOG_PURGED, words))
+    Err(Failure::new(codes::src::LOG_PURGED, message))
 }

@@ -1,4 +1,4 @@
-//! Withholding rows until it is known whether they were committed. Pure.
+//! Withholds row events until it is known whether their transaction committed. No I/O.
 
 use std::ops::Range;
 
@@ -14,8 +14,8 @@ use super::{
     tokens::{ANSI_QUOTES, Tokens},
 };
 
-/// What a record in memory takes beside its bytes.
-const OVERHEAD: usize = 96;
+/// The memory that a record takes beside its bytes.
+const RECORD_OVERHEAD_BYTES: usize = 96;
 /// The flag of MariaDB's GTID event that stands for XA START, and where it is in the body.
 const MARIADB_PREPARED_XA: (usize, u8) = (12, 64);
 
@@ -43,7 +43,7 @@ impl WithheldEvents {
 
     /// Whether an event is given when the transaction is committed. Statements were given where they stood; `statements`
     /// asks for them again. Those that were rolled back count, too: they may have written tables without transactions.
-    pub(super) fn gives(&self, number: u64, event: &[u8], statements: bool) -> bool {
+    pub(super) fn is_emitted(&self, number: u64, event: &[u8], statements: bool) -> bool {
         let Ok((header, body)) = EventHeader::parse(event) else {
             return false;
         };
@@ -79,7 +79,7 @@ pub(super) enum RecordAction {
 }
 
 #[derive(Debug)]
-struct Open {
+struct OpenTransaction {
     withheld: WithheldEvents,
     savepoints: Savepoints,
     xid: Option<String>,
@@ -93,11 +93,11 @@ pub(super) struct OutcomeTracker {
     /// The offset and the first event of the last transaction that began.
     begin: Option<(u64, EventHeader)>,
     number: u64,
-    open: Option<Box<Open>>,
+    open: Option<Box<OpenTransaction>>,
 }
 
 /// Where the transaction begins whose first record has led to `place`.
-pub(super) fn beginning(first: &EventHeader, place: &BinlogPosition) -> u64 {
+pub(super) fn transaction_start(first: &EventHeader, place: &BinlogPosition) -> u64 {
     place.offset.saturating_sub(u64::from(first.size))
 }
 
@@ -134,7 +134,7 @@ impl OutcomeTracker {
         let (header, body) = EventHeader::parse(&record.payload)?;
         self.number += 1;
         if flags.has(RecordFlags::TXN_FIRST) {
-            (self.begin, self.number) = (Some((beginning(&header, place), header)), 0);
+            (self.begin, self.number) = (Some((transaction_start(&header, place), header)), 0);
             let (at, bit) = MARIADB_PREPARED_XA;
             if header.kind == event_kind::MARIADB_GTID && body.get(at).is_some_and(|flags| flags & bit != 0) {
                 self.withhold(place)?;
@@ -156,7 +156,7 @@ impl OutcomeTracker {
         };
         let withheld = &mut open.withheld;
         if let (EventRole::Body | EventRole::Statement, Some(events)) = (role, &mut withheld.events) {
-            withheld.bytes += record.payload.len() + OVERHEAD;
+            withheld.bytes += record.payload.len() + RECORD_OVERHEAD_BYTES;
             if withheld.bytes <= self.memory {
                 // A copy: the record is part of a larger buffer, which nothing would count.
                 events.push((self.number, Bytes::copy_from_slice(&record.payload)));
@@ -202,13 +202,13 @@ impl OutcomeTracker {
     }
 
     /// Withholds from the current record on, unless that has begun already.
-    fn withhold(&mut self, place: &BinlogPosition) -> Result<&mut Open, EventError> {
+    fn withhold(&mut self, place: &BinlogPosition) -> Result<&mut OpenTransaction, EventError> {
         let Some((offset, first)) = self.begin else {
             return Err(EventError::corrupt("a record outside of a transaction"));
         };
         let from = self.number;
         Ok(self.open.get_or_insert_with(|| {
-            Box::new(Open {
+            Box::new(OpenTransaction {
                 withheld: WithheldEvents {
                     file: place.file.clone(),
                     offset,

@@ -24,7 +24,7 @@ impl OwnWrites {
 
     /// Whether changes of tables without transactions, which are logged apart from the marker, are taken for a sink's. The COMMIT
     /// after them has their session's `sql_mode`.
-    pub(super) fn seems_made(&self, sql_mode: u64) -> bool {
+    pub(super) fn seems_own(&self, sql_mode: u64) -> bool {
         self.0.guesses() && (sql_mode & !STRICT_ALL_TABLES) == SINK_MODE
     }
 
@@ -46,7 +46,7 @@ impl OwnWrites {
     ///
     /// # Errors
     /// `OMS-SRC-0015` when the log leaves it out all the same.
-    pub(super) fn made(&self, change: &RowChange) -> Result<bool, EventError> {
+    pub(super) fn is_own_change(&self, change: &RowChange) -> Result<bool, EventError> {
         let component = [&change.before, &change.after]
             .into_iter()
             .flatten()
@@ -55,7 +55,7 @@ impl OwnWrites {
                 _ => None,
             });
         let Some(component) = component else {
-            return Err(EventError::of(
+            return Err(EventError::with_code(
                 codes::src::ROW_IMAGE,
                 format!("`{META_DATABASE}`.`{FENCE_TABLE}`: the log holds a row without its key"),
             ));

@@ -9,13 +9,13 @@ use super::{bytes_reader::BytesReader, error::EventError, event_header::HEADER_L
 
 /// Iterates over the events of a transaction payload. Holds one event and the decompressor's window in memory.
 pub(crate) struct PayloadReader {
-    stream: Stream,
+    stream: PayloadStream,
     event: Vec<u8>,
     left: u64,
     limit: usize,
 }
 
-enum Stream {
+enum PayloadStream {
     Plain(BufReader<Bytes>),
     Zstd(Box<Decoder<'static, std::io::BufReader<BufReader<Bytes>>>>),
 }
@@ -26,13 +26,13 @@ impl std::fmt::Debug for PayloadReader {
     }
 }
 
-const END: u64 = 0;
-const SIZE: u64 = 1;
-const COMPRESSION: u64 = 2;
+const FIELD_END: u64 = 0;
+const FIELD_SIZE: u64 = 1;
+const FIELD_COMPRESSION: u64 = 2;
 const UNCOMPRESSED_SIZE: u64 = 3;
 
-const ZSTD: u64 = 0;
-const NONE: u64 = 255;
+const COMPRESSION_ZSTD: u64 = 0;
+const COMPRESSION_NONE: u64 = 255;
 
 impl PayloadReader {
     /// Opens the body of a TRANSACTION_PAYLOAD event. Events above `limit` bytes are refused.
@@ -41,14 +41,14 @@ impl PayloadReader {
         let (mut size, mut compression, mut uncompressed) = (None, None, None);
         loop {
             let field = r.lenenc()?;
-            if field == END {
+            if field == FIELD_END {
                 break;
             }
             let value = r.lenenc_bytes()?;
             let number = BytesReader::new(value).lenenc()?;
             match field {
-                SIZE => size = Some(number),
-                COMPRESSION => compression = Some(number),
+                FIELD_SIZE => size = Some(number),
+                FIELD_COMPRESSION => compression = Some(number),
                 UNCOMPRESSED_SIZE => uncompressed = Some(number),
                 other => {
                     return Err(EventError::unknown(format!(
@@ -64,9 +64,9 @@ impl PayloadReader {
         }
         let payload = body.slice(body.len() - r.len()..);
         let stream = match compression {
-            Some(NONE) => Stream::Plain(payload.reader()),
-            Some(ZSTD) => Decoder::new(payload.reader())
-                .map(|d| Stream::Zstd(Box::new(d)))
+            Some(COMPRESSION_NONE) => PayloadStream::Plain(payload.reader()),
+            Some(COMPRESSION_ZSTD) => Decoder::new(payload.reader())
+                .map(|d| PayloadStream::Zstd(Box::new(d)))
                 .map_err(|e| EventError::corrupt(format!("a transaction payload: {e}")))?,
             other => {
                 return Err(EventError::unknown(format!(
@@ -76,7 +76,7 @@ impl PayloadReader {
         };
         let left = match (compression, uncompressed) {
             (_, Some(n)) => n,
-            (Some(NONE), None) => r.len() as u64,
+            (Some(COMPRESSION_NONE), None) => r.len() as u64,
             _ => return Err(EventError::corrupt("a transaction payload without its size")),
         };
         Ok(Self {
@@ -123,8 +123,8 @@ impl PayloadReader {
 
     fn read(&mut self, out: &mut [u8]) -> Result<usize, EventError> {
         let result = match &mut self.stream {
-            Stream::Plain(s) => s.read(out),
-            Stream::Zstd(s) => s.read(out),
+            PayloadStream::Plain(s) => s.read(out),
+            PayloadStream::Zstd(s) => s.read(out),
         };
         result.map_err(|e| EventError::corrupt(format!("a transaction payload cannot be inflated: {e}")))
     }

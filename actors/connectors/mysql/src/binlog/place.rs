@@ -62,16 +62,16 @@ pub async fn log_end(conn: &mut Conn, info: &ServerInfo) -> Result<Position, Fai
 }
 
 /// How long transactions that are in the log may take to be committed.
-const PATIENCE: Duration = Duration::from_secs(30);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two looks at them.
-const PAUSE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A position to begin at: [`current_position`], of which the offset and the GTID set of MySQL fit together.
 ///
 /// MySQL writes a transaction to the log before it counts it as executed. A capture by GTID delivers those that the
 /// set does not name, so none of them may lie before the offset. Therefore: the offset first; then every transaction
 /// that was being committed then (it owns its GTID from before it is written until it is committed) is waited for;
-/// then the set. What was committed meanwhile is in the set, and lies behind the offset: it was committed before
+/// then the set. What was committed meanwhile is in the set, and lies after the offset: it was committed before
 /// capture begins, and is not captured.
 ///
 /// # Errors
@@ -85,13 +85,13 @@ pub async fn start_position(conn: &mut Conn, info: &ServerInfo) -> Result<Positi
     let pending = owned(&variable(conn, "gtid_owned").await?)?;
     let mut still = pending.clone();
     while pending.difference(&still) != pending {
-        if begun.elapsed() > PATIENCE {
+        if begun.elapsed() > COMMIT_TIMEOUT {
             return Err(Failure::new(
                 codes::src::TRANSIENT,
                 "a transaction that is in the log is not committed for half a minute",
             ));
         }
-        sleep(PAUSE).await;
+        sleep(POLL_INTERVAL).await;
         still = owned(&variable(conn, "gtid_owned").await?)?;
     }
     let executed = variable(conn, "gtid_executed").await?;
@@ -121,7 +121,7 @@ pub async fn check_position(conn: &mut Conn, info: &ServerInfo, position: &Posit
     start(conn, info, position).await.map(drop)
 }
 
-/// Where a dump that continues behind `position` starts on this server, after checking that it can.
+/// Where a dump that continues after `position` starts on this server, after checking that it can.
 pub(crate) async fn start(
     conn: &mut Conn,
     info: &ServerInfo,
@@ -238,7 +238,7 @@ async fn check_files(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failu
     }
 }
 
-/// The same for a position that is looked up by transactions: only a file that is older than all
+/// Checks the files for a position that is looked up by transactions: only a file that is older than all
 /// that are there is a sign, because an intact log may have gone on to other files.
 async fn check_files_if_listed(conn: &mut Conn, from: &BinlogPosition) -> Result<(), Failure> {
     let files = files(conn).await?;

@@ -15,7 +15,7 @@ pub(crate) struct QueryEvent<'a> {
     pub(crate) database: &'a [u8],
     /// The statement.
     pub(crate) statement: std::borrow::Cow<'a, [u8]>,
-    /// What the log says of the session.
+    /// The logged session state.
     pub(crate) session: SessionState<'a>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct SessionState<'a> {
     pub(crate) auto_increment: Option<(u16, u16)>,
     /// Name of the time zone, logged if the statement depended on it.
     pub(crate) time_zone: Option<&'a [u8]>,
-    /// What the statement's time has behind whole seconds, logged if it depended on it.
+    /// The fractional seconds of the statement's time, logged if it depended on it.
     pub(crate) microseconds: u32,
     /// The databases of all tables that the statement opened, those of its triggers, views and functions included, each
     /// ended by a zero. Only MySQL logs them, and at most 16.
@@ -92,7 +92,7 @@ impl<'a> SessionState<'a> {
     fn read(status: &'a [u8]) -> Self {
         let mut state = Self::default();
         let mut r = BytesReader::new(status);
-        // What breaks off tells nothing more.
+        // Truncated data yields nothing more.
         let _ = state.take(&mut r);
         state
     }

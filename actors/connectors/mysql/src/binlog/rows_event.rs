@@ -23,7 +23,7 @@ impl<'a> ColumnBits<'a> {
     /// Bits of so many columns.
     #[inline]
     pub(crate) fn new(bytes: &'a [u8], columns: usize) -> Self {
-        // Bits behind the last column are not set by all servers alike.
+        // Bits after the last column are not set by all servers alike.
         let (whole, rest) = (columns / 8, columns % 8);
         let (whole, last) = bytes.split_at_checked(whole).unwrap_or((bytes, &[]));
         let last = last.first().map_or(0, |b| b & ((1u8 << rest) - 1));

@@ -4,8 +4,8 @@ use std::{collections::VecDeque, ops::Range};
 
 use super::error::EventError;
 
-/// Savepoints that are remembered, and rollbacks. The log does not tell when a savepoint is released.
-const MOST: usize = 500_000;
+/// Savepoints that are remembered, and rollbacks. The log does not show when a savepoint is released.
+const MAX_SAVEPOINTS: usize = 500_000;
 
 /// The savepoints of one transaction. Records are known by their number in it.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Savepoints {
 
 impl Savepoints {
     pub(super) fn set(&mut self, name: &str, number: u64) {
-        if self.set.len() == MOST {
+        if self.set.len() == MAX_SAVEPOINTS {
             self.set.pop_front();
         }
         self.set.push_back((name.to_lowercase().into(), number));
@@ -41,7 +41,7 @@ impl Savepoints {
         let from = *from;
         self.set.truncate(at + 1);
         while self.undone.pop_if(|last| last.start >= from).is_some() {}
-        if self.undone.len() == MOST {
+        if self.undone.len() == MAX_SAVEPOINTS {
             return Err(refuse("after too many others in one transaction"));
         }
         self.undone.push(from..number);

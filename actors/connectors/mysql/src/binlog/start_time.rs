@@ -7,7 +7,7 @@
 //!
 //! Reading every file would take hours, so the first file to scan is found by binary search. The scan may start at a
 //! file only if no earlier file holds such a timestamp. The file's own timestamp does not prove that, because the
-//! statement that filled the previous file may have begun long before. Its first transactions do: if [`ENOUGH`] of
+//! statement that filled the previous file may have begun long before. Its first transactions do: if [`SAMPLED_TRANSACTIONS`] of
 //! them, most of them short, are dated before the requested time, then all transactions before the file were committed
 //! before that time.
 
@@ -16,12 +16,12 @@ use oms_core::{CivilDateTime, Failure, Position, codes};
 use super::{CaptureOptions, log_search::LogSearch};
 use crate::connection::Endpoint;
 
-/// Transactions that tell when a file was begun.
-const ENOUGH: u32 = 16;
+/// The number of transactions that are read to date a file.
+const SAMPLED_TRANSACTIONS: u32 = 16;
 /// Bytes that are read of a file to find them.
 const PROBE_BYTES: usize = 64 << 20;
 
-/// The position in front of the first transaction that the log dates at this time, in microseconds since 1970, or later;
+/// The position before the first transaction that the log dates at this time, in microseconds since 1970, or later;
 /// the end of the log if there is none.
 ///
 /// # Errors
@@ -59,14 +59,14 @@ impl LogSearch<'_> {
     /// Whether it is certain enough that everything before a file is dated before the wanted time.
     async fn all_before_is_older(&mut self, file: &str, time_us: i64) -> Result<bool, Failure> {
         let (mut reading, _) = self.read(file).await?;
-        for _ in 0..ENOUGH {
+        for _ in 0..SAMPLED_TRANSACTIONS {
             let Some((last, _)) = reading.next().await? else {
                 return Ok(false);
             };
             if last.source_time_us >= time_us || reading.bytes > PROBE_BYTES {
                 return Ok(false);
             }
-            // More than seconds: the moment of the commit itself.
+            // More than seconds: the time of the commit itself.
             if last.source_time_us % 1_000_000 != 0 {
                 return Ok(true);
             }
@@ -101,7 +101,7 @@ impl LogSearch<'_> {
         ))
     }
 
-    /// The position in front of the first transaction of the wanted date, from the beginning of a file on.
+    /// The position before the first transaction of the wanted date, from the beginning of a file on.
     async fn first_in(&mut self, file: &str, time_us: i64) -> Result<Position, Failure> {
         let (mut reading, mut before) = self.read(file).await?;
         loop {

@@ -28,7 +28,7 @@ pub(crate) enum StatementClass {
     Framing,
     /// It undoes part of a transaction.
     PartialRollback,
-    /// It is known to change no definition of the project. What it does to rows is told by [`ProjectNames::written`].
+    /// It is known to change no definition of the project. [`ProjectNames::describe_writes`] gives its effect on rows.
     Other,
     /// It changed, or may have changed, the definition of something of the project.
     Definition,
@@ -114,7 +114,7 @@ impl ProjectNames {
         }
     }
 
-    /// The same, where rows of this database matter as much: a change of them that is logged as text is one that cannot be read.
+    /// Also watches the rows of this database: a change of them that is logged as text cannot be read.
     pub(crate) fn with_marks(mut self, database: &'static str) -> Self {
         self.marks = Some(database);
         self
@@ -145,11 +145,15 @@ impl ProjectNames {
                 .is_some_and(|marks| marks.eq_ignore_ascii_case(&name.database))
     }
 
-    /// What a statement that was logged as text may have written of the project, in words; `None` if nothing.
+    /// Describes what a statement that was logged as text may have written in the project; `None` if nothing.
     ///
     /// `effects` is what the capture found out about it. Without that, every table and function in a database of the
     /// project counts, since it may be a view or have triggers.
-    pub(crate) fn written(&self, access: &ObjectAccess, effects: Option<&IndirectWrites>) -> Option<String> {
+    pub(crate) fn describe_writes(
+        &self,
+        access: &ObjectAccess,
+        effects: Option<&IndirectWrites>,
+    ) -> Option<String> {
         if let Some(write) = access.writes.iter().find(|write| self.has_rows_of(&write.table)) {
             return Some(format!("writes {}", write.table));
         }
@@ -208,16 +212,16 @@ impl ProjectNames {
 
     /// Judges a statement executed with a default database. What is not known to be harmless counts as a
     /// change of a definition.
-    pub(crate) fn judge(&self, database: &str, tokens: &[Token]) -> StatementClass {
+    pub(crate) fn classify(&self, database: &str, tokens: &[Token]) -> StatementClass {
         if is_lookup_index(tokens) {
             return StatementClass::Other;
         }
-        Judge {
+        StatementClassifier {
             names: self,
             database,
             tokens: without_phase(tokens),
         }
-        .judge()
+        .classify()
     }
 }
 
@@ -241,14 +245,14 @@ fn without_phase(tokens: &[Token]) -> &[Token] {
     }
 }
 
-struct Judge<'a> {
+struct StatementClassifier<'a> {
     names: &'a ProjectNames,
     database: &'a str,
     tokens: &'a [Token],
 }
 
-impl Judge<'_> {
-    fn judge(mut self) -> StatementClass {
+impl StatementClassifier<'_> {
+    fn classify(mut self) -> StatementClass {
         let Some(Token::Word(verb)) = self.tokens.first() else {
             return match self.tokens {
                 [] | [Token::Symbol('('), ..] => StatementClass::Other,

@@ -9,7 +9,8 @@ use super::{
 
 /// The bits of `sql_mode` that act while a statement is parsed: also REAL_AS_FLOAT, PIPES_AS_CONCAT, IGNORE_SPACE, ORACLE,
 /// HIGH_NOT_PRECEDENCE and EMPTY_STRING_IS_NULL.
-const PARSING: u64 = ANSI_QUOTES | NO_BACKSLASH_ESCAPES | 1 | 1 << 1 | 1 << 3 | 1 << 9 | 1 << 29 | 1 << 32;
+const PARSING_MODES: u64 =
+    ANSI_QUOTES | NO_BACKSLASH_ESCAPES | 1 | 1 << 1 | 1 << 3 | 1 << 9 | 1 << 29 | 1 << 32;
 
 /// A statement in UTF-8, without MariaDB's `SET STATEMENT … FOR`. The server logs the settings of that prefix as if they
 /// were the session's.
@@ -24,7 +25,7 @@ pub(crate) struct StatementText {
 
 impl StatementText {
     /// `last`: the statement ends its group of events.
-    pub(crate) fn of(header: &EventHeader, event: &QueryEvent<'_>, last: bool) -> Self {
+    pub(crate) fn from_event(header: &EventHeader, event: &QueryEvent<'_>, last: bool) -> Self {
         let (bytes, mut session) = (&*event.statement, event.session);
         if is_generated(header, bytes, last) && std::str::from_utf8(bytes).is_ok() {
             (session.client_collation, session.connection_collation) = (None, None);
@@ -46,28 +47,28 @@ impl StatementText {
 
     /// Removes one `SET STATEMENT … FOR`, if the text begins with it.
     fn unwrap_once(&mut self) -> Option<()> {
-        let mut words = Tokens::new(&self.text, self.sql_mode);
-        if !(words.next()?.is("SET") && words.next()?.is("STATEMENT")) {
+        let mut lexer = Tokens::new(&self.text, self.sql_mode);
+        if !(lexer.next()?.is("SET") && lexer.next()?.is("STATEMENT")) {
             return None;
         }
         let (mut depth, mut sets_mode) = (0usize, false);
         loop {
-            match words.next()? {
+            match lexer.next()? {
                 Token::Symbol('(') => depth += 1,
                 Token::Symbol(')') => depth = depth.saturating_sub(1),
                 token if depth == 0 && token.is("FOR") => break,
                 token => sets_mode |= token.name().is_some_and(|n| n.eq_ignore_ascii_case("sql_mode")),
             }
         }
-        let rest = words.0.rest().trim_start();
+        let rest = lexer.0.rest().trim_start();
         let text = match rest.strip_prefix("*/") {
-            _ if !words.0.in_versioned_comment() => rest.to_owned(),
+            _ if !lexer.0.in_versioned_comment() => rest.to_owned(),
             Some(after) => after.trim_start().to_owned(),
             None => format!("/*! {rest}"),
         };
         if sets_mode {
             // It was parsed in the session's own mode, which is not logged. Only these would be misread unnoticed.
-            self.sql_mode &= !PARSING;
+            self.sql_mode &= !PARSING_MODES;
             self.exact &= !text.contains('\\') && !text.contains("||");
         }
         self.text = text;
@@ -123,14 +124,17 @@ mod tests {
 
     #[test]
     fn a_wrapped_mode_does_not_change_how_the_text_is_read() {
-        const STRICT: u64 = 1 << 22;
+        const STRICT_MODES: u64 = 1 << 22;
         let wrapped = |rest: &str| {
             unwrapped(
                 &format!("SET STATEMENT sql_mode='x' FOR {rest}"),
-                STRICT | ANSI_QUOTES,
+                STRICT_MODES | ANSI_QUOTES,
             )
         };
-        assert_eq!(wrapped("DROP TABLE t"), ("DROP TABLE t".into(), true, STRICT));
+        assert_eq!(
+            wrapped("DROP TABLE t"),
+            ("DROP TABLE t".into(), true, STRICT_MODES)
+        );
         assert!(!wrapped("ALTER TABLE t COMMENT 'a\\\\b'").1);
     }
 }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Answers that are kept, of each kind.
-const KEPT: usize = 10_000;
+const MAX_CACHED: usize = 10_000;
 
 /// The result of looking up a table name in the current catalog.
 #[derive(Clone, Debug)]
@@ -72,14 +72,14 @@ impl StoredObjects {
     }
 
     async fn session(&mut self, endpoint: &Endpoint) -> Result<&mut (Conn, Grants), Failure> {
-        if self.relations.len().max(self.routines.len()) >= KEPT {
+        if self.relations.len().max(self.routines.len()) >= MAX_CACHED {
             self.forget();
         }
         let session = match self.session.take() {
             Some(session) => session,
             None => {
                 let mut conn = connect(endpoint, Side::Source).await?;
-                let grants = asked(endpoint, Grants::of(&mut conn)).await?;
+                let grants = await_answer(endpoint, Grants::query(&mut conn)).await?;
                 (conn, grants)
             }
         };
@@ -95,7 +95,7 @@ impl StoredObjects {
             return Ok(known.clone());
         }
         let (conn, grants) = self.session(endpoint).await?;
-        let found = asked(endpoint, relation(conn, grants, name)).await?;
+        let found = await_answer(endpoint, relation(conn, grants, name)).await?;
         self.relations.insert(name.clone(), found.clone());
         Ok(found)
     }
@@ -109,13 +109,13 @@ impl StoredObjects {
             return Ok(known.clone());
         }
         let (conn, grants) = self.session(endpoint).await?;
-        let found = asked(endpoint, routine(conn, grants, call)).await?;
+        let found = await_answer(endpoint, routine(conn, grants, call)).await?;
         self.routines.insert(call.clone(), found.clone());
         Ok(found)
     }
 }
 
-async fn asked<T>(
+async fn await_answer<T>(
     endpoint: &Endpoint,
     question: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Failure> {
@@ -197,11 +197,11 @@ async fn routine(conn: &mut Conn, grants: &Grants, call: &RoutineCall) -> Result
 
 /// The row of a SHOW CREATE. `None`: there is no such object, or the account may not see it.
 async fn show(conn: &mut Conn, kind: &str, name: &TableName) -> Result<Option<Row>, Error> {
-    const ABSENT: [u16; 12] = [
+    const ABSENT_OBJECT_ERRORS: [u16; 12] = [
         1044, 1049, 1059, 1102, 1142, 1146, 1227, 1305, 1345, 1360, 1370, 1458,
     ];
     match conn.query_first(format!("SHOW CREATE {kind} {name}")).await {
-        Err(Error::Server(e)) if ABSENT.contains(&e.code) => Ok(None),
+        Err(Error::Server(e)) if ABSENT_OBJECT_ERRORS.contains(&e.code) => Ok(None),
         other => other,
     }
 }

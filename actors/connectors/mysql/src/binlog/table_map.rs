@@ -45,7 +45,7 @@ impl<'a> TableMapEvent<'a> {
         let columns = usize::try_from(r.lenenc()?).unwrap_or(usize::MAX);
         let types = r.take(columns)?;
         let metadata = r.lenenc_bytes()?;
-        // The bits for nullable columns must be there; the optional metadata behind may not.
+        // The bits for nullable columns must be there; the optional metadata after them may not.
         r.take(columns.div_ceil(8))?;
         Ok(Self {
             table_id,

@@ -99,7 +99,7 @@ impl TablePlan {
     }
 
     /// The first column, from 1, that a row with these columns lacks and a full image has.
-    pub(crate) fn missing(&self, present: ColumnBits<'_>) -> Option<usize> {
+    pub(crate) fn first_missing_column(&self, present: ColumnBits<'_>) -> Option<usize> {
         if present.count() == self.columns.len() {
             return None;
         }
@@ -116,7 +116,7 @@ impl TablePlan {
         self.columns.len()
     }
 
-    /// Reads what happened to one row and moves behind it.
+    /// Reads the change of one row and advances past it.
     pub(crate) fn read_change(
         &self,
         r: &mut BytesReader<'_>,
@@ -206,7 +206,7 @@ impl TablePlan {
         Ok(())
     }
 
-    /// Reads the row behind a partial update: JSON values may be changes to those of the row before,
+    /// Reads the row after a partial update: JSON values may be changes to those of the row before,
     /// which [`TablePlan::read_row`] read from `rows` just now.
     fn read_partial_row(
         &self,
@@ -260,7 +260,7 @@ impl TablePlan {
                         let before = before
                             .and_then(|&(_, start, end)| rows.get(start..end))
                             .ok_or_else(|| {
-                                EventError::of(
+                                EventError::with_code(
                                     codes::src::ROW_IMAGE,
                                     format!(
                                         "{}: the log holds changes of JSON column {} without the value they apply \

@@ -89,10 +89,10 @@ pub(crate) fn time(r: &mut BytesReader<'_>, digits: u8) -> Result<Duration, Even
 /// TIME with a fraction in MariaDB's own format: units of the fraction above the smallest time.
 pub(crate) fn mariadb_time(r: &mut BytesReader<'_>, digits: u8) -> Result<Duration, EventError> {
     const LENGTH: [usize; 7] = [3, 4, 4, 5, 5, 5, 6];
-    const LARGEST: i64 = 838 * 3600 + 59 * 60 + 59;
+    const MAX_TIME_SECONDS: i64 = 838 * 3600 + 59 * 60 + 59;
     let length = LENGTH.get(usize::from(digits)).copied().unwrap_or(6);
     let unit = 10i64.pow(6 - u32::from(digits.min(6)));
-    let zero = (LARGEST + 1) * (1_000_000 / unit);
+    let zero = (MAX_TIME_SECONDS + 1) * (1_000_000 / unit);
     let n = r.uint_be(length)? as i64 - zero;
     if n.abs() > zero {
         return Err(EventError::corrupt("a span of time is out of range"));

@@ -12,13 +12,13 @@ use super::{
     event_header::EventHeader,
     event_kind,
     log_stream::{FIRST_EVENT, LogStream},
-    outcome::{OutcomeTracker, RecordAction, WithheldEvents, beginning},
+    outcome::{OutcomeTracker, RecordAction, WithheldEvents, transaction_start},
 };
 
 /// Bytes in memory of the transaction that is read, and again of all prepared ones together.
-const MEMORY: usize = 16 << 20;
+const MEMORY_BUDGET_BYTES: usize = 16 << 20;
 /// Prepared transactions whose place is remembered. Others are searched for.
-const REMEMBERED: usize = 50_000;
+const MAX_REMEMBERED_PREPARES: usize = 50_000;
 
 /// The records of a log without the rows that were not committed.
 pub(super) struct CommittedStream {
@@ -27,14 +27,14 @@ pub(super) struct CommittedStream {
     /// By XA id.
     prepared: HashMap<String, Box<WithheldEvents>>,
     prepared_bytes: usize,
-    replay: Option<Box<Replay>>,
+    replay: Option<Box<WithheldReplay>>,
 }
 
 impl CommittedStream {
     pub(super) fn new(log: LogStream) -> Self {
         Self {
             log,
-            outcomes: OutcomeTracker::new(MEMORY),
+            outcomes: OutcomeTracker::new(MEMORY_BUDGET_BYTES),
             prepared: HashMap::new(),
             prepared_bytes: 0,
             replay: None,
@@ -70,7 +70,8 @@ impl CommittedStream {
                 RecordAction::Pass => return Ok(record),
                 RecordAction::Withhold => {}
                 RecordAction::Release(withheld) => {
-                    self.replay = Some(Box::pin(Replay::open(&self.log, withheld, false, record)).await?);
+                    self.replay =
+                        Some(Box::pin(WithheldReplay::open(&self.log, withheld, false, record)).await?);
                 }
                 RecordAction::Prepare(xid, withheld) => {
                     self.remember(xid, withheld);
@@ -87,10 +88,10 @@ impl CommittedStream {
 
     fn remember(&mut self, xid: String, mut withheld: Box<WithheldEvents>) {
         self.take(&xid);
-        if self.prepared_bytes + withheld.bytes > MEMORY {
+        if self.prepared_bytes + withheld.bytes > MEMORY_BUDGET_BYTES {
             withheld.forget_events();
         }
-        if self.prepared.len() < REMEMBERED {
+        if self.prepared.len() < MAX_REMEMBERED_PREPARES {
             self.prepared_bytes += withheld.bytes;
             self.prepared.insert(xid, withheld);
         }
@@ -105,13 +106,13 @@ impl CommittedStream {
     async fn commit(&mut self, xid: &str, mut last: CapturedRecord) -> Result<(), Failure> {
         // To a decoder it is a transaction like any other, whether it has rows of the project or not.
         let timestamp = EventHeader::parse(&last.payload).map_or(0, |(header, _)| header.timestamp);
-        last.payload = EventHeader::made_up(event_kind::XID, timestamp, 0, &[0; 8]);
+        last.payload = EventHeader::synthetic_event(event_kind::XID, timestamp, 0, &[0; 8]);
         let replay = async {
             let withheld = match self.take(xid) {
                 Some(withheld) => withheld,
                 None => self.search(xid).await?,
             };
-            Replay::open(&self.log, withheld, true, last).await
+            WithheldReplay::open(&self.log, withheld, true, last).await
         };
         let replay = replay
             .await
@@ -163,7 +164,7 @@ impl CommittedStream {
 
 /// The XA transactions that cross the ends of a file.
 #[derive(Default)]
-struct Crossing {
+struct CrossingXaTransactions {
     /// Prepared in it and not ended.
     open: HashMap<String, Box<WithheldEvents>>,
     /// Ended in it and prepared before.
@@ -171,10 +172,10 @@ struct Crossing {
 }
 
 /// Reads a file up to the transaction that begins at `end`.
-async fn read_file(log: &LogStream, file: &str, end: u64) -> Result<Crossing, Failure> {
-    let mut stream = log.beside(file, FIRST_EVENT).await?;
+async fn read_file(log: &LogStream, file: &str, end: u64) -> Result<CrossingXaTransactions, Failure> {
+    let mut stream = log.open_second(file, FIRST_EVENT).await?;
     let mut outcomes = OutcomeTracker::new(0);
-    let mut crossing = Crossing::default();
+    let mut crossing = CrossingXaTransactions::default();
     loop {
         let record = stream.next().await?;
         let place = stream.place();
@@ -195,21 +196,21 @@ async fn read_file(log: &LogStream, file: &str, end: u64) -> Result<Crossing, Fa
 }
 
 /// Gives what was withheld of a transaction.
-struct Replay {
+struct WithheldReplay {
     withheld: Box<WithheldEvents>,
-    events: Events,
+    events: ReplaySource,
     statements: bool,
     /// The record that commits.
     last: CapturedRecord,
 }
 
-enum Events {
+enum ReplaySource {
     Memory(std::vec::IntoIter<(u64, Bytes)>),
     /// With the number of the record that was read last.
     Log(Box<LogStream>, u64),
 }
 
-impl Replay {
+impl WithheldReplay {
     async fn open(
         log: &LogStream,
         mut withheld: Box<WithheldEvents>,
@@ -217,8 +218,8 @@ impl Replay {
         last: CapturedRecord,
     ) -> Result<Box<Self>, Failure> {
         let events = match withheld.events.take() {
-            Some(events) => Events::Memory(events.into_iter()),
-            None => Events::Log(Box::pin(reopen(log, &withheld)).await?, 0),
+            Some(events) => ReplaySource::Memory(events.into_iter()),
+            None => ReplaySource::Log(Box::pin(reopen(log, &withheld)).await?, 0),
         };
         Ok(Box::new(Self {
             withheld,
@@ -231,8 +232,8 @@ impl Replay {
     async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         loop {
             let next = match &mut self.events {
-                Events::Memory(events) => events.next(),
-                Events::Log(stream, number) => {
+                ReplaySource::Memory(events) => events.next(),
+                ReplaySource::Log(stream, number) => {
                     let record = stream.next().await?;
                     if record.flags.has(RecordFlags::TXN_ABORT) {
                         return Err(differs(&self.withheld));
@@ -245,7 +246,7 @@ impl Replay {
                 }
             };
             match next {
-                Some((number, event)) if !self.withheld.gives(number, &event, self.statements) => {}
+                Some((number, event)) if !self.withheld.is_emitted(number, &event, self.statements) => {}
                 next => return Ok(next.map(|(_, event)| event)),
             }
         }
@@ -254,7 +255,7 @@ impl Replay {
 
 /// A stream after the first record of a transaction that was read before.
 async fn reopen(log: &LogStream, withheld: &WithheldEvents) -> Result<Box<LogStream>, Failure> {
-    let mut stream = Box::new(log.beside(&withheld.file, withheld.offset).await?);
+    let mut stream = Box::new(log.open_second(&withheld.file, withheld.offset).await?);
     loop {
         let record = stream.next().await?;
         if record.flags.has(RecordFlags::HEARTBEAT) || stream.place().file != withheld.file {
@@ -262,7 +263,7 @@ async fn reopen(log: &LogStream, withheld: &WithheldEvents) -> Result<Box<LogStr
         }
         if record.flags.has(RecordFlags::TXN_FIRST)
             && let Ok((first, _)) = EventHeader::parse(&record.payload)
-            && beginning(&first, stream.place()) >= withheld.offset
+            && transaction_start(&first, stream.place()) >= withheld.offset
         {
             return if first == withheld.first {
                 Ok(stream)

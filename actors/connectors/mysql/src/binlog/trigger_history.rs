@@ -13,7 +13,7 @@ use super::{
 };
 
 /// Tables, databases and triggers that are remembered, of each.
-const MOST: usize = 20_000;
+const MAX_ENTRIES: usize = 20_000;
 const IF_EXISTS: [&str; 3] = ["IF", "NOT", "EXISTS"];
 
 /// A trigger, as far as its writes matter.
@@ -34,7 +34,7 @@ impl Trigger {
         let (table, body) = qualified(rest.get(1..)?, &name.database)?;
         Some(Self {
             name: TableName::new(&table.database, name.table),
-            fired_by: ChangeKinds::named(events),
+            fired_by: ChangeKinds::from_keywords(events),
             access: Arc::new(ObjectAccess::of_body(&table.database, body)),
             table,
         })
@@ -50,7 +50,7 @@ pub(super) struct TriggerHistory {
     triggers: Vec<Trigger>,
 }
 
-fn alike(a: &TableName, b: &TableName) -> bool {
+fn equal_ignoring_case(a: &TableName, b: &TableName) -> bool {
     a.table.to_lowercase() == b.table.to_lowercase() && a.database.to_lowercase() == b.database.to_lowercase()
 }
 
@@ -61,22 +61,25 @@ impl TriggerHistory {
         self.tables.contains(table) || exists && self.databases.contains(&table.database)
     }
 
-    pub(super) fn of<'h>(&'h self, table: &'h TableName) -> impl Iterator<Item = &'h Trigger> {
+    pub(super) fn triggers_on<'h>(&'h self, table: &'h TableName) -> impl Iterator<Item = &'h Trigger> {
         self.triggers
             .iter()
-            .filter(move |trigger| alike(&trigger.table, table))
+            .filter(move |trigger| equal_ignoring_case(&trigger.table, table))
     }
 
     /// Takes the next statement of the log. `None`: it could not be read.
     pub(super) fn accept(&mut self, database: &str, tokens: Option<&[Token]>) {
-        if tokens.and_then(|tokens| self.follow(database, tokens)).is_none() {
+        if tokens
+            .and_then(|tokens| self.apply_ddl(database, tokens))
+            .is_none()
+        {
             self.tables.clear();
             self.databases.clear();
         }
     }
 
     /// `None`: it may have created a trigger that is not noted.
-    fn follow(&mut self, database: &str, tokens: &[Token]) -> Option<()> {
+    fn apply_ddl(&mut self, database: &str, tokens: &[Token]) -> Option<()> {
         let [verb, after @ ..] = tokens else {
             return Some(());
         };
@@ -87,7 +90,7 @@ impl TriggerHistory {
         let is_certain = !rest.first().is_some_and(|t| t.is("IF"));
         let name = qualified(after_any(rest, &IF_EXISTS), database).map(|(name, _)| name);
         if verb.is("CREATE") && kind.is("TRIGGER") {
-            (self.triggers.len() < MOST).then_some(())?;
+            (self.triggers.len() < MAX_ENTRIES).then_some(())?;
             self.triggers.push(Trigger::parse(database, tokens)?);
         } else if verb.is("DROP") && kind.is("TRIGGER") {
             let name = name?;
@@ -95,23 +98,23 @@ impl TriggerHistory {
         } else if verb.is("CREATE") && kind.is("TABLE") && is_certain && !is_temporary {
             let name = name?;
             self.triggers.retain(|trigger| trigger.table != name);
-            if self.tables.len() < MOST {
+            if self.tables.len() < MAX_ENTRIES {
                 self.tables.insert(name);
             }
         } else if verb.is("CREATE") && kind.is("VIEW") {
             self.tables.remove(&name?);
         } else if verb.is("CREATE") && kind.is_any(&["DATABASE", "SCHEMA"]) && is_certain {
-            if self.databases.len() < MOST {
+            if self.databases.len() < MAX_ENTRIES {
                 self.databases.insert(name?.table);
             }
         } else if verb.is_any(&["RENAME", "ALTER"]) && tokens.iter().any(|t| t.is("RENAME")) {
-            self.renamed(database, rest)?;
+            self.apply_rename(database, rest)?;
         }
         Some(())
     }
 
     /// Triggers go with their table: any of the names may have those of any other now.
-    fn renamed(&mut self, database: &str, mut tokens: &[Token]) -> Option<()> {
+    fn apply_rename(&mut self, database: &str, mut tokens: &[Token]) -> Option<()> {
         let mut names = Vec::new();
         while let [_, after @ ..] = tokens {
             let found = qualified(tokens, database);
@@ -119,15 +122,19 @@ impl TriggerHistory {
             names.extend(found.map(|(name, _)| name));
         }
         self.tables
-            .retain(|table| !names.iter().any(|name| alike(name, table)));
-        let moved: Vec<Trigger> = names.iter().flat_map(|name| self.of(name)).cloned().collect();
+            .retain(|table| !names.iter().any(|name| equal_ignoring_case(name, table)));
+        let moved: Vec<Trigger> = names
+            .iter()
+            .flat_map(|name| self.triggers_on(name))
+            .cloned()
+            .collect();
         for trigger in moved {
             for name in names.iter().filter(|name| !name.table.eq_ignore_ascii_case("TO")) {
                 if !self
-                    .of(name)
+                    .triggers_on(name)
                     .any(|known| Arc::ptr_eq(&known.access, &trigger.access))
                 {
-                    (self.triggers.len() < MOST).then_some(())?;
+                    (self.triggers.len() < MAX_ENTRIES).then_some(())?;
                     self.triggers.push(Trigger {
                         table: name.clone(),
                         ..trigger.clone()
@@ -174,8 +181,11 @@ mod tests {
 
     #[test]
     fn triggers_come_go_and_move() {
-        let count =
-            |statements: &[&str], table: &str| history(statements).of(&TableName::new("o", table)).count();
+        let count = |statements: &[&str], table: &str| {
+            history(statements)
+                .triggers_on(&TableName::new("o", table))
+                .count()
+        };
         assert_eq!(count(&[TRIGGER], "X"), 1);
         assert_eq!(count(&[TRIGGER, "DROP TRIGGER IF EXISTS o.g"], "x"), 0);
         assert_eq!(count(&[TRIGGER, "ALTER TABLE x RENAME TO y"], "y"), 1);

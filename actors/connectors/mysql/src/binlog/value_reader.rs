@@ -31,7 +31,7 @@ pub(crate) fn read_value(
     match *plan {
         ColumnPlan::Signed { bytes: 4 } => row.push(Value::Int(i64::from(r.u32()? as i32))),
         ColumnPlan::Signed { bytes: 8 } => row.push(Value::Int(r.u64()? as i64)),
-        ColumnPlan::Text { prefix } => row.push(Value::Text(prefixed(r, prefix)?)),
+        ColumnPlan::Text { prefix } => row.push(Value::Text(read_length_prefixed(r, prefix)?)),
         _ => {
             // On copies: what a call may change lies in memory, and so would what the kinds above read and write.
             let (mut rest, mut values) = (*r, take(row));
@@ -43,14 +43,14 @@ pub(crate) fn read_value(
     Ok(())
 }
 
-/// Bytes behind their length.
+/// Reads length-prefixed bytes.
 #[inline]
-fn prefixed<'a>(r: &mut BytesReader<'a>, prefix: u8) -> Result<&'a [u8], UnexpectedEnd> {
+fn read_length_prefixed<'a>(r: &mut BytesReader<'a>, prefix: u8) -> Result<&'a [u8], UnexpectedEnd> {
     let n = r.uint(usize::from(prefix))? as usize;
     r.take(n)
 }
 
-/// The same for every kind.
+/// Reads a value of any kind: the general path of [`read_value`].
 fn read_other(
     plan: &ColumnPlan,
     r: &mut BytesReader<'_>,
@@ -65,8 +65,8 @@ fn read_other(
             ));
         }
         ColumnPlan::Unsigned { bytes } => row.push(Value::UInt(r.uint(usize::from(bytes))?)),
-        ColumnPlan::Text { prefix } => row.push(Value::Text(prefixed(r, prefix)?)),
-        ColumnPlan::Bytes { prefix } => row.push(Value::Bytes(prefixed(r, prefix)?)),
+        ColumnPlan::Text { prefix } => row.push(Value::Text(read_length_prefixed(r, prefix)?)),
+        ColumnPlan::Bytes { prefix } => row.push(Value::Bytes(read_length_prefixed(r, prefix)?)),
         ColumnPlan::Decimal { precision, scale } => {
             row.push(Value::Decimal(decimal::read(r, precision, scale, &mut [0; _])?));
         }
@@ -98,17 +98,17 @@ fn read_other(
             if n == length {
                 row.push(Value::Bytes(bytes));
             } else {
-                row.push(Value::Bytes(&padded(bytes, length)?));
+                row.push(Value::Bytes(&pad_to_length(bytes, length)?));
             }
         }
-        ColumnPlan::CompressedText { prefix } => row.push(Value::Text(&inflated(r, prefix)?)),
-        ColumnPlan::CompressedBytes { prefix } => row.push(Value::Bytes(&inflated(r, prefix)?)),
+        ColumnPlan::CompressedText { prefix } => row.push(Value::Text(&read_compressed(r, prefix)?)),
+        ColumnPlan::CompressedBytes { prefix } => row.push(Value::Bytes(&read_compressed(r, prefix)?)),
         ColumnPlan::Json => {
             scratch.clear();
             json::to_text(json_bytes(r)?, scratch)?;
             row.push(Value::Json(scratch));
         }
-        ColumnPlan::Geometry { prefix } => row.push(Value::Geometry(prefixed(r, prefix)?)),
+        ColumnPlan::Geometry { prefix } => row.push(Value::Geometry(read_length_prefixed(r, prefix)?)),
         ColumnPlan::Enum { bytes, members } => {
             let n = r.uint(usize::from(bytes))? as u16;
             if n > members {
@@ -122,20 +122,20 @@ fn read_other(
         ColumnPlan::Uuid => {
             let n = usize::from(r.u8()?);
             scratch.clear();
-            let uuid = uuid::Uuid::from_bytes(fixed(r.take(n)?)?);
+            let uuid = uuid::Uuid::from_bytes(pad_to_array(r.take(n)?)?);
             let _ = write!(scratch, "{}", uuid.hyphenated());
             row.push(Value::Text(scratch.as_bytes()));
         }
         ColumnPlan::Inet4 => {
             let n = usize::from(r.u8()?);
             scratch.clear();
-            let _ = write!(scratch, "{}", Ipv4Addr::from(fixed::<4>(r.take(n)?)?));
+            let _ = write!(scratch, "{}", Ipv4Addr::from(pad_to_array::<4>(r.take(n)?)?));
             row.push(Value::Text(scratch.as_bytes()));
         }
         ColumnPlan::Inet6 => {
             let n = usize::from(r.u8()?);
             scratch.clear();
-            write_inet6(&fixed(r.take(n)?)?, scratch);
+            write_inet6(&pad_to_array(r.take(n)?)?, scratch);
             row.push(Value::Text(scratch.as_bytes()));
         }
     }
@@ -160,7 +160,7 @@ pub(crate) fn json_bytes<'a>(r: &mut BytesReader<'a>) -> Result<&'a [u8], EventE
 }
 
 /// The log leaves out trailing zeros of fixed-length bytes.
-fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], EventError> {
+fn pad_to_array<const N: usize>(bytes: &[u8]) -> Result<[u8; N], EventError> {
     let mut out = [0; N];
     match out.get_mut(..bytes.len()) {
         Some(head) => head.copy_from_slice(bytes),
@@ -170,7 +170,7 @@ fn fixed<const N: usize>(bytes: &[u8]) -> Result<[u8; N], EventError> {
 }
 
 #[cold]
-fn padded(bytes: &[u8], length: usize) -> Result<Vec<u8>, EventError> {
+fn pad_to_length(bytes: &[u8], length: usize) -> Result<Vec<u8>, EventError> {
     if bytes.len() > length {
         return Err(EventError::corrupt("a BINARY value is longer than its column"));
     }
@@ -182,7 +182,7 @@ fn padded(bytes: &[u8], length: usize) -> Result<Vec<u8>, EventError> {
 /// A value of a MariaDB column with COMPRESSED: a byte that says how (0: not at all; else the
 /// algorithm in the high half, bit 3 for a raw stream, and the bytes of the length), the length,
 /// big endian, and the stream.
-fn inflated(r: &mut BytesReader<'_>, prefix: u8) -> Result<Vec<u8>, EventError> {
+fn read_compressed(r: &mut BytesReader<'_>, prefix: u8) -> Result<Vec<u8>, EventError> {
     let n = r.uint(usize::from(prefix))? as usize;
     let mut stored = BytesReader::new(r.take(n)?);
     if stored.is_empty() {

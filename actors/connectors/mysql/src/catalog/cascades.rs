@@ -1,4 +1,4 @@
-//! The foreign keys of tables that have CASCADE or SET NULL.
+//! Reads the foreign keys with CASCADE or SET NULL.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,13 +20,15 @@ impl Catalog<'_> {
     /// Whether the server's changes include the rows that foreign keys change. MySQL 9.6 moved foreign keys out of the engine,
     /// where they are logged; OceanBase's changes come from comparing rows.
     pub async fn logs_cascades(&mut self) -> Result<bool, Failure> {
-        const NATIVE: &str = "innodb_native_foreign_keys";
+        const NATIVE_KEYS_VARIABLE: &str = "innodb_native_foreign_keys";
         if self.flavor == Flavor::OceanBase {
             return Ok(true);
         }
-        let found = variables(self.conn, &[NATIVE]).await;
+        let found = variables(self.conn, &[NATIVE_KEYS_VARIABLE]).await;
         let found = found.map_err(|e| failure(e, self.side))?;
-        Ok(found.get(NATIVE).is_some_and(|v| v.eq_ignore_ascii_case("OFF")))
+        Ok(found
+            .get(NATIVE_KEYS_VARIABLE)
+            .is_some_and(|v| v.eq_ignore_ascii_case("OFF")))
     }
 
     /// Fills in [`TableSchema::cascades`].
@@ -62,11 +64,11 @@ impl Catalog<'_> {
                 .map_err(|e| failure(e, self.side).context(&table.name))?;
             let definition = shown.map(|row| text(&row, 1)).unwrap_or_default();
             for mut key in keys {
-                let Some(words) = keywords(&definition, &key.name) else {
+                let Some(clauses) = keywords(&definition, &key.name) else {
                     let detail = format!("{}: its definition lacks foreign key `{}`", table.name, key.name);
                     return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, detail));
                 };
-                (key.on_delete, key.on_update) = (action(&words, "DELETE"), action(&words, "UPDATE"));
+                (key.on_delete, key.on_update) = (action(&clauses, "DELETE"), action(&clauses, "UPDATE"));
                 table.cascades.push(key);
             }
         }
@@ -120,24 +122,24 @@ impl Catalog<'_> {
 /// The line of a foreign key in a table's definition, without its quoted names.
 fn keywords(definition: &str, key: &str) -> Option<String> {
     let (_, rest) = definition.split_once(&format!("\n  CONSTRAINT {} FOREIGN KEY (", quoted(key)))?;
-    let mut words = String::new();
+    let mut clauses = String::new();
     for part in rest.split('`').step_by(2) {
         match part.split_once('\n') {
-            Some((last, _)) => return Some(words + last),
-            None => words.push_str(part),
+            Some((last, _)) => return Some(clauses + last),
+            None => clauses.push_str(part),
         }
     }
     None
 }
 
-fn action(words: &str, event: &str) -> Option<CascadeAction> {
+fn action(clauses: &str, event: &str) -> Option<CascadeAction> {
     let actions = [
         ("CASCADE", CascadeAction::Cascade),
         ("SET NULL", CascadeAction::SetNull),
     ];
     let found = actions
         .into_iter()
-        .find(|(action, _)| words.contains(&format!(" ON {event} {action}")));
+        .find(|(action, _)| clauses.contains(&format!(" ON {event} {action}")));
     found.map(|(_, action)| action)
 }
 

@@ -118,9 +118,9 @@ fn tier(prefix: &str) -> Option<u8> {
     })
 }
 
-type Digits = (Option<u64>, Option<u64>);
+type PrecisionAndScale = (Option<u64>, Option<u64>);
 
-fn in_parentheses(full: &str) -> Option<Digits> {
+fn in_parentheses(full: &str) -> Option<PrecisionAndScale> {
     let inside = full.split_once('(')?.1.split_once(')')?.0;
     let mut parts = inside.split(',').map(|p| p.trim().parse::<u64>().ok());
     Some((parts.next()?, parts.next().flatten()))

@@ -33,8 +33,8 @@ impl Catalog<'_> {
                 .find(|column| column.name == name)
                 .and_then(members_of);
             if known.is_some_and(|known| is_renumbered(known, &text(&row, 1), self.flavor)) {
-                let words = format!("the members of column `{name}` of {} have changed", table.name);
-                return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, words));
+                let message = format!("the members of column `{name}` of {} have changed", table.name);
+                return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message));
             }
         }
         Ok(())

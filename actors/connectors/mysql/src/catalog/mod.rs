@@ -14,6 +14,7 @@ mod tables;
 pub use definitions::ViewDefinition;
 pub use objects::{Database, ForeignKey, ForeignKeyRule, Partitioning, SYSTEM_DATABASES, Trigger};
 pub use oms_core::{CatalogObject, ObjectType};
+pub(crate) use oms_sql::quote_identifier as quoted;
 pub use outline::{OutlineIndex, TableOutline, outline};
 pub use programs::{ProgramDefinition, StoredProgram, TRIGGER_GUARD};
 
@@ -89,9 +90,4 @@ fn optional_text(row: &Row, index: usize) -> Option<String> {
 /// An unsigned number of a result row.
 fn number(row: &Row, index: usize) -> Option<u64> {
     optional_text(row, index)?.parse().ok()
-}
-
-/// Quotes an identifier.
-pub(crate) fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }

@@ -14,7 +14,7 @@ pub struct TableOutline {
     pub indexes: Vec<OutlineIndex>,
     /// Names of foreign keys.
     pub foreign_keys: Vec<String>,
-    /// Names of checks and, where the server tells them, their conditions.
+    /// Names of checks and, where the server reports them, their conditions.
     pub checks: Vec<(String, String)>,
     /// Names of partitions.
     pub partitions: Vec<String>,

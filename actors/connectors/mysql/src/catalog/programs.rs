@@ -41,7 +41,7 @@ pub struct ProgramDefinition {
     pub name: String,
     /// The table of a trigger.
     pub table: String,
-    /// What `SHOW CREATE` prints. The texts in `information_schema` lose characters beyond U+FFFF.
+    /// The output of `SHOW CREATE`. The texts in `information_schema` lose characters beyond U+FFFF.
     pub statement: String,
     /// Its `sql_mode`.
     pub sql_mode: String,
@@ -111,8 +111,8 @@ impl Catalog<'_> {
                  WHERE routine_schema = ? AND routine_name = ? AND routine_type = 'PROCEDURE'",
             ),
             _ => {
-                let words = format!("{full} is a {kind}, which only MariaDB has");
-                return Err(Failure::new(codes::src::TYPE_NOT_SUPPORTED, words));
+                let message = format!("{full} is a {kind}, which only MariaDB has");
+                return Err(Failure::new(codes::src::TYPE_NOT_SUPPORTED, message));
             }
         };
         let show = format!("SHOW CREATE {keyword} {full}");

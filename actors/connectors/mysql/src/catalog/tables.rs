@@ -1,4 +1,4 @@
-//! [`oms_core::TableSchema`] from `information_schema`.
+//! Builds [`oms_core::TableSchema`] from `information_schema`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -36,7 +36,7 @@ type FoundParts = Vec<(Option<String>, Option<u32>)>;
 
 /// Everything found about the tables of one database.
 #[derive(Default)]
-struct Found {
+struct CatalogRows {
     /// Engine, rows, bytes.
     tables: HashMap<String, (String, u64, u64)>,
     columns: HashMap<String, Vec<(Column, Option<String>)>>,
@@ -44,7 +44,7 @@ struct Found {
     keys: HashMap<String, BTreeMap<String, FoundParts>>,
 }
 
-impl Found {
+impl CatalogRows {
     fn columns_of(&self, name: &TableName) -> impl Iterator<Item = &(Column, Option<String>)> {
         self.columns.get(&name.table).into_iter().flatten()
     }
@@ -107,7 +107,7 @@ impl Catalog<'_> {
             by_database.entry(&name.database).or_default().insert(&name.table);
         }
         let fold = self.folds_case().await?;
-        let mut found: HashMap<&str, Found> = HashMap::new();
+        let mut found: HashMap<&str, CatalogRows> = HashMap::new();
         for (database, tables) in &by_database {
             found.insert(database, self.find(database, tables).await?);
         }
@@ -166,8 +166,8 @@ impl Catalog<'_> {
         Ok(rows.first().and_then(|r| number(r, 0)).is_some_and(|n| n != 0))
     }
 
-    async fn find(&mut self, database: &str, tables: &BTreeSet<&str>) -> Result<Found, Failure> {
-        let mut found = Found::default();
+    async fn find(&mut self, database: &str, tables: &BTreeSet<&str>) -> Result<CatalogRows, Failure> {
+        let mut found = CatalogRows::default();
         if tables.len() <= FEW_TABLES {
             for table in tables {
                 self.find_some(&mut found, database, Some(table)).await?;
@@ -180,7 +180,7 @@ impl Catalog<'_> {
 
     async fn find_some(
         &mut self,
-        found: &mut Found,
+        found: &mut CatalogRows,
         database: &str,
         table: Option<&str>,
     ) -> Result<(), Failure> {
@@ -272,7 +272,7 @@ impl Catalog<'_> {
     }
 
     /// Puts a table together.
-    async fn assemble(&mut self, name: TableName, all: &Found) -> Result<TableSchema, Failure> {
+    async fn assemble(&mut self, name: TableName, all: &CatalogRows) -> Result<TableSchema, Failure> {
         let columns: Vec<Column> = all.columns_of(&name).map(|(c, _)| c.clone()).collect();
         let mut keys = Vec::new();
         if let Some(found) = all.keys.get(&name.table) {

@@ -40,7 +40,7 @@ pub enum TlsMode {
     Verify,
 }
 
-/// Which end of a project a connection is for: decides the area of its error codes.
+/// The end of a project that a connection is for. It decides the area of the error codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     /// Reads.

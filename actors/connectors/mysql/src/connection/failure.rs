@@ -115,7 +115,7 @@ fn column_in(text: &str) -> &str {
 /// recognised by number and text together.
 pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
     let text = e.message.to_ascii_lowercase();
-    let has = |words: &str| text.contains(words);
+    let has = |phrase: &str| text.contains(phrase);
     match e.code {
         1045 if has("ssl") || has("secure transport") => ErrorClass::TlsRequired,
         3159 | 4031 | 1524 | 1525 if has("insecure transport") => ErrorClass::TlsRequired,
@@ -148,7 +148,7 @@ pub(crate) fn server_meaning(e: &ServerError) -> ErrorClass {
         }
         // Too many connections or threads, out of memory, shutting down.
         1037 | 1040 | 1041 | 1135 | 1203 | 1226 | 1053 | 1077..=1080 | 4040 => ErrorClass::Transient,
-        // Broken connections that the server still could tell about.
+        // Broken connections that the server still could report.
         1152..=1161 | 1184 | 1927 | 2006 | 2013 | 4031 if e.code != 1153 => ErrorClass::Unreachable,
         // Read-only for now: a fail-over or an operator is at work.
         1290 | 1836 | 3100 if has("read-only") || has("read only") || has("read_only") => {
@@ -193,7 +193,7 @@ fn tls_meaning(e: &rustls::Error) -> ErrorClass {
     }
 }
 
-/// What an error of a stream means. A TLS failure inside it arrives as an I/O error that wraps it.
+/// Classifies an I/O error. A TLS failure inside it arrives as an I/O error that wraps it.
 pub(crate) fn io_meaning(e: &io::Error) -> ErrorClass {
     if let Some(tls) = e
         .get_ref()

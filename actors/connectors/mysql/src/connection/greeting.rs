@@ -21,16 +21,16 @@ pub(crate) enum ProbeResult {
     Nothing,
 }
 
-const STEP: Duration = Duration::from_secs(3);
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Connects and listens, and speaks only if the other side keeps silent. For the diagnosis after a
 /// failed connection, not for the normal path: a server counts aborted handshakes.
 pub(crate) async fn ask(host: &str, port: u16) -> ProbeResult {
     let mut first = [0u8; 5];
-    let Ok(Ok(mut stream)) = timeout(STEP, TcpStream::connect((host, port))).await else {
+    let Ok(Ok(mut stream)) = timeout(STEP_TIMEOUT, TcpStream::connect((host, port))).await else {
         return ProbeResult::Nothing;
     };
-    match timeout(STEP, stream.read_exact(&mut first)).await {
+    match timeout(STEP_TIMEOUT, stream.read_exact(&mut first)).await {
         Ok(Ok(_)) => return classify(first),
         Ok(Err(_)) => return ProbeResult::Nothing,
         Err(_) => {}
@@ -43,14 +43,14 @@ pub(crate) async fn ask(host: &str, port: u16) -> ProbeResult {
         (b"GET / HTTP/1.0\r\n\r\n", "HTTP"),
     ];
     for (probe, name) in probes {
-        let Ok(Ok(mut stream)) = timeout(STEP, TcpStream::connect((host, port))).await else {
+        let Ok(Ok(mut stream)) = timeout(STEP_TIMEOUT, TcpStream::connect((host, port))).await else {
             return ProbeResult::Nothing;
         };
         if stream.write_all(probe).await.is_err() {
             continue;
         }
         let mut answer = [0u8; 5];
-        let Ok(Ok(n)) = timeout(STEP, stream.read(&mut answer)).await else {
+        let Ok(Ok(n)) = timeout(STEP_TIMEOUT, stream.read(&mut answer)).await else {
             continue;
         };
         let answer = answer.get(..n).unwrap_or_default();

@@ -1,11 +1,11 @@
-//! The errors of an OceanBase cluster that pass by themselves, for every session at either end.
+//! Recognizes the transient errors of an OceanBase cluster, for every session at either end.
 //!
 //! Numbers and texts are from `src/share/ob_errno.def`, and the selection from `src/observer/mysql/ob_query_retry_ctrl.cpp`, in
 //! oceanbase/seekdb at 2c524b54.
 
 /// Whether an error is transient. `text` is in lower case. Where other servers use a number too, the text decides.
 pub(super) fn is_transient(number: u16, text: &str) -> bool {
-    let words: &[&str] = match number {
+    let phrases: &[&str] = match number {
         4012 => &["timeout", "rpc"],
         4013 | 4030 => &["memory"],
         // A queue is full.
@@ -35,5 +35,5 @@ pub(super) fn is_transient(number: u16, text: &str) -> bool {
         6001 | 6002 | 6004..=6006 | 6210 | 6211 | 6213 | 6224..=6226 => return true,
         _ => &[],
     };
-    words.iter().any(|word| text.contains(word))
+    phrases.iter().any(|phrase| text.contains(phrase))
 }

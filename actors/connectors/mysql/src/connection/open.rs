@@ -1,4 +1,4 @@
-//! Opening a connection.
+//! Opens a connection: login, TLS and session settings, each within a time limit.
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::wire::login;
 /// How long opening a connection may take, from name resolution to the end of the login.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long the dozen statements that set a session up may take together.
+/// How long the statements that set a session up may take together.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The protocol's own limit. The driver otherwise refuses to *read* rows longer than the server's
@@ -33,7 +33,7 @@ const PREPARED_STATEMENTS: usize = 24;
 const ACCESS_DENIED: u16 = 1045;
 
 /// How often a login that the driver spoils is tried; all fail once in 2^48 times.
-const LOGINS: usize = 6;
+const MAX_LOGIN_ATTEMPTS: usize = 6;
 
 /// Opens a connection and prepares its session.
 ///
@@ -44,7 +44,7 @@ const LOGINS: usize = 6;
 /// a minute, and affected rows count rows *found*.
 ///
 /// # Errors
-/// `OMS-SRC-0001` to `-0004` or `OMS-DST-0001` to `-0004`, as far as the cause can be told. One that nobody answered says
+/// `OMS-SRC-0001` to `-0004` or `OMS-DST-0001` to `-0004`, as far as the cause can be determined. One that nobody answered says
 /// how long that lasted.
 pub async fn connect(endpoint: &Endpoint, side: Side) -> Result<Conn, Failure> {
     let place = format!("{}:{}", endpoint.host, endpoint.port);
@@ -94,10 +94,10 @@ async fn open(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Opt
 }
 
 /// The driver cuts a zero byte off the end of the random nonce of MariaDB's ed25519 and parsec, so one such login in 256 fails:
-/// with ed25519 as if the password were wrong, with parsec by a panic. These are tried again. Our own client tells whether the
+/// with ed25519 as if the password were wrong, with parsec by a panic. These are tried again. Our own client shows whether the
 /// password is right, so that a wrong one is sent only once more.
 async fn log_in(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, Error> {
-    for _ in 0..LOGINS {
+    for _ in 0..MAX_LOGIN_ATTEMPTS {
         let login = Conn::new(options(endpoint, tls, side));
         match AssertUnwindSafe(login).catch_unwind().await {
             Ok(Err(Error::Server(refusal))) if refusal.code == ACCESS_DENIED => {
@@ -113,8 +113,8 @@ async fn log_in(endpoint: &Endpoint, tls: TlsMode, side: Side) -> Result<Conn, E
             Err(_) => {}
         }
     }
-    let words = "the driver cannot log in to this account; with ed25519 or parsec it needs a password that is not empty";
-    Err(Error::Other(words.into()))
+    let message = "the driver cannot log in to this account; with ed25519 or parsec it needs a password that is not empty";
+    Err(Error::Other(message.into()))
 }
 
 fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> OptsBuilder {
@@ -147,7 +147,7 @@ fn options(endpoint: &Endpoint, tls: TlsMode, side: Side) -> OptsBuilder {
         .ssl_opts(ssl)
 }
 
-/// Finds the cause behind a failed connection.
+/// Finds the cause of a failed connection.
 async fn explain(endpoint: &Endpoint, side: Side, error: Option<Error>, begun: Instant) -> Failure {
     let of = |meaning: ErrorClass, detail: String| Failure::new(meaning.code(side), detail);
     let Some(error) = error else {
@@ -182,23 +182,23 @@ async fn explain(endpoint: &Endpoint, side: Side, error: Option<Error>, begun: I
         }
         return failure(error, side);
     }
-    let told = failure(error, side);
+    let reported = failure(error, side);
     let unclear = [
         ErrorClass::Unreachable.code(side),
         ErrorClass::WrongProtocol.code(side),
         ErrorClass::StatementFailed.code(side),
         ErrorClass::TlsRequired.code(side),
     ];
-    if !unclear.contains(&told.code()) {
-        return told;
+    if !unclear.contains(&reported.code()) {
+        return reported;
     }
     match ask(&endpoint.host, endpoint.port).await {
         ProbeResult::Other(name) => of(ErrorClass::WrongProtocol, format!("{name} answers here")),
-        ProbeResult::Nothing => of(ErrorClass::Unreachable, told.detail().to_owned()),
+        ProbeResult::Nothing => of(ErrorClass::Unreachable, reported.detail().to_owned()),
         // The server speaks MySQL, so what failed is the connection.
-        ProbeResult::Mysql if told.code() == ErrorClass::WrongProtocol.code(side) => {
-            of(ErrorClass::Unreachable, told.detail().to_owned())
+        ProbeResult::Mysql if reported.code() == ErrorClass::WrongProtocol.code(side) => {
+            of(ErrorClass::Unreachable, reported.detail().to_owned())
         }
-        ProbeResult::Mysql | ProbeResult::Silent => told,
+        ProbeResult::Mysql | ProbeResult::Silent => reported,
     }
 }

@@ -32,10 +32,10 @@ const TICK: Duration = Duration::from_millis(500);
 const SILENT_TICKS: u32 = 11;
 
 /// Ends when its server is lost, with the time of the last answer.
-type Probe = BoxFuture<'static, Option<Instant>>;
+type LivenessProbe = BoxFuture<'static, Option<Instant>>;
 
 /// The running probes by host and port. Each is driven by its waiters, and ends with the last of them.
-static PROBES: Mutex<BTreeMap<String, WeakShared<Probe>>> = Mutex::new(BTreeMap::new());
+static PROBES: Mutex<BTreeMap<String, WeakShared<LivenessProbe>>> = Mutex::new(BTreeMap::new());
 
 /// Returns when the server cannot be reached: a new connection is refused twice or gets not a single byte, which is known
 /// within 7.5 seconds. A server that answers at all may take as long as it needs. Cancel safe.
@@ -50,7 +50,7 @@ pub(crate) async fn lost(endpoint: &Endpoint, side: Side) -> Failure {
     failure(Error::Io(IoError::Io(error)), side).lasting_for(answered.elapsed())
 }
 
-fn shared_probe(endpoint: &Endpoint) -> Shared<Probe> {
+fn shared_probe(endpoint: &Endpoint) -> Shared<LivenessProbe> {
     let mut probes = PROBES.lock().unwrap_or_else(PoisonError::into_inner);
     probes.retain(|_, probe| probe.upgrade().is_some_and(|probe| probe.peek().is_none()));
     if let Some(running) = probes.get(&endpoint.place()).and_then(WeakShared::upgrade) {
@@ -97,7 +97,7 @@ async fn greeted(endpoint: &Endpoint) -> Option<TcpStream> {
     None
 }
 
-/// What is asked of a server, unless that cannot be reached meanwhile: see [`lost`].
+/// Awaits a request, unless its server becomes unreachable meanwhile: see [`lost`].
 pub(crate) async fn unless_lost<T>(
     endpoint: &Endpoint,
     side: Side,

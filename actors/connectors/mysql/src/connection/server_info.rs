@@ -35,7 +35,7 @@ impl Flavor {
         }
     }
 
-    /// Its name for people.
+    /// Its display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Mysql => "MySQL",
@@ -51,7 +51,7 @@ impl Flavor {
 pub struct ServerInfo {
     /// The family member.
     pub flavor: Flavor,
-    /// `VERSION()`, with `@@version_comment` behind it.
+    /// `VERSION()`, followed by `@@version_comment`.
     pub version: String,
     /// Identity, as used in positions: `server_uuid` where there is one, else `server_id@hostname`.
     pub server: String,
@@ -83,10 +83,16 @@ impl ServerInfo {
     }
 
     async fn ask(conn: &mut Conn) -> Result<Self, Error> {
-        let version: String = conn
-            .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
-            .await?
-            .unwrap_or_default();
+        let rows: Vec<(Option<String>, Option<String>, Option<String>)> = conn
+            .query(
+                "SELECT CONCAT(VERSION(), ' ', @@version_comment), @@global.sql_mode, character_set_name \
+                 FROM information_schema.character_sets",
+            )
+            .await?;
+        let (version, sql_mode, _) = rows.first().cloned().unwrap_or_default();
+        let version = version.unwrap_or_default();
+        let charsets = rows.into_iter().filter_map(|row| row.2);
+        let charsets: BTreeSet<String> = charsets.map(|name| name.to_ascii_lowercase()).collect();
         let variables = variables(
             conn,
             &[
@@ -110,12 +116,6 @@ impl ServerInfo {
                 format!("{server_id}@{host}")
             }
         };
-        let sql_mode: Option<String> = conn.query_first("SELECT @@global.sql_mode").await?;
-        let charsets = names(
-            conn,
-            "SELECT character_set_name FROM information_schema.character_sets",
-        )
-        .await?;
         Ok(Self {
             flavor: Flavor::of(&version),
             version,

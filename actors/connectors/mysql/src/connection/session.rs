@@ -1,5 +1,7 @@
 //! The session variables that are set on every new connection.
 
+use std::collections::VecDeque;
+
 use mysql_async::{Conn, Error, prelude::Queryable};
 
 use super::{Flavor, Side};
@@ -21,31 +23,103 @@ pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<(), Error> {
         .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
         .await?;
     let flavor = Flavor::of(&version.unwrap_or_default());
-    for statement in required_settings(side) {
-        conn.query_drop(statement).await?;
-    }
-    let optional = optional_settings(flavor, side);
-    // MariaDB nearly always takes them all, and a switchover opens about a hundred sessions while writes are stopped.
-    if flavor == Flavor::MariaDb {
-        match conn.query_drop(as_one_statement(&optional)).await {
-            Err(error) if is_missing_setting(&error) => {}
-            done => return done,
-        }
-    }
-    for statement in optional {
-        optional_statement(conn, statement).await?;
+    let mut setup = SessionSetup::new(flavor, side);
+    while let Some(statement) = setup.statement() {
+        let outcome = conn.query_drop(statement).await;
+        setup.advance(outcome)?;
     }
     Ok(())
 }
 
-fn as_one_statement(settings: &[&str]) -> String {
-    const SET: &str = "SET SESSION ";
-    let assignments: Vec<&str> = settings.iter().map(|s| s.trim_start_matches(SET)).collect();
-    format!("{SET}{}", assignments.join(", "))
+/// One statement of a [`SessionSetup`].
+#[derive(Debug)]
+enum SetupStep {
+    Required(String),
+    /// Skipped where the server lacks it.
+    Optional(&'static str),
+    /// The assignments of these steps in one statement. If the server refuses it, they are sent one by one.
+    Combined(String, Vec<SetupStep>),
 }
 
+impl SetupStep {
+    fn statement(&self) -> &str {
+        match self {
+            Self::Required(statement) | Self::Combined(statement, _) => statement.as_str(),
+            Self::Optional(statement) => statement,
+        }
+    }
+
+    fn combined(steps: Vec<Self>) -> Self {
+        let mut assignments = Vec::new();
+        for step in &steps {
+            let assignment = step.statement().trim_start_matches("SET ");
+            assignments.push(assignment.trim_start_matches("SESSION "));
+        }
+        let statement = format!("SET {}", assignments.join(", "));
+        Self::Combined(statement, steps)
+    }
+}
+
+/// The statements that set a session up, in as few round trips as the server allows. Does no I/O.
+#[derive(Debug)]
+pub(crate) struct SessionSetup(VecDeque<SetupStep>);
+
+impl SessionSetup {
+    pub(crate) fn new(flavor: Flavor, side: Side) -> Self {
+        let [names, required] = required_settings(side).map(SetupStep::Required);
+        let (mut steps, mut together) = (VecDeque::new(), Vec::new());
+        match flavor {
+            Flavor::Mysql | Flavor::MariaDb => together.push(names),
+            // Not documented to take NAMES beside other assignments.
+            Flavor::OceanBase | Flavor::TiDb => steps.push_back(names),
+        }
+        together.push(required);
+        together.extend(
+            optional_settings(flavor, side)
+                .into_iter()
+                .map(SetupStep::Optional),
+        );
+        steps.push_back(SetupStep::combined(together));
+        if flavor == Flavor::Mysql && side == Side::Destination {
+            steps.extend(PRIMARY_KEY_SETTINGS.map(SetupStep::Optional));
+        }
+        Self(steps)
+    }
+
+    /// The statement to send next; `None` when the session is set up.
+    pub(crate) fn statement(&self) -> Option<String> {
+        self.0.front().map(|step| step.statement().to_owned())
+    }
+
+    /// Takes the outcome of [`Self::statement`].
+    ///
+    /// # Errors
+    /// The outcome's, unless the session can be set up without that statement.
+    pub(crate) fn advance(&mut self, outcome: Result<(), Error>) -> Result<(), Error> {
+        match (self.0.pop_front(), outcome) {
+            (Some(SetupStep::Combined(_, steps)), Err(Error::Server(_))) => {
+                for step in steps.into_iter().rev() {
+                    self.0.push_front(step);
+                }
+                Ok(())
+            }
+            (Some(SetupStep::Optional(statement)), Err(error)) if is_missing_setting(&error) => {
+                tracing::debug!(%error, statement, "a session setting does not exist here");
+                Ok(())
+            }
+            (_, outcome) => outcome,
+        }
+    }
+}
+
+/// Sent alone: MySQL before 8.0.30 lacks one or both, and most accounts may not change them.
+const PRIMARY_KEY_SETTINGS: [&str; 2] = [
+    "SET SESSION sql_require_primary_key = 0",
+    "SET SESSION sql_generate_invisible_primary_key = 0",
+];
+
 /// Settings that every server of the family has.
-pub(crate) fn required_settings(side: Side) -> [String; 2] {
+fn required_settings(side: Side) -> [String; 2] {
     let mode = match side {
         Side::Source => SOURCE_MODE,
         Side::Destination => DESTINATION_MODE,
@@ -67,13 +141,20 @@ pub(crate) fn required_settings(side: Side) -> [String; 2] {
 pub(crate) const DESTINATION_LOCK_WAITS: &str =
     "SET SESSION innodb_lock_wait_timeout = 30, lock_wait_timeout = 60";
 
+/// With `CHAIN`, a COMMIT would begin the next transaction, and an idle session would keep its locks and its snapshot.
+const NO_CHAINED_TRANSACTIONS: &str = "SET SESSION completion_type = 0";
+
 /// Settings that not every server of a flavor knows, or not every account may change.
-pub(crate) fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str> {
+fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str> {
     let mut all = vec![
         // A reader that is held back by a slow destination must not be cut off after a minute.
         "SET SESSION net_write_timeout = 86400, net_read_timeout = 86400, wait_timeout = 86400",
         // Session defaults of the server that would change results.
-        "SET SESSION sql_select_limit = 18446744073709551615",
+        match flavor {
+            // Its maximum; in strict mode it refuses a larger value.
+            Flavor::OceanBase => "SET SESSION sql_select_limit = 9223372036854775807",
+            _ => "SET SESSION sql_select_limit = 18446744073709551615",
+        },
         "SET SESSION sql_safe_updates = 0, sql_auto_is_null = 0, sql_quote_show_create = 1",
         "SET SESSION group_concat_max_len = 16777216",
     ];
@@ -82,16 +163,12 @@ pub(crate) fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str>
     } else {
         all.push("SET SESSION lock_wait_timeout = 60");
     }
+    if side == Side::Destination && matches!(flavor, Flavor::Mysql | Flavor::MariaDb) {
+        all.push(NO_CHAINED_TRANSACTIONS);
+    }
     match flavor {
-        Flavor::Mysql => {
-            all.push("SET SESSION max_execution_time = 0");
-            if side == Side::Destination {
-                all.push("SET SESSION sql_require_primary_key = 0");
-                all.push("SET SESSION sql_generate_invisible_primary_key = 0");
-            }
-        }
+        Flavor::Mysql | Flavor::TiDb => all.push("SET SESSION max_execution_time = 0"),
         Flavor::MariaDb => all.push("SET SESSION max_statement_time = 0"),
-        Flavor::TiDb => all.push("SET SESSION max_execution_time = 0"),
         Flavor::OceanBase => {
             // Microseconds. The default for a query is 10 s.
             all.push("SET SESSION ob_query_timeout = 86400000000, ob_trx_timeout = 86400000000");
@@ -105,16 +182,52 @@ pub(crate) fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str>
 
 /// Whether the error of an optional setting says that it is unknown (1193), read-only (1238), not allowed (1227) or not
 /// understood (1064, 1231, 1235) here.
-pub(crate) fn is_missing_setting(error: &Error) -> bool {
+fn is_missing_setting(error: &Error) -> bool {
     matches!(error, Error::Server(e) if matches!(e.code, 1193 | 1238 | 1227 | 1064 | 1231 | 1235 | 1229))
 }
 
-async fn optional_statement(conn: &mut Conn, statement: &str) -> Result<(), Error> {
-    match conn.query_drop(statement).await {
-        Err(error) if is_missing_setting(&error) => {
-            tracing::debug!(%error, statement, "a session setting does not exist here");
-            Ok(())
+#[cfg(test)]
+mod tests {
+    use mysql_async::ServerError;
+
+    use super::*;
+
+    /// The statements that a server gets which answers those that contain `refused` with this error.
+    fn sent(flavor: Flavor, refused: &str, code: u16) -> Result<Vec<String>, Error> {
+        let (mut setup, mut all) = (SessionSetup::new(flavor, Side::Destination), Vec::new());
+        while let Some(statement) = setup.statement() {
+            let refusal = Error::Server(ServerError {
+                code,
+                message: String::new(),
+                state: String::new(),
+            });
+            setup.advance(if statement.contains(refused) {
+                Err(refusal)
+            } else {
+                Ok(())
+            })?;
+            all.push(statement);
         }
-        other => other,
+        Ok(all)
+    }
+
+    #[test]
+    fn settings_are_combined_unless_the_server_lacks_one() {
+        let count = |flavor, refused: &str| sent(flavor, refused, 1193).unwrap().len();
+        assert_eq!(count(Flavor::MariaDb, "nothing"), 1);
+        assert_eq!(count(Flavor::OceanBase, "nothing"), 2);
+        assert_eq!(count(Flavor::Mysql, "primary_key"), 3);
+        let old = sent(Flavor::Mysql, "max_execution_time", 1193).unwrap();
+        assert_eq!(old[1..3], required_settings(Side::Destination));
+        assert!(old.contains(&DESTINATION_LOCK_WAITS.to_owned()));
+        assert!(sent(Flavor::MariaDb, "time_zone", 1193).is_err());
+        assert!(sent(Flavor::MariaDb, "max_statement_time", 1053).is_err());
+    }
+
+    #[test]
+    fn a_commit_leaves_no_transaction_open() {
+        for flavor in [Flavor::Mysql, Flavor::MariaDb] {
+            assert!(sent(flavor, "nothing", 1193).unwrap()[0].contains(", completion_type = 0"));
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads when a server started, which tells that it has restarted.
+//! Reads a server's start time, to detect restarts.
 
 use mysql_async::{Conn, Error, prelude::Queryable as _};
 use oms_core::{Failure, codes};
@@ -27,8 +27,8 @@ pub async fn started_at(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<i6
             return Ok(before.zip(uptime).map(|(now, uptime)| now.saturating_sub(uptime)));
         }
     }
-    let words = "the server answers too slowly to tell when it started";
-    Err(Failure::new(codes::src::TRANSIENT, words))
+    let message = "the server answers too slowly to tell when it started";
+    Err(Failure::new(codes::src::TRANSIENT, message))
 }
 
 /// The time, the uptime, and the time again. They are asked for in one packet, so that no round trip lies between them.

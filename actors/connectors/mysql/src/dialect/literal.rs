@@ -139,7 +139,7 @@ mod tests {
     use super::*;
     use oms_charset::Utf8Charsets;
 
-    fn of(ty: &ColumnType, value: Value<'_>) -> String {
+    fn literal_of(ty: &ColumnType, value: Value<'_>) -> String {
         literal(ty, ty, value, &Utf8Charsets).unwrap()
     }
 
@@ -155,12 +155,12 @@ mod tests {
             charset: "gbk".into(),
             collation: "gbk_bin".into(),
         };
-        assert_eq!(of(&text, Value::Text("it's é".as_bytes())), "'it''s é'");
-        assert_eq!(of(&text, Value::Text(b"a\\b")), "_utf8mb4 X'615C62'");
-        assert_eq!(of(&text, Value::Text(b"\xff")), "_utf8mb4 X'FF'");
-        assert_eq!(of(&gbk, Value::Text(b"\xd6\xd0")), "_gbk X'D6D0'");
-        assert_eq!(of(&ColumnType::Double, Value::Double(-0.0)), "-0e0");
-        assert_eq!(of(&ColumnType::Double, Value::Double(0.1)), "1e-1");
+        assert_eq!(literal_of(&text, Value::Text("it's é".as_bytes())), "'it''s é'");
+        assert_eq!(literal_of(&text, Value::Text(b"a\\b")), "_utf8mb4 X'615C62'");
+        assert_eq!(literal_of(&text, Value::Text(b"\xff")), "_utf8mb4 X'FF'");
+        assert_eq!(literal_of(&gbk, Value::Text(b"\xd6\xd0")), "_gbk X'D6D0'");
+        assert_eq!(literal_of(&ColumnType::Double, Value::Double(-0.0)), "-0e0");
+        assert_eq!(literal_of(&ColumnType::Double, Value::Double(0.1)), "1e-1");
         assert!(
             literal(
                 &ColumnType::Double,
@@ -170,24 +170,27 @@ mod tests {
             )
             .is_err()
         );
-        assert_eq!(of(&ColumnType::Year, Value::Year(5)), "'0005'");
-        assert_eq!(of(&ColumnType::Bit { bits: 3 }, Value::Bit(5)), "b'101'");
+        assert_eq!(literal_of(&ColumnType::Year, Value::Year(5)), "'0005'");
+        assert_eq!(literal_of(&ColumnType::Bit { bits: 3 }, Value::Bit(5)), "b'101'");
         assert_eq!(
-            of(&ColumnType::Time { fraction: 6 }, Value::Time(Duration(-1))),
+            literal_of(&ColumnType::Time { fraction: 6 }, Value::Time(Duration(-1))),
             "'-00:00:00.000001'"
         );
         assert_eq!(
-            of(&ColumnType::Timestamp { fraction: 0 }, Value::Timestamp(0)),
+            literal_of(&ColumnType::Timestamp { fraction: 0 }, Value::Timestamp(0)),
             "'0000-00-00 00:00:00'"
         );
         assert_eq!(
-            of(
+            literal_of(
                 &ColumnType::Timestamp { fraction: 0 },
                 Value::Timestamp(951_782_400_000_000)
             ),
             "'2000-02-29 00:00:00'"
         );
-        assert_eq!(of(&ColumnType::Blob { tier: 1 }, Value::Bytes(b"")), "X''");
+        assert_eq!(
+            literal_of(&ColumnType::Blob { tier: 1 }, Value::Bytes(b"")),
+            "X''"
+        );
     }
 
     #[test]

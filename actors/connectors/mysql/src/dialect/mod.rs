@@ -9,7 +9,7 @@ use oms_sql::quote_identifier;
 use crate::snapshot::sql_condition;
 use literal::{hexadecimal, literal, quoted};
 
-/// What must be executed once on a connection before correction statements: they are UTF-8, their
+/// The statements to execute once on a connection before correction statements: they are UTF-8, their
 /// times are in UTC, zero is a value, and nothing may be cut off silently.
 const PREAMBLE: &str = "SET NAMES utf8mb4;\nSET SESSION time_zone = '+00:00', \
     SESSION sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO';";

@@ -53,7 +53,7 @@ pub(super) async fn check(
     Ok(())
 }
 
-/// Fails where MySQL cannot tell the position of the snapshot in which tables are read that foreign keys change.
+/// Fails where MySQL cannot report the position of the snapshot in which tables are read that foreign keys change.
 pub(super) async fn snapshots(
     conn: &mut Conn,
     tables: &[TableSchema],

@@ -77,7 +77,7 @@ impl GrantLine {
 }
 
 #[derive(Clone, Debug)]
-struct Entry {
+struct GrantEntry {
     scope: GrantScope,
     privileges: BTreeSet<String>,
     revoked: bool,
@@ -86,12 +86,12 @@ struct Entry {
 /// The privileges of an account, its active roles' included.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
-    entries: Vec<Entry>,
+    entries: Vec<GrantEntry>,
 }
 
 impl Grants {
     /// Asks the server.
-    pub async fn of(conn: &mut Conn) -> Result<Self, Error> {
+    pub async fn query(conn: &mut Conn) -> Result<Self, Error> {
         // MySQL lists a role's privileges only when asked; MariaDB always does.
         let roles: Option<Option<String>> = match conn.query_first("SELECT CURRENT_ROLE()").await {
             Ok(roles) => roles,
@@ -117,15 +117,15 @@ impl Grants {
     /// Reads the lines of `SHOW GRANTS`. Lines that grant roles or proxies carry no privileges.
     pub fn parse(lines: &[String]) -> Self {
         Self {
-            entries: lines.iter().filter_map(|line| entry(line)).collect(),
+            entries: lines.iter().filter_map(|line| parse_entry(line)).collect(),
         }
     }
 
     /// Adds the privileges that the server's release does not have: it neither grants them nor asks for them.
     #[must_use]
     pub fn with_implicit(mut self, info: &ServerInfo) -> Self {
-        let lacking = oceanbase_privileges::lacking(&info.version);
-        self.entries.push(Entry {
+        let lacking = oceanbase_privileges::unsupported_privileges(&info.version);
+        self.entries.push(GrantEntry {
             scope: GrantScope::Global,
             privileges: lacking.into_iter().map(str::to_owned).collect(),
             revoked: false,
@@ -137,13 +137,13 @@ impl Grants {
     pub fn has_global(&self, privilege: &str) -> bool {
         self.entries
             .iter()
-            .any(|e| !e.revoked && e.scope == GrantScope::Global && holds(e, privilege))
+            .any(|e| !e.revoked && e.scope == GrantScope::Global && has_privilege(e, privilege))
     }
 
     /// Whether the privilege holds in the whole database.
     pub fn has_on_database(&self, privilege: &str, database: &str) -> bool {
-        let matches = |e: &&Entry| match &e.scope {
-            GrantScope::Database(pattern) => like(pattern, database) && holds(e, privilege),
+        let matches = |e: &&GrantEntry| match &e.scope {
+            GrantScope::Database(pattern) => like(pattern, database) && has_privilege(e, privilege),
             _ => false,
         };
         let granted = self.entries.iter().filter(|e| !e.revoked).find(matches).is_some();
@@ -154,21 +154,20 @@ impl Grants {
     /// Whether the privilege holds on the whole table.
     pub fn has_on_table(&self, privilege: &str, name: &TableName) -> bool {
         self.has_on_database(privilege, &name.database)
-            || self
-                .entries
-                .iter()
-                .any(|e| !e.revoked && e.scope == GrantScope::Table(name.clone()) && holds(e, privilege))
+            || self.entries.iter().any(|e| {
+                !e.revoked && e.scope == GrantScope::Table(name.clone()) && has_privilege(e, privilege)
+            })
     }
 }
 
-fn holds(entry: &Entry, privilege: &str) -> bool {
+fn has_privilege(entry: &GrantEntry, privilege: &str) -> bool {
     // ALL on *.* holds everything that SHOW GRANTS can name there.
     entry.privileges.contains(privilege)
         || entry.privileges.contains("ALL PRIVILEGES")
         || entry.privileges.contains("ALL")
 }
 
-fn entry(line: &str) -> Option<Entry> {
+fn parse_entry(line: &str) -> Option<GrantEntry> {
     let GrantLine {
         privileges: list,
         scope,
@@ -198,7 +197,7 @@ fn entry(line: &str) -> Option<Entry> {
             _ => {}
         }
     }
-    Some(Entry {
+    Some(GrantEntry {
         scope,
         privileges,
         revoked,

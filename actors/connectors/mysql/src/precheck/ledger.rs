@@ -3,7 +3,7 @@
 use oms_core::{ErrorCode, Failure, PRECHECK_KEYS, PrecheckItem, PrecheckSide, PrecheckStatus};
 
 /// At most this many names are listed in one message.
-const LISTED: usize = 20;
+const MAX_LISTED_NAMES: usize = 20;
 
 /// Accumulates the results of precheck items.
 #[derive(Debug, Default)]
@@ -121,7 +121,7 @@ impl PrecheckCollector {
         self.items
     }
 
-    // One private funnel behind the named ones above.
+    // The methods above all call this one.
     #[allow(clippy::too_many_arguments)]
     fn add(
         &mut self,
@@ -148,8 +148,8 @@ impl PrecheckCollector {
 
 /// The first names, and how many more there are.
 pub(super) fn listed(names: &[String]) -> String {
-    let shown: Vec<&str> = names.iter().take(LISTED).map(String::as_str).collect();
-    let rest = names.len().saturating_sub(LISTED);
+    let shown: Vec<&str> = names.iter().take(MAX_LISTED_NAMES).map(String::as_str).collect();
+    let rest = names.len().saturating_sub(MAX_LISTED_NAMES);
     if rest == 0 {
         shown.join(", ")
     } else {

@@ -19,27 +19,27 @@ const LOG_UPDATES: &str =
 
 /// The lists of `binlog_do_db` and `binlog_ignore_db`, with commas between the names.
 #[derive(Debug, Default)]
-struct Filters {
+struct BinlogFilters {
     only: String,
     ignored: String,
 }
 
 /// Whether a server gets changes from another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Replicates {
+enum ReplicaStatus {
     No,
     Yes,
     /// The account may not ask, and there are signs of it or no others.
     Perhaps,
 }
 
-/// What a server says beside its variables.
+/// The facts about a server's log that are not in its variables.
 #[derive(Debug)]
-struct Found<'a> {
+struct BinlogFacts<'a> {
     /// `None`: it has no log.
-    filters: Option<Filters>,
+    filters: Option<BinlogFilters>,
     /// Asked only of a server that would not log it.
-    replicates: Replicates,
+    replicates: ReplicaStatus,
     managed: Option<ManagedRetention>,
     /// The selected ones.
     databases: Vec<&'a str>,
@@ -78,15 +78,15 @@ pub(super) async fn check(
     };
     let replicates = match filters.is_some() && !logs_updates(&v) {
         true => replicates(conn, &v).await?,
-        false => Replicates::No,
+        false => ReplicaStatus::No,
     };
-    let found = Found {
+    let found = BinlogFacts {
         filters,
         replicates,
-        managed: managed_retention::ask(conn, &v).await?,
+        managed: managed_retention::query_retention(conn, &v).await?,
         databases: plan.source_databases(),
     };
-    judge(info, &v, &found, ledger);
+    evaluate_settings(info, &v, &found, ledger);
     Ok(())
 }
 
@@ -101,7 +101,7 @@ pub(crate) async fn check_filters(
 ) -> Result<(), Failure> {
     let mut ledger = PrecheckCollector::default();
     if let Some(filters) = log_status(conn).await.map_err(|e| failure(e, Side::Source))? {
-        judge_filters(info, &filters, databases, &mut ledger);
+        evaluate_filters(info, &filters, databases, &mut ledger);
     }
     match ledger
         .into_items()
@@ -119,7 +119,12 @@ fn logs_updates(v: &BTreeMap<String, String>) -> bool {
     !setting.is_some_and(|value| value.eq_ignore_ascii_case("OFF"))
 }
 
-fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, ledger: &mut PrecheckCollector) {
+fn evaluate_settings(
+    info: &ServerInfo,
+    v: &BTreeMap<String, String>,
+    found: &BinlogFacts<'_>,
+    ledger: &mut PrecheckCollector,
+) {
     let get = |name: &str| v.get(name).map(String::as_str).unwrap_or_default();
     let number = |name: &str| get(name).parse::<f64>().ok();
     // OceanBase says `log_bin = ON` without having a log, so the status decides.
@@ -134,7 +139,7 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, led
         );
         return;
     };
-    let mut sound = judge_filters(info, filters, &found.databases, ledger);
+    let mut sound = evaluate_filters(info, filters, &found.databases, ledger);
     let format = get("binlog_format");
     // MySQL 9 deprecates the variable; where it is gone, rows are all there is.
     if !format.is_empty() && !format.eq_ignore_ascii_case("ROW") {
@@ -194,15 +199,15 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, led
         let is_on = |name: &str| get(name).eq_ignore_ascii_case("ON");
         let role = match found.replicates {
             _ if is_on("wsrep_on") => Some("is a Galera node"),
-            Replicates::Yes => Some("is a replica"),
+            ReplicaStatus::Yes => Some("is a replica"),
             _ if is_on("read_only") => Some("looks like a replica (read_only)"),
-            Replicates::No | Replicates::Perhaps => None,
+            ReplicaStatus::No | ReplicaStatus::Perhaps => None,
         };
         if let Some(role) = role {
             let message =
                 format!("the server {role} and does not log what it replicates: log_slave_updates is OFF");
             ledger.failed_skippable(KEY, SOURCE, Some(codes::src::LOG_DISABLED), message, LOG_UPDATES);
-        } else if found.replicates == Replicates::Perhaps {
+        } else if found.replicates == ReplicaStatus::Perhaps {
             ledger.warning(
                 KEY,
                 SOURCE,
@@ -211,7 +216,7 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, led
                 LOG_UPDATES,
             );
         }
-        sound &= role.is_none() && found.replicates == Replicates::No;
+        sound &= role.is_none() && found.replicates == ReplicaStatus::No;
     }
     if sound {
         let kept = if seconds == 0.0 {
@@ -231,7 +236,7 @@ fn judge(info: &ServerInfo, v: &BTreeMap<String, String>, found: &Found<'_>, led
     }
 }
 
-/// What is wrong with a managed service's retention, and what to do.
+/// The warning about a managed service's retention, with advice.
 fn managed_warning(retention: ManagedRetention) -> Option<(String, &'static str)> {
     const SET_HOURS: &str = "Keep the log for at least a day, so that an interruption does not mean importing again: \
                              CALL mysql.rds_set_configuration('binlog retention hours', 72).";
@@ -250,9 +255,9 @@ fn managed_warning(retention: ManagedRetention) -> Option<(String, &'static str)
 }
 
 /// Whether the server logs all databases.
-fn judge_filters(
+fn evaluate_filters(
     info: &ServerInfo,
-    filters: &Filters,
+    filters: &BinlogFilters,
     databases: &[&str],
     ledger: &mut PrecheckCollector,
 ) -> bool {
@@ -290,20 +295,20 @@ fn judge_filters(
 }
 
 /// Whether replication is set up, running or not. The statement's name differs between servers.
-async fn replicates(conn: &mut Conn, v: &BTreeMap<String, String>) -> Result<Replicates, Error> {
+async fn replicates(conn: &mut Conn, v: &BTreeMap<String, String>) -> Result<ReplicaStatus, Error> {
     for statement in [
         "SHOW ALL SLAVES STATUS",
         "SHOW REPLICA STATUS",
         "SHOW SLAVE STATUS",
     ] {
         match conn.query::<Row, _>(statement).await {
-            Ok(channels) if channels.is_empty() => return Ok(Replicates::No),
-            Ok(_) => return Ok(Replicates::Yes),
+            Ok(channels) if channels.is_empty() => return Ok(ReplicaStatus::No),
+            Ok(_) => return Ok(ReplicaStatus::Yes),
             Err(Error::Server(_)) => {}
             Err(e) => return Err(e),
         }
     }
-    // MariaDB wants a privilege of its own for that, and tells everybody whether it replicates now or ever did.
+    // MariaDB wants a privilege of its own for that, and shows every account whether it replicates now or ever did.
     let query = "SHOW GLOBAL STATUS WHERE Variable_name IN ('Slave_running', 'Slaves_running')";
     let status: Vec<(String, String)> = conn.query(query).await?;
     Ok(match v.get("gtid_slave_pos") {
@@ -311,15 +316,15 @@ async fn replicates(conn: &mut Conn, v: &BTreeMap<String, String>) -> Result<Rep
             .iter()
             .any(|(_, value)| !matches!(value.as_str(), "OFF" | "0")) =>
         {
-            Replicates::Yes
+            ReplicaStatus::Yes
         }
-        Some(applied) if applied.is_empty() => Replicates::No,
-        _ => Replicates::Perhaps,
+        Some(applied) if applied.is_empty() => ReplicaStatus::No,
+        _ => ReplicaStatus::Perhaps,
     })
 }
 
-/// The filters of the log, if the server tells an end of it. The statement's name changed twice.
-async fn log_status(conn: &mut Conn) -> Result<Option<Filters>, Error> {
+/// The filters of the log, if the server reports its end. The statement's name changed twice.
+async fn log_status(conn: &mut Conn) -> Result<Option<BinlogFilters>, Error> {
     let list = |row: &Row, at: usize| {
         row.get_opt::<String, _>(at)
             .and_then(Result::ok)
@@ -332,7 +337,7 @@ async fn log_status(conn: &mut Conn) -> Result<Option<Filters>, Error> {
     ] {
         match conn.query_first::<Row, _>(statement).await {
             Ok(row) => {
-                return Ok(row.map(|row| Filters {
+                return Ok(row.map(|row| BinlogFilters {
                     only: list(&row, 2),
                     ignored: list(&row, 3),
                 }));
@@ -369,16 +374,21 @@ mod tests {
         has_log: bool,
         pairs: &[(&str, &str)],
     ) -> Vec<(PrecheckStatus, Option<&'static str>)> {
-        judged_with(server_id, has_log.then(Filters::default), Replicates::No, pairs)
+        judged_with(
+            server_id,
+            has_log.then(BinlogFilters::default),
+            ReplicaStatus::No,
+            pairs,
+        )
     }
 
     fn judged_with(
         server_id: u64,
-        filters: Option<Filters>,
-        replicates: Replicates,
+        filters: Option<BinlogFilters>,
+        replicates: ReplicaStatus,
         pairs: &[(&str, &str)],
     ) -> Vec<(PrecheckStatus, Option<&'static str>)> {
-        let found = Found {
+        let found = BinlogFacts {
             filters,
             replicates,
             managed: None,
@@ -389,7 +399,7 @@ mod tests {
             .map(|(k, v)| ((*k).to_owned(), (*v).to_owned()))
             .collect();
         let mut ledger = PrecheckCollector::default();
-        judge(&info(server_id), &v, &found, &mut ledger);
+        evaluate_settings(&info(server_id), &v, &found, &mut ledger);
         ledger
             .into_items()
             .iter()
@@ -411,7 +421,7 @@ mod tests {
         ] {
             let (only, ignored) = (only.to_owned(), ignored.to_owned());
             assert_eq!(
-                judged_with(1, Some(Filters { only, ignored }), Replicates::No, &[]),
+                judged_with(1, Some(BinlogFilters { only, ignored }), ReplicaStatus::No, &[]),
                 [expected]
             );
         }
@@ -420,15 +430,15 @@ mod tests {
     #[test]
     fn what_a_server_replicates_must_be_logged() {
         let status = |replicates, pairs: &[(&str, &str)]| {
-            judged_with(1, Some(Filters::default()), replicates, pairs)[0].0
+            judged_with(1, Some(BinlogFilters::default()), replicates, pairs)[0].0
         };
         let (off, galera) = (("log_slave_updates", "OFF"), ("wsrep_on", "ON"));
-        assert_eq!(status(Replicates::No, &[off]), PrecheckStatus::Passed);
-        assert_eq!(status(Replicates::Yes, &[off]), PrecheckStatus::Failed);
-        assert_eq!(status(Replicates::Perhaps, &[off]), PrecheckStatus::Warning);
-        assert_eq!(status(Replicates::No, &[off, galera]), PrecheckStatus::Failed);
+        assert_eq!(status(ReplicaStatus::No, &[off]), PrecheckStatus::Passed);
+        assert_eq!(status(ReplicaStatus::Yes, &[off]), PrecheckStatus::Failed);
+        assert_eq!(status(ReplicaStatus::Perhaps, &[off]), PrecheckStatus::Warning);
+        assert_eq!(status(ReplicaStatus::No, &[off, galera]), PrecheckStatus::Failed);
         assert_eq!(
-            status(Replicates::No, &[("log_slave_updates", "ON"), galera]),
+            status(ReplicaStatus::No, &[("log_slave_updates", "ON"), galera]),
             PrecheckStatus::Passed
         );
     }

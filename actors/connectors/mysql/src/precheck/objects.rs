@@ -40,7 +40,7 @@ pub(super) async fn source(
     ledger: &mut PrecheckCollector,
 ) -> Result<SourceObjects, Failure> {
     let side = PrecheckSide::Source;
-    let existing = existing(catalog, plan.source_databases(), side, ledger).await?;
+    let existing = existing_objects(catalog, plan.source_databases(), side, ledger).await?;
     let fold = info.lower_case_table_names != 0;
     let find = |name: &TableName| find(&existing, name, fold);
 
@@ -383,7 +383,7 @@ fn find<'o>(
     })
 }
 
-async fn existing(
+async fn existing_objects(
     catalog: &mut Catalog<'_>,
     databases: Vec<&str>,
     side: PrecheckSide,

@@ -1,6 +1,6 @@
-//! The privileges that only newer releases of OceanBase have.
+//! Determines from its version which privileges an OceanBase release does not have yet.
 //!
-//! The release decides, because no query tells: `SHOW PRIVILEGES` omits them even where they exist.
+//! The release decides, because no query shows them: `SHOW PRIVILEGES` omits them even where they exist.
 
 /// Each privilege with the first release that has it in the 4.2 series and in the 4.3 series, oldest first.
 pub const NEWER_OCEANBASE_PRIVILEGES: [(&str, [&str; 2]); 6] = [
@@ -12,8 +12,8 @@ pub const NEWER_OCEANBASE_PRIVILEGES: [(&str, [&str; 2]); 6] = [
     ("EVENT", ["4.2.5.2", "4.3.5.2"]),
 ];
 
-/// Those that a server lacks, given its `VERSION()` and `@@version_comment`. None if they name no release of OceanBase.
-pub(super) fn lacking(version: &str) -> Vec<&'static str> {
+/// The privileges that a server lacks, given its `VERSION()` and `@@version_comment`. None if they name no release of OceanBase.
+pub(super) fn unsupported_privileges(version: &str) -> Vec<&'static str> {
     let Some(release) = release(&version.to_ascii_lowercase()) else {
         return Vec::new();
     };
@@ -41,7 +41,7 @@ fn numbers(release: &str) -> Vec<u32> {
 
 #[cfg(test)]
 mod tests {
-    use super::lacking;
+    use super::unsupported_privileges;
 
     #[test]
     fn each_series_has_its_own_first_releases() {
@@ -62,8 +62,8 @@ mod tests {
             ("5.7.25-OceanBase", 0),
             ("8.0.33 MySQL Community Server", 0),
         ] {
-            assert_eq!(lacking(version).len(), count, "{version}");
+            assert_eq!(unsupported_privileges(version).len(), count, "{version}");
         }
-        assert_eq!(lacking("5.7.25-OceanBase-v4.2.4.0"), ["EVENT"]);
+        assert_eq!(unsupported_privileges("5.7.25-OceanBase-v4.2.4.0"), ["EVENT"]);
     }
 }

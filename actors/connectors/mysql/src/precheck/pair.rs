@@ -16,7 +16,7 @@ pub(super) struct ServerFacts {
     pub(super) info: ServerInfo,
     /// Its clock, in microseconds since the epoch, minus ours.
     pub(super) clock_ahead_us: i64,
-    /// What its default zone is ahead of UTC now, in seconds.
+    /// The current UTC offset of its default time zone, in seconds.
     pub(super) zone_seconds: i64,
 }
 
@@ -233,7 +233,7 @@ fn charsets(destination: &ServerFacts, tables: &[TableSchema], ledger: &mut Prec
 
 /// Modes that change what statements mean; our own sessions set their mode themselves.
 fn sql_mode(source: &ServerFacts, destination: &ServerFacts, ledger: &mut PrecheckCollector) {
-    const MEANING: [&str; 6] = [
+    const SEMANTIC_MODES: [&str; 6] = [
         "ANSI_QUOTES",
         "PIPES_AS_CONCAT",
         "NO_BACKSLASH_ESCAPES",
@@ -249,7 +249,7 @@ fn sql_mode(source: &ServerFacts, destination: &ServerFacts, ledger: &mut Preche
             .collect()
     };
     let (from, to) = (of(source), of(destination));
-    let different: Vec<&str> = MEANING
+    let different: Vec<&str> = SEMANTIC_MODES
         .into_iter()
         .filter(|m| from.contains(*m) != to.contains(*m))
         .collect();

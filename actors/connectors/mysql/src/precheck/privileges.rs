@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Tables on which a privilege that the grants do not show is tried.
-const TRIED: usize = 100;
+const MAX_PROBED_TABLES: usize = 100;
 
 /// Adds the items about the source's account.
 pub(super) async fn source(
@@ -25,9 +25,9 @@ pub(super) async fn source(
     ledger: &mut PrecheckCollector,
 ) -> Result<(), Error> {
     let side = PrecheckSide::Source;
-    let grants = Grants::of(conn).await?;
+    let grants = Grants::query(conn).await?;
     let account = current_account(conn).await?;
-    let advice = |missing: &[String]| granting(missing, &account, "Run at the source:");
+    let advice = |missing: &[String]| grant_advice(missing, &account, "Run at the source:");
     let mut unreadable = Vec::new();
     let mut tried = 0;
     for (name, _) in plan.tables.iter().chain(&plan.views) {
@@ -36,7 +36,7 @@ pub(super) async fn source(
         }
         // Grants may come by ways that SHOW GRANTS does not list; reading nothing proves it.
         tried += 1;
-        if tried <= TRIED && may_select(conn, name).await? {
+        if tried <= MAX_PROBED_TABLES && may_select(conn, name).await? {
             continue;
         }
         unreadable.push(format!("SELECT ON {name}"));
@@ -65,7 +65,7 @@ pub(super) async fn source(
             &advice(&views),
         );
     }
-    // What OceanBase's rounds need is tried where they are checked; TiDB's changes need no privilege.
+    // OceanBase's polling has its own privilege checks; TiDB's changes need no privilege.
     if plan.steps.incr && !matches!(info.flavor, Flavor::OceanBase | Flavor::TiDb) {
         let mut missing = Vec::new();
         if !grants.has_global("REPLICATION SLAVE") && !grants.has_global("REPLICATION REPLICA") {
@@ -92,7 +92,7 @@ pub(super) async fn source(
 
 /// Whether the position of a snapshot in the log can be known. Without GTIDs that takes MySQL's list of open transactions.
 pub(super) async fn can_place_snapshots(conn: &mut Conn) -> Result<bool, Error> {
-    if Grants::of(conn).await?.has_global("PROCESS") {
+    if Grants::query(conn).await?.has_global("PROCESS") {
         return Ok(true);
     }
     let mode = variables(conn, &["gtid_mode"]).await?;
@@ -136,7 +136,7 @@ pub(super) async fn destination(
 ) -> Result<(), Error> {
     let side = PrecheckSide::Destination;
     let account = current_account(conn).await?;
-    let grants = Grants::of(conn).await?;
+    let grants = Grants::query(conn).await?;
     let mut missing = Vec::new();
     for database in plan.destination_databases() {
         if database == plan.meta_database {
@@ -168,10 +168,10 @@ pub(super) async fn destination(
         code,
         &missing,
         "missing privileges",
-        &granting(&missing, &account, "Run at that server:"),
+        &grant_advice(&missing, &account, "Run at that server:"),
     );
     if plan.steps.follows_ddl {
-        followed(conn, &grants, plan, ledger).await?;
+        check_ddl_privileges(conn, &grants, plan, ledger).await?;
     }
     if plan.steps.schema {
         let mut missing = Vec::new();
@@ -197,7 +197,7 @@ pub(super) async fn destination(
             code,
             &missing,
             "missing privileges",
-            &granting(
+            &grant_advice(
                 &missing,
                 &account,
                 "Create the objects by hand and leave schema migration out, or run at the destination:",
@@ -207,11 +207,11 @@ pub(super) async fn destination(
     Ok(())
 }
 
-/// What the statements need that are followed; a RENAME and a TRUNCATE need DROP, too.
-const FOLLOWED: [&str; 5] = ["CREATE", "ALTER", "DROP", "INDEX", "REFERENCES"];
+/// The privileges that DDL replication needs; a RENAME and a TRUNCATE need DROP, too.
+const DDL_REPLICATION_PRIVILEGES: [&str; 5] = ["CREATE", "ALTER", "DROP", "INDEX", "REFERENCES"];
 
 /// Adds the item about the privileges for statements that will be followed, with the statements that grant what is missing.
-async fn followed(
+async fn check_ddl_privileges(
     conn: &mut Conn,
     grants: &Grants,
     plan: &PrecheckPlan,
@@ -222,7 +222,7 @@ async fn followed(
     let account = current_account(conn).await?;
     let mut missing = Vec::new();
     for database in plan.destination_databases() {
-        let lacking: Vec<&str> = FOLLOWED
+        let lacking: Vec<&str> = DDL_REPLICATION_PRIVILEGES
             .into_iter()
             .filter(|p| !(oceanbase && *p == "REFERENCES"))
             .filter(|p| !grants.has_on_database(p, database))
@@ -239,7 +239,7 @@ async fn followed(
         codes::dst::PRIVILEGE_MISSING,
         &missing,
         "missing privileges for DDL",
-        &granting(
+        &grant_advice(
             &missing,
             &account,
             "Set `incremental.ddl: stop`, or run at the destination:",
@@ -249,18 +249,18 @@ async fn followed(
 }
 
 /// Statements that an item's advice holds.
-const STATEMENTS: usize = 50;
+const MAX_ADVISED_STATEMENTS: usize = 50;
 
 /// Advice with one GRANT a line, for privileges that are written `PRIVILEGE ON SCOPE`.
-fn granting(missing: &[String], account: &str, introduction: &str) -> String {
+fn grant_advice(missing: &[String], account: &str, introduction: &str) -> String {
     let mut scopes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (privilege, scope) in missing.iter().filter_map(|m| m.split_once(" ON ")) {
         scopes.entry(scope).or_default().push(privilege);
     }
-    let statements = scopes.iter().take(STATEMENTS);
+    let statements = scopes.iter().take(MAX_ADVISED_STATEMENTS);
     let statements = statements
         .map(|(scope, privileges)| format!("GRANT {} ON {scope} TO {account};", privileges.join(", ")));
-    let more = scopes.len().saturating_sub(STATEMENTS);
+    let more = scopes.len().saturating_sub(MAX_ADVISED_STATEMENTS);
     let more = (more > 0)
         .then(|| format!("-- and {more} more; `omsnode grants` prints statements for whole databases"));
     let lines: Vec<String> = std::iter::once(introduction.to_owned())

@@ -11,7 +11,7 @@ use crate::{
 const KEY: &str = "DB_MASTER_SLAVE";
 const SOURCE: PrecheckSide = PrecheckSide::Source;
 
-/// Whether the standby can be read, and whether capture could go on at each failover host. `None`: the source names neither.
+/// Whether the standby can be read, and whether capture could continue at each failover host. `None`: the source names neither.
 pub async fn check_replicas(
     primary: &Endpoint,
     failover_hosts: &[Endpoint],
@@ -34,7 +34,7 @@ pub async fn check_replicas(
     }
     let (mut unfit, mut unknown) = (Vec::new(), Vec::new());
     for host in failover_hosts {
-        match Box::pin(obstacle(host, plan)).await {
+        match Box::pin(failover_problem(host, plan)).await {
             Ok(None) => sound.push(format!("{} can take over", host.place())),
             Ok(Some(why)) => unfit.push(format!("{}: {why}", host.place())),
             Err(failure) => unknown.push(failure.text()),
@@ -42,11 +42,11 @@ pub async fn check_replicas(
     }
     let action = "Correct that, or take the server out of the data source's failover hosts.";
     Some(if !unfit.is_empty() {
-        let words = format!("a project could not go on at {}", unfit.join("; "));
+        let detail = format!("a project could not go on at {}", unfit.join("; "));
         PrecheckItem::failed(
             KEY,
             SOURCE,
-            &Failure::new(codes::src::SERVER_CHANGED, words),
+            &Failure::new(codes::src::SERVER_CHANGED, detail),
             action,
         )
         .skippable()
@@ -62,8 +62,8 @@ pub async fn check_replicas(
     })
 }
 
-/// What would keep the project from going on at this server.
-async fn obstacle(host: &Endpoint, plan: &PrecheckPlan) -> Result<Option<String>, Failure> {
+/// The reason why the project could not continue at this server, if any.
+async fn failover_problem(host: &Endpoint, plan: &PrecheckPlan) -> Result<Option<String>, Failure> {
     let mut conn = connect(host, Side::Source).await?;
     let refused = |error| failure(error, Side::Source).context(host.place());
     let mut why = None;

@@ -30,7 +30,7 @@ pub struct HiddenPrograms {
 
 impl HiddenPrograms {
     /// All of them in words, and the statements that grant what is missing.
-    pub fn words(all: &[Self]) -> (String, String) {
+    pub fn message_and_grants(all: &[Self]) -> (String, String) {
         let joined = |of: fn(&Self) -> &str, between: &str| {
             let distinct: BTreeSet<&str> = all.iter().map(of).collect();
             distinct.into_iter().rev().collect::<Vec<_>>().join(between)
@@ -44,7 +44,7 @@ impl HiddenPrograms {
     }
 }
 
-/// What the account may fail to see of the triggers on `tables`, and of the routines and events of their databases.
+/// Finds which triggers on `tables`, and which routines and events of their databases, may be hidden from the account.
 ///
 /// # Errors
 /// When the server does not answer.
@@ -66,7 +66,7 @@ async fn find(
     if info.flavor == Flavor::TiDb {
         return Ok(Vec::new());
     }
-    let grants = Grants::of(conn).await?.with_implicit(info);
+    let grants = Grants::query(conn).await?.with_implicit(info);
     let account: Option<String> = conn.query_first("SELECT CURRENT_USER()").await?;
     let account = account_name(&account.unwrap_or_default());
     let has_events = match conn
@@ -160,7 +160,7 @@ pub(super) async fn check(
             );
         }
         Ok(hidden) => {
-            let (message, grants) = HiddenPrograms::words(&hidden);
+            let (message, grants) = HiddenPrograms::message_and_grants(&hidden);
             ledger.warning(
                 PROGRAMS_KEY,
                 place,

@@ -9,14 +9,14 @@ use crate::{
 };
 
 /// MariaDB, MySQL since 8.0.22, MySQL before.
-const STATEMENTS: [&str; 3] = [
+const STATUS_STATEMENTS: [&str; 3] = [
     "SHOW ALL SLAVES STATUS",
     "SHOW REPLICA STATUS",
     "SHOW SLAVE STATUS",
 ];
 
 /// Filters that leave out what they name.
-const IGNORING: [&str; 3] = [
+const IGNORE_FILTERS: [&str; 3] = [
     "Replicate_Ignore_DB",
     "Replicate_Ignore_Table",
     "Replicate_Wild_Ignore_Table",
@@ -38,16 +38,16 @@ pub(super) struct ReplicationChannels(Vec<Row>);
 impl ReplicationChannels {
     /// # Errors
     /// `OMS-SRC-0005` when the account may not ask.
-    pub(super) async fn of(conn: &mut Conn) -> Result<Self, Failure> {
-        for statement in STATEMENTS {
+    pub(super) async fn query(conn: &mut Conn) -> Result<Self, Failure> {
+        for statement in STATUS_STATEMENTS {
             match conn.query(statement).await {
                 Ok(rows) => return Ok(Self(rows)),
                 Err(Error::Server(e)) if e.code == 1064 => {}
                 Err(e) => return Err(failure(e, Side::Source).context("the replication status")),
             }
         }
-        let words = "the server knows no statement that shows its replication status";
-        Err(Failure::new(codes::src::STATEMENT_FAILED, words))
+        let message = "the server knows no statement that shows its replication status";
+        Err(Failure::new(codes::src::STATEMENT_FAILED, message))
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -57,7 +57,7 @@ impl ReplicationChannels {
     /// A filter that may leave out rows of users, as `name = value`.
     pub(super) fn filter(&self) -> Option<String> {
         let of = |channel: &Row| {
-            IGNORING.iter().chain(&OTHER_FILTERS).find_map(|name| {
+            IGNORE_FILTERS.iter().chain(&OTHER_FILTERS).find_map(|name| {
                 let value = channel.get_opt::<String, _>(*name)?.ok()?;
                 leaves_out_rows(name, &value).then(|| format!("{name} = {value}"))
             })
@@ -68,7 +68,8 @@ impl ReplicationChannels {
 
 fn leaves_out_rows(name: &str, value: &str) -> bool {
     let is_system = |entry: &str| Database::is_system(entry.split('.').next().unwrap_or_default().trim());
-    let is_harmless = value.trim().is_empty() || IGNORING.contains(&name) && value.split(',').all(is_system);
+    let is_harmless =
+        value.trim().is_empty() || IGNORE_FILTERS.contains(&name) && value.split(',').all(is_system);
     !is_harmless
 }
 

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The first and the longest pause between two looks at a replica.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
+const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
 
 /// Domain, server and sequence number.
 type MariaDbGtid = (u32, u32, u64);
@@ -47,7 +47,7 @@ pub(crate) async fn logged(conn: &mut Conn, flavor: Flavor) -> Result<GtidState,
 
 impl GtidHistory {
     /// Asks a server that has GTIDs.
-    pub(crate) async fn of(conn: &mut Conn, flavor: Flavor) -> Result<Self, Failure> {
+    pub(crate) async fn query(conn: &mut Conn, flavor: Flavor) -> Result<Self, Failure> {
         if flavor == Flavor::MariaDb {
             let query = "SELECT @@global.server_id, @@global.gtid_slave_pos, @@global.gtid_binlog_state";
             let row: Option<(u32, String, String)> = conn
@@ -80,14 +80,14 @@ impl GtidHistory {
         wanted: &GtidState,
         within: Duration,
     ) -> Result<Option<String>, Failure> {
-        let (begun, mut pause) = (Instant::now(), PAUSES.0);
+        let (begun, mut pause) = (Instant::now(), POLL_BACKOFF.0);
         loop {
-            let lacking = Self::of(conn, flavor).await?.lacks(wanted)?;
+            let lacking = Self::query(conn, flavor).await?.describe_unapplied(wanted)?;
             if lacking.is_none() || begun.elapsed() >= within {
                 return Ok(lacking);
             }
             sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
+            pause = (pause * 2).min(POLL_BACKOFF.1);
         }
     }
 
@@ -106,18 +106,18 @@ impl GtidHistory {
         }
     }
 
-    /// Those of the transactions that queries do not see yet, for people.
-    fn lacks(&self, wanted: &GtidState) -> Result<Option<String>, Failure> {
+    /// Describes the wanted transactions that queries do not see yet.
+    fn describe_unapplied(&self, wanted: &GtidState) -> Result<Option<String>, Failure> {
         match (self, wanted) {
             (Self::Mysql { committed, .. }, GtidState::Mysql(wanted)) => {
-                Ok(named(&wanted.difference(committed)))
+                Ok(format_gtid_set(&wanted.difference(committed)))
             }
             (Self::MariaDb { .. }, GtidState::MariaDb(wanted)) => {
                 let visible = self.visible();
                 let is_reached = |(domain, _, sequence): &MariaDbGtid| {
                     visible.iter().any(|(d, _, s)| d == domain && s >= sequence)
                 };
-                Ok(listed(wanted.iter().filter(|gtid| !is_reached(gtid))))
+                Ok(format_gtid_list(wanted.iter().filter(|gtid| !is_reached(gtid))))
             }
             _ => Err(Failure::new(
                 codes::src::SERVER_CHANGED,
@@ -127,9 +127,11 @@ impl GtidHistory {
     }
 
     /// The transactions that the other server, asked later, does not have, for people.
-    pub(super) fn beyond(&self, other: &Self) -> Option<String> {
+    pub(super) fn describe_excess(&self, other: &Self) -> Option<String> {
         match (self, other) {
-            (Self::Mysql { committed, .. }, Self::Mysql { known, .. }) => named(&committed.difference(known)),
+            (Self::Mysql { committed, .. }, Self::Mysql { known, .. }) => {
+                format_gtid_set(&committed.difference(known))
+            }
             (
                 Self::MariaDb { .. },
                 Self::MariaDb {
@@ -137,21 +139,21 @@ impl GtidHistory {
                 },
             ) => {
                 let is_known = |gtid: &MariaDbGtid| reaches(logged, gtid) || reaches(replicated, gtid);
-                listed(self.visible().into_iter().filter(|gtid| !is_known(gtid)))
+                format_gtid_list(self.visible().into_iter().filter(|gtid| !is_known(gtid)))
             }
             _ => Some("all".to_owned()),
         }
     }
 
-    /// Of MariaDB: the transactions of a position behind which the server's log cannot be read, for people.
-    pub(super) fn unlogged(&self, position: &MariaDbGtidPosition) -> Option<String> {
+    /// For MariaDB: describes the transactions of a position after which the server's log cannot be read.
+    pub(super) fn describe_unlogged(&self, position: &MariaDbGtidPosition) -> Option<String> {
         let Self::MariaDb {
             replicated, logged, ..
         } = self
         else {
             return Some(position.to_string());
         };
-        listed(
+        format_gtid_list(
             position
                 .iter()
                 .filter(|gtid| !reaches(logged, gtid) && !replicated.contains(gtid)),
@@ -166,7 +168,7 @@ impl GtidHistory {
         let is_after = |(domain, _, sequence): &MariaDbGtid| {
             position.get(*domain).is_none_or(|(_, last)| *sequence > last)
         };
-        listed(replicated.iter().copied().filter(is_after))
+        format_gtid_list(replicated.iter().copied().filter(is_after))
     }
 }
 
@@ -186,11 +188,11 @@ fn list(text: &str) -> Result<Vec<MariaDbGtid>, Failure> {
     Ok(all)
 }
 
-fn named(set: &MysqlGtidSet) -> Option<String> {
+fn format_gtid_set(set: &MysqlGtidSet) -> Option<String> {
     (!set.is_empty()).then(|| set.to_string())
 }
 
-fn listed(gtids: impl Iterator<Item = MariaDbGtid>) -> Option<String> {
+fn format_gtid_list(gtids: impl Iterator<Item = MariaDbGtid>) -> Option<String> {
     let texts: Vec<String> = gtids.map(|(d, server, s)| format!("{d}-{server}-{s}")).collect();
     (!texts.is_empty()).then(|| texts.join(","))
 }
@@ -210,23 +212,40 @@ mod tests {
     #[test]
     fn a_higher_number_of_the_promoted_replica_is_not_the_lost_transaction() {
         let promoted = mariadb(2, "0-1-95", "0-1-95,0-2-120");
-        assert_eq!(promoted.unlogged(&"0-1-95".parse().unwrap()), None);
-        assert_eq!(promoted.unlogged(&"0-1-100".parse().unwrap()).unwrap(), "0-1-100");
+        assert_eq!(promoted.describe_unlogged(&"0-1-95".parse().unwrap()), None);
         assert_eq!(
-            promoted.unlogged(&"0-1-90,7-1-3".parse().unwrap()).unwrap(),
+            promoted.describe_unlogged(&"0-1-100".parse().unwrap()).unwrap(),
+            "0-1-100"
+        );
+        assert_eq!(
+            promoted
+                .describe_unlogged(&"0-1-90,7-1-3".parse().unwrap())
+                .unwrap(),
             "7-1-3"
         );
-        assert_eq!(mariadb(3, "0-1-100", "").beyond(&promoted).unwrap(), "0-1-100");
-        assert_eq!(mariadb(3, "0-2-110", "0-1-95,0-2-110").beyond(&promoted), None);
+        assert_eq!(
+            mariadb(3, "0-1-100", "").describe_excess(&promoted).unwrap(),
+            "0-1-100"
+        );
+        assert_eq!(
+            mariadb(3, "0-2-110", "0-1-95,0-2-110").describe_excess(&promoted),
+            None
+        );
     }
 
     #[test]
     fn what_a_replica_has_only_logged_is_not_visible() {
         let wanted = GtidState::MariaDb("0-1-10".parse().unwrap());
         assert_eq!(
-            mariadb(2, "0-1-9", "0-1-10").lacks(&wanted).unwrap().unwrap(),
+            mariadb(2, "0-1-9", "0-1-10")
+                .describe_unapplied(&wanted)
+                .unwrap()
+                .unwrap(),
             "0-1-10"
         );
-        assert_eq!(mariadb(2, "0-1-10", "").lacks(&wanted).unwrap(), None);
+        assert_eq!(
+            mariadb(2, "0-1-10", "").describe_unapplied(&wanted).unwrap(),
+            None
+        );
     }
 }

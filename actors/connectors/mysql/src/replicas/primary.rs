@@ -9,12 +9,12 @@ use tokio::time::timeout;
 use crate::connection::{Endpoint, Side, connect, failure, variables};
 
 /// How long a server may take to answer.
-const ANSWER: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a server says of itself.
+/// A server's identity, and whether it accepts writes.
 #[derive(Debug)]
-struct Role {
-    /// The same under all of its addresses.
+struct ServerRole {
+    /// Equal under all of the server's addresses.
     identity: [Option<String>; 3],
     writable: bool,
 }
@@ -34,7 +34,7 @@ pub async fn find_primary<'a>(
     let all: Vec<&Endpoint> = std::iter::once(current).chain(others).collect();
     let look = || async { choose(&all, &join_all(all.iter().map(|server| role(server))).await) };
     match look().await {
-        // Servers are not asked at the very same moment: the roles may have changed in between.
+        // Servers are not asked simultaneously: the roles may have changed in between.
         Err(_) => look().await,
         found => found,
     }
@@ -42,9 +42,9 @@ pub async fn find_primary<'a>(
 
 fn choose<'a>(
     all: &[&'a Endpoint],
-    roles: &[Result<Role, Failure>],
+    roles: &[Result<ServerRole, Failure>],
 ) -> Result<Option<&'a Endpoint>, Failure> {
-    let mut writable: Vec<(&Endpoint, &Role)> = Vec::new();
+    let mut writable: Vec<(&Endpoint, &ServerRole)> = Vec::new();
     for (server, role) in all.iter().zip(roles) {
         if let Ok(role) = role
             && role.writable
@@ -64,13 +64,13 @@ fn choose<'a>(
         [(only, _)] => Ok(has_resigned.then_some(*only)),
         several => {
             let places: Vec<String> = several.iter().map(|(server, _)| server.place()).collect();
-            let words = format!("{} have read_only=OFF", places.join(" and "));
-            Err(Failure::new(codes::src::SEVERAL_PRIMARIES, words))
+            let message = format!("{} have read_only=OFF", places.join(" and "));
+            Err(Failure::new(codes::src::SEVERAL_PRIMARIES, message))
         }
     }
 }
 
-async fn role(server: &Endpoint) -> Result<Role, Failure> {
+async fn role(server: &Endpoint) -> Result<ServerRole, Failure> {
     let ask = async {
         let mut conn = Box::pin(connect(server, Side::Source)).await?;
         // Aurora's replicas have only the second of these on.
@@ -81,13 +81,13 @@ async fn role(server: &Endpoint) -> Result<Role, Failure> {
         // What was asked is known; how the farewell ends changes nothing.
         let _ = conn.disconnect().await;
         let is_off = |name: &str| found.get(name).is_none_or(|value| value == "OFF");
-        Ok(Role {
+        Ok(ServerRole {
             writable: found.contains_key("read_only") && switches.into_iter().all(is_off),
             identity: identity.map(|name| found.get(name).cloned()),
         })
     };
     let silent = |_| Failure::new(codes::src::UNREACHABLE, "no answer");
-    timeout(ANSWER, ask).await.map_err(silent)?
+    timeout(RESPONSE_TIMEOUT, ask).await.map_err(silent)?
 }
 
 #[cfg(test)]
@@ -97,12 +97,12 @@ mod tests {
     use super::*;
     use crate::connection::TlsMode;
 
-    fn is(id: &str, writable: bool) -> Result<Role, Failure> {
+    fn is(id: &str, writable: bool) -> Result<ServerRole, Failure> {
         let identity = [Some(id.to_owned()), None, None];
-        Ok(Role { identity, writable })
+        Ok(ServerRole { identity, writable })
     }
 
-    fn chosen(roles: [Result<Role, Failure>; 3]) -> Result<Option<u16>, ErrorCode> {
+    fn chosen(roles: [Result<ServerRole, Failure>; 3]) -> Result<Option<u16>, ErrorCode> {
         let servers = [1, 2, 3].map(|port| Endpoint {
             host: "db".into(),
             port,

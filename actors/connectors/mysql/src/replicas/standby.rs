@@ -10,7 +10,7 @@ use super::{GtidHistory, channels::ReplicationChannels, logged};
 use crate::connection::{Endpoint, Flavor, ServerInfo, Side, connect, unless_lost};
 
 /// How long a standby is waited for before the user is told that it lags.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A replica that is read in place of its primary. Whatever is read there holds all that the primary had committed when the
 /// first connection was admitted.
@@ -57,17 +57,17 @@ impl Standby {
             return Ok(());
         };
         let needed = self.needed.get_or_init(|| async { present }).await;
-        let waited = GtidHistory::wait_for(conn, flavor, needed, PATIENCE);
+        let waited = GtidHistory::wait_for(conn, flavor, needed, CATCH_UP_TIMEOUT);
         match unless_lost(&self.endpoint, Side::Source, waited).await? {
             None => Ok(()),
             Some(lacking) => {
-                let words = format!("{} has not applied {lacking} yet", self.endpoint.place());
-                Err(Failure::new(codes::src::STANDBY_BEHIND, words))
+                let message = format!("{} has not applied {lacking} yet", self.endpoint.place());
+                Err(Failure::new(codes::src::STANDBY_BEHIND, message))
             }
         }
     }
 
-    /// What the primary has committed by now; `None`: the standby has become the primary itself.
+    /// The transactions that the primary has committed by now; `None`: the standby has become the primary itself.
     async fn compare(&self, conn: &mut Conn) -> Result<Option<(Flavor, GtidState)>, Failure> {
         let mut primary = Box::pin(connect(&self.primary, Side::Source)).await?;
         let asked = unless_lost(&self.endpoint, Side::Source, self.ask(conn, &mut primary));
@@ -96,7 +96,7 @@ impl Standby {
                 flavor.name()
             ));
         }
-        let channels = ReplicationChannels::of(conn)
+        let channels = ReplicationChannels::query(conn)
             .await
             .map_err(|f| f.context(&standby))?;
         if ours.server == theirs.server {
@@ -115,8 +115,8 @@ impl Standby {
             );
         }
         // In this order: what the standby has of the primary, the primary then has, too.
-        let history = GtidHistory::of(conn, flavor).await?;
-        if let Some(errant) = history.beyond(&GtidHistory::of(primary, flavor).await?) {
+        let history = GtidHistory::query(conn, flavor).await?;
+        if let Some(errant) = history.describe_excess(&GtidHistory::query(primary, flavor).await?) {
             return unusable(&format!("has transactions that the primary lacks: {errant}"));
         }
         Ok(Some((flavor, present)))

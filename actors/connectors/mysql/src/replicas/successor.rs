@@ -13,8 +13,8 @@ pub(crate) async fn check_mariadb_successor(
     conn: &mut Conn,
     position: &MariaDbGtidPosition,
 ) -> Result<Option<String>, Failure> {
-    let history = GtidHistory::of(conn, Flavor::MariaDb).await?;
-    if let Some(lacking) = history.unlogged(position) {
+    let history = GtidHistory::query(conn, Flavor::MariaDb).await?;
+    if let Some(lacking) = history.describe_unlogged(position) {
         return Ok(Some(format!("its log lacks the transactions up to {lacking}")));
     }
     if global_variable(conn, "log_slave_updates").await? != "0" {
@@ -25,6 +25,6 @@ pub(crate) async fn check_mariadb_successor(
             "it has replicated the transactions up to {later} without logging them: log_slave_updates is OFF"
         )));
     }
-    let is_replica = !ReplicationChannels::of(conn).await?.is_empty();
+    let is_replica = !ReplicationChannels::query(conn).await?.is_empty();
     Ok(is_replica.then(|| "it is a replica with log_slave_updates=OFF".to_owned()))
 }

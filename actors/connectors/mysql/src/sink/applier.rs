@@ -1,6 +1,6 @@
-//! Applies the transactions of one apply worker (lane).
+//! Applies the transactions of one apply worker (a "lane" in the code).
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{Applier, Failure, LaneState, Row, RowOp, codes};
@@ -25,13 +25,13 @@ use crate::connection::DESTINATION_LOCK_WAITS;
 /// A block that waited could commit long after its owner has stopped.
 const NO_LOCK_WAITS: &str = "SET SESSION innodb_lock_wait_timeout = 0, lock_wait_timeout = 0";
 /// The usual ways out, a repair or a skipped transaction, are refused in bidirectional replication of net changes.
-const BOTH_ENDS: &str =
+const TWO_WRITERS_HINT: &str =
     "if both ends wrote the row, see \"A row was written at both ends\" in guide/troubleshoot.md";
 /// `ER_LOCK_WAIT_TIMEOUT` and `ER_LOCK_DEADLOCK`.
-const LOCKED: [u16; 2] = [1205, 1213];
+const LOCK_ERRORS: [u16; 2] = [1205, 1213];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum TransactionState {
     Idle,
     Open,
     /// An error voided the transaction.
@@ -44,16 +44,16 @@ pub(crate) struct MysqlApplier {
     session: Session,
     fence: Fence,
     plans: Arc<TablePlans>,
-    stage: Stage,
+    stage: TransactionState,
     /// The session has the time bound of streamed transactions.
     streamed: bool,
     /// Small transactions are tried as one statement.
     blocks: bool,
     /// The session waits for locks.
     waits: bool,
-    /// Decides where others change rows, too.
+    /// Resolves conflicts where others change rows, too.
     resolver: Option<ConflictResolver>,
-    /// Notes what is written.
+    /// Journals the written rows.
     journal: Option<Journal>,
     /// Adds indexes to tables without a key.
     indexer: Option<LookupIndexer>,
@@ -89,7 +89,7 @@ impl MysqlApplier {
             session,
             fence,
             plans,
-            stage: Stage::Idle,
+            stage: TransactionState::Idle,
             streamed: false,
             resolver,
             journal,
@@ -106,7 +106,7 @@ impl MysqlApplier {
                 .any(|op| NonTransactionalWriter::takes(&self.plans, op))
     }
 
-    /// Sees to it that these changes find their rows by an index. `begins`: they are the first of their transaction.
+    /// Ensures that these changes find their rows by an index. `begins`: they are the first of their transaction.
     async fn index_for(&mut self, ops: &[RowOp], begins: bool) -> Result<(), Failure> {
         let Some(indexer) = &mut self.indexer else {
             return Ok(());
@@ -128,18 +128,18 @@ impl MysqlApplier {
         if begins {
             return Ok(());
         }
-        let words = format!(
+        let message = format!(
             "{} has no key and needed an index; its transaction is applied again",
             first.name
         );
-        Err(Failure::new(codes::dst::TRANSIENT, words))
+        Err(Failure::new(codes::dst::TRANSIENT, message))
     }
 
     async fn begin_with(&mut self, streamed: bool) -> Result<(), Failure> {
-        self.leave(Stage::Idle)?;
+        self.leave_state(TransactionState::Idle)?;
         self.bound(streamed).await?;
         self.fence.begin(&mut self.session).await?;
-        (self.stage, self.has_written) = (Stage::Open, false);
+        (self.stage, self.has_written) = (TransactionState::Open, false);
         Ok(())
     }
 
@@ -160,16 +160,22 @@ impl MysqlApplier {
     /// The statement that is the whole transaction, if there can be one.
     async fn block(&mut self, ops: &[RowOp], state: &LaneState) -> Result<Option<Vec<u8>>, Failure> {
         let rows = ops.iter().flat_map(|op| [&op.before, &op.after]).flatten();
+        let is_distant = self.network_delay().is_some();
         if !self.blocks
             || self.session.one_by_one
-            || has_actions(ops)
+            || (!is_distant && has_actions(ops))
             || self.has_non_transactional(ops)
-            || rows.map(Row::size).sum::<usize>() > block::MOST_BYTES
+            || rows.map(Row::size).sum::<usize>() > block::max_block_bytes(is_distant)
         {
             return Ok(None);
         }
         let mut block = self.fence.block(&mut self.session, state).await?;
-        add_all(&mut self.session, &mut block, &self.plans, ops, RowMatching::Key).await?;
+        let (session, plans) = (&mut self.session, &*self.plans);
+        if !has_actions(ops) {
+            add_all(session, &mut block, plans, ops, RowMatching::Key).await?;
+        } else if !Box::pin(cascade::add_without_reads(session, &mut block, plans, ops)).await? {
+            return Ok(None);
+        }
         Ok(block
             .finish()
             .filter(|sql| sql.len() < self.session.max_packet() / 2))
@@ -193,14 +199,14 @@ impl MysqlApplier {
             return Ok(true);
         };
         // Anything else either stops the lane when it is done in steps, or would happen to the next block, too.
-        self.blocks = error.number.is_some_and(|number| LOCKED.contains(&number));
-        self.fence.take_back(&mut self.session, error).await?;
+        self.blocks = error.number.is_some_and(|number| LOCK_ERRORS.contains(&number));
+        self.fence.roll_back_block(&mut self.session, error).await?;
         Ok(false)
     }
 
-    /// Enters the void until the caller has succeeded, so that a dropped future leaves it void too.
-    fn leave(&mut self, wanted: Stage) -> Result<(), Failure> {
-        if std::mem::replace(&mut self.stage, Stage::Void) == wanted {
+    /// Checks the state and marks the transaction void until the caller has succeeded, so that a dropped future leaves it void too.
+    fn leave_state(&mut self, wanted: TransactionState) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.stage, TransactionState::Void) == wanted {
             Ok(())
         } else {
             Err(impossible(
@@ -239,7 +245,17 @@ impl MysqlApplier {
             let (session, plans, journal) = (&mut self.session, &*self.plans, self.journal.as_mut());
             match &mut self.resolver {
                 Some(resolver) => Box::pin(resolver.write_action(session, plans, action, journal)).await?,
-                None => Box::pin(cascade::write(session, plans, run, RowMatching::Key, journal)).await?,
+                None => {
+                    Box::pin(cascade::write(
+                        session,
+                        plans,
+                        run,
+                        None,
+                        RowMatching::Key,
+                        journal,
+                    ))
+                    .await?
+                }
             }
         }
         Ok(())
@@ -283,12 +299,7 @@ pub(crate) async fn execute(
     matching: RowMatching,
 ) -> Result<(), Failure> {
     if has_actions(ops) {
-        if opening.is_some() {
-            return Err(impossible(
-                "the action of a foreign key before its transaction has begun",
-            ));
-        }
-        let written = Box::pin(cascade::write(session, plans, ops, matching, None)).await;
+        let written = Box::pin(cascade::write(session, plans, ops, opening, matching, None)).await;
         return written.map_err(|failure| explained(plans, failure));
     }
     let mut packet = StatementPacket::new(session, opening);
@@ -300,8 +311,11 @@ pub(crate) async fn execute(
         let failure = explained(plans, failure);
         let is_conflict = [codes::apply::ROW_EXISTS, codes::apply::ROW_MISSING].contains(&failure.code());
         match is_conflict && session.protects_other_rows() {
-            true => Failure::new(failure.code(), format!("{}; {BOTH_ENDS}", failure.detail()))
-                .with_fields_of(&failure),
+            true => Failure::new(
+                failure.code(),
+                format!("{}; {TWO_WRITERS_HINT}", failure.detail()),
+            )
+            .with_fields_of(&failure),
             false => failure,
         }
     })
@@ -414,7 +428,7 @@ async fn delete(
         session.dialect().row_constructors(),
     );
     for part in rows.chunks(most) {
-        let named = filled(part, session.dialect().keys_named(part.len()));
+        let named = padded(part, session.dialect().keys_named(part.len()));
         let made = statement::delete_keys(plan, named.map(|r| &r.1), constructors)?;
         let there = part.iter().filter(|r| r.2).count() as u64;
         let expect = if strict {
@@ -458,7 +472,7 @@ async fn execute_repeated(
 }
 
 /// Most sets of columns by which updates are put together; rows with further sets are changed one by one.
-pub(super) const MOST_SETS: usize = 64;
+pub(super) const MAX_COLUMN_SETS: usize = 64;
 
 /// Updates that commute: those that change the same columns go together.
 async fn updates(
@@ -478,7 +492,7 @@ async fn updates(
         }
         match sets.iter().position(|(known, _)| *known == columns) {
             Some(at) => sets[at].1.push(change),
-            None if sets.len() < MOST_SETS => sets.push((columns.clone(), vec![change])),
+            None if sets.len() < MAX_COLUMN_SETS => sets.push((columns.clone(), vec![change])),
             None => alone.push(change),
         }
     }
@@ -492,7 +506,7 @@ async fn updates(
                 [_] => None,
                 _ => {
                     let length = session.dialect().keys_named(part.len());
-                    let named = filled(part, length).copied();
+                    let named = padded(part, length).copied();
                     statement::update_together(plan, columns, named, constructors, length.is_some())?
                 }
             };
@@ -509,8 +523,10 @@ async fn updates(
     }
     for change in alone {
         let made = statement::update(plan, &change.before, &change.after)?;
-        let told = origin(plan, "update", change.at, change.at);
-        packet.add(session, made, ExpectedOutcome::Rows(1), told).await?;
+        let source_change = origin(plan, "update", change.at, change.at);
+        packet
+            .add(session, made, ExpectedOutcome::Rows(1), source_change)
+            .await?;
     }
     Ok(())
 }
@@ -546,7 +562,7 @@ async fn insert(
 }
 
 /// The items, and the last one again until there are as many as wanted.
-fn filled<T>(items: &[T], length: Option<usize>) -> impl Iterator<Item = &T> + Clone {
+fn padded<T>(items: &[T], length: Option<usize>) -> impl Iterator<Item = &T> + Clone {
     let missing = length.unwrap_or_default().saturating_sub(items.len());
     items.iter().chain(items.last().into_iter().cycle().take(missing))
 }
@@ -569,18 +585,19 @@ impl Applier for MysqlApplier {
     }
 
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        if self.resolver.is_some() || has_actions(ops) || self.has_non_transactional(ops) {
-            // What is undone for a conflict must not be the beginning, and actions read before they write.
-            self.begin_with(has_actions(ops) && self.plans.cascades.may_scan_long)
-                .await?;
+        let scans_long = has_actions(ops) && self.plans.cascades.may_scan_long;
+        let notes_actions = has_actions(ops) && self.journal.is_some();
+        if self.resolver.is_some() || scans_long || notes_actions || self.has_non_transactional(ops) {
+            // What is undone for a conflict must not be the beginning.
+            self.begin_with(scans_long).await?;
             if let Some(resolver) = &self.resolver {
-                self.stage = Stage::Void;
+                self.stage = TransactionState::Void;
                 resolver.begin(&mut self.session, ops).await?;
-                self.stage = Stage::Open;
+                self.stage = TransactionState::Open;
             }
             return self.write(ops).await;
         }
-        self.leave(Stage::Idle)?;
+        self.leave_state(TransactionState::Idle)?;
         self.index_for(ops, true).await?;
         self.has_written = true;
         self.bound(false).await?;
@@ -594,12 +611,19 @@ impl Applier for MysqlApplier {
         )
         .await?;
         self.note(ops).await?;
-        self.stage = Stage::Open;
+        self.stage = TransactionState::Open;
         Ok(())
     }
 
+    fn network_delay(&self) -> Option<Duration> {
+        // Beside other writers, larger transactions meet more conflicts and deadlocks.
+        let is_alone = self.resolver.is_none() && self.journal.is_none();
+        let takes_large = self.session.dialect().takes_large_batches(&self.session.server);
+        self.session.network_delay().filter(|_| is_alone && takes_large)
+    }
+
     async fn try_at_once(&mut self, ops: &[RowOp], state: &LaneState) -> Result<bool, Failure> {
-        self.leave(Stage::Idle)?;
+        self.leave_state(TransactionState::Idle)?;
         self.index_for(ops, true).await?;
         let committed = match self.block(ops, state).await? {
             Some(sql) => self.run_block(&sql).await?,
@@ -608,16 +632,16 @@ impl Applier for MysqlApplier {
         if committed {
             self.fence.note_commit();
         }
-        self.stage = Stage::Idle;
+        self.stage = TransactionState::Idle;
         Ok(committed)
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         let begins = !std::mem::replace(&mut self.has_written, true);
         self.index_for(ops, begins).await?;
         self.write_within(ops).await?;
-        self.stage = Stage::Open;
+        self.stage = TransactionState::Open;
         Ok(())
     }
 
@@ -626,7 +650,7 @@ impl Applier for MysqlApplier {
         ops: &[RowOp],
         is_refusal: fn(oms_core::ErrorCode) -> bool,
     ) -> Result<Option<Failure>, Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         let begins = !std::mem::replace(&mut self.has_written, true);
         self.index_for(ops, begins).await?;
         self.session.run(b"SAVEPOINT omsnode_try").await?;
@@ -637,21 +661,21 @@ impl Applier for MysqlApplier {
             }
             written => written.map(|()| None)?,
         };
-        self.stage = Stage::Open;
+        self.stage = TransactionState::Open;
         Ok(refusal)
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         self.fence.commit(&mut self.session, Some(state), None).await?;
-        self.stage = Stage::Idle;
+        self.stage = TransactionState::Idle;
         Ok(())
     }
 
     async fn rollback(&mut self) -> Result<(), Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         self.session.run(b"ROLLBACK").await?;
-        self.stage = Stage::Idle;
+        self.stage = TransactionState::Idle;
         Ok(())
     }
 }

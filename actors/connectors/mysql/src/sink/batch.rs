@@ -50,10 +50,10 @@ pub(crate) enum BatchStep {
 /// An update of one row.
 #[derive(Debug)]
 pub(crate) struct RowUpdate {
-    /// Which change of the batch it stems from.
+    /// The index of its change in the batch.
     pub(crate) at: usize,
     pub(crate) before: Row,
-    /// What is absent stays.
+    /// Absent columns keep their values.
     pub(crate) after: Row,
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct TableSteps {
     pub(crate) steps: Vec<BatchStep>,
 }
 
-type Indexed<'a> = (usize, &'a RowOp);
+type IndexedOp<'a> = (usize, &'a RowOp);
 
 /// Plans a batch.
 ///
@@ -72,10 +72,10 @@ type Indexed<'a> = (usize, &'a RowOp);
 /// `OMS-APPLY-0007` for absent columns that are needed, `OMS-APPLY-0008` for impossible changes.
 pub(crate) fn plan(ops: &[RowOp], plans: &TablePlans) -> Result<Vec<TableSteps>, Failure> {
     let mut all = Vec::new();
-    let indexed: Vec<Indexed<'_>> = ops.iter().enumerate().collect();
+    let indexed: Vec<IndexedOp<'_>> = ops.iter().enumerate().collect();
     for run in indexed.chunk_by(|a, b| a.1.mode == b.1.mode) {
         let mut order: Vec<u32> = Vec::new();
-        let mut by_table: HashMap<u32, Vec<Indexed<'_>>> = HashMap::new();
+        let mut by_table: HashMap<u32, Vec<IndexedOp<'_>>> = HashMap::new();
         for (index, op) in run {
             by_table
                 .entry(op.table)
@@ -158,8 +158,8 @@ pub(crate) fn moves(plan: &TablePlan, before: &Row, after: &Row) -> bool {
         .any(|c| !after.get(c.source).is_absent() && after.cell(c.source) != before.cell(c.source))
 }
 
-/// What the changes of one key come to.
-struct Net {
+/// The net effect of the changes of one key.
+struct NetChange {
     at: usize,
     /// The first image that was seen: as it was, if the row was there.
     first: Row,
@@ -168,32 +168,32 @@ struct Net {
 }
 
 /// The nets of a batch, by key.
-struct Nets<'p> {
+struct NetChanges<'p> {
     plan: &'p TablePlan,
-    nets: Vec<Net>,
+    nets: Vec<NetChange>,
     places: HashMap<KeyBytes, usize>,
 }
 
 /// The changes cannot be merged: the server has to see them one after the other.
-struct InOrder;
+struct NotMergeable;
 
-impl Nets<'_> {
-    fn find(&mut self, row: &Row) -> Result<(KeyBytes, Option<&mut Net>), InOrder> {
-        let key = self.plan.key_of(row).ok_or(InOrder)?;
+impl NetChanges<'_> {
+    fn find(&mut self, row: &Row) -> Result<(KeyBytes, Option<&mut NetChange>), NotMergeable> {
+        let key = self.plan.key_of(row).ok_or(NotMergeable)?;
         let place = self.places.get(&key).copied();
         Ok((key, place.and_then(|i| self.nets.get_mut(i))))
     }
 
-    fn begin(&mut self, key: KeyBytes, net: Net) {
+    fn begin(&mut self, key: KeyBytes, net: NetChange) {
         self.places.insert(key, self.nets.len());
         self.nets.push(net);
     }
 
-    fn insert(&mut self, at: usize, row: &Row) -> Result<(), InOrder> {
+    fn insert(&mut self, at: usize, row: &Row) -> Result<(), NotMergeable> {
         match self.find(row)? {
             (key, None) => self.begin(
                 key,
-                Net {
+                NetChange {
                     at,
                     first: row.clone(),
                     there: false,
@@ -201,17 +201,17 @@ impl Nets<'_> {
                 },
             ),
             // The row would be there twice: let the server find it.
-            (_, Some(net)) if net.now.is_some() => return Err(InOrder),
+            (_, Some(net)) if net.now.is_some() => return Err(NotMergeable),
             (_, Some(net)) => net.now = Some(row.clone()),
         }
         Ok(())
     }
 
-    fn delete(&mut self, at: usize, row: &Row) -> Result<(), InOrder> {
+    fn delete(&mut self, at: usize, row: &Row) -> Result<(), NotMergeable> {
         match self.find(row)? {
             (key, None) => self.begin(
                 key,
-                Net {
+                NetChange {
                     at,
                     first: row.clone(),
                     there: true,
@@ -219,13 +219,13 @@ impl Nets<'_> {
                 },
             ),
             (_, Some(net)) => {
-                net.now.take().ok_or(InOrder)?;
+                net.now.take().ok_or(NotMergeable)?;
             }
         }
         Ok(())
     }
 
-    fn update(&mut self, at: usize, before: &Row, after: &Row) -> Result<Result<(), InOrder>, Failure> {
+    fn update(&mut self, at: usize, before: &Row, after: &Row) -> Result<Result<(), NotMergeable>, Failure> {
         let plan = self.plan;
         let moved = moves(plan, before, after);
         let (key, net) = match self.find(before) {
@@ -236,7 +236,7 @@ impl Nets<'_> {
             match net {
                 None => self.begin(
                     key,
-                    Net {
+                    NetChange {
                         at,
                         first: before.clone(),
                         there: true,
@@ -245,30 +245,30 @@ impl Nets<'_> {
                 ),
                 Some(net) => match &net.now {
                     Some(current) => net.now = Some(plan.overlay(current, after)?),
-                    None => return Ok(Err(InOrder)),
+                    None => return Ok(Err(NotMergeable)),
                 },
             }
             return Ok(Ok(()));
         }
         let known = match &net {
-            Some(Net {
+            Some(NetChange {
                 first,
                 now: Some(now),
                 ..
             }) => Some(plan.overlay(first, now)?),
-            Some(_) => return Ok(Err(InOrder)),
+            Some(_) => return Ok(Err(NotMergeable)),
             None => None,
         };
         let full = plan.overlay(known.as_ref().unwrap_or(before), after)?;
         if !plan.is_full(&full) {
-            return Ok(Err(InOrder));
+            return Ok(Err(NotMergeable));
         }
         Ok(self.delete(at, before).and_then(|()| self.insert(at, &full)))
     }
 }
 
 /// Whether a net change of a row that stays touches a unique key other than the key.
-fn touches_unique(plan: &TablePlan, net: &Net, now: &Row) -> bool {
+fn touches_unique(plan: &TablePlan, net: &NetChange, now: &Row) -> bool {
     plan.unique_columns
         .iter()
         .filter_map(|at| plan.columns.get(*at))
@@ -276,8 +276,8 @@ fn touches_unique(plan: &TablePlan, net: &Net, now: &Row) -> bool {
 }
 
 /// `None`: the batch holds something that must be executed in order.
-fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<BatchStep>>, Failure> {
-    let mut all = Nets {
+fn net_steps(plan: &TablePlan, ops: &[IndexedOp<'_>]) -> Result<Option<Vec<BatchStep>>, Failure> {
+    let mut all = NetChanges {
         plan,
         nets: Vec::with_capacity(ops.len()),
         places: HashMap::with_capacity(ops.len()),
@@ -289,7 +289,7 @@ fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<BatchSt
             (Some(before), Some(after)) => all.update(at, before, after)?,
             (None, None) => return Err(internal(plan, at, "a change without rows")),
         };
-        if let Err(InOrder) = done {
+        if let Err(NotMergeable) = done {
             return Ok(None);
         }
     }
@@ -336,7 +336,7 @@ fn net_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Option<Vec<BatchSt
     Ok(Some(steps))
 }
 
-fn ordered_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<BatchStep>, Failure> {
+fn ordered_steps(plan: &TablePlan, ops: &[IndexedOp<'_>]) -> Result<Vec<BatchStep>, Failure> {
     let mut steps: Vec<BatchStep> = Vec::new();
     for &(at, op) in ops {
         match (&op.before, &op.after) {
@@ -386,7 +386,7 @@ fn push_delete(steps: &mut Vec<BatchStep>, at: usize, row: &Row, strict: bool) {
     }
 }
 
-fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<BatchStep>, Failure> {
+fn safe_steps(plan: &TablePlan, ops: &[IndexedOp<'_>]) -> Result<Vec<BatchStep>, Failure> {
     if plan.key.is_none() {
         let at = ops.first().map_or(0, |o| o.0);
         return Err(internal(
@@ -423,7 +423,7 @@ fn safe_steps(plan: &TablePlan, ops: &[Indexed<'_>]) -> Result<Vec<BatchStep>, F
                     last.insert(needs_key(at, &full)?, (at, Some(full.clone()), full.clone()));
                     push_replace(&mut ordered, at, full);
                 } else if op.mode == ApplyMode::Safe && (moved || plan.other_unique_keys) {
-                    // The row may have to be made anew here, and this change does not hold it.
+                    // The row may have to be inserted again here, and this change does not hold it.
                     return Err(partial(
                         plan,
                         at,

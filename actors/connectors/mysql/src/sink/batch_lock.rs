@@ -10,7 +10,7 @@ use oms_core::Failure;
 use super::{fence::ClaimHolder, session::Session};
 
 /// How long a new worker locks exclusively. It follows a start or a deadlock, so there is a backlog.
-const AFTER_START: Duration = Duration::from_secs(30);
+const EXCLUSIVE_PERIOD: Duration = Duration::from_secs(30);
 
 /// The lock of one apply worker. It is held until the transaction ends.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl BatchLock {
     /// Must precede the transaction's row locks.
     pub(super) async fn take(&self, session: &mut Session, is_contended: bool) -> Result<(), Failure> {
         let (table, family) = (session.meta().record(), &self.family);
-        if is_contended || self.started.elapsed() < AFTER_START {
+        if is_contended || self.started.elapsed() < EXCLUSIVE_PERIOD {
             let sql = format!(
                 "INSERT INTO {table} (component, list_name, item, epoch, content) \
                  VALUES ('{family}','batch_lock',0,0,'') ON DUPLICATE KEY UPDATE epoch=0"

@@ -8,8 +8,13 @@ use super::{
     statement::Statement,
 };
 
-/// Beyond this the round trip that a block saves is little beside its work.
-pub(crate) const MOST_BYTES: usize = 32 << 10;
+/// The server keeps every statement of a block parsed until the block ends.
+const MAX_STATEMENTS: usize = 512;
+
+/// The bytes of rows beyond which the round trip that a block saves is little beside its work.
+pub(crate) fn max_block_bytes(is_distant: bool) -> usize {
+    if is_distant { 2 << 20 } else { 32 << 10 }
+}
 
 /// A transaction's statements up to its COMMIT, each followed by the outcome check that a
 /// [`StatementPacket`](super::packet::StatementPacket) would make. The server leaves the block at the first error,
@@ -18,6 +23,7 @@ pub(crate) const MOST_BYTES: usize = 32 << 10;
 pub(crate) struct CompoundStatement {
     /// `None` once a statement cannot be part of a block.
     sql: Option<Vec<u8>>,
+    statements: usize,
 }
 
 impl CompoundStatement {
@@ -26,7 +32,10 @@ impl CompoundStatement {
         let mut sql = Vec::with_capacity(1 << 10);
         sql.extend_from_slice(b"BEGIN NOT ATOMIC START TRANSACTION;");
         checked(&mut sql, fence, ExpectedOutcome::Rows(1));
-        Self { sql: Some(sql) }
+        Self {
+            sql: Some(sql),
+            statements: 0,
+        }
     }
 
     /// The statement, if everything could be part of it.
@@ -59,8 +68,10 @@ impl StatementQueue for CompoundStatement {
         expect: ExpectedOutcome,
         _: StatementOrigin,
     ) -> Result<(), Failure> {
+        self.statements += 1;
+        let fits = !statement.is_alone() && self.statements <= MAX_STATEMENTS;
         match &mut self.sql {
-            Some(sql) if !statement.is_alone() => checked(sql, &statement.sql, expect),
+            Some(sql) if fits => checked(sql, &statement.sql, expect),
             _ => self.sql = None,
         }
         Ok(())

@@ -18,26 +18,26 @@ use crate::wire::BulkParameters;
 /// Bytes of parameters that are sent together.
 const LARGEST_PART: usize = 1 << 20;
 /// Most parameters of a prepared statement.
-const MOST_COLUMNS: usize = 65_535;
+const MAX_COLUMNS: usize = 65_535;
 
 /// The INSERT statement for bulk execution, and the encoding of its parameters.
 #[derive(Debug)]
 pub(crate) struct BulkInsert {
     pub(crate) sql: Vec<u8>,
-    kinds: Vec<Kind>,
+    kinds: Vec<ParameterType>,
 }
 
 /// How the values of a column are given: all in the same way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum ParameterType {
     Signed,
     Unsigned,
     DateTime,
     Text,
 }
 
-impl Kind {
-    fn of(column: &ColumnPlan) -> Self {
+impl ParameterType {
+    fn for_column(column: &ColumnPlan) -> Self {
         match (&column.from, &column.to) {
             (ColumnType::Integer { unsigned, .. }, ColumnType::Integer { .. }) if *unsigned => Self::Unsigned,
             (ColumnType::Integer { .. }, ColumnType::Integer { .. }) => Self::Signed,
@@ -62,7 +62,7 @@ impl BulkInsert {
     pub(crate) fn new(target: &[u8], columns: &[ColumnPlan]) -> Option<Self> {
         // Parameters are UTF-8, and characters of another set would be converted.
         let converted = |column: &ColumnPlan| matches!(column.text, TextPath::Introducer(..));
-        if columns.is_empty() || columns.len() > MOST_COLUMNS || columns.iter().any(converted) {
+        if columns.is_empty() || columns.len() > MAX_COLUMNS || columns.iter().any(converted) {
             return None;
         }
         let mut sql = b"INSERT INTO ".to_vec();
@@ -76,7 +76,7 @@ impl BulkInsert {
         sql.push(b')');
         Some(Self {
             sql,
-            kinds: columns.iter().map(Kind::of).collect(),
+            kinds: columns.iter().map(ParameterType::for_column).collect(),
         })
     }
 
@@ -123,20 +123,26 @@ impl BulkInsert {
     }
 }
 
-/// Appends a value behind its indicator. `false`: it has no such form.
-fn write(out: &mut Vec<u8>, kind: Kind, column: &ColumnPlan, value: Value<'_>, text: &mut Vec<u8>) -> bool {
-    const GIVEN: u8 = 0;
-    const NULL: u8 = 1;
+/// Appends a value after its indicator. `false`: it has no such form.
+fn write(
+    out: &mut Vec<u8>,
+    kind: ParameterType,
+    column: &ColumnPlan,
+    value: Value<'_>,
+    text: &mut Vec<u8>,
+) -> bool {
+    const INDICATOR_VALUE: u8 = 0;
+    const INDICATOR_NULL: u8 = 1;
     if matches!(value, Value::Null) {
-        out.push(NULL);
+        out.push(INDICATOR_NULL);
         return true;
     }
-    out.push(GIVEN);
+    out.push(INDICATOR_VALUE);
     match (kind, value) {
         // What is out of range is an error in strict mode.
-        (Kind::Signed, Value::Int(v)) => out.extend_from_slice(&v.to_le_bytes()),
-        (Kind::Unsigned, Value::UInt(v)) => out.extend_from_slice(&v.to_le_bytes()),
-        (Kind::DateTime, Value::DateTime(v)) => {
+        (ParameterType::Signed, Value::Int(v)) => out.extend_from_slice(&v.to_le_bytes()),
+        (ParameterType::Unsigned, Value::UInt(v)) => out.extend_from_slice(&v.to_le_bytes()),
+        (ParameterType::DateTime, Value::DateTime(v)) => {
             let ColumnType::DateTime { fraction } = &column.to else {
                 return false;
             };
@@ -145,7 +151,7 @@ fn write(out: &mut Vec<u8>, kind: Kind, column: &ColumnPlan, value: Value<'_>, t
                 Err(_) => return false,
             }
         }
-        (Kind::Text, value) => {
+        (ParameterType::Text, value) => {
             text.clear();
             // `Ok(true)`: the value needs a session without strictness.
             if value::write_as::<ParameterFormat>(text, column, value) != Ok(false) {

@@ -1,4 +1,4 @@
-//! Writing import chunks.
+//! Writes the chunks of a full import, each with its checkpoint in one fenced transaction.
 
 use std::sync::Arc;
 
@@ -19,14 +19,14 @@ use crate::wire::BulkParameters;
 
 /// The server does not take files from clients.
 const NOT_ALLOWED: [u16; 4] = [1148, 3948, 4166, 1235];
-/// What the server says of a row, and not of itself or the connection.
+/// The errors that concern a row, not the server or the connection.
 const REFUSED_ROWS: [ErrorCode; 3] = [
     codes::apply::ROW_EXISTS,
     codes::dst::VALUE_NOT_REPRESENTABLE,
     codes::dst::STATEMENT_FAILED,
 ];
-/// Batches for which texts are not tried again.
-const REFUSED_FOR: u32 = 32;
+/// Batches for which LOAD DATA payloads are not tried again.
+const BATCHES_AFTER_REFUSAL: u32 = 32;
 
 /// A writer of chunks on its own connection.
 #[derive(Debug)]
@@ -102,7 +102,7 @@ impl MysqlChunkWriter {
             match self.session.run_for(sql, part).await {
                 Ok(outcome) if outcome.affected == part.count && outcome.warnings == 0 => {}
                 Ok(_) => return self.undo().await,
-                // Statements tell which row it is, and what is wrong.
+                // Statements show which row it is, and what is wrong.
                 Err(error) if REFUSED_ROWS.contains(&error.failure.code()) => return self.undo().await,
                 Err(error) => return Err(error.failure.context(format!("{}: insert", plan.name))),
             }
@@ -113,7 +113,7 @@ impl MysqlChunkWriter {
     /// Undoes what was written since the savepoint; what follows goes as statements for a while.
     async fn undo(&mut self) -> Result<bool, Failure> {
         self.session.run(load::UNDO).await?;
-        self.by_statement = REFUSED_FOR;
+        self.by_statement = BATCHES_AFTER_REFUSAL;
         Ok(false)
     }
 
@@ -129,7 +129,7 @@ impl MysqlChunkWriter {
         sql.extend_from_slice(statement);
         match self.session.run_with_text(&sql, 2, text).await {
             Ok(outcomes) if outcomes.last().is_some_and(|o| load::clean(o, rows.len())) => return Ok(true),
-            // Rows are there already, or a value would have been altered: statements tell which.
+            // Rows are there already, or a value would have been altered: statements show which.
             Ok(_) => {}
             Err(error) if matches!(error.number, Some(number) if NOT_ALLOWED.contains(&number)) => {
                 tracing::debug!(errno = error.number, "the server does not take texts of rows");

@@ -8,7 +8,7 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, DdlExecutor,
-    Failure, LaneId, LaneState, RecordWriter, SinkOptions, TableName, codes,
+    Failure, LaneId, LaneState, RecordWriter, SinkOptions, TableName, WriterDelegation, WriterSlot, codes,
 };
 
 use super::{
@@ -16,12 +16,15 @@ use super::{
     chunk_writer::MysqlChunkWriter,
     corrector::MysqlCorrector,
     definer::MysqlDefiner,
+    delegation,
+    direct_load::{self, MysqlDirectLoader},
     fence::{self, COMPONENT_ROW, ClaimHolder, FIRST_WRITER, Fence},
     journal::{self, Journal},
     locker::LockAnnouncement,
     lookup_index::LookupIndexer,
     non_transactional::NonTransactionalWriter,
     plan::TablePlans,
+    read_sessions::ReadSessions,
     receipt,
     record::MysqlRecordWriter,
     resolver::ConflictResolver,
@@ -32,29 +35,33 @@ use crate::connection::ServerInfo;
 
 /// Seconds that a claim waits for a transaction of an earlier one before it ends that session: the least that servers
 /// know. Transactions that are about to end do so within it; waiting for the others helps nobody.
-const PATIENCE: u32 = 1;
+pub(super) const LOCK_WAIT_SECONDS: u32 = 1;
 
 /// Lock waits of a claim before it gives up for now.
-const ATTEMPTS: usize = 10;
+pub(super) const MAX_LOCK_WAITS: usize = 10;
 
 /// Rows that one transaction of `clear_table` deletes at most.
 const CLEAR_ROWS: u64 = 5_000;
 
 /// The right to write to a server, taken by [`take`].
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct MysqlClaim {
     shared: Arc<SinkContext>,
+    reads: ReadSessions,
     server: Arc<ServerInfo>,
     holder: Arc<ClaimHolder>,
     options: SinkOptions,
     plans: Arc<TablePlans>,
     writers: Arc<WriterRows>,
+    /// On another node than the owner's: the row that its chunk writer uses.
+    slot: Option<WriterSlot>,
 }
 
 /// Takes over writing for a component.
 pub(crate) async fn take(
-    mut session: Session,
+    session: &mut Session,
     shared: &Arc<SinkContext>,
+    reads: &ReadSessions,
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<MysqlClaim, Failure> {
@@ -65,27 +72,29 @@ pub(crate) async fn take(
     if shared.journals {
         journal::check(&plans)?;
     }
-    session.run(shared.dialect.lock_wait(PATIENCE).as_bytes()).await?;
+    session
+        .run(shared.dialect.lock_wait(LOCK_WAIT_SECONDS).as_bytes())
+        .await?;
     let component = fence::component_literal(&token.component);
-    let locker = LockAnnouncement::announce(&mut session, &component, token.epoch).await?;
+    let locker = LockAnnouncement::announce(session, &component, token.epoch).await?;
     let mut attempt = 1;
     let claim = loop {
-        match raise(&mut session, &component, &token, options.lanes).await {
+        match raise(session, &component, &token, options.lanes).await {
             Ok(claim) => break claim,
-            Err(Refusal::Blocked(error)) if is_lock_wait(&error) && attempt < ATTEMPTS => {
+            Err(ClaimError::Blocked(error)) if is_lock_wait(&error) && attempt < MAX_LOCK_WAITS => {
                 attempt += 1;
                 session.run(b"ROLLBACK").await?;
                 // Who holds the own row may be about to claim under a higher epoch; it is left alone then.
-                in_order(locker.committed_epoch(&mut session).await?, &token)?;
-                locker.end_others(&mut session, token.epoch).await?;
+                in_order(locker.committed_epoch(session).await?, &token)?;
+                locker.end_others(session, token.epoch).await?;
             }
-            Err(Refusal::Blocked(error)) => {
+            Err(ClaimError::Blocked(error)) => {
                 return Err(error.failure.context(format!("{}: claiming", token.component)));
             }
-            Err(Refusal::Failed(failure)) => return Err(failure),
+            Err(ClaimError::Failed(failure)) => return Err(failure),
         }
     };
-    locker.withdraw_all(&mut session).await?;
+    locker.withdraw_all(session).await?;
     let holder = ClaimHolder {
         component: token.component,
         epoch: token.epoch,
@@ -95,21 +104,50 @@ pub(crate) async fn take(
     tracing::debug!(component = %holder.component, epoch = %holder.epoch, claim, "claimed the destination");
     Ok(MysqlClaim {
         shared: shared.clone(),
+        reads: reads.clone(),
         server: session.server.clone(),
         holder: Arc::new(holder),
         options,
         plans: Arc::new(plans),
         writers: Arc::default(),
+        slot: None,
     })
 }
 
-enum Refusal {
+/// A claim that was taken on another node. Writes nothing.
+pub(crate) fn adopt(
+    session: &Session,
+    shared: &Arc<SinkContext>,
+    reads: &ReadSessions,
+    token: ClaimToken,
+    claim: ClaimNumber,
+    options: SinkOptions,
+) -> Result<MysqlClaim, Failure> {
+    let plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
+    Ok(MysqlClaim {
+        shared: shared.clone(),
+        reads: reads.clone(),
+        server: session.server.clone(),
+        holder: Arc::new(ClaimHolder {
+            component: token.component,
+            epoch: token.epoch,
+            claim,
+            turns: Mutex::default(),
+        }),
+        options,
+        plans: Arc::new(plans),
+        writers: Arc::default(),
+        slot: None,
+    })
+}
+
+enum ClaimError {
     /// A statement failed: perhaps somebody holds a row's lock.
     Blocked(SqlError),
     Failed(Failure),
 }
 
-impl From<SqlError> for Refusal {
+impl From<SqlError> for ClaimError {
     fn from(error: SqlError) -> Self {
         Self::Blocked(error)
     }
@@ -129,7 +167,7 @@ fn in_order(epoch: u64, token: &ClaimToken) -> Result<(), Failure> {
     ))
 }
 
-fn is_lock_wait(error: &SqlError) -> bool {
+pub(super) fn is_lock_wait(error: &SqlError) -> bool {
     matches!(error.number, Some(1205 | 4012 | 6004))
 }
 
@@ -139,15 +177,14 @@ async fn raise(
     component: &str,
     token: &ClaimToken,
     lanes: u32,
-) -> Result<u64, Refusal> {
+) -> Result<u64, ClaimError> {
     let table = session.meta().fence().to_owned();
     let columns = "component, lane, epoch, claim, turn, connection, state";
     let own = format!(
         "INSERT INTO {table} ({columns}) VALUES ({component}, {COMPONENT_ROW}, 0, 0, 0, 0, NULL) \
-         ON DUPLICATE KEY UPDATE lane = lane"
+         ON DUPLICATE KEY UPDATE lane = lane;BEGIN"
     );
-    session.run(own.as_bytes()).await?;
-    session.run(b"BEGIN").await?;
+    session.run_all(own.as_bytes(), 2).await?;
     let now: Vec<(u64, u64)> = session
         .rows(format!(
             "SELECT epoch, claim FROM {table} WHERE component={component} AND lane={COMPONENT_ROW} FOR UPDATE"
@@ -155,12 +192,13 @@ async fn raise(
         .await?;
     let (epoch, claim) = *now
         .first()
-        .ok_or_else(|| Refusal::Failed(impossible("the fence row is gone")))?;
+        .ok_or_else(|| ClaimError::Failed(impossible("the fence row is gone")))?;
     if let Err(fenced) = in_order(epoch, token) {
         session.run(b"ROLLBACK").await?;
-        return Err(Refusal::Failed(fenced));
+        return Err(ClaimError::Failed(fenced));
     }
     let next = claim + 1;
+    let mut statements = Vec::new();
     if lanes > 0 {
         let rows: Vec<String> = (0..lanes)
             .map(|l| format!("({component},{l},0,0,0,0,NULL)"))
@@ -169,15 +207,16 @@ async fn raise(
             "INSERT INTO {table} ({columns}) VALUES {} ON DUPLICATE KEY UPDATE lane = lane",
             rows.join(",")
         );
-        session.run(insert.as_bytes()).await?;
+        statements.push(insert);
     }
     let update = format!(
         "UPDATE {table} SET epoch={}, claim={next} WHERE component={component}",
         token.epoch
     );
-    session.run(update.as_bytes()).await?;
+    statements.extend([update, "COMMIT".to_owned()]);
     // A connection that breaks here leaves the claim taken or not; the caller claims again either way.
-    session.run(b"COMMIT").await?;
+    let packet = statements.join(";");
+    session.run_all(packet.as_bytes(), statements.len()).await?;
     Ok(next)
 }
 
@@ -189,8 +228,21 @@ impl MysqlClaim {
     /// A fence row of its own for a concurrent writer.
     async fn writer_row(&self, session: &mut Session) -> Result<(Fence, WriterRow), Failure> {
         let row = WriterRows::take(&self.writers);
-        let fence = Fence::open(session, &self.holder, row.lane()).await?;
+        let lane = self.slot.map_or(row.lane(), delegation::lane);
+        let fence = Fence::open(session, &self.holder, lane).await?;
         Ok((fence, row))
+    }
+
+    /// `None` where the component has no staging tables.
+    pub(super) fn loader(&self) -> Option<MysqlDirectLoader> {
+        direct_load::applies(&self.server, &self.holder.component).then(|| MysqlDirectLoader {
+            shared: self.shared.clone(),
+            server: self.server.clone(),
+            holder: self.holder.clone(),
+            tables: self.options.tables.clone(),
+            plans: self.plans.clone(),
+            row: Arc::new(WriterRows::take(&self.writers)),
+        })
     }
 
     /// The states of all rows, after checking that the claim is the latest.
@@ -217,14 +269,48 @@ impl MysqlClaim {
 }
 
 #[async_trait]
+impl WriterDelegation for MysqlClaim {
+    async fn grant(&self, slot: WriterSlot) -> Result<(), Failure> {
+        // The owner makes the row, so that a frozen shard never holds the component's own.
+        let mut session = self.session().await?;
+        let lane = delegation::lane(slot);
+        fence::make_row(&mut session, &self.holder, lane).await?;
+        // The next writer's turns would hide that the destination has lost commits of the slot's former writer.
+        self.holder.read_turn(&mut session, lane).await.map(drop)
+    }
+
+    async fn revoke(&self, slot: WriterSlot) -> Result<(), Failure> {
+        let mut session = self.session().await?;
+        delegation::revoke(&mut session, &self.holder, slot).await
+    }
+
+    fn note_turn(&self, slot: WriterSlot, turn: u64) {
+        self.holder.note_turn(delegation::lane(slot), turn);
+    }
+
+    fn in_slot(&self, slot: WriterSlot) -> Arc<dyn Claim> {
+        Arc::new(Self {
+            slot: Some(slot),
+            ..self.clone()
+        })
+    }
+
+    fn turn(&self, slot: WriterSlot) -> u64 {
+        self.holder.turn(delegation::lane(slot))
+    }
+}
+
+#[async_trait]
 impl Claim for MysqlClaim {
     fn number(&self) -> ClaimNumber {
         self.holder.claim
     }
 
     async fn checkpoint(&self) -> Result<Option<ApplyCheckpoint>, Failure> {
-        let mut session = self.session().await?;
-        Ok(ApplyCheckpoint::from_lanes(self.states(&mut session, "").await?))
+        let mut lease = self.reads.lease().await?;
+        let states = self.states(&mut lease.connection, "").await?;
+        self.reads.keep(lease);
+        Ok(ApplyCheckpoint::from_lanes(states))
     }
 
     async fn initialize(&self, state: &LaneState) -> Result<(), Failure> {
@@ -310,6 +396,10 @@ impl Claim for MysqlClaim {
         Ok(Box::new(definer))
     }
 
+    fn delegation(&self) -> Option<&dyn WriterDelegation> {
+        Some(self)
+    }
+
     fn record_writer(&self) -> Result<Arc<dyn RecordWriter>, Failure> {
         Ok(Arc::new(MysqlRecordWriter::new(
             self.shared.clone(),
@@ -317,6 +407,10 @@ impl Claim for MysqlClaim {
             self.holder.clone(),
             WriterRows::take(&self.writers),
         )))
+    }
+
+    fn direct_loader(&self) -> Option<Box<dyn oms_core::DirectLoader>> {
+        Some(Box::new(self.loader()?))
     }
 
     fn corrector(&self) -> Result<Box<dyn oms_core::RowCorrector>, Failure> {
@@ -329,9 +423,16 @@ impl Claim for MysqlClaim {
         )))
     }
 
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
-        let mut session = self.session().await?;
-        receipt::read(&mut session, &self.holder, table).await
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure> {
+        let mut lease = self.reads.lease().await?;
+        let receipts = receipt::read(&mut lease.connection, &self.holder, table, first, limit).await?;
+        self.reads.keep(lease);
+        Ok(receipts)
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {
@@ -354,7 +455,7 @@ impl Claim for MysqlClaim {
                 break;
             }
         }
-        // Receipts last: they are what tells the next owner that the remaining rows are its own, when this
+        // Receipts last: they show the next owner that the remaining rows are its own, when this
         // one ends in between.
         fence.begin(&mut session).await?;
         let mut sql = format!("DELETE FROM {} WHERE ", session.meta().receipt()).into_bytes();
@@ -365,7 +466,7 @@ impl Claim for MysqlClaim {
     }
 }
 
-/// Which rows of the fence table chunk writers of this claim use now.
+/// The fence rows that this claim's chunk writers use now.
 #[derive(Debug, Default)]
 struct WriterRows(Mutex<BTreeSet<u32>>);
 

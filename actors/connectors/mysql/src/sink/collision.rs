@@ -28,11 +28,11 @@ pub(crate) struct CoarseKey {
     pub(crate) description: String,
     is_row_key: bool,
     /// `None`: a part is an expression, or a column that the source does not have.
-    parts: Option<Vec<Part>>,
+    parts: Option<Vec<CoarseKeyPart>>,
 }
 
 #[derive(Debug)]
-struct Part {
+struct CoarseKeyPart {
     column: ColumnPlan,
     prefix: Option<u32>,
     /// The source's collation, where the destination's may be coarser.
@@ -110,7 +110,7 @@ pub(crate) fn coarse_keys(
         let index = written.or_else(|| source.column_index(&to.name))?;
         Some((index, source.columns.get(index)?, to))
     };
-    let told = |at: usize| {
+    let describe_column = |at: usize| {
         let (_, from, to) = paired(at)?;
         let (before, after) = collations(&from.ty, &to.ty, server.flavor)?;
         Some(match before == after {
@@ -129,7 +129,7 @@ pub(crate) fn coarse_keys(
         // Which columns an expression reads is not known here.
         let read: Option<Vec<usize>> = key.parts.iter().map(|part| part.column).collect();
         let read = read.unwrap_or_else(|| (0..destination.columns.len()).collect());
-        let columns: Vec<String> = read.into_iter().filter_map(told).collect();
+        let columns: Vec<String> = read.into_iter().filter_map(describe_column).collect();
         if columns.is_empty() {
             continue;
         }
@@ -138,7 +138,7 @@ pub(crate) fn coarse_keys(
             let Some((index, from, to)) = part.column.and_then(paired) else {
                 break;
             };
-            parts.push(Part {
+            parts.push(CoarseKeyPart {
                 column: ColumnPlan::new(&destination.name, index, from, to, server, true)?,
                 prefix: part.prefix,
                 finer: collations(&from.ty, &to.ty, server.flavor).map(|(finer, _)| finer.to_owned()),
@@ -162,7 +162,7 @@ impl CoarseKey {
     }
 }
 
-impl Part {
+impl CoarseKeyPart {
     /// Appends the indexed part of the column (`None`) or of a row's value.
     fn indexed(&self, sql: &mut Vec<u8>, row: Option<&Row>) -> Result<(), UnfitValue> {
         if self.prefix.is_some() {
@@ -178,7 +178,7 @@ impl Part {
         Ok(())
     }
 
-    /// The same as bytes, without the case and the trailing spaces that the source's collation ignores: a value may change in these
+    /// Writes the key part as bytes, without the case and the trailing spaces that the source's collation ignores: a value may change in these
     /// while rows are copied, and stay the same key.
     fn folded(&self, sql: &mut Vec<u8>, collation: &str, row: Option<&Row>) -> Result<(), UnfitValue> {
         let mut string = Vec::new();
@@ -230,7 +230,7 @@ pub(super) fn same_value(
         if !sql.is_empty() {
             sql.extend_from_slice(b" AND ");
         }
-        let part = Part {
+        let part = CoarseKeyPart {
             column: ColumnPlan::new(&plan.name, index, from, to, server, true)?,
             prefix: part.prefix,
             finer: None,
@@ -242,7 +242,7 @@ pub(super) fn same_value(
 }
 
 /// Appends the condition for rows that the destination takes for this one and the source does not.
-fn colliding(sql: &mut Vec<u8>, parts: &[Part], row: &Row) -> Result<(), UnfitValue> {
+fn colliding(sql: &mut Vec<u8>, parts: &[CoarseKeyPart], row: &Row) -> Result<(), UnfitValue> {
     for part in parts {
         part.equal(sql, row)?;
         sql.extend_from_slice(b" AND ");
@@ -261,7 +261,7 @@ fn colliding(sql: &mut Vec<u8>, parts: &[Part], row: &Row) -> Result<(), UnfitVa
 }
 
 /// Guards, each with its key.
-pub(crate) type Guards<'p> = Vec<(Statement, &'p CoarseKey)>;
+pub(crate) type CollisionGuards<'p> = Vec<(Statement, &'p CoarseKey)>;
 
 /// The keys by which a statement finds rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -281,7 +281,7 @@ pub(crate) fn guards<'p, 'r>(
     plan: &'p TablePlan,
     rows: impl Iterator<Item = &'r Row> + Clone,
     by: LookupKeys,
-) -> Result<Guards<'p>, Failure> {
+) -> Result<CollisionGuards<'p>, Failure> {
     let mut all = Vec::new();
     for key in plan
         .coarse_keys
@@ -309,8 +309,8 @@ pub(crate) fn guards<'p, 'r>(
             for (n, row) in rows.iter().enumerate() {
                 sql.extend_from_slice(if n == 0 { b" WHERE (" } else { b" OR (" });
                 colliding(&mut sql, parts, row).map_err(|why| {
-                    let words = format!("{}: key `{}`: {}", plan.name, key.name, why.0);
-                    Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, words)
+                    let message = format!("{}: key `{}`: {}", plan.name, key.name, why.0);
+                    Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, message)
                 })?;
                 if !key.is_row_key && plan.key.is_some() {
                     // An earlier or later value of the row itself is no collision.
@@ -336,7 +336,10 @@ pub(crate) fn guards<'p, 'r>(
 ///
 /// # Errors
 /// `OMS-DST-0008`.
-pub(crate) fn around<'p>(plan: &'p TablePlan, step: &BatchStep) -> Result<(Guards<'p>, Guards<'p>), Failure> {
+pub(crate) fn around<'p>(
+    plan: &'p TablePlan,
+    step: &BatchStep,
+) -> Result<(CollisionGuards<'p>, CollisionGuards<'p>), Failure> {
     let before = match step {
         BatchStep::Replace(rows) => {
             let all = || guards(plan, rows.iter().map(|r| &r.1), LookupKeys::AnyKey);
@@ -360,7 +363,7 @@ pub(crate) async fn add(
     session: &mut Session,
     packet: &mut impl StatementQueue,
     plan: &TablePlan,
-    guards: Guards<'_>,
+    guards: CollisionGuards<'_>,
 ) -> Result<(), Failure> {
     for (guard, key) in guards {
         let origin = StatementOrigin {
@@ -376,7 +379,7 @@ pub(crate) async fn add(
     Ok(())
 }
 
-/// What a guard that found a row means.
+/// The failure for a guard that found a colliding row.
 pub(crate) fn collided(table: impl std::fmt::Display, key: &str) -> Failure {
     Failure::new(codes::import::KEYS_COLLIDE, format!("{table}: {key}"))
 }
@@ -397,13 +400,13 @@ pub(crate) fn explained(plan: &TablePlan, failure: Failure) -> Failure {
     let Some(key) = plan.coarse_keys.iter().find(is_ours) else {
         return failure;
     };
-    let words = format!(
+    let message = format!(
         "{}; {}, so values that differ at the source may be equal here: give the column a collation that keeps them apart, such as \
          utf8mb4_bin (which still ignores trailing spaces), or change one of the values at the source",
         failure.detail(),
         key.description
     );
-    Failure::new(failure.code(), words).with_fields_of(&failure)
+    Failure::new(failure.code(), message).with_fields_of(&failure)
 }
 
 #[cfg(test)]

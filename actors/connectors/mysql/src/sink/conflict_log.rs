@@ -16,15 +16,15 @@ use super::{
 };
 
 /// Decisions that are kept of a component, and after how many of a lane older ones are removed.
-const KEPT: u64 = 100_000;
-const TIDY_AFTER: u64 = 1_000;
+const RETAINED_DECISIONS: u64 = 100_000;
+const PRUNE_INTERVAL: u64 = 1_000;
 /// Longest value of a row that is kept with a decision, and longest record, in bytes.
-const LONGEST_KEPT: usize = 1 << 20;
-const LONGEST_RECORD: usize = 3 << 20;
+const MAX_VALUE_BYTES: usize = 1 << 20;
+const MAX_RECORD_BYTES: usize = 3 << 20;
 /// Bytes of records that share a statement.
-const MOST_BYTES_TOGETHER: usize = 128 << 10;
+const MAX_STATEMENT_BYTES: usize = 128 << 10;
 /// Values up to this length are never omitted to shorten a record.
-const SHORT: usize = 64;
+const SHORT_VALUE_BYTES: usize = 64;
 
 /// The name of the cell of [`no_single_row`].
 pub(super) const NO_SINGLE_ROW: &str = "*";
@@ -82,8 +82,8 @@ impl ConflictLog {
         let mut sql = Vec::new();
         for conflict in conflicts {
             // Escaping may double the length.
-            let content = encoded(conflict, LONGEST_RECORD.min(session.max_packet() / 3))?;
-            if !sql.is_empty() && sql.len() + content.len() > MOST_BYTES_TOGETHER {
+            let content = encoded(conflict, MAX_RECORD_BYTES.min(session.max_packet() / 3))?;
+            if !sql.is_empty() && sql.len() + content.len() > MAX_STATEMENT_BYTES {
                 session.run(&std::mem::take(&mut sql)).await?;
             }
             self.last = conflict.number(self.lane, self.last);
@@ -100,14 +100,14 @@ impl ConflictLog {
             session.run(&sql).await?;
         }
         self.recorded += conflicts.len() as u64;
-        if self.recorded < TIDY_AFTER {
+        if self.recorded < PRUNE_INTERVAL {
             return Ok(());
         }
         let most_removed = 2 * std::mem::take(&mut self.recorded);
         let list = format!("component={component} AND list_name='{CONFLICTS}'");
         let newest_removed: Vec<(u64,)> = session
             .rows(format!(
-                "SELECT item FROM {table} WHERE {list} ORDER BY item DESC LIMIT 1 OFFSET {KEPT}"
+                "SELECT item FROM {table} WHERE {list} ORDER BY item DESC LIMIT 1 OFFSET {RETAINED_DECISIONS}"
             ))
             .await?;
         if let Some((item,)) = newest_removed.first() {
@@ -141,7 +141,7 @@ fn encoded(conflict: &RowConflict, most: usize) -> Result<Vec<u8>, Failure> {
 /// Whether a value was long enough to be omitted.
 fn omit_longest(row: &mut [(String, String)]) -> bool {
     let longest = row.iter_mut().max_by_key(|cell| cell.1.len());
-    let Some(cell) = longest.filter(|cell| cell.1.len() > SHORT) else {
+    let Some(cell) = longest.filter(|cell| cell.1.len() > SHORT_VALUE_BYTES) else {
         return false;
     };
     cell.1 = RowConflict::omitted(cell.1.len());
@@ -163,7 +163,7 @@ pub(super) fn shown(sql: &mut Vec<u8>, column: &ColumnPlan) {
         _ => (b"QUOTE(", b")"),
     };
     let name = &column.name;
-    let longest = LONGEST_KEPT.to_string();
+    let longest = MAX_VALUE_BYTES.to_string();
     for part in [
         b"IF(LENGTH(",
         name.as_slice(),
@@ -186,7 +186,7 @@ pub(crate) fn cells<'p>(columns: impl Iterator<Item = &'p ColumnPlan>, row: &Row
     columns
         .map(|column| {
             let size = row.cell(column.source).len();
-            let text = match size > LONGEST_KEPT {
+            let text = match size > MAX_VALUE_BYTES {
                 true => None,
                 false => literal_of(column, row.get(column.source)),
             };

@@ -8,7 +8,7 @@ use mysql_async::{Conn, Error, Params, Row, Value, prelude::Queryable};
 use oms_core::Failure;
 
 use crate::{
-    connection::{self, CONNECT_TIMEOUT, Endpoint, Flavor, Side},
+    connection::{self, CONNECT_TIMEOUT, Endpoint, Flavor, SessionSetup, Side},
     wire::{BulkParameters, Client, StatementOutcome},
 };
 
@@ -32,7 +32,7 @@ impl Connection {
             .map(Self::Driver)
     }
 
-    /// One that inserts many rows at once, where the server can.
+    /// Opens a connection that inserts many rows at once, where the server can.
     ///
     /// # Errors
     /// As [`connection::connect`].
@@ -70,10 +70,18 @@ impl Connection {
         }
         let done = drive(conn, sql, count, out).await;
         if done.is_err() {
-            // The driver keeps the error of a later statement until it is asked for the one behind it.
+            // The driver keeps the error of a later statement until it is asked for the next one.
             out.pop();
         }
         done
+    }
+
+    /// Makes these pieces the file that the next statement loads. Only the driver's connection takes one.
+    pub(super) fn stream_file(&mut self, mut pieces: tokio::sync::mpsc::Receiver<Bytes>) {
+        if let Self::Driver(conn) = self {
+            let file = stream::poll_fn(move |context| pieces.poll_recv(context));
+            conn.set_infile_handler(async move { Ok(file.map(Ok::<Bytes, io::Error>).boxed()) });
+        }
     }
 
     /// The rows of one query.
@@ -111,7 +119,7 @@ impl Connection {
         Ok(outcome)
     }
 
-    /// Executes one statement for all of these rows, if [`Connection::inserts_in_bulk`]; otherwise for none, as the outcome tells.
+    /// Executes one statement for all of these rows, if [`Connection::inserts_in_bulk`]; otherwise for none, as the outcome shows.
     pub(super) async fn execute_for(
         &mut self,
         sql: &[u8],
@@ -133,15 +141,11 @@ async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<Client>,
     let Some(mut client) = Client::open_for_bulk(endpoint, CONNECT_TIMEOUT).await? else {
         return Ok(None);
     };
-    let told = |error| connection::failure(error, Side::Destination);
-    for statement in connection::required_settings(Side::Destination) {
-        client.rows(statement.as_bytes()).await.map_err(told)?;
-    }
-    for statement in connection::optional_settings(flavor, Side::Destination) {
-        match client.rows(statement.as_bytes()).await {
-            Err(error) if !connection::is_missing_setting(&error) => return Err(told(error)),
-            _ => {}
-        }
+    let to_failure = |error| connection::failure(error, Side::Destination);
+    let mut setup = SessionSetup::new(flavor, Side::Destination);
+    while let Some(statement) = setup.statement() {
+        let outcome = client.rows(statement.as_bytes()).await;
+        setup.advance(outcome.map(drop)).map_err(to_failure)?;
     }
     Ok(Some(client))
 }

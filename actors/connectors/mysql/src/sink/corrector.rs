@@ -32,11 +32,11 @@ use crate::{
 
 const LANE: LaneId = LaneId(0);
 /// A connection that rested longer is not trusted to be alive.
-const REST: Duration = Duration::from_secs(20);
+const MAX_IDLE_TIME: Duration = Duration::from_secs(20);
 /// Short, because applications wait for the rows that are locked already.
 const LOCK_WAIT_SECONDS: u32 = 2;
 /// `ER_LOCK_WAIT_TIMEOUT`, `ER_LOCK_DEADLOCK`, and OceanBase's lock conflict.
-const LOCKED: [u16; 3] = [1205, 1213, 6004];
+const LOCK_ERRORS: [u16; 3] = [1205, 1213, 6004];
 
 /// The [`RowCorrector`] of a claim. Connects when it is used.
 #[derive(Debug)]
@@ -53,25 +53,25 @@ pub(crate) struct MysqlCorrector {
 }
 
 /// Why a transaction does not commit.
-enum Refusal {
+enum AbortReason {
     Outcome(ReplacementOutcome),
     Failed(Failure),
 }
 
-impl From<Failure> for Refusal {
+impl From<Failure> for AbortReason {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
 }
 
-impl Refusal {
+impl AbortReason {
     fn changed(replacement: usize) -> Self {
         Self::Outcome(ReplacementOutcome::Changed(vec![replacement]))
     }
 
     /// A row that another transaction holds is about to change.
-    fn of(error: SqlError, replacement: usize) -> Self {
-        match error.number.is_some_and(|number| LOCKED.contains(&number)) {
+    fn from_error(error: SqlError, replacement: usize) -> Self {
+        match error.number.is_some_and(|number| LOCK_ERRORS.contains(&number)) {
             true => Self::changed(replacement),
             false => Self::Failed(error.failure),
         }
@@ -114,13 +114,13 @@ impl MysqlCorrector {
         Ok((session, fence))
     }
 
-    /// Locks the row, and tells whether it is as expected. A missing row cannot be locked; its INSERT fails if it comes meanwhile.
+    /// Locks the row, and returns whether it is as expected. A missing row cannot be locked; its INSERT fails if it comes meanwhile.
     async fn is_expected(
         &self,
         session: &mut Session,
         number: usize,
         replacement: &RowReplacement,
-    ) -> Result<bool, Refusal> {
+    ) -> Result<bool, AbortReason> {
         let PairedRow { table, row } = keyed(replacement)?;
         let plan = self.plans.get(*table)?;
         for image in [&replacement.expected, &replacement.new].into_iter().flatten() {
@@ -145,24 +145,27 @@ impl MysqlCorrector {
         sql.extend_from_slice(b" WHERE ");
         statement::condition(&mut sql, plan, row)?;
         sql.extend_from_slice(b" FOR UPDATE");
-        let found: Vec<(Option<i64>,)> = session.rows(sql).await.map_err(|e| Refusal::of(e, number))?;
+        let found: Vec<(Option<i64>,)> = session
+            .rows(sql)
+            .await
+            .map_err(|e| AbortReason::from_error(e, number))?;
         Ok(found.contains(&(Some(1),)) == replacement.expected.is_some())
     }
 
-    /// Executes a statement that writes one row. `false`: a unique key refused it, and the transaction goes on.
-    async fn write(session: &mut Session, number: usize, made: &Statement) -> Result<bool, Refusal> {
+    /// Executes a statement that writes one row. `false`: a unique key refused it, and the transaction continues.
+    async fn write(session: &mut Session, number: usize, made: &Statement) -> Result<bool, AbortReason> {
         match session.run_alone(made).await {
             Ok(outcome) if outcome.affected == 1 => Ok(true),
             Ok(outcome) => {
-                let words = format!("{} rows were written where one is locked", outcome.affected);
-                Err(impossible(words).into())
+                let message = format!("{} rows were written where one is locked", outcome.affected);
+                Err(impossible(message).into())
             }
             Err(error) if error.failure.code() == codes::apply::ROW_EXISTS => Ok(false),
-            Err(error) => Err(Refusal::of(error, number)),
+            Err(error) => Err(AbortReason::from_error(error, number)),
         }
     }
 
-    async fn delete(&self, session: &mut Session, number: usize, old: &PairedRow) -> Result<(), Refusal> {
+    async fn delete(&self, session: &mut Session, number: usize, old: &PairedRow) -> Result<(), AbortReason> {
         let plan = self.plans.get(old.table)?;
         let made = statement::delete_keys(plan, std::iter::once(&old.row), false)?;
         match Self::write(session, number, &made).await? {
@@ -173,7 +176,11 @@ impl MysqlCorrector {
 
     /// Deletes, then updates, then inserts. A row whose update meets a duplicate is deleted and inserted instead, so every old value of
     /// a unique key is gone before a duplicate counts.
-    async fn write_all(&self, session: &mut Session, replacements: &[RowReplacement]) -> Result<(), Refusal> {
+    async fn write_all(
+        &self,
+        session: &mut Session,
+        replacements: &[RowReplacement],
+    ) -> Result<(), AbortReason> {
         let mut changed = Vec::new();
         for (number, replacement) in replacements.iter().enumerate() {
             if !self.is_expected(session, number, replacement).await? {
@@ -181,7 +188,7 @@ impl MysqlCorrector {
             }
         }
         if !changed.is_empty() {
-            return Err(Refusal::Outcome(ReplacementOutcome::Changed(changed)));
+            return Err(AbortReason::Outcome(ReplacementOutcome::Changed(changed)));
         }
         for (number, replacement) in replacements.iter().enumerate() {
             if let (Some(old), None) = (&replacement.expected, &replacement.new) {
@@ -209,11 +216,11 @@ impl MysqlCorrector {
                 statement::insert_rows(plan, InsertKind::Insert, std::iter::once(&new.row), 1, usize::MAX)?;
             if !Self::write(session, number, &made).await? {
                 return Err(match self.blocker(session, new).await? {
-                    Some(by) => Refusal::Outcome(ReplacementOutcome::Blocked {
+                    Some(by) => AbortReason::Outcome(ReplacementOutcome::Blocked {
                         replacement: number,
                         by,
                     }),
-                    None => Refusal::changed(number),
+                    None => AbortReason::changed(number),
                 });
             }
         }
@@ -352,7 +359,7 @@ impl RowCorrector for MysqlCorrector {
         // Taken out while it is used: an error or a dropped call leaves none, and the server rolls back.
         let idle = self.idle.get_mut().take();
         let (mut session, mut fence) = match idle {
-            Some((session, fence, used)) if used.elapsed() < REST => (session, fence),
+            Some((session, fence, used)) if used.elapsed() < MAX_IDLE_TIME => (session, fence),
             _ => Box::pin(self.connect()).await?,
         };
         fence.begin(&mut session).await?;
@@ -363,11 +370,11 @@ impl RowCorrector for MysqlCorrector {
                 fence.commit(&mut session, None, None).await?;
                 ReplacementOutcome::Committed
             }
-            Err(Refusal::Outcome(outcome)) => {
+            Err(AbortReason::Outcome(outcome)) => {
                 session.run(b"ROLLBACK").await?;
                 outcome
             }
-            Err(Refusal::Failed(failure)) => return Err(failure),
+            Err(AbortReason::Failed(failure)) => return Err(failure),
         };
         *self.idle.get_mut() = Some((session, fence, Instant::now()));
         Ok(outcome)

@@ -20,8 +20,11 @@ pub(super) fn changed<'p>(plan: &'p TablePlan, before: &Row, after: &Row) -> Vec
         .collect()
 }
 
-/// Whether an update changes counters, and no other written column.
-pub(super) fn only_changed(plan: &TablePlan, before: &Row, after: &Row) -> bool {
+/// Whether the images are those of an update that changes counters, and no other written column.
+pub(super) fn only_changed(plan: &TablePlan, before: Option<&Row>, after: Option<&Row>) -> bool {
+    let (Some(before), Some(after)) = (before, after) else {
+        return false;
+    };
     let mut changed = plan
         .columns
         .iter()
@@ -61,7 +64,12 @@ pub(super) fn assigned(
 }
 
 /// Appends ` AND` a condition for each changed counter: that its column holds the sum.
-pub(super) fn and_fit(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row, after: &Row) -> Result<(), Failure> {
+pub(super) fn append_fit_conditions(
+    sql: &mut Vec<u8>,
+    plan: &TablePlan,
+    before: &Row,
+    after: &Row,
+) -> Result<(), Failure> {
     for column in changed(plan, before, after) {
         let (least, greatest) = range(&column.to).ok_or_else(|| impossible("a counter that is no number"))?;
         sql.extend_from_slice(b" AND (");

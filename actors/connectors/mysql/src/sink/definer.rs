@@ -12,15 +12,15 @@ use super::{
 };
 use crate::{catalog::TABLES_UNDER_TASKS, connection::Flavor};
 
-/// How often the lock is asked for before the caller is told that it is held.
-const ATTEMPTS: u32 = 20;
+/// The number of attempts to get the lock before it is reported as held.
+const MAX_LOCK_ATTEMPTS: u32 = 20;
 
 /// How long the server waits for it each time, in seconds.
-const WAIT: u32 = 1;
+const LOCK_WAIT_SECONDS: u32 = 1;
 
-/// How often OceanBase is asked whether it still works on a statement before the caller is told so, and the pause between.
-const LOOKS: u32 = 200;
-const PAUSE: Duration = Duration::from_millis(100);
+/// How often OceanBase is polled before a statement is reported as still running, and the pause between polls.
+const MAX_POLLS: u32 = 200;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A session that executes DDL while holding the component's named lock.
 ///
@@ -65,9 +65,9 @@ impl MysqlDefiner {
         })
     }
 
-    /// What OceanBase is still at: a statement of the component, or a task about a table in these databases. Not every task
-    /// tells its statement.
-    async fn work(&mut self, databases: &[&str]) -> Result<Option<Failure>, Failure> {
+    /// Finds DDL that OceanBase is still running: a statement of the component, or a task about a table in these databases. Not every task
+    /// shows its statement.
+    async fn find_running_ddl(&mut self, databases: &[&str]) -> Result<Option<Failure>, Failure> {
         // Sessions first: one that has gone by then has left its task.
         let executing = format!(
             "SELECT id, state FROM information_schema.processlist WHERE id<>CONNECTION_ID() AND command<>'Sleep' \
@@ -114,9 +114,9 @@ fn lock_name(component: &str) -> String {
 /// Takes the lock. A session that holds it and does nothing is ended: its owner was stopped between taking the
 /// lock and sending the statement. One that executes a statement is waited for.
 async fn take(session: &mut Session, lock: &str, holder: &ClaimHolder) -> Result<(), Failure> {
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_LOCK_ATTEMPTS {
         let got: Vec<(Option<i64>,)> = session
-            .rows(format!("SELECT GET_LOCK('{lock}', {WAIT})"))
+            .rows(format!("SELECT GET_LOCK('{lock}', {LOCK_WAIT_SECONDS})"))
             .await
             .map_err(|e| e.failure.context("taking the DDL lock"))?;
         if got.first().is_some_and(|row| row.0 == Some(1)) {
@@ -192,14 +192,14 @@ impl DdlExecutor for MysqlDefiner {
             return Ok(());
         }
         let mut looks = 0;
-        while let Some(work) = self.work(databases).await? {
+        while let Some(work) = self.find_running_ddl(databases).await? {
             match looks {
                 0 => tracing::info!("waiting for the destination to end an interrupted statement"),
-                LOOKS => return Err(work),
+                MAX_POLLS => return Err(work),
                 _ => {}
             }
             looks += 1;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

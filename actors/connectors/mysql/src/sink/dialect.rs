@@ -84,6 +84,16 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
         false
     }
 
+    /// The hint, with a trailing space, that makes a DELETE join its tables by index lookups.
+    fn index_join_hint(&self) -> &'static str {
+        ""
+    }
+
+    /// Whether batches may grow beyond their usual size to make up for a long round trip.
+    fn takes_large_batches(&self, _server: &ServerInfo) -> bool {
+        true
+    }
+
     /// Whether `LOCK IN SHARE MODE` takes a shared row lock.
     fn has_shared_locks(&self) -> bool {
         false

@@ -25,8 +25,12 @@ use super::{
 pub(crate) const COMPONENT_ROW: i64 = -1;
 /// Lane of the first chunk writer.
 pub(crate) const FIRST_WRITER: i64 = 1_000_000;
+/// Lane of the first chunk writer on another node.
+pub(super) const FIRST_DELEGATED: i64 = 2_000_000;
+/// The claim number in the row of such a writer after it was revoked. No claim has it.
+pub(super) const REVOKED: u64 = 0;
 /// Too short for a backup and its restore. A lane that commits more often than this finds a restore in its own row.
-const BUSY: Duration = Duration::from_millis(50);
+const BUSY_COMMIT_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The component, epoch and claim that hold the right to write.
 #[derive(Debug)]
@@ -62,6 +66,16 @@ impl ClaimHolder {
         self.turns.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The last turn that a lane is known to have committed.
+    pub(super) fn turn(&self, lane: i64) -> u64 {
+        self.turns().get(&lane).copied().unwrap_or(0)
+    }
+
+    /// Records the turn that a writer on another node has committed.
+    pub(super) fn note_turn(&self, lane: i64, turn: u64) {
+        self.turns().insert(lane, turn);
+    }
+
     /// Changes whenever a lane other than this one commits.
     fn turns_beside(&self, lane: i64) -> u64 {
         let turns = self.turns();
@@ -73,11 +87,16 @@ impl ClaimHolder {
     ///
     /// # Errors
     /// `OMS-APPLY-0004`, also when the destination has lost a commit of any lane.
-    async fn read_turn(&self, session: &mut Session, lane: i64) -> Result<u64, Failure> {
+    pub(super) async fn read_turn(&self, session: &mut Session, lane: i64) -> Result<u64, Failure> {
         let Self { epoch, claim, .. } = self;
         let committed = self.turns().clone();
+        // The commits of a revoked writer still count.
+        let claims = match lane >= FIRST_DELEGATED || committed.range(FIRST_DELEGATED..).next().is_some() {
+            true => format!("claim IN ({claim},{REVOKED})"),
+            false => format!("claim={claim}"),
+        };
         let sql = format!(
-            "SELECT lane, turn FROM {} WHERE component={} AND epoch={epoch} AND claim={claim}",
+            "SELECT lane, turn FROM {} WHERE component={} AND epoch={epoch} AND {claims}",
             session.meta().fence(),
             self.component_literal()
         );
@@ -91,7 +110,7 @@ impl ClaimHolder {
             .ok_or_else(|| self.fenced())
     }
 
-    fn row(&self, lane: i64) -> String {
+    pub(super) fn row(&self, lane: i64) -> String {
         let Self { epoch, claim, .. } = self;
         format!(
             "component={} AND lane={lane} AND epoch={epoch} AND claim={claim}",
@@ -140,7 +159,7 @@ impl Fence {
             holder.row(lane)
         );
         let mut taken = session.run(take.as_bytes()).await?.affected == 1;
-        if !taken && lane >= FIRST_WRITER {
+        if !taken && (FIRST_WRITER..FIRST_DELEGATED).contains(&lane) {
             make_row(session, holder, lane).await?;
             taken = session.run(take.as_bytes()).await?.affected == 1;
         }
@@ -162,7 +181,7 @@ impl Fence {
     /// and this lane's next watermark would cover it.
     async fn check_others(&mut self, session: &mut Session) -> Result<(), Failure> {
         self.others.1 = self.holder.turns_beside(self.lane);
-        if self.others.0 != self.others.1 && self.used.elapsed() > BUSY {
+        if self.others.0 != self.others.1 && self.used.elapsed() > BUSY_COMMIT_INTERVAL {
             self.holder.read_turn(session, self.lane).await?;
             self.used = Instant::now();
         }
@@ -235,7 +254,7 @@ impl Fence {
         }
     }
 
-    /// What begins a transaction ahead of its first changes in one packet: [`TransactionPrelude::STATEMENTS`] statements.
+    /// The prelude that begins a transaction ahead of its first changes in one packet: [`TransactionPrelude::STATEMENTS`] statements.
     /// If the row is no longer the holder's, the last of them fails (NULL for a NOT NULL column), so the server does
     /// not execute the changes.
     pub(crate) async fn opening(&mut self, session: &mut Session) -> Result<TransactionPrelude, Failure> {
@@ -271,12 +290,16 @@ impl Fence {
         Ok(CompoundStatement::new(&sql))
     }
 
-    /// Ends the transaction of a block that failed, and makes sure that nothing of it was committed: the error does not tell how
+    /// Ends the transaction of a block that failed, and makes sure that nothing of it was committed: the error does not show how
     /// far the server came, the row does.
     ///
     /// # Errors
     /// `OMS-APPLY-0005` when it was or may have been committed, `OMS-APPLY-0004`.
-    pub(crate) async fn take_back(&self, session: &mut Session, error: SqlError) -> Result<(), Failure> {
+    pub(crate) async fn roll_back_block(
+        &self,
+        session: &mut Session,
+        error: SqlError,
+    ) -> Result<(), Failure> {
         if error.number.is_none() {
             return Err(self.unknown(&error));
         }
@@ -294,7 +317,7 @@ impl Fence {
     /// Commits, with the lane's state and a chunk's receipt if there are such.
     ///
     /// The statement before COMMIT fails by itself (NULL for a NOT NULL column) unless the row still
-    /// shows what [`Fence::begin`] wrote in this very transaction; then the server does not come to
+    /// shows what [`Fence::begin`] wrote in this very transaction; then the server does not reach
     /// COMMIT. That guards against anything between us and the server that lost the transaction.
     ///
     /// # Errors
@@ -369,10 +392,10 @@ pub(crate) struct TransactionPrelude {
 }
 
 impl TransactionPrelude {
-    /// How many statements it is.
+    /// The number of its statements.
     pub(crate) const STATEMENTS: usize = 2;
 
-    /// Its statements, each with a semicolon behind it.
+    /// Its statements, each with a semicolon after it.
     pub(crate) fn sql(&self) -> &[u8] {
         &self.sql
     }
@@ -388,7 +411,7 @@ impl TransactionPrelude {
         }
     }
 
-    /// What an error of such a packet means, if it is one of the opening itself.
+    /// Maps an error of such a packet to a failure, if the prelude itself caused it.
     pub(crate) fn refusal(&self, error: &SqlError) -> Option<Failure> {
         (error.at == Self::STATEMENTS - 1 && error.number == Some(1048)).then(|| self.holder.fenced())
     }
@@ -396,7 +419,7 @@ impl TransactionPrelude {
 
 /// Makes the row of a chunk writer that is used for the first time: under the lock of the component's own
 /// row, so that no claim can overlook it, and only if that still shows the holder's claim.
-async fn make_row(session: &mut Session, holder: &ClaimHolder, lane: i64) -> Result<(), Failure> {
+pub(super) async fn make_row(session: &mut Session, holder: &ClaimHolder, lane: i64) -> Result<(), Failure> {
     let component = holder.component_literal();
     let table = session.meta().fence().to_owned();
     let locker = LockAnnouncement::announce(session, &component, holder.epoch).await?;
@@ -422,7 +445,7 @@ async fn make_row(session: &mut Session, holder: &ClaimHolder, lane: i64) -> Res
     locker.withdraw(session).await
 }
 
-/// What the rows of a component show, without claiming; nothing where there are no hidden tables.
+/// Reads a component's checkpoint without claiming; it is empty where there are no hidden tables.
 pub(crate) async fn read_checkpoint(
     session: &mut Session,
     component: &ComponentId,

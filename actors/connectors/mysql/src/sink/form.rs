@@ -17,7 +17,7 @@ pub(crate) trait ValueFormat {
     /// Appends the number of a SET.
     fn set(out: &mut Vec<u8>, value: u64);
     /// Appends a date or time that `plain` writes.
-    fn moment(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>));
+    fn temporal(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>));
 }
 
 /// Formats a value as an SQL literal.
@@ -49,14 +49,14 @@ impl ValueFormat for LiteralFormat {
         literal::unsigned(out, value);
     }
 
-    fn moment(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>)) {
+    fn temporal(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>)) {
         out.push(b'\'');
         plain(out);
         out.push(b'\'');
     }
 }
 
-/// As a field of the text of `LOAD DATA … CHARACTER SET binary FIELDS TERMINATED BY '\t' ESCAPED BY '\\' LINES
+/// The format of a field in the text of `LOAD DATA … CHARACTER SET binary FIELDS TERMINATED BY '\t' ESCAPED BY '\\' LINES
 /// TERMINATED BY '\n'`. The server takes the bytes as they are: characters must be in the column's own set.
 #[derive(Debug)]
 pub(crate) enum LoadDataFormat {}
@@ -100,7 +100,7 @@ impl ValueFormat for LoadDataFormat {
         ParameterFormat::set(out, value);
     }
 
-    fn moment(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>)) {
+    fn temporal(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>)) {
         plain(out);
     }
 }
@@ -139,7 +139,7 @@ impl ValueFormat for ParameterFormat {
         }
     }
 
-    fn moment(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>)) {
+    fn temporal(out: &mut Vec<u8>, plain: impl FnOnce(&mut Vec<u8>)) {
         plain(out);
     }
 }

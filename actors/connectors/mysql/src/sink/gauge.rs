@@ -19,14 +19,14 @@ const CHANNELS: [&str; 3] = [
 ];
 
 /// Host and port.
-type Address = (String, u16);
+type ReplicaAddress = (String, u16);
 
 /// Measures the load of a destination and its replicas. Keeps a connection to each server that it queries.
 #[derive(Debug)]
 pub(crate) struct MysqlGauge {
     shared: Arc<SinkContext>,
-    /// One that is in use is not in here, so that it goes with an error or a call that is dropped.
-    sessions: HashMap<Address, Session>,
+    /// Idle sessions. One in use is taken out, so that an error or a cancelled call drops it.
+    sessions: HashMap<ReplicaAddress, Session>,
 }
 
 impl MysqlGauge {
@@ -37,14 +37,14 @@ impl MysqlGauge {
         }
     }
 
-    fn destination(&self) -> Address {
+    fn destination(&self) -> ReplicaAddress {
         (self.shared.endpoint.host.clone(), self.shared.endpoint.port)
     }
 
     /// The rows of the first statement that the server knows. Without statements there are none, and no connection.
     async fn ask<R: FromRow + Send + 'static>(
         &mut self,
-        address: Address,
+        address: ReplicaAddress,
         statements: &[&str],
     ) -> Result<Vec<R>, Failure> {
         let Some((first, others)) = statements.split_first() else {
@@ -79,7 +79,7 @@ fn column<T: FromValue>(row: &Row, name: &str) -> Option<T> {
     row.get_opt(name)?.ok()
 }
 
-/// That of the channel that is furthest behind; `None` unless all of them run.
+/// The lag of the channel that is furthest behind; `None` unless all of them run.
 fn lag(channels: &[Row]) -> Option<Duration> {
     let of = |channel: &Row| {
         let behind: u64 =
@@ -106,7 +106,7 @@ impl PressureGauge for MysqlGauge {
     async fn replicas(&mut self) -> Result<Vec<ReplicaLag>, Failure> {
         let (dialect, destination) = (self.shared.dialect.clone(), self.destination());
         let rows: Vec<Row> = self.ask(destination.clone(), dialect.replica_lists()).await?;
-        let listed: Vec<Address> = rows
+        let listed: Vec<ReplicaAddress> = rows
             .iter()
             .map(|row| {
                 (
@@ -122,8 +122,8 @@ impl PressureGauge for MysqlGauge {
         let mut replicas = Vec::new();
         for (host, port) in listed {
             if host.is_empty() {
-                let words = format!("a replica with port {port} tells no host: start it with report_host");
-                return Err(Failure::new(codes::dst::STATEMENT_FAILED, words));
+                let message = format!("a replica with port {port} tells no host: start it with report_host");
+                return Err(Failure::new(codes::dst::STATEMENT_FAILED, message));
             }
             let address = format!("{host}:{port}");
             let channels: Vec<Row> = self

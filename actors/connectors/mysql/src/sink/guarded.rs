@@ -7,7 +7,7 @@
 use oms_core::{Failure, Row};
 
 use super::{
-    applier::{MOST_SETS, execute_step, origin, span},
+    applier::{MAX_COLUMN_SETS, execute_step, origin, span},
     batch::{BatchStep, RowUpdate},
     counter,
     packet::{ExpectedOutcome, StatementQueue},
@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Largest before image, in bytes, of a row that shares a statement with others.
-const MOST_BYTES_TOGETHER: usize = 4_096;
+const MAX_BATCHED_IMAGE_BYTES: usize = 4_096;
 
 /// Adds the statements of a step. One that finds too few rows fails with `OMS-APPLY-0001`.
 pub(super) async fn add(
@@ -52,9 +52,9 @@ pub(super) async fn add(
     }
 }
 
-/// The number of rows that may share a statement. A server that caches plans by a statement's shape would compile each anew,
+/// The number of rows that may share a statement. A server that caches plans by a statement's shape would compile each again,
 /// because the shape depends on the values of all images.
-fn most_together(session: &Session, plan: &TablePlan) -> usize {
+fn max_rows_per_statement(session: &Session, plan: &TablePlan) -> usize {
     let most = session.dialect().rows_per_update().max(1);
     match plan.listed_key && session.dialect().keys_named(most).is_none() {
         true => most,
@@ -63,7 +63,7 @@ fn most_together(session: &Session, plan: &TablePlan) -> usize {
 }
 
 /// Appends the condition that each of the rows, which the statement finds by key, equals its own image.
-fn and_alike<'r>(
+fn append_image_conditions<'r>(
     made: &mut Statement,
     plan: &TablePlan,
     images: impl ExactSizeIterator<Item = &'r Row>,
@@ -94,13 +94,13 @@ async fn deletes(
     plan: &TablePlan,
     rows: &[(usize, Row, bool)],
 ) -> Result<(), Failure> {
-    let most = match rows.iter().all(|r| r.1.size() <= MOST_BYTES_TOGETHER) {
-        true => most_together(session, plan),
+    let most = match rows.iter().all(|r| r.1.size() <= MAX_BATCHED_IMAGE_BYTES) {
+        true => max_rows_per_statement(session, plan),
         false => 1,
     };
     for part in rows.chunks(most) {
         let mut made = statement::delete_keys(plan, part.iter().map(|r| &r.1), false)?;
-        and_alike(&mut made, plan, part.iter().map(|r| &r.1), |_| true)?;
+        append_image_conditions(&mut made, plan, part.iter().map(|r| &r.1), |_| true)?;
         let (first, last) = span(part.iter().map(|r| r.0));
         let expect = ExpectedOutcome::Rows(part.len() as u64);
         packet
@@ -117,19 +117,19 @@ async fn updates(
     plan: &TablePlan,
     all: &[RowUpdate],
 ) -> Result<(), Failure> {
-    let most = most_together(session, plan);
+    let most = max_rows_per_statement(session, plan);
     let mut sets: Vec<(Vec<usize>, Vec<&RowUpdate>)> = Vec::new();
     let mut alone: Vec<&RowUpdate> = Vec::new();
     let mut columns = Vec::new();
     for change in all {
         statement::changed_columns(plan, change, &mut columns);
         let fits = most > 1
-            && change.before.size() <= MOST_BYTES_TOGETHER
+            && change.before.size() <= MAX_BATCHED_IMAGE_BYTES
             && statement::fits_together(plan, &columns, change)
             && counter::changed(plan, &change.before, &change.after).is_empty();
         match sets.iter().position(|(known, _)| *known == columns) {
             Some(at) if fits => sets[at].1.push(change),
-            None if fits && sets.len() < MOST_SETS => sets.push((columns.clone(), vec![change])),
+            None if fits && sets.len() < MAX_COLUMN_SETS => sets.push((columns.clone(), vec![change])),
             _ => alone.push(change),
         }
     }
@@ -168,18 +168,18 @@ fn update_together(
         return Ok(None);
     };
     let images = part.iter().map(|change| &change.before);
-    and_alike(&mut made, plan, images, |c| !plan.conflicts.is_counter(c))?;
+    append_image_conditions(&mut made, plan, images, |c| !plan.conflicts.is_counter(c))?;
     Ok(Some(made))
 }
 
 fn update(plan: &TablePlan, before: &Row, after: &Row) -> Result<Statement, Failure> {
     let counters = &plan.conflicts.counters;
     let mut made = statement::set(plan, before, after, counters, |c| changes(c, before, after))?;
-    if !counter::only_changed(plan, before, after) {
-        and_alike(&mut made, plan, std::iter::once(before), |c| {
+    if !counter::only_changed(plan, Some(before), Some(after)) {
+        append_image_conditions(&mut made, plan, std::iter::once(before), |c| {
             !plan.conflicts.is_counter(c)
         })?;
     }
-    counter::and_fit(&mut made.sql, plan, before, after)?;
+    counter::append_fit_conditions(&mut made.sql, plan, before, after)?;
     Ok(made)
 }

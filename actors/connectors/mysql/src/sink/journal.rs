@@ -20,11 +20,11 @@ use super::{
     statement::Statement,
 };
 
-/// How long entries are kept at least. Who reads later than that must not rely on them.
-pub const KEPT: Duration = Duration::from_secs(2 * 3_600);
+/// The minimum retention of entries. A reader that lags more must not rely on them.
+pub const RETENTION: Duration = Duration::from_secs(2 * 3_600);
 
-/// A transaction may have made its entries so long before it commits, and with it what they tell.
-pub const LONGEST: Duration = Duration::from_secs(3_600);
+/// The longest time between a transaction's entries and its commit.
+pub const MAX_COMMIT_DELAY: Duration = Duration::from_secs(3_600);
 
 const VERSION: u8 = 1;
 const TABLE: u8 = 1;
@@ -33,7 +33,7 @@ const WENT: u8 = 3;
 const STAYED: u8 = 4;
 /// Bytes of keys in one row of the journal.
 const ROW_BYTES: usize = 64 << 10;
-/// Entries are removed with each that is so many behind the last removal, this many at most.
+/// Old entries are removed after every so many new ones, and at most this many rows at a time.
 const REMOVED_EVERY: u64 = 256;
 const REMOVED_ROWS: u64 = 1_000;
 
@@ -57,7 +57,7 @@ pub struct WrittenKey {
     pub columns: Vec<String>,
     /// Their values, in that order.
     pub key: Row,
-    /// What became of it.
+    /// The row's fate.
     pub fate: RowFate,
 }
 
@@ -78,7 +78,7 @@ impl Journal {
         }
     }
 
-    /// What notes these changes, in their transaction: at least one row, also where no key came or went.
+    /// Builds the SQL that journals these changes in their transaction: at least one row, also where no key came or went.
     ///
     /// # Errors
     /// `OMS-APPLY-0007` for a key that an image lacks.
@@ -88,7 +88,7 @@ impl Journal {
         ops: &[RowOp],
     ) -> Result<Vec<(Statement, ExpectedOutcome, StatementOrigin)>, Failure> {
         let mut all = Vec::new();
-        let mut keys = Keys::default();
+        let mut keys = KeyEncoder::default();
         for op in ops {
             let plan = plans.get(op.table)?;
             let moved = match (&op.before, &op.after) {
@@ -122,7 +122,7 @@ impl Journal {
                 "DELETE FROM {} WHERE component={} AND made < UNIX_TIMESTAMP() - {} LIMIT {REMOVED_ROWS}",
                 self.table,
                 self.component,
-                (KEPT + LONGEST).as_secs()
+                (RETENTION + MAX_COMMIT_DELAY).as_secs()
             );
             all.push((
                 plain(old.into_bytes()),
@@ -133,7 +133,7 @@ impl Journal {
         Ok(all)
     }
 
-    fn insert(&mut self, keys: &Keys) -> (Statement, ExpectedOutcome, StatementOrigin) {
+    fn insert(&mut self, keys: &KeyEncoder) -> (Statement, ExpectedOutcome, StatementOrigin) {
         self.item += 1;
         let mut sql = format!(
             "INSERT INTO {} (component, made, session, item, written) VALUES ({}, UNIX_TIMESTAMP(), CONNECTION_ID(), {}, ",
@@ -171,12 +171,12 @@ fn origin(what: &'static str) -> StatementOrigin {
 }
 
 #[derive(Default)]
-struct Keys {
+struct KeyEncoder {
     bytes: BytesMut,
     table: Option<u32>,
 }
 
-impl Keys {
+impl KeyEncoder {
     fn add(&mut self, number: u32, plan: &TablePlan, row: &Row, fate: u8) -> Result<(), Failure> {
         if self.table != Some(number) {
             self.table = Some(number);
@@ -192,8 +192,8 @@ impl Keys {
         builder.begin(u16::try_from(plan.key_plans().count()).unwrap_or(u16::MAX));
         for column in plan.key_plans() {
             if row.get(column.source).is_absent() {
-                let words = format!("{}: column {}: absent", plan.name, column.label);
-                return Err(Failure::new(codes::apply::PARTIAL_IMAGE, words));
+                let message = format!("{}: column {}: absent", plan.name, column.label);
+                return Err(Failure::new(codes::apply::PARTIAL_IMAGE, message));
             }
             builder.push_cell(row.cell(column.source));
         }
@@ -263,7 +263,7 @@ fn text(bytes: &mut Bytes) -> Option<String> {
     String::from_utf8(part(bytes)?.to_vec()).ok()
 }
 
-/// Refuses tables whose rows could not be told by their keys.
+/// Refuses tables whose rows could not be identified by their keys.
 ///
 /// # Errors
 /// `OMS-APPLY-0014`, naming all of them.
@@ -287,9 +287,9 @@ pub(crate) fn check(plans: &TablePlans) -> Result<(), Failure> {
     if problems.is_empty() {
         return Ok(());
     }
-    let words = format!(
+    let message = format!(
         "what is written in both directions cannot be told apart: {}",
         problems.join("; ")
     );
-    Err(Failure::new(codes::apply::CONFLICT, words))
+    Err(Failure::new(codes::apply::CONFLICT, message))
 }

@@ -6,14 +6,7 @@ use oms_core::{CivilDate, CivilDateTime, Duration};
 
 /// Appends a quoted identifier.
 pub(crate) fn identifier(out: &mut Vec<u8>, name: &str) {
-    out.push(b'`');
-    for byte in name.bytes() {
-        if byte == b'`' {
-            out.push(b'`');
-        }
-        out.push(byte);
-    }
-    out.push(b'`');
+    out.extend_from_slice(oms_sql::quote_identifier(name).as_bytes());
 }
 
 /// Appends a UTF-8 string literal.
@@ -92,7 +85,7 @@ pub(crate) fn double(out: &mut Vec<u8>, value: f64) {
 }
 
 /// Appends a finite number of single precision for a FLOAT column: the shortest digits that restore it where the
-/// server, which reads them as double precision first, comes to the same bits.
+/// server, which reads them as double precision first, gets the same bits.
 ///
 /// A column of FLOAT(M,D) may refuse the digits of the same number as a double: 9999.999 is 9999.9990234375.
 pub(crate) fn single(out: &mut Vec<u8>, value: f32) {
@@ -178,7 +171,7 @@ pub(crate) fn year(out: &mut Vec<u8>, value: u16) {
     four(out, value);
 }
 
-/// Whether `micros` has no more than `digits` digits behind the point.
+/// Whether `micros` has no more than `digits` digits after the point.
 pub(crate) fn fits_fraction(micros: u32, digits: u8) -> bool {
     let unit = 10u32.pow(u32::from(6 - digits.min(6)));
     micros.is_multiple_of(unit)

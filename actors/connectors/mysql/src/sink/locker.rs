@@ -40,12 +40,12 @@ impl LockAnnouncement {
         })
     }
 
-    /// Says that it no longer does; behind its transaction.
+    /// Unregisters the session, after its transaction.
     pub(crate) async fn withdraw(self, session: &mut Session) -> Result<(), Failure> {
         self.remove(session, &[self.connection]).await
     }
 
-    /// The same, and for sessions that no longer exist as well.
+    /// Unregisters the session, and all sessions that no longer exist.
     pub(crate) async fn withdraw_all(self, session: &mut Session) -> Result<(), Failure> {
         let record = session.meta().record().to_owned();
         // Read before the list of sessions: one that comes later is not taken for one that has gone.
@@ -107,27 +107,32 @@ impl LockAnnouncement {
                 .replace('\\', "\\\\")
                 .replace('\'', "''")
         );
-        let connections = session.sessions(&sql).await?;
-        for (connection,) in connections {
-            tracing::info!(
-                connection,
-                "ending a session of an earlier owner that holds a lock"
-            );
-            match session.run(format!("KILL {connection}").as_bytes()).await {
-                // It ended by itself, or the answer is that of a proxy, which knows sessions by numbers of its own.
-                Err(error) if error.number == Some(1094) => {
-                    if session.sessions(&sql).await?.contains(&(connection,)) {
-                        tracing::warn!(
-                            connection,
-                            "a proxy does not pass KILL on; waiting until the server ends the earlier owner's transaction"
-                        );
-                    }
-                }
-                other => {
-                    other?;
+        end_sessions(session, &sql).await
+    }
+}
+
+/// Kills the sessions whose ids a query returns.
+pub(super) async fn end_sessions(session: &mut Session, sql: &str) -> Result<(), Failure> {
+    let connections = session.sessions(sql).await?;
+    for (connection,) in connections {
+        tracing::info!(
+            connection,
+            "ending a session of an earlier owner that holds a lock"
+        );
+        match session.run(format!("KILL {connection}").as_bytes()).await {
+            // It ended by itself, or the answer is that of a proxy, which knows sessions by numbers of its own.
+            Err(error) if error.number == Some(1094) => {
+                if session.sessions(sql).await?.contains(&(connection,)) {
+                    tracing::warn!(
+                        connection,
+                        "a proxy does not pass KILL on; waiting until the server ends the earlier owner's transaction"
+                    );
                 }
             }
+            other => {
+                other?;
+            }
         }
-        Ok(())
     }
+    Ok(())
 }

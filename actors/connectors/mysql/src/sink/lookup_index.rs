@@ -23,26 +23,26 @@ use super::{
 };
 use crate::connection::{Flavor, ServerInfo};
 
-/// Its name, by which it is found again and by which readers of the destination's log pass over its DDL.
+/// The name of the index, by which it is found again and by which readers of the destination's log skip its DDL.
 pub const LOOKUP_INDEX: &str = "omsnode_row_lookup";
 
 /// Tables with fewer rows are scanned.
-const LEAST_ROWS: u64 = 1_000;
+const MIN_ROWS: u64 = 1_000;
 /// A table is looked at again after so many changes while it has no index, and after this time in any case.
-const LOOK_AFTER_CHANGES: u64 = 200;
-const LOOK_AFTER: Duration = Duration::from_secs(60);
+const RECHECK_AFTER_CHANGES: u64 = 200;
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a refusal is remembered.
-const REFUSED_FOR: Duration = Duration::from_secs(3_600);
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(3_600);
 /// Rows from which the columns with the most distinct values are chosen, and the most of these columns.
 const SAMPLE_ROWS: u32 = 10_000;
-const MOST_COLUMNS: usize = 6;
+const MAX_COLUMNS: usize = 6;
 /// Bytes of a key that InnoDB takes, and that every engine and page size takes; and of one of its columns.
 const KEY_BYTES: [u32; 2] = [3_000, 750];
 const COLUMN_BYTES: u32 = 764;
 /// Characters or bytes of a column that OceanBase indexes. A prefix would add a hidden column to the table there.
 const OCEANBASE_LENGTH: u32 = 600;
 /// Tables that a query names.
-const MOST_NAMED: usize = 100;
+const TABLES_PER_QUERY: usize = 100;
 
 const DUPLICATE_NAME: u16 = 1061;
 const KEY_TOO_LONG: u16 = 1071;
@@ -66,11 +66,11 @@ impl LookupIndex {
     }
 
     /// Counts changes; whether the table is to be looked at before them.
-    fn is_due(&self, changes: &Changes) -> bool {
+    fn is_due(&self, changes: &TableChanges) -> bool {
         let mut looked = self.looked.lock().unwrap_or_else(PoisonError::into_inner);
         looked.1 += changes.all;
-        let is_old = looked.0.is_none_or(|at| at.elapsed() > LOOK_AFTER);
-        let due = changes.finds_rows && (is_old || !self.exists() && looked.1 >= LOOK_AFTER_CHANGES);
+        let is_old = looked.0.is_none_or(|at| at.elapsed() > RECHECK_INTERVAL);
+        let due = changes.finds_rows && (is_old || !self.exists() && looked.1 >= RECHECK_AFTER_CHANGES);
         if due {
             *looked = (Some(Instant::now()), 0);
         }
@@ -79,7 +79,7 @@ impl LookupIndex {
 }
 
 #[derive(Default)]
-struct Changes {
+struct TableChanges {
     all: u64,
     finds_rows: bool,
 }
@@ -114,7 +114,7 @@ impl LookupIndexer {
         plans: &'p TablePlans,
         ops: &[RowOp],
     ) -> Result<Vec<&'p TablePlan>, Failure> {
-        let mut keyless: BTreeMap<u32, Changes> = BTreeMap::new();
+        let mut keyless: BTreeMap<u32, TableChanges> = BTreeMap::new();
         for op in ops.iter().filter(|op| !op.cascades) {
             if plans.get(op.table)?.key.is_none() {
                 let changes = keyless.entry(op.table).or_default();
@@ -148,7 +148,7 @@ impl LookupIndexer {
                 tracing::info!(table = %plan.name, "the table has no key: it has the index {LOOKUP_INDEX} until the switchover");
             }
             Ok(false) => {
-                self.remember(plan, REFUSED_FOR);
+                self.remember(plan, REFUSAL_LIFETIME);
                 tracing::warn!(table = %plan.name, "the table has no key and no column for an index: changes may scan it");
             }
             Err(error) => self.refuse(plan, error)?,
@@ -175,7 +175,7 @@ impl LookupIndexer {
         }
     }
 
-    /// What the server refuses costs time only; a lost connection is an error.
+    /// Handles an error: a refusal costs time only; a lost connection is an error.
     fn refuse(&self, plan: &TablePlan, error: SqlError) -> Result<(), Failure> {
         if error.number.is_none() {
             return Err(error.failure);
@@ -183,9 +183,9 @@ impl LookupIndexer {
         self.remember(
             plan,
             if error.failure.is_transient() {
-                LOOK_AFTER
+                RECHECK_INTERVAL
             } else {
-                REFUSED_FOR
+                REFUSAL_LIFETIME
             },
         );
         let (table, why) = (&plan.name, error.failure);
@@ -206,14 +206,14 @@ async fn lacks_index(session: &mut Session, plan: &TablePlan, unseen: u64) -> Re
     if exists {
         return Ok(false);
     }
-    let count = format!("SELECT COUNT(*) FROM (SELECT 1 FROM {table} LIMIT {LEAST_ROWS}) AS s");
+    let count = format!("SELECT COUNT(*) FROM (SELECT 1 FROM {table} LIMIT {MIN_ROWS}) AS s");
     let rows: Vec<(u64,)> = session.rows(count).await?;
-    Ok(rows.first().map_or(0, |row| row.0).saturating_add(unseen) >= LEAST_ROWS)
+    Ok(rows.first().map_or(0, |row| row.0).saturating_add(unseen) >= MIN_ROWS)
 }
 
 /// How a column can be part of the index.
 #[derive(Clone, Copy)]
-enum Part {
+enum IndexPart {
     Whole,
     /// A string of at most so many characters, each of at most so many bytes.
     String {
@@ -222,7 +222,7 @@ enum Part {
     },
 }
 
-fn part(column: &ColumnPlan, flavor: Flavor) -> Option<Part> {
+fn part(column: &ColumnPlan, flavor: Flavor) -> Option<IndexPart> {
     let (length, width) = match &column.to {
         ColumnType::Char { length, .. } | ColumnType::VarChar { length, .. } => (*length, 4),
         ColumnType::Binary { length } | ColumnType::VarBinary { length } => (*length, 1),
@@ -234,12 +234,12 @@ fn part(column: &ColumnPlan, flavor: Flavor) -> Option<Part> {
         | ColumnType::Bit { .. }
         | ColumnType::Json
         | ColumnType::Geometry { .. } => return None,
-        _ => return Some(Part::Whole),
+        _ => return Some(IndexPart::Whole),
     };
     match flavor {
         _ if length == 0 => None,
-        Flavor::OceanBase => (length <= OCEANBASE_LENGTH).then_some(Part::Whole),
-        _ => Some(Part::String { length, width }),
+        Flavor::OceanBase => (length <= OCEANBASE_LENGTH).then_some(IndexPart::Whole),
+        _ => Some(IndexPart::String { length, width }),
     }
 }
 
@@ -247,7 +247,7 @@ fn part(column: &ColumnPlan, flavor: Flavor) -> Option<Part> {
 async fn columns<'p>(
     session: &mut Session,
     plan: &'p TablePlan,
-) -> Result<Vec<(&'p ColumnPlan, Part)>, SqlError> {
+) -> Result<Vec<(&'p ColumnPlan, IndexPart)>, SqlError> {
     let flavor = session.server.flavor;
     let usable: Vec<_> = plan
         .columns
@@ -262,8 +262,8 @@ async fn columns<'p>(
         let name = String::from_utf8_lossy(&column.name);
         counts.push(format!("COUNT(DISTINCT c{number})"));
         values.push(match part {
-            Part::Whole => format!("{name} AS c{number}"),
-            Part::String { .. } => format!("CRC32(LEFT({name}, 120)) AS c{number}"),
+            IndexPart::Whole => format!("{name} AS c{number}"),
+            IndexPart::String { .. } => format!("CRC32(LEFT({name}, 120)) AS c{number}"),
         });
     }
     let (counts, values, table) = (
@@ -283,7 +283,7 @@ async fn columns<'p>(
     let mut ranked: Vec<_> = ranked.into_iter().map(|(_, column)| column).collect();
     // A foreign key would adopt an index that begins with its column, and InnoDB would drop the one it made for that key.
     let referring = referring_columns(session, &plan.name).await?;
-    let is_free = |(column, _): &(&ColumnPlan, Part)| {
+    let is_free = |(column, _): &(&ColumnPlan, IndexPart)| {
         !referring
             .iter()
             .any(|(c,)| c.to_lowercase() == column.label.to_lowercase())
@@ -293,7 +293,7 @@ async fn columns<'p>(
     };
     let first = ranked.remove(first);
     ranked.insert(0, first);
-    ranked.truncate(MOST_COLUMNS);
+    ranked.truncate(MAX_COLUMNS);
     Ok(ranked)
 }
 
@@ -317,7 +317,7 @@ async fn create(session: &mut Session, plan: &TablePlan) -> Result<bool, SqlErro
     }
     let strings = columns
         .iter()
-        .filter(|(_, part)| matches!(part, Part::String { .. }))
+        .filter(|(_, part)| matches!(part, IndexPart::String { .. }))
         .count();
     let mut created = Ok(true);
     for key_bytes in KEY_BYTES {
@@ -328,7 +328,7 @@ async fn create(session: &mut Session, plan: &TablePlan) -> Result<bool, SqlErro
         let listed = columns.iter().map(|(column, part)| {
             let name = String::from_utf8_lossy(&column.name);
             match *part {
-                Part::String { length, width } if length > bytes / width => {
+                IndexPart::String { length, width } if length > bytes / width => {
                     format!("{name}({})", bytes / width)
                 }
                 _ => name.into_owned(),
@@ -355,7 +355,7 @@ async fn create(session: &mut Session, plan: &TablePlan) -> Result<bool, SqlErro
     created
 }
 
-/// Drops the index of those tables that have one, and tells how many did.
+/// Drops the index of those tables that have one, and returns how many did.
 pub(crate) async fn drop_all(session: &mut Session, tables: &[TableName]) -> Result<usize, Failure> {
     let mut by_database: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for table in tables {
@@ -373,7 +373,7 @@ pub(crate) async fn drop_all(session: &mut Session, tables: &[TableName]) -> Res
             }
         };
         literal::text(&mut sql, database.as_bytes());
-        if names.len() <= MOST_NAMED {
+        if names.len() <= TABLES_PER_QUERY {
             for (number, name) in names.iter().enumerate() {
                 sql.extend_from_slice(if number == 0 {
                     b" AND table_name IN ("

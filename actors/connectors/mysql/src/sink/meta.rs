@@ -7,13 +7,13 @@ use super::literal;
 
 /// The table that every transaction of a sink changes first.
 pub const FENCE_TABLE: &str = "fence_v1";
-/// The table of what was written, where both directions of a link run and no log tells them apart.
+/// The journal of written rows, for a bidirectional link without a log that shows their origin.
 pub const JOURNAL_TABLE: &str = "journal_v1";
 
 /// Names and definitions of the tables that the sink keeps at a destination.
 ///
 /// The layout's version is part of the names: another layout is other tables, and an old writer can
-/// never mistake one for the other. The database must not be migrated; [`MetaTables::holds`] tells.
+/// never mistake one for the other. The database must not be migrated; [`MetaTables::holds`] recognizes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaTables {
     database: String,
@@ -88,7 +88,7 @@ impl MetaTables {
         &self.record
     }
 
-    /// The journal, quoted. Only sinks that are told to keep one have it.
+    /// The journal, quoted. Only sinks with journaling have it.
     pub(crate) fn journal(&self) -> &str {
         &self.journal
     }
@@ -108,8 +108,11 @@ impl MetaTables {
     }
 
     /// Fails when a table is missing.
-    pub(crate) fn probe(&self) -> [String; 3] {
-        [&self.fence, &self.receipt, &self.record].map(|table| format!("SELECT 1 FROM {table} LIMIT 0"))
+    pub(crate) fn probe(&self) -> String {
+        format!(
+            "SELECT 1 FROM {}, {}, {} LIMIT 0",
+            self.fence, self.receipt, self.record
+        )
     }
 
     /// Statements that create what is missing. Idempotent.

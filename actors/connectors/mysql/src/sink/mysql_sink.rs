@@ -1,6 +1,6 @@
 //! The sink for destinations that speak the MySQL protocol.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -11,30 +11,43 @@ use oms_core::{
 use super::{
     claim,
     dialect::{Dialect, MysqlDialect},
-    fence,
+    direct_load, fence,
     gauge::MysqlGauge,
     literal, lookup_index,
     meta::MetaTables,
+    read_sessions::ReadSessions,
     record::MysqlRecordReader,
     restore,
     session::{Session, SinkContext},
 };
 use crate::{
     catalog::Catalog,
-    connection::{self, Endpoint, ServerInfo, Side},
+    connection::{self, ConnectionLease, Endpoint, ServerInfo, Side},
     snapshot::MysqlSnapshotReader,
 };
 
 /// Rows that one statement of `forget` removes at most.
 const FORGET_ROWS: u64 = 1_000;
 
-/// A destination that speaks the MySQL protocol. Opens connections as they are needed and keeps none.
+/// Seconds that a session waits for a row again once it has claimed, as a new one does.
+const LOCK_WAIT: u32 = 30;
+
+/// A destination that speaks the MySQL protocol. Opens connections as they are needed, and keeps one between short reads.
 #[derive(Debug)]
 pub struct MysqlSink {
     shared: Arc<SinkContext>,
+    reads: ReadSessions,
 }
 
 impl MysqlSink {
+    fn from_context(context: SinkContext) -> Self {
+        let shared = Arc::new(context);
+        Self {
+            reads: ReadSessions::new(shared.clone()),
+            shared,
+        }
+    }
+
     /// A MySQL or MariaDB server.
     pub fn new(endpoint: Endpoint) -> Self {
         Self::with_dialect(endpoint, Arc::new(MysqlDialect), MetaTables::default())
@@ -42,62 +55,53 @@ impl MysqlSink {
 
     /// A server of another dialect, or with the hidden tables in another database.
     pub fn with_dialect(endpoint: Endpoint, dialect: Arc<dyn Dialect>, meta: MetaTables) -> Self {
-        Self {
-            shared: Arc::new(SinkContext {
-                endpoint,
-                dialect,
-                meta,
-                journals: false,
-                protects_other_rows: false,
-                lookup_indexes: None,
-                collator: None,
-            }),
-        }
+        Self::from_context(SinkContext {
+            endpoint,
+            dialect,
+            meta,
+            journals: false,
+            protects_other_rows: false,
+            lookup_indexes: None,
+            collator: None,
+            joins_deletes: Arc::new(AtomicBool::new(true)),
+        })
     }
 
-    /// The same, which notes what its lanes write, for a reader of the server that sees rows and no transactions ([`super::journal`]).
+    /// Journals the writes of the apply workers, for a reader of the server that sees rows and no transactions ([`super::journal`]).
     /// Its tables must have keys whose values are the same bytes at both ends.
     #[must_use]
     pub fn journaling(self) -> Self {
-        Self {
-            shared: Arc::new(SinkContext {
-                journals: true,
-                ..(*self.shared).clone()
-            }),
-        }
+        Self::from_context(SinkContext {
+            journals: true,
+            ..(*self.shared).clone()
+        })
     }
 
-    /// The same, whose lanes add an index to a table without a key before they update or delete its rows, if so wanted.
+    /// Sets whether apply workers add an index to a table without a key before they update or delete its rows.
     #[must_use]
     pub fn with_lookup_indexes(self, wanted: bool) -> Self {
-        Self {
-            shared: Arc::new(SinkContext {
-                lookup_indexes: wanted.then(Arc::default),
-                ..(*self.shared).clone()
-            }),
-        }
+        Self::from_context(SinkContext {
+            lookup_indexes: wanted.then(Arc::default),
+            ..(*self.shared).clone()
+        })
     }
 
-    /// The same, whose safe mode stops at another row with the same unique value instead of deleting it, if so wanted.
+    /// Sets whether safe mode stops at another row with the same unique value instead of deleting it.
     #[must_use]
     pub fn protecting_other_rows(self, wanted: bool) -> Self {
-        Self {
-            shared: Arc::new(SinkContext {
-                protects_other_rows: wanted,
-                ..(*self.shared).clone()
-            }),
-        }
+        Self::from_context(SinkContext {
+            protects_other_rows: wanted,
+            ..(*self.shared).clone()
+        })
     }
 
-    /// The same, whose actions of foreign keys find their rows by the source's collations.
+    /// Makes referential actions find their rows by the source's collations.
     #[must_use]
     pub fn with_collator(self, collator: Option<Arc<dyn oms_core::Collator>>) -> Self {
-        Self {
-            shared: Arc::new(SinkContext {
-                collator,
-                ..(*self.shared).clone()
-            }),
-        }
+        Self::from_context(SinkContext {
+            collator,
+            ..(*self.shared).clone()
+        })
     }
 
     /// The hidden tables, which must not be migrated.
@@ -108,16 +112,12 @@ impl MysqlSink {
     /// Creates the hidden tables if they are missing. An account that may not create them works when
     /// somebody else has.
     async fn prepare(&self, session: &mut Session) -> Result<(), Failure> {
-        let mut missing = false;
-        for probe in self.shared.meta.probe() {
-            match session.run(probe.as_bytes()).await {
-                Ok(_) => {}
-                Err(error) if matches!(error.number, Some(1146 | 1049)) => missing = true,
-                // Without the right to see the database, 1142 or 1044 may be the answer to its absence.
-                Err(error) if matches!(error.number, Some(1142 | 1044)) => missing = true,
-                Err(error) => return Err(error.failure.context("the hidden tables")),
-            }
-        }
+        let missing = match session.run(self.shared.meta.probe().as_bytes()).await {
+            Ok(_) => false,
+            // Without the right to see the database, 1142 or 1044 may be the answer to its absence.
+            Err(error) if matches!(error.number, Some(1146 | 1049 | 1142 | 1044)) => true,
+            Err(error) => return Err(error.failure.context("the hidden tables")),
+        };
         let mut create = if missing {
             self.shared.meta.create().to_vec()
         } else {
@@ -139,20 +139,19 @@ impl MysqlSink {
     }
 
     /// Waits until the session sees the hidden tables. Where another project creates them at the same time, OceanBase says that
-    /// they exist a moment before it shows them.
+    /// they exist shortly before it shows them.
     async fn await_tables(&self, session: &mut Session) -> Result<(), Failure> {
         let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(30);
-        for probe in self.shared.meta.probe() {
-            while let Err(error) = session.run(probe.as_bytes()).await {
-                if !matches!(error.number, Some(1146 | 1049)) {
-                    // A missing privilege is told by the statement that needs it.
-                    break;
-                }
-                if tokio::time::Instant::now() >= deadline {
-                    return Err(error.failure.context("the hidden tables"));
-                }
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        let probe = self.shared.meta.probe();
+        while let Err(error) = session.run(probe.as_bytes()).await {
+            if !matches!(error.number, Some(1146 | 1049)) {
+                // A missing privilege is reported by the statement that needs it.
+                break;
             }
+            if tokio::time::Instant::now() >= deadline {
+                return Err(error.failure.context("the hidden tables"));
+            }
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
         Ok(())
     }
@@ -161,9 +160,9 @@ impl MysqlSink {
 /// Removes a component's hidden rows. `records` is appended to the condition for its records.
 async fn forget(shared: &Arc<SinkContext>, component: &ComponentId, records: &str) -> Result<(), Failure> {
     let mut session = Session::open(shared).await?;
-    let component = fence::component_literal(component);
+    let (id, component) = (component, fence::component_literal(component));
     let meta = &shared.meta;
-    // The fences first: what is removed behind them stays removed.
+    // The fences first: what is removed after them stays removed.
     let unless_ended = format!(" AND (lane<>{} OR epoch<>{})", fence::COMPONENT_ROW, Epoch::ENDED);
     for (table, condition) in [
         (meta.fence(), unless_ended.as_str()),
@@ -181,6 +180,9 @@ async fn forget(shared: &Arc<SinkContext>, component: &ComponentId, records: &st
                 Ok(_) => {}
             }
         }
+    }
+    if direct_load::applies(&session.server, id) {
+        Box::pin(direct_load::forget(&mut session, id)).await?;
     }
     Ok(())
 }
@@ -217,11 +219,13 @@ impl Sink for MysqlSink {
     }
 
     async fn has_rows(&self, name: &TableName) -> Result<bool, Failure> {
-        let mut session = Session::open(&self.shared).await?;
-        let rows: Vec<(u8,)> = session
+        let mut lease = self.reads.lease().await?;
+        let rows: Vec<(u8,)> = lease
+            .connection
             .rows(format!("SELECT 1 FROM {name} LIMIT 1"))
             .await
             .map_err(|e| e.failure.context(name))?;
+        self.reads.keep(lease);
         Ok(!rows.is_empty())
     }
 
@@ -237,25 +241,55 @@ impl Sink for MysqlSink {
     }
 
     async fn claim(&self, token: ClaimToken, options: SinkOptions) -> Result<Arc<dyn Claim>, Failure> {
-        let mut session = Session::open(&self.shared).await?;
-        self.prepare(&mut session).await?;
-        Ok(Arc::new(
-            claim::take(session, &self.shared, token, options).await?,
-        ))
+        // Always a new login: a claim is for the server that the address leads to now, with the account's present privileges.
+        let mut lease = ConnectionLease::new(Session::open(&self.shared).await?);
+        let session = &mut lease.connection;
+        self.prepare(session).await?;
+        let claim = claim::take(session, &self.shared, &self.reads, token, options).await?;
+        let set_lock_wait = self.shared.dialect.lock_wait(LOCK_WAIT);
+        session.run(set_lock_wait.as_bytes()).await?;
+        self.reads.keep(lease);
+        // Under every claim, also after direct load was turned off: a former owner's swap must not follow what this one writes.
+        if let Some(loader) = claim.loader() {
+            loader.recover().await?;
+        }
+        Ok(Arc::new(claim))
+    }
+
+    async fn adopt_claim(
+        &self,
+        token: ClaimToken,
+        number: oms_core::ClaimNumber,
+        options: SinkOptions,
+    ) -> Result<Arc<dyn Claim>, Failure> {
+        let session = Session::open(&self.shared).await?;
+        Ok(Arc::new(claim::adopt(
+            &session,
+            &self.shared,
+            &self.reads,
+            token,
+            number,
+            options,
+        )?))
     }
 
     async fn applied(&self, component: &ComponentId) -> Result<Option<ApplyCheckpoint>, Failure> {
-        let mut session = Session::open(&self.shared).await?;
-        fence::read_checkpoint(&mut session, component).await
+        let mut lease = self.reads.lease().await?;
+        let checkpoint = fence::read_checkpoint(&mut lease.connection, component).await?;
+        self.reads.keep(lease);
+        Ok(checkpoint)
     }
 
     async fn fence_epochs(&self, project: &ProjectId) -> Result<Option<FenceEpochs>, Failure> {
-        fence::read_epochs(&mut Session::open(&self.shared).await?, project).await
+        let mut lease = self.reads.lease().await?;
+        let epochs = fence::read_epochs(&mut lease.connection, project).await?;
+        self.reads.keep(lease);
+        Ok(epochs)
     }
 
     fn records(&self, component: &ComponentId) -> Option<Arc<dyn RecordReader>> {
         Some(Arc::new(MysqlRecordReader::new(
-            self.shared.clone(),
+            self.reads.clone(),
             component.clone(),
         )))
     }
@@ -266,6 +300,10 @@ impl Sink for MysqlSink {
 
     fn pressure_gauge(&self) -> Option<Box<dyn PressureGauge>> {
         Some(Box::new(MysqlGauge::new(self.shared.clone())))
+    }
+
+    async fn direct_load_obstacle(&self) -> Result<Option<String>, Failure> {
+        direct_load::server_obstacle(&mut Session::open(&self.shared).await?).await
     }
 
     async fn drop_lookup_indexes(&self, tables: &[TableName]) -> Result<usize, Failure> {

@@ -49,7 +49,7 @@ impl NonTransactionalWriter {
         }
         self.fence.lock(&mut self.session).await?;
         let written = Box::pin(execute(&mut self.session, plans, &ops, None, RowMatching::Key)).await;
-        // It only releases the lock. After a refused value the worker may go on; after a transient error it claims again.
+        // It only releases the lock. After a refused value the worker may continue; after a transient error it claims again.
         if !written.as_ref().is_err_and(|failure| failure.is_transient()) {
             self.session.run(b"COMMIT").await?;
         }

@@ -56,11 +56,11 @@ pub(crate) trait StatementQueue {
     ) -> Result<(), Failure>;
 }
 
-/// In front of every packet of several statements, which may have to be sent again one by one.
+/// Before every packet of several statements, which may have to be sent again one by one.
 const SAVEPOINT: &[u8] = b"SAVEPOINT omsnode_packet;";
 
 #[derive(Debug)]
-struct Item {
+struct QueuedStatement {
     /// Where the statement ends in the packet.
     end: usize,
     expect: ExpectedOutcome,
@@ -73,7 +73,7 @@ pub(crate) struct StatementPacket {
     /// Sent ahead of the first statement.
     opening: Option<TransactionPrelude>,
     sql: Vec<u8>,
-    items: Vec<Item>,
+    items: Vec<QueuedStatement>,
     most_bytes: usize,
     most_statements: usize,
 }
@@ -90,7 +90,7 @@ impl StatementPacket {
         }
     }
 
-    /// Sends what was collected and checks every outcome. Behind it the transaction has begun.
+    /// Sends what was collected and checks every outcome. After it the transaction has begun.
     pub(crate) async fn send(&mut self, session: &mut Session) -> Result<(), Failure> {
         let items = std::mem::take(&mut self.items);
         let mut sql = std::mem::replace(&mut self.sql, SAVEPOINT.to_vec());
@@ -104,11 +104,11 @@ impl StatementPacket {
                         Ok(outcomes) => outcomes,
                         Err(error) => return Err(explain_one(session, error, (&sql, &items), 1).await),
                     };
-                    judge(session, outcomes.get(1..).unwrap_or_default(), &sql, &items).await
+                    check_outcomes(session, outcomes.get(1..).unwrap_or_default(), &sql, &items).await
                 }
             };
         };
-        // The savepoint comes behind the opening, and only where there is something to go back to.
+        // The savepoint comes after the opening, and only where there is something to go back to.
         let begin = if items.is_empty() { SAVEPOINT.len() } else { 0 };
         let mut whole = opening.sql().to_vec();
         whole.extend_from_slice(sql.get(begin..).unwrap_or_default());
@@ -123,7 +123,7 @@ impl StatementPacket {
                     session.run(b"ROLLBACK").await?;
                     return Err(fenced);
                 }
-                judge(session, outcomes.get(ahead..).unwrap_or_default(), &sql, &items).await
+                check_outcomes(session, outcomes.get(ahead..).unwrap_or_default(), &sql, &items).await
             }
             Err(error) => {
                 if let Some(fenced) = opening.refusal(&error) {
@@ -162,7 +162,7 @@ impl StatementQueue for StatementPacket {
             self.sql.push(b';');
         }
         self.sql.extend_from_slice(&statement.sql);
-        self.items.push(Item {
+        self.items.push(QueuedStatement {
             end: self.sql.len(),
             expect,
             origin,
@@ -178,11 +178,11 @@ impl StatementQueue for StatementPacket {
 /// Explains the error of a packet in which so many statements are ahead of the items.
 ///
 /// The outcomes of the statements before the failed one are not known then, but a row that is there too many may follow
-/// from one that was missing before. One by one tells which was first.
+/// from one that was missing before. One by one shows which was first.
 async fn explain_one(
     session: &mut Session,
     error: SqlError,
-    (sql, items): (&[u8], &[Item]),
+    (sql, items): (&[u8], &[QueuedStatement]),
     ahead: usize,
 ) -> Failure {
     let Some(at) = error.at.checked_sub(ahead) else {
@@ -201,12 +201,12 @@ async fn explain_one(
     }
 }
 
-/// Checks the outcomes of items sent behind a savepoint.
-async fn judge(
+/// Checks the outcomes of items sent after a savepoint.
+async fn check_outcomes(
     session: &mut Session,
     outcomes: &[StatementOutcome],
     sql: &[u8],
-    items: &[Item],
+    items: &[QueuedStatement],
 ) -> Result<(), Failure> {
     // Only the last statement's warnings can be read. If another warns, all are executed again
     // one by one, and so is everything that follows on this connection.
@@ -221,7 +221,7 @@ async fn judge(
     Ok(())
 }
 
-async fn one_by_one(session: &mut Session, sql: &[u8], items: &[Item]) -> Result<(), Failure> {
+async fn one_by_one(session: &mut Session, sql: &[u8], items: &[QueuedStatement]) -> Result<(), Failure> {
     let mut start = SAVEPOINT.len();
     for item in items {
         let statement = sql.get(start..item.end).unwrap_or_default();

@@ -188,7 +188,7 @@ impl TablePlan {
             bulk: load.as_ref().and_then(|_| BulkInsert::new(&target, &columns)),
             load,
             lookup: LookupIndex::default(),
-            filled: FilledColumns::of(pair),
+            filled: FilledColumns::new(pair),
             dates: DateColumns::new(&columns, server.flavor),
             conflicts: TableRule::default(),
             target,

@@ -6,7 +6,7 @@ use oms_core::{ChunkRange, ChunkReceipt, Failure, Position, Row, TableName, code
 use super::{fence::ClaimHolder, literal, session::Session};
 
 /// A row of the receipt table as it is read.
-type Stored = (u64, Option<Vec<u8>>, Option<Vec<u8>>, u64, u64, Option<Vec<u8>>);
+type ReceiptRow = (u64, Option<Vec<u8>>, Option<Vec<u8>>, u64, u64, Option<Vec<u8>>);
 
 fn text_literal(value: &str) -> Vec<u8> {
     let mut out = Vec::new();
@@ -52,22 +52,25 @@ pub(crate) fn write(session: &Session, holder: &ClaimHolder, receipt: &ChunkRece
     sql
 }
 
-/// The receipts of a table, by number.
+/// Reads at most `limit` receipts of a table, from number `first` on.
 pub(crate) async fn read(
     session: &mut Session,
     holder: &ClaimHolder,
     table: &TableName,
+    first: u64,
+    limit: usize,
 ) -> Result<Vec<ChunkReceipt>, Failure> {
     let sql = format!(
-        "SELECT chunk, range_after, range_through, row_total, byte_total, snapshot FROM {} WHERE {} ORDER BY chunk",
+        "SELECT chunk, range_after, range_through, row_total, byte_total, snapshot FROM {} WHERE {} \
+         AND chunk>={first} ORDER BY chunk LIMIT {limit}",
         session.meta().receipt(),
         String::from_utf8_lossy(&of_table(holder, table))
     );
-    let stored: Vec<Stored> = session.rows(sql).await?;
+    let stored: Vec<ReceiptRow> = session.rows(sql).await?;
     stored.into_iter().map(|row| decode(table, row)).collect()
 }
 
-fn decode(table: &TableName, stored: Stored) -> Result<ChunkReceipt, Failure> {
+fn decode(table: &TableName, stored: ReceiptRow) -> Result<ChunkReceipt, Failure> {
     let (number, after, through, rows, bytes, snapshot) = stored;
     let damaged = || {
         Failure::new(

@@ -11,12 +11,13 @@ use super::{
     claim::WriterRow,
     fence::{ClaimHolder, Fence, component_literal},
     literal,
+    read_sessions::ReadSessions,
     session::{Session, SinkContext},
 };
-use crate::connection::ServerInfo;
+use crate::connection::{ConnectionLease, ServerInfo};
 
 /// A connection that rested longer is not trusted to be alive: something between may have cut it off.
-const REST: Duration = Duration::from_secs(20);
+const MAX_IDLE_TIME: Duration = Duration::from_secs(20);
 
 /// Length in bytes at which a statement takes no further record.
 const STATEMENT_BYTES: usize = 256 << 10;
@@ -34,17 +35,25 @@ fn text(value: &str) -> String {
 /// Reads the records of a component, on a connection that it keeps while it is used.
 #[derive(Debug)]
 pub(crate) struct MysqlRecordReader {
-    shared: Arc<SinkContext>,
+    reads: ReadSessions,
     component: ComponentId,
-    open: Mutex<Option<(Session, Instant)>>,
+    open: Mutex<Option<(ConnectionLease<Session>, Instant)>>,
 }
 
 impl MysqlRecordReader {
-    pub(crate) fn new(shared: Arc<SinkContext>, component: ComponentId) -> Self {
+    pub(crate) fn new(reads: ReadSessions, component: ComponentId) -> Self {
         Self {
-            shared,
+            reads,
             component,
             open: Mutex::new(None),
+        }
+    }
+}
+
+impl Drop for MysqlRecordReader {
+    fn drop(&mut self) {
+        if let Some((lease, _)) = self.open.get_mut().take() {
+            self.reads.keep(lease);
         }
     }
 }
@@ -54,10 +63,11 @@ impl RecordReader for MysqlRecordReader {
     async fn read(&self, list: &str, from: u64, limit: u32) -> Result<Vec<Record>, Failure> {
         let mut open = self.open.lock().await;
         // Taken out while it is used: an error or a dropped call leaves none.
-        let mut session = match open.take() {
-            Some((session, used)) if used.elapsed() < REST => session,
-            _ => Session::open(&self.shared).await?,
+        let mut lease = match open.take() {
+            Some((lease, used)) if used.elapsed() < MAX_IDLE_TIME => lease,
+            _ => self.reads.lease().await?,
         };
+        let session = &mut lease.connection;
         let sql = format!(
             "SELECT item, content FROM {} WHERE component={} AND list_name={} AND item>={from} ORDER BY item \
              LIMIT {limit}",
@@ -71,7 +81,7 @@ impl RecordReader for MysqlRecordReader {
             Err(error) if matches!(error.number, Some(1146 | 1049)) => Vec::new(),
             Err(error) => return Err(error.failure.context("reading records")),
         };
-        *open = Some((session, Instant::now()));
+        *open = Some((lease, Instant::now()));
         let record = |(number, content)| Record {
             list: list.to_owned(),
             number,
@@ -88,11 +98,11 @@ pub(crate) struct MysqlRecordWriter {
     server: Arc<ServerInfo>,
     holder: Arc<ClaimHolder>,
     row: WriterRow,
-    open: Mutex<Option<Open>>,
+    open: Mutex<Option<FencedSession>>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct FencedSession {
     session: Session,
     fence: Fence,
     used: Instant,
@@ -114,10 +124,10 @@ impl MysqlRecordWriter {
         }
     }
 
-    async fn connect(&self) -> Result<Open, Failure> {
+    async fn connect(&self) -> Result<FencedSession, Failure> {
         let mut session = Session::open_known(&self.shared, &self.server).await?;
         let fence = Fence::open(&mut session, &self.holder, self.row.lane()).await?;
-        Ok(Open {
+        Ok(FencedSession {
             session,
             fence,
             used: Instant::now(),
@@ -129,10 +139,10 @@ impl MysqlRecordWriter {
         let mut slot = self.open.lock().await;
         // Taken out while it is used: an error or a dropped call leaves none, and the server rolls back.
         let mut open = match slot.take() {
-            Some(open) if open.used.elapsed() < REST => open,
+            Some(open) if open.used.elapsed() < MAX_IDLE_TIME => open,
             _ => self.connect().await?,
         };
-        let Open { session, fence, .. } = &mut open;
+        let FencedSession { session, fence, .. } = &mut open;
         fence.begin(session).await?;
         let mut affected = 0;
         for statement in statements {
@@ -203,7 +213,7 @@ impl RecordWriter for MysqlRecordWriter {
     }
 
     async fn remove_group(&self, group: &str) -> Result<(), Failure> {
-        // All names that begin with `<group>/`: '0' is the byte behind '/'.
+        // All names that begin with `<group>/`: '0' is the byte after '/'.
         let (first, beyond) = (format!("{group}/"), format!("{group}0"));
         self.remove(&format!(
             "list_name>={} AND list_name<{}",

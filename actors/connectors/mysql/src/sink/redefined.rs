@@ -12,7 +12,7 @@ pub(crate) struct FilledColumns {
 }
 
 impl FilledColumns {
-    pub(super) fn of(pair: &TablePair) -> Self {
+    pub(super) fn new(pair: &TablePair) -> Self {
         let mut filled = Self::default();
         for column in pair
             .filled

@@ -28,10 +28,10 @@ use super::{
 
 const BEGIN: &[u8] = b"SAVEPOINT omsnode_conflict";
 /// The fewest changes that are screened, and for how many changes one conflict makes that worth its queries.
-const LEAST_SCREENED: usize = 4;
-const DENSE: usize = 50;
+const MIN_SCREENED_CHANGES: usize = 4;
+const CHANGES_PER_CONFLICT: usize = 50;
 /// Twice the changes that are tried at once after a conflict.
-const AFTER_CONFLICT: usize = 8;
+const CLEAN_RUN_AFTER_CONFLICT: usize = 8;
 const UNDO: &[u8] = b"ROLLBACK TO SAVEPOINT omsnode_conflict";
 
 /// Writes the changes of one apply worker where other writers may have changed the same rows.
@@ -53,7 +53,7 @@ pub(crate) struct ConflictResolver {
 
 /// The result of a change, apart from its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum ChangeOutcome {
     Written,
     /// There was nothing to write.
     Unneeded,
@@ -65,7 +65,7 @@ enum Outcome {
 struct KeyChange<'r> {
     before: Option<&'r Row>,
     after: Option<&'r Row>,
-    /// A row that goes comes back like this, behind others that take its values of unique keys. That is decided as the one change
+    /// The image with which a deleted row is reinserted after others took its unique values. That is decided as the one change
     /// that it is.
     back: Option<&'r Row>,
 }
@@ -79,24 +79,16 @@ impl<'r> KeyChange<'r> {
         }
     }
 
-    fn becomes(self) -> Option<&'r Row> {
+    fn final_image(self) -> Option<&'r Row> {
         self.after.or(self.back)
     }
 
     fn kind(self) -> ChangeKind {
-        match (self.before, self.becomes()) {
+        match (self.before, self.final_image()) {
             (None, _) => ChangeKind::Insert,
             (_, None) => ChangeKind::Delete,
             _ => ChangeKind::Update,
         }
-    }
-
-    /// Whether it is an update that changes no written column but counters.
-    fn only_counts(self, plan: &TablePlan) -> bool {
-        self.before.zip(self.after).is_some_and(|(before, after)| {
-            let mut columns = plan.columns.iter();
-            columns.all(|c| plan.conflicts.is_counter(c) || !changes(c, before, after))
-        })
     }
 }
 
@@ -116,7 +108,7 @@ impl ConflictResolver {
 
     /// Begins a transaction with these changes.
     pub(crate) async fn begin(&self, session: &mut Session, ops: &[RowOp]) -> Result<(), Failure> {
-        match self.lock.as_ref().filter(|_| ops.len() >= LEAST_SCREENED) {
+        match self.lock.as_ref().filter(|_| ops.len() >= MIN_SCREENED_CHANGES) {
             Some(lock) => lock.take(session, self.is_dense == Some(true)).await,
             None => Ok(()),
         }
@@ -124,7 +116,7 @@ impl ConflictResolver {
 
     /// Writes changes in order and decides about those that meet a conflict. The transaction must have begun.
     ///
-    /// Gives what was written instead; `None`: the changes as they are.
+    /// Returns the changes that were written instead; `None`: the changes as they are.
     ///
     /// # Errors
     /// Unless decisions are provisional and the table's rule is not to stop: `OMS-APPLY-0014` where the rule does not decide, and
@@ -135,7 +127,7 @@ impl ConflictResolver {
         plans: &TablePlans,
         ops: &[RowOp],
     ) -> Result<Option<Vec<RowOp>>, Failure> {
-        if ops.len() < LEAST_SCREENED {
+        if ops.len() < MIN_SCREENED_CHANGES {
             return self.write_in_parts(session, plans, ops).await;
         }
         let earlier = self.recorded;
@@ -152,7 +144,7 @@ impl ConflictResolver {
         let written = self
             .write_in_parts(session, plans, remaining.as_deref().unwrap_or(ops))
             .await?;
-        self.is_dense = Some((self.recorded - earlier) * DENSE >= ops.len());
+        self.is_dense = Some((self.recorded - earlier) * CHANGES_PER_CONFLICT >= ops.len());
         Ok(written.or(remaining))
     }
 
@@ -190,8 +182,8 @@ impl ConflictResolver {
             let is_safe = first.mode != ApplyMode::Strict;
             let most = (self.clean_run / 2).max(1);
             if !is_safe && part.len() > most {
-                let (ahead, behind) = part.split_at(most);
-                waiting.extend([behind, ahead]);
+                let (ahead, remainder) = part.split_at(most);
+                waiting.extend([remainder, ahead]);
                 continue;
             }
             let has_savepoint = std::mem::take(&mut is_at_savepoint);
@@ -221,7 +213,7 @@ impl ConflictResolver {
                 waiting.push(part);
                 continue;
             }
-            self.clean_run = AFTER_CONFLICT;
+            self.clean_run = CLEAN_RUN_AFTER_CONFLICT;
             let written = written.get_or_insert_with(|| ops.get(..at).unwrap_or_default().to_vec());
             at += 1;
             let (plan, later) = (plans.get(first.table)?, ops.get(at..).unwrap_or_default());
@@ -253,7 +245,16 @@ impl ConflictResolver {
             session.run(BEGIN).await?;
         }
         let action = std::slice::from_ref(op);
-        match Box::pin(cascade::write(session, plans, action, RowMatching::Key, journal)).await {
+        match Box::pin(cascade::write(
+            session,
+            plans,
+            action,
+            None,
+            RowMatching::Key,
+            journal,
+        ))
+        .await
+        {
             Err(failure) if may_collide && failure.code() == codes::apply::ROW_EXISTS => {
                 session.run(UNDO).await?;
                 self.leave_action_out(session, plans.get(op.table)?, op, failure)
@@ -310,9 +311,9 @@ impl ConflictResolver {
     ) -> Result<(), Failure> {
         let is_missing = failure.code() == codes::apply::ROW_MISSING;
         if self.stops(plan) {
-            let words = format!("{}: a row without a key was changed at both ends", plan.name);
+            let message = format!("{}: a row without a key was changed at both ends", plan.name);
             return Err(if is_missing {
-                Failure::new(codes::apply::CONFLICT, words)
+                Failure::new(codes::apply::CONFLICT, message)
             } else {
                 failure
             });
@@ -338,7 +339,7 @@ impl ConflictResolver {
         self.record(session, &conflict).await
     }
 
-    /// Decides about one change; `later`: those behind it in its transaction, of which one may be decided about with it.
+    /// Decides about one change; `later`: those after it in its transaction, of which one may be decided about with it.
     async fn change(
         &mut self,
         session: &mut Session,
@@ -358,7 +359,7 @@ impl ConflictResolver {
             }
             // The insert of a table with counters adds them, so it is never decided with the delete.
             (Some(old), None) if plan.conflicts.counters.is_empty() => {
-                back = comes_back(plan, op, old, later);
+                back = find_reinsert(plan, op, old, later);
                 vec![KeyChange {
                     before,
                     after,
@@ -370,9 +371,13 @@ impl ConflictResolver {
         for step in steps {
             let outcome = self.row(session, plan, step).await?;
             // Children follow the row that they refer to, which is the one before the change.
-            self.skips_actions |= outcome == Outcome::LeftOut && step.before.is_some();
-            if outcome == Outcome::Written {
-                written.push(one(op, step.before.filter(|_| step.after.is_none()), step.after));
+            self.skips_actions |= outcome == ChangeOutcome::LeftOut && step.before.is_some();
+            if outcome == ChangeOutcome::Written {
+                written.push(overwrite_op(
+                    op,
+                    step.before.filter(|_| step.after.is_none()),
+                    step.after,
+                ));
                 back = None;
             }
         }
@@ -385,17 +390,17 @@ impl ConflictResolver {
         session: &mut Session,
         plan: &TablePlan,
         change: KeyChange<'_>,
-    ) -> Result<Outcome, Failure> {
+    ) -> Result<ChangeOutcome, Failure> {
         let base = match (change.before, change.after) {
             (Some(before), _) => before.clone(),
             (None, Some(after)) => counter::cleared(plan, after)?,
             (None, None) => return Err(impossible("a change without rows")),
         };
-        let images = (change.before, change.becomes());
+        let images = (change.before, change.final_image());
         let mut found = row_comparison::lock(session, plan, images, &base).await?;
         let mut cause = ConflictCause::Row;
         let decision = loop {
-            let decision = self.judge(plan, change, found.as_ref(), &base)?;
+            let decision = self.decide_plain_columns(plan, change, found.as_ref(), &base)?;
             if !matches!(
                 decision,
                 ConflictDecision::Expected | ConflictDecision::SourceWins
@@ -415,14 +420,14 @@ impl ConflictResolver {
                     continue;
                 }
                 if !plan.other_unique_keys {
-                    let words = format!("{}: a row was inserted and deleted meanwhile", plan.name);
-                    return Err(Failure::new(codes::dst::TRANSIENT, words));
+                    let message = format!("{}: a row was inserted and deleted meanwhile", plan.name);
+                    return Err(Failure::new(codes::dst::TRANSIENT, message));
                 }
             }
             if self.stops(plan) {
                 let key = statement::key_parts(plan, &base).join(", ");
-                let words = format!("another row has a unique value of the row with key {key}");
-                return Err(collision::explained(plan, failure).context(words));
+                let message = format!("another row has a unique value of the row with key {key}");
+                return Err(collision::explained(plan, failure).context(message));
             }
             cause = ConflictCause::UniqueKey;
             break ConflictDecision::DestinationWins;
@@ -440,13 +445,13 @@ impl ConflictResolver {
             write_one(session, plan, &made).await?;
         }
         let loses_increments =
-            change.becomes().is_none() && found.as_ref().is_some_and(|row| !row.is_untouched);
+            change.final_image().is_none() && found.as_ref().is_some_and(|row| !row.is_untouched);
         match decision {
-            ConflictDecision::Agreed => return Ok(Outcome::Unneeded),
-            ConflictDecision::Expected if !loses_increments => return Ok(Outcome::Written),
+            ConflictDecision::Agreed => return Ok(ChangeOutcome::Unneeded),
+            ConflictDecision::Expected if !loses_increments => return Ok(ChangeOutcome::Written),
             _ => {}
         }
-        let incoming = change.becomes().map(|row| cells(plan.columns.iter(), row));
+        let incoming = change.final_image().map(|row| cells(plan.columns.iter(), row));
         let other = match (cause, change.after) {
             (ConflictCause::UniqueKey, Some(row)) => row_comparison::colliding(session, plan, row).await?,
             _ => None,
@@ -469,14 +474,14 @@ impl ConflictResolver {
         };
         self.record(session, &conflict).await?;
         Ok(if is_written {
-            Outcome::Written
+            ChangeOutcome::Written
         } else {
-            Outcome::LeftOut
+            ChangeOutcome::LeftOut
         })
     }
 
     /// The decision about the columns that are no counters; never `Undecided`.
-    fn judge(
+    fn decide_plain_columns(
         &self,
         plan: &TablePlan,
         change: KeyChange<'_>,
@@ -489,20 +494,20 @@ impl ConflictResolver {
             Some(row) if !row.holds_sums => {
                 ConflictDecision::Undecided("the sum of a counter is out of its column's range")
             }
-            Some(_) if change.only_counts(plan) => ConflictDecision::Agreed,
+            Some(_) if counter::only_changed(plan, change.before, change.after) => ConflictDecision::Agreed,
             // The after image lacks this site's increments, so it does not bring the row back.
             None if counts => ConflictDecision::Undecided("one end has deleted the row"),
             _ => rule.judge(
                 found.map(|row| row.compared),
                 change.before.is_some(),
-                change.becomes().is_some(),
+                change.final_image().is_some(),
             ),
         };
         match decision {
             ConflictDecision::Undecided(why) if self.stops(plan) => {
                 let key = statement::key_parts(plan, base).join(", ");
-                let words = format!("{}: a row was changed at both ends (key {key}); {why}", plan.name);
-                Err(Failure::new(codes::apply::CONFLICT, words))
+                let message = format!("{}: a row was changed at both ends (key {key}); {why}", plan.name);
+                Err(Failure::new(codes::apply::CONFLICT, message))
             }
             ConflictDecision::Undecided(_) => Ok(ConflictDecision::DestinationWins),
             decided => Ok(decided),
@@ -525,8 +530,8 @@ impl ConflictResolver {
     }
 }
 
-/// What a change came to, of one row: it is there like this, or gone, whatever was there.
-fn one(op: &RowOp, before: Option<&Row>, after: Option<&Row>) -> RowOp {
+/// Builds the safe-mode change that makes one row equal to `after`, or deletes it, whatever was there.
+fn overwrite_op(op: &RowOp, before: Option<&Row>, after: Option<&Row>) -> RowOp {
     RowOp {
         table: op.table,
         mode: ApplyMode::Safe,
@@ -538,7 +543,7 @@ fn one(op: &RowOp, before: Option<&Row>, after: Option<&Row>) -> RowOp {
 }
 
 /// Where a row that was deleted comes back within the transaction, and what it is then.
-fn comes_back<'o>(
+fn find_reinsert<'o>(
     plan: &TablePlan,
     gone: &RowOp,
     before: &Row,

@@ -1,10 +1,10 @@
 //! Writes the losing row of a recorded conflict as an application would.
 
 use oms_core::{Disposition, Failure, RowConflict, codes};
+use oms_sql::quote_identifier;
 
 use super::{
     conflict_log::NO_SINGLE_ROW,
-    literal,
     session::{Session, SqlError},
 };
 
@@ -67,7 +67,7 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
             return Err(format!("the recorded value of column {column} cannot be written"));
         }
     }
-    let equals = |(column, value): &(String, String)| format!("{}={value}", quoted(column));
+    let equals = |(column, value): &(String, String)| format!("{}={value}", quote_identifier(column));
     let key: Vec<String> = conflict.key.iter().map(equals).collect();
     if key.is_empty() {
         return Err("the record has no key".to_owned());
@@ -81,7 +81,7 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
     };
     let is_counter = |column: &str| counters.iter().any(|c| c.eq_ignore_ascii_case(column));
     let assigned: Vec<String> = lost.iter().filter(|c| !is_counter(&c.0)).map(equals).collect();
-    let columns: Vec<String> = lost.iter().map(|c| quoted(&c.0)).collect();
+    let columns: Vec<String> = lost.iter().map(|c| quote_identifier(&c.0)).collect();
     let values: Vec<&str> = lost.iter().map(|c| c.1.as_str()).collect();
     Ok(Restoration {
         change: format!("UPDATE {table} SET {} WHERE {key}", assigned.join(",")),
@@ -91,12 +91,6 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
             values.join(",")
         )),
     })
-}
-
-fn quoted(name: &str) -> String {
-    let mut out = Vec::new();
-    literal::identifier(&mut out, name);
-    String::from_utf8_lossy(&out).into_owned()
 }
 
 /// Whether a text is exactly one literal: NULL, a number, or a string with an optional introducer.

@@ -13,7 +13,7 @@ use super::{
 };
 
 /// Results of comparisons that a query gives before the columns.
-const FLAGS: usize = 6;
+const LEADING_FLAG_COLUMNS: usize = 6;
 
 /// A row of the destination, compared with a change.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub(super) async fn compare_all(
     let rows: Vec<mysql_async::Row> = session.rows(queries.join(b" UNION ALL ".as_slice())).await?;
     let mut found: Vec<Option<ComparedRow>> = ops.iter().map(|_| None).collect();
     for row in &rows {
-        let number = row.get_opt::<usize, _>(FLAGS).and_then(Result::ok);
+        let number = row.get_opt::<usize, _>(LEADING_FLAG_COLUMNS).and_then(Result::ok);
         let slot = number.and_then(|number| found.get_mut(number));
         *slot.ok_or_else(|| impossible("a compared row has no number"))? = Some(compared(plan, row));
     }
@@ -96,7 +96,7 @@ fn comparison(
     }
     sql.extend_from_slice(b",TRUE");
     if let Some(after) = after {
-        counter::and_fit(&mut sql, plan, base, after)?;
+        counter::append_fit_conditions(&mut sql, plan, base, after)?;
     }
     sql.extend_from_slice(format!(",{number},").as_bytes());
     columns_where(&mut sql, plan);
@@ -118,7 +118,7 @@ fn compared(plan: &TablePlan, row: &mysql_async::Row) -> ComparedRow {
         },
         is_untouched: flag(4),
         holds_sums: flag(5),
-        cells: cells_of(plan, row, FLAGS + 1),
+        cells: cells_of(plan, row, LEADING_FLAG_COLUMNS + 1),
     }
 }
 

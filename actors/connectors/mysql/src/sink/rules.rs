@@ -1,4 +1,4 @@
-//! Tells which values the sink or the server would refuse, by encoding them without sending them.
+//! Determines which values the sink or the server would refuse, by encoding them without sending them.
 
 use std::collections::HashSet;
 
@@ -26,7 +26,7 @@ impl MysqlValueRules {
     /// Asks the server.
     ///
     /// # Errors
-    /// Those of the connection.
+    /// As [`connect`].
     pub async fn of(endpoint: &Endpoint) -> Result<Self, Failure> {
         let mut conn = Box::pin(connect(endpoint, Side::Destination)).await?;
         let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
@@ -50,26 +50,26 @@ impl ValueRules for MysqlValueRules {
     fn column(&self, table: &TableName, from: &Column, to: &Column) -> Result<Box<dyn ColumnRule>, Failure> {
         let negative_zero = MysqlDialect.keeps_negative_zero(&self.server);
         let narrower = to.ty.charset().filter(|to| Some(*to) != from.ty.charset());
-        Ok(Box::new(Rule {
+        Ok(Box::new(MysqlColumnRule {
             plan: ColumnPlan::new(table, 0, from, to, &self.server, negative_zero)?,
             nullable: to.nullable,
             json_is_text: self.server.flavor == Flavor::MariaDb,
             invalid_dates: self.invalid_dates,
             decoder: from.ty.charset().and_then(Decoder::find),
-            repertoire: narrower.map_or(Repertoire::All, Repertoire::of),
+            repertoire: narrower.map_or(CharsetRepertoire::All, CharsetRepertoire::for_charset),
         }))
     }
 }
 
 /// The characters of a character set.
-enum Repertoire {
+enum CharsetRepertoire {
     All,
     BasicPlane,
     These(HashSet<char>),
 }
 
-impl Repertoire {
-    fn of(charset: &str) -> Self {
+impl CharsetRepertoire {
+    fn for_charset(charset: &str) -> Self {
         if ["utf8", "utf8mb3", "ucs2"].contains(&charset) {
             return Self::BasicPlane;
         }
@@ -99,7 +99,7 @@ impl Repertoire {
     }
 }
 
-struct Rule {
+struct MysqlColumnRule {
     plan: ColumnPlan,
     nullable: bool,
     /// A planned JSON column will be LONGTEXT, which keeps all digits.
@@ -107,11 +107,11 @@ struct Rule {
     invalid_dates: bool,
     /// Of the source's character set.
     decoder: Option<Decoder>,
-    repertoire: Repertoire,
+    repertoire: CharsetRepertoire,
 }
 
-impl Rule {
-    /// What the sink leaves to the server's strict mode.
+impl MysqlColumnRule {
+    /// Checks text for the faults that the sink leaves to the server's strict mode.
     fn refusal_of_text(&self, bytes: &[u8]) -> Option<&'static str> {
         let text = self.decoder.as_ref()?.decode(bytes).ok()?;
         if !text.chars().all(|character| self.repertoire.has(character)) {
@@ -124,11 +124,11 @@ impl Rule {
             ColumnType::Text { tier, .. } => value::fits_tier(bytes.len().min(text.len()), tier).is_err(),
             _ => false,
         };
-        is_long.then_some(value::LONG.0)
+        is_long.then_some(value::TOO_LONG.0)
     }
 }
 
-impl ColumnRule for Rule {
+impl ColumnRule for MysqlColumnRule {
     fn has_hidden_limits(&self) -> bool {
         match self.plan.to {
             ColumnType::Float | ColumnType::Double => !self.plan.negative_zero,
@@ -162,7 +162,7 @@ mod tests {
             ("utf8mb3", [true, true, false]),
             ("utf8mb4", [true, true, true]),
         ] {
-            let repertoire = Repertoire::of(charset);
+            let repertoire = CharsetRepertoire::for_charset(charset);
             assert_eq!(
                 ['é', '数', '😀'].map(|c| repertoire.has(c)),
                 expected,

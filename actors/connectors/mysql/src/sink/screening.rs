@@ -19,9 +19,9 @@ use super::{
 };
 
 /// Changes in one query.
-const MOST_CHANGES: usize = 64;
+const CHANGES_PER_QUERY: usize = 64;
 /// Largest row image of a change that is screened, in bytes.
-const MOST_BYTES: usize = 4_096;
+const MAX_IMAGE_BYTES: usize = 4_096;
 
 /// A batch without the changes that are left out.
 pub(super) struct ScreenedBatch {
@@ -29,18 +29,12 @@ pub(super) struct ScreenedBatch {
     pub(super) conflicts: Vec<RowConflict>,
 }
 
-/// Whether the change is an update of counters and nothing else.
-fn only_counts(plan: &TablePlan, op: &RowOp) -> bool {
-    let images = op.before.as_ref().zip(op.after.as_ref());
-    images.is_some_and(|(before, after)| counter::only_changed(plan, before, after))
-}
-
 /// Whether leaving the change out would write nothing, and the rule may do so.
 fn is_plain(plan: &TablePlan, op: &RowOp) -> bool {
     let is_small = [&op.before, &op.after]
         .into_iter()
         .flatten()
-        .all(|row| row.size() <= MOST_BYTES);
+        .all(|row| row.size() <= MAX_IMAGE_BYTES);
     let may_lose = !matches!(plan.conflicts.rule, ConflictRule::Stop | ConflictRule::Source);
     let writes_nothing = match (&op.before, &op.after) {
         (Some(before), Some(after)) => {
@@ -105,7 +99,7 @@ pub(super) async fn screen(
     let mut losers: BTreeMap<usize, RowConflict> = BTreeMap::new();
     for (table, places) in candidates(plans, ops)? {
         let plan = plans.get(table)?;
-        for part in places.chunks(MOST_CHANGES) {
+        for part in places.chunks(CHANGES_PER_QUERY) {
             let compared: Vec<&RowOp> = part.iter().filter_map(|at| ops.get(*at)).collect();
             let rows = row_comparison::compare_all(session, plan, &compared).await?;
             for ((at, op), local) in part.iter().zip(compared).zip(rows) {
@@ -122,7 +116,7 @@ pub(super) async fn screen(
         match losers.remove(&at) {
             Some(conflict) if keys.iter().all(|key| !written.contains(key)) => conflicts.push(conflict),
             _ => {
-                if !op.cascades && !only_counts(plan, op) {
+                if !op.cascades && !counter::only_changed(plan, op.before.as_ref(), op.after.as_ref()) {
                     written.extend(keys);
                 }
                 remaining.push(op.clone());

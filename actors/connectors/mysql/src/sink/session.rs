@@ -1,6 +1,9 @@
-//! One connection to the destination.
+//! A session at the destination: executes statements, and refuses values that the server altered.
 
-use std::sync::Arc;
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use mysql_async::{Error, FromRowError, prelude::FromRow};
@@ -34,20 +37,23 @@ pub(crate) struct SinkContext {
     pub(crate) lookup_indexes: Option<IndexRetryTimes>,
     /// The source's collations.
     pub(crate) collator: Option<Arc<dyn Collator>>,
+    /// Whether referential actions may delete descendants by joins. Cleared for all later claims once a trigger prevents that.
+    pub(crate) joins_deletes: Arc<AtomicBool>,
 }
 
 /// The strict mode of [`connection::connect`] and the same without strictness.
-const STRICT: &str = "SET SESSION sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'";
-const RELAXED: &str = "SET SESSION sql_mode = 'ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'";
+const SET_STRICT_MODE: &str =
+    "SET SESSION sql_mode = 'STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'";
+const SET_RELAXED_MODE: &str = "SET SESSION sql_mode = 'ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO'";
 
-/// Conditions by which a server tells that it stored something else than it was given. 1265 and
+/// Conditions by which a server reports that it stored something else than it was given. 1265 and
 /// 1292 come as notes even in strict mode.
-const ALTERED: [u16; 12] = [
+const ALTERED_VALUE_CONDITIONS: [u16; 12] = [
     1048, 1264, 1265, 1292, 1300, 1364, 1366, 1406, 1411, 1441, 1690, 3638,
 ];
 
 /// Length of the packets of a text.
-const PIECE: usize = 128 << 10;
+const PACKET_BYTES: usize = 128 << 10;
 
 /// Largest `max_allowed_packet` that servers accept.
 const LARGEST_PACKET: usize = 1 << 30;
@@ -55,7 +61,7 @@ const LARGEST_PACKET: usize = 1 << 30;
 /// A failed statement.
 #[derive(Debug)]
 pub(crate) struct SqlError {
-    /// Which statement of the packet.
+    /// The index of the statement in its packet.
     pub(crate) at: usize,
     /// The server's number; `None` when the connection failed.
     pub(crate) number: Option<u16>,
@@ -69,10 +75,13 @@ impl From<SqlError> for Failure {
 }
 
 /// `ER_CANNOT_CONVERT_STRING`.
-const UNCONVERTIBLE: u16 = 3854;
-/// How often the list of sessions is asked for again because of it, and when.
+const ER_CANNOT_CONVERT_STRING: u16 = 3854;
+/// The number of retries of the session list after that error, and the pause between them.
 const UNCONVERTIBLE_TRIES: u32 = 300;
-const PAUSE: std::time::Duration = std::time::Duration::from_millis(20);
+const UNCONVERTIBLE_PAUSE: Duration = Duration::from_millis(20);
+
+/// A shorter round trip is little beside the work of a full batch.
+const DISTANT_ROUND_TRIP: Duration = Duration::from_millis(1);
 
 /// A connection with its settings.
 #[derive(Debug)]
@@ -81,9 +90,11 @@ pub(crate) struct Session {
     shared: Arc<SinkContext>,
     pub(crate) server: Arc<ServerInfo>,
     max_packet: usize,
+    /// The shortest time in which the server has answered: the network's round trip.
+    round_trip: Duration,
     /// Each statement alone, so that its warnings can be read.
     pub(crate) one_by_one: bool,
-    /// Texts of rows may be loaded.
+    /// Rows may be sent as a LOAD DATA payload.
     pub(crate) loads: bool,
     /// One INSERT may be executed for many rows of parameters.
     pub(crate) in_bulk: bool,
@@ -107,7 +118,7 @@ impl Session {
         Self::prepare(conn, shared, server.clone()).await
     }
 
-    /// The same, to write many rows.
+    /// Opens a session for writing many rows.
     pub(crate) async fn open_for_bulk(
         shared: &Arc<SinkContext>,
         server: &Arc<ServerInfo>,
@@ -130,22 +141,28 @@ impl Session {
             shared: shared.clone(),
             server,
             max_packet: 0,
+            round_trip: Duration::MAX,
             one_by_one: false,
             loads: false,
             in_bulk: false,
         };
-        let limit: Vec<(u64,)> = session.rows("SELECT @@max_allowed_packet").await?;
-        session.max_packet = limit
-            .first()
-            .and_then(|r| usize::try_from(r.0).ok())
-            .unwrap_or(1 << 20);
         let log: Vec<(String, String)> = session
-            .rows("SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'binlog_format', 'local_infile')")
+            .rows(
+                "SHOW SESSION VARIABLES WHERE Variable_name IN \
+                 ('max_allowed_packet', 'log_bin', 'binlog_format', 'local_infile')",
+            )
             .await?;
         let value = |name: &str| {
             log.iter()
                 .find(|v| v.0.eq_ignore_ascii_case(name))
                 .map(|v| v.1.as_str())
+        };
+        session.max_packet = match value("max_allowed_packet").and_then(|text| text.parse().ok()) {
+            Some(limit) => limit,
+            None => {
+                let limit: Vec<(usize,)> = session.rows("SELECT @@max_allowed_packet").await?;
+                limit.first().map_or(1 << 20, |row| row.0)
+            }
         };
         let facts = SessionFacts {
             statement_log: value("log_bin") == Some("ON") && value("binlog_format") == Some("STATEMENT"),
@@ -169,12 +186,21 @@ impl Session {
         self.shared.collator.clone()
     }
 
+    pub(crate) fn joins_deletes(&self) -> &AtomicBool {
+        &self.shared.joins_deletes
+    }
+
     pub(crate) fn dialect(&self) -> &dyn Dialect {
         self.shared.dialect.as_ref()
     }
 
     pub(crate) fn protects_other_rows(&self) -> bool {
         self.shared.protects_other_rows
+    }
+
+    /// The round trip to the server, if it is distant.
+    pub(crate) fn network_delay(&self) -> Option<Duration> {
+        (self.round_trip >= DISTANT_ROUND_TRIP).then_some(self.round_trip)
     }
 
     /// Marks the connection as one of a writer, and gives its number.
@@ -202,7 +228,7 @@ impl Session {
         text: Bytes,
     ) -> Result<Vec<StatementOutcome>, SqlError> {
         // A packet must not be longer than what the server accepts of one.
-        let piece = PIECE.min(self.max_packet / 2).max(1);
+        let piece = PACKET_BYTES.min(self.max_packet / 2).max(1);
         self.run_with(sql, count, Some((text, piece))).await
     }
 
@@ -225,6 +251,7 @@ impl Session {
             return Err(self.too_long(sql.len()).await);
         }
         let mut outcomes = Vec::with_capacity(count);
+        let sent = Instant::now();
         // After a loss the connection is in the middle of an answer: like any broken one it is not used again.
         let result = tokio::select! {
             biased;
@@ -233,10 +260,16 @@ impl Session {
                 return Err(SqlError { at: outcomes.len(), number: None, failure });
             }
         };
+        self.round_trip = self.round_trip.min(sent.elapsed());
         match result {
             Ok(()) => Ok(outcomes),
             Err(error) => Err(self.error(error, outcomes.len())),
         }
+    }
+
+    /// Makes these pieces the file that the next statement loads. Not for a session of [`Session::open_for_bulk`].
+    pub(crate) fn stream_file(&mut self, pieces: tokio::sync::mpsc::Receiver<Bytes>) {
+        self.conn.stream_file(pieces);
     }
 
     /// The longest packet that the server takes.
@@ -271,7 +304,7 @@ impl Session {
         self.run_with_values(&statement.sql, &statement.values).await
     }
 
-    /// Executes one statement and what belongs behind it, and refuses altered values.
+    /// Executes one statement and its follow-up statements, and refuses altered values.
     pub(crate) async fn run_alone(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
         let outcome = if statement.relaxed {
             self.run_relaxed(statement).await?
@@ -299,24 +332,24 @@ impl Session {
     /// Executes a statement that strict mode would refuse for the empty value of an ENUM. Any other
     /// adjustment is refused as in strict mode.
     async fn run_relaxed(&mut self, statement: &Statement) -> Result<StatementOutcome, SqlError> {
-        self.run(RELAXED.as_bytes()).await?;
+        self.run(SET_RELAXED_MODE.as_bytes()).await?;
         let outcome = self.run_statement(statement).await;
-        // A session goes on after a duplicate key.
+        // A session stays usable after a duplicate key.
         if outcome
             .as_ref()
             .is_err_and(|e| e.failure.code() == codes::apply::ROW_EXISTS)
         {
-            self.run(STRICT.as_bytes()).await?;
+            self.run(SET_STRICT_MODE.as_bytes()).await?;
         }
         let outcome = outcome?;
         if outcome.warnings > 0 {
             for (_, number, _) in self.warnings().await? {
-                if number != 1265 && ALTERED.contains(&number) {
+                if number != 1265 && ALTERED_VALUE_CONDITIONS.contains(&number) {
                     return Err(altered(number, ""));
                 }
             }
         }
-        self.run(STRICT.as_bytes()).await?;
+        self.run(SET_STRICT_MODE.as_bytes()).await?;
         Ok(outcome)
     }
 
@@ -327,7 +360,7 @@ impl Session {
             return Ok(());
         }
         for (_, number, text) in self.warnings().await? {
-            if ALTERED.contains(&number) {
+            if ALTERED_VALUE_CONDITIONS.contains(&number) {
                 // Some of these texts quote the value before they name the column.
                 let object = text
                     .rsplit_once(" for ")
@@ -348,7 +381,9 @@ impl Session {
         &mut self,
         sql: impl AsRef<[u8]>,
     ) -> Result<Vec<R>, SqlError> {
+        let sent = Instant::now();
         let rows = unless_lost(&self.shared.endpoint, self.conn.rows(sql.as_ref())).await?;
+        self.round_trip = self.round_trip.min(sent.elapsed());
         let rows = rows.map_err(|e| self.error(e, 0))?;
         rows.into_iter()
             .map(R::from_row_opt)
@@ -373,7 +408,9 @@ impl Session {
     pub(crate) async fn sessions(&mut self, sql: &str) -> Result<Vec<(u64,)>, SqlError> {
         for _ in 0..UNCONVERTIBLE_TRIES {
             match self.rows(sql).await {
-                Err(error) if error.number == Some(UNCONVERTIBLE) => tokio::time::sleep(PAUSE).await,
+                Err(error) if error.number == Some(ER_CANNOT_CONVERT_STRING) => {
+                    tokio::time::sleep(UNCONVERTIBLE_PAUSE).await
+                }
                 other => return other,
             }
         }
@@ -393,8 +430,8 @@ impl Session {
         let override_code = self.shared.dialect.meaning(number, &server.message);
         let failure = match (override_code, number) {
             (Some(code), _) => {
-                let told = connection::failure(error, Side::Destination);
-                Failure::new(code, told.detail()).with_fields_of(&told)
+                let cause = connection::failure(error, Side::Destination);
+                Failure::new(code, cause.detail()).with_fields_of(&cause)
             }
             // The text of a syntax error quotes the statement, which holds rows.
             (None, 1064 | 1149) => Failure::new(
@@ -403,12 +440,12 @@ impl Session {
             )
             .with_server_error(number, ""),
             (None, 1062) => {
-                let told = connection::failure(error, Side::Destination);
-                Failure::new(codes::apply::ROW_EXISTS, told.detail()).with_fields_of(&told)
+                let cause = connection::failure(error, Side::Destination);
+                Failure::new(codes::apply::ROW_EXISTS, cause.detail()).with_fields_of(&cause)
             }
             (None, 1300 | 3548 | 3643 | 3617) => {
-                let told = format!("error {number} ({state}): the server does not accept a value");
-                Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, told).with_server_error(number, "")
+                let message = format!("error {number} ({state}): the server does not accept a value");
+                Failure::new(codes::dst::VALUE_NOT_REPRESENTABLE, message).with_server_error(number, "")
             }
             (None, 1142 | 1143) => match self.meta().named_in(&server.message).map(str::to_owned) {
                 Some(table) => connection::failure(error, Side::Destination)
@@ -451,14 +488,14 @@ impl Session {
                 ),
             ),
             Err(error) => {
-                let told = connection::failure(error, Side::Destination);
+                let cause = connection::failure(error, Side::Destination);
                 fail(
                     codes::dst::STATEMENT_FAILED,
                     format!(
                         "a row needs a statement of {length} bytes, max_allowed_packet is {} and this account may \
                          not raise it ({}): SET GLOBAL max_allowed_packet = {wanted}",
                         self.max_packet,
-                        told.code()
+                        cause.code()
                     ),
                 )
             }
@@ -466,7 +503,7 @@ impl Session {
     }
 }
 
-/// What a single statement gave, unless the server cannot be reached meanwhile.
+/// Awaits a single statement, unless the server becomes unreachable meanwhile.
 async fn unless_lost<T>(
     endpoint: &Endpoint,
     asked: impl Future<Output = Result<T, Error>>,

@@ -27,7 +27,7 @@ pub(crate) struct Statement {
     pub(crate) sql: Vec<u8>,
     /// Holds a value that strict mode refuses although it is exact.
     pub(crate) relaxed: bool,
-    /// Statements to execute behind it, each on the same one row: the rest of long values.
+    /// Statements to execute after it, each on the same one row: the rest of long values.
     pub(crate) tail: Vec<Vec<u8>>,
     /// Long values, one for each question mark of `sql`.
     pub(crate) values: Vec<Bytes>,
@@ -195,7 +195,7 @@ impl RowsStatement {
     }
 }
 
-/// Builds one statement from the first of the rows, as many as fit, and tells how many.
+/// Builds one statement from the first of the rows, as many as fit, and returns how many.
 ///
 /// # Errors
 /// `OMS-DST-0008`, `OMS-APPLY-0007`.
@@ -278,12 +278,12 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
 
 /// Whether it is a text that is worth being sent twice.
 fn is_short_text(column: &ColumnPlan, value: Value<'_>) -> bool {
-    const MOST_BYTES: usize = 16 << 10;
+    const MAX_BYTES: usize = 16 << 10;
     let is_text = matches!(
         column.to,
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. }
     );
-    is_text && matches!(value, Value::Text(text) if text.len() <= MOST_BYTES)
+    is_text && matches!(value, Value::Text(text) if text.len() <= MAX_BYTES)
 }
 
 /// A condition that holds for a row that is like this one in every column that is written.
@@ -482,7 +482,7 @@ pub(super) fn set(
 }
 
 /// Longest values, in bytes, of a row that is changed together with others.
-const MOST_BYTES_TOGETHER: usize = 2_048;
+const MAX_BATCHED_ROW_BYTES: usize = 2_048;
 
 /// Notes which columns an update changes, as indexes into the plan's.
 pub(crate) fn changed_columns(plan: &TablePlan, change: &RowUpdate, out: &mut Vec<usize>) {
@@ -504,7 +504,7 @@ pub(crate) fn fits_together(plan: &TablePlan, columns: &[usize], change: &RowUpd
             column.uniform
         })
     });
-    plan.listed_key && uniform && bytes <= MOST_BYTES_TOGETHER
+    plan.listed_key && uniform && bytes <= MAX_BATCHED_ROW_BYTES
 }
 
 /// One `UPDATE` of several rows in which the same columns change; keys do not. It finds as many rows as there are
@@ -525,7 +525,7 @@ pub(crate) fn update_together<'c>(
     sql.extend_from_slice(&plan.target);
     sql.extend_from_slice(b" SET ");
     let mut set = 0usize;
-    // Which number can be compared without its column's name in front of each.
+    // Which number can be compared without its column's name before each.
     let number = match plan.key.as_deref() {
         Some([only]) => plan
             .columns

@@ -55,8 +55,8 @@ pub(super) fn assign(
     if problems.is_empty() {
         return Ok(());
     }
-    let words = format!("conflicts cannot be told or decided: {}", problems.join("; "));
-    Err(Failure::new(codes::apply::CONFLICT, words))
+    let message = format!("conflicts cannot be told or decided: {}", problems.join("; "));
+    Err(Failure::new(codes::apply::CONFLICT, message))
 }
 
 fn rule_of(

@@ -16,17 +16,18 @@ use crate::connection::{Flavor, ServerInfo};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnfitValue(pub(crate) &'static str);
 
-const KIND: UnfitValue =
+const WRONG_KIND: UnfitValue =
     UnfitValue("values of the source column's type have no exact form in the destination's type");
-const RANGE: UnfitValue = UnfitValue("out of the range of the destination's type");
-const DIGITS: UnfitValue = UnfitValue("more digits than the destination's type holds");
-pub(super) const LONG: UnfitValue = UnfitValue("longer than the destination's type allows");
-const SPECIAL: UnfitValue =
+const OUT_OF_RANGE: UnfitValue = UnfitValue("out of the range of the destination's type");
+const TOO_MANY_DIGITS: UnfitValue = UnfitValue("more digits than the destination's type holds");
+pub(super) const TOO_LONG: UnfitValue = UnfitValue("longer than the destination's type allows");
+const UNREPRESENTABLE: UnfitValue =
     UnfitValue("NaN, an infinity, or beyond the digits, years or dimensions that the destination has");
 pub(super) const JSON_DIGITS: UnfitValue =
     UnfitValue("a number in the document has more than 65 digits, or more than 30 behind the point");
-const MEMBER: UnfitValue = UnfitValue("not a member of the destination's ENUM or SET");
-const CHARACTER: UnfitValue = UnfitValue("bytes that are no characters of the source column's character set");
+const UNKNOWN_MEMBER: UnfitValue = UnfitValue("not a member of the destination's ENUM or SET");
+const INVALID_CHARACTER: UnfitValue =
+    UnfitValue("bytes that are no characters of the source column's character set");
 const PADDING: UnfitValue =
     UnfitValue("the destination's fixed length would change trailing spaces or zeros");
 
@@ -56,9 +57,9 @@ pub(crate) fn write_as<F: ValueFormat>(
             integer::<F>(out, i128::from(v), to)?
         }
         (Value::Year(v), ColumnType::Year) if v == 0 || (1901..=2155).contains(&v) => {
-            F::moment(out, |out| literal::year(out, v))
+            F::temporal(out, |out| literal::year(out, v))
         }
-        (Value::Year(_), ColumnType::Year) => return Err(RANGE),
+        (Value::Year(_), ColumnType::Year) => return Err(OUT_OF_RANGE),
         (Value::Year(v), to @ ColumnType::Integer { .. }) => integer::<F>(out, i128::from(v), to)?,
         (Value::Float(v), to) => float(out, f64::from(v), to, column.negative_zero)?,
         (Value::Double(v), to) => float(out, v, to, column.negative_zero)?,
@@ -74,33 +75,33 @@ pub(crate) fn write_as<F: ValueFormat>(
         }
         (Value::Date(v), ColumnType::Date) => {
             let date = checked_date(v)?;
-            F::moment(out, |out| literal::date(out, date));
+            F::temporal(out, |out| literal::date(out, date));
         }
         (Value::Date(v), ColumnType::DateTime { fraction }) => {
             let midnight = CivilDateTime {
                 date: checked_date(v)?,
                 ..CivilDateTime::default()
             };
-            F::moment(out, |out| literal::date_time(out, midnight, *fraction));
+            F::temporal(out, |out| literal::date_time(out, midnight, *fraction));
         }
         (Value::DateTime(v), ColumnType::DateTime { fraction }) => {
             let v = checked_date_time(v, *fraction)?;
-            F::moment(out, |out| literal::date_time(out, v, *fraction));
+            F::temporal(out, |out| literal::date_time(out, v, *fraction));
         }
         (Value::Timestamp(v), ColumnType::Timestamp { fraction }) => {
             let civil = match v {
                 0 => CivilDateTime::default(),
-                other => CivilDateTime::from_epoch_micros(other).ok_or(RANGE)?,
+                other => CivilDateTime::from_epoch_micros(other).ok_or(OUT_OF_RANGE)?,
             };
             let civil = checked_date_time(civil, *fraction)?;
-            F::moment(out, |out| literal::date_time(out, civil, *fraction));
+            F::temporal(out, |out| literal::date_time(out, civil, *fraction));
         }
         (Value::Time(v), ColumnType::Time { fraction }) => {
             let micros = (v.0.unsigned_abs() % 1_000_000) as u32;
             if !literal::fits_fraction(micros, *fraction) {
-                return Err(DIGITS);
+                return Err(TOO_MANY_DIGITS);
             }
-            F::moment(out, |out| literal::time(out, v, *fraction));
+            F::temporal(out, |out| literal::time(out, v, *fraction));
         }
         (Value::Text(v), ColumnType::Json) => document::<F>(out, column, &as_utf8(column, v)?, true),
         // How a source gives what the type of its column has no value for.
@@ -110,7 +111,7 @@ pub(crate) fn write_as<F: ValueFormat>(
             | ColumnType::Date
             | ColumnType::DateTime { .. }
             | ColumnType::Geometry { .. },
-        ) if column.from.charset().is_none() => return Err(SPECIAL),
+        ) if column.from.charset().is_none() => return Err(UNREPRESENTABLE),
         (Value::Text(v), _) => text::<F>(out, column, v)?,
         (Value::Bytes(v), to) => binary::<F>(out, v, to)?,
         (Value::Json(v), ColumnType::Json) if json::has_long_number(v) => return Err(JSON_DIGITS),
@@ -123,7 +124,7 @@ pub(crate) fn write_as<F: ValueFormat>(
         (Value::Enum(v), _) => return member::<F>(out, column, v),
         (Value::Set(v), _) => members::<F>(out, column, v)?,
         (Value::Geometry(v), ColumnType::Geometry { .. }) => F::bytes(out, v),
-        _ => return Err(KIND),
+        _ => return Err(WRONG_KIND),
     }
     Ok(false)
 }
@@ -153,21 +154,21 @@ fn document<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, text: &str, 
 }
 
 /// Longer values go beside their statement: as they are, without a literal of twice their length.
-const LONG_FROM: usize = 1 << 20;
+const LONG_VALUE_BYTES: usize = 1 << 20;
 
 /// The bytes of a long value that can be given beside the statement and mean there what their literal would mean;
 /// characters are UTF-8. `None`: it is not long, or has another form.
 pub(crate) fn long<'v>(column: &ColumnPlan, value: Value<'v>) -> Result<Option<&'v [u8]>, UnfitValue> {
     match (value, &column.to) {
-        (Value::Bytes(v), ColumnType::Blob { tier }) if v.len() >= LONG_FROM => {
+        (Value::Bytes(v), ColumnType::Blob { tier }) if v.len() >= LONG_VALUE_BYTES => {
             fits_tier(v.len(), *tier)?;
             Ok(Some(v))
         }
         (Value::Text(v), ColumnType::Text { .. })
-            if v.len() >= LONG_FROM && matches!(column.text, TextPath::Utf8) =>
+            if v.len() >= LONG_VALUE_BYTES && matches!(column.text, TextPath::Utf8) =>
         {
             check_length(column, v)?;
-            std::str::from_utf8(v).map_err(|_| CHARACTER)?;
+            std::str::from_utf8(v).map_err(|_| INVALID_CHARACTER)?;
             Ok(Some(v))
         }
         _ => Ok(None),
@@ -250,12 +251,12 @@ fn integer<F: ValueFormat>(out: &mut Vec<u8>, value: i128, to: &ColumnType) -> R
             (if *unsigned { 0 } else { -high }, high)
         }
         ColumnType::Double => (-(1i128 << 53), 1i128 << 53),
-        _ => return Err(KIND),
+        _ => return Err(WRONG_KIND),
     };
     if !(low..=high).contains(&value) {
-        return Err(RANGE);
+        return Err(OUT_OF_RANGE);
     }
-    let magnitude = u64::try_from(value.unsigned_abs()).map_err(|_| RANGE)?;
+    let magnitude = u64::try_from(value.unsigned_abs()).map_err(|_| OUT_OF_RANGE)?;
     if matches!(to, ColumnType::Bit { .. }) {
         F::bits(out, magnitude);
         return Ok(());
@@ -274,8 +275,8 @@ fn float(out: &mut Vec<u8>, value: f64, to: &ColumnType, negative_zero: bool) ->
     match to {
         ColumnType::Double => {}
         ColumnType::Float if f64::from(value as f32).to_bits() == value.to_bits() => {}
-        ColumnType::Float => return Err(DIGITS),
-        _ => return Err(KIND),
+        ColumnType::Float => return Err(TOO_MANY_DIGITS),
+        _ => return Err(WRONG_KIND),
     }
     if value == 0.0 && value.is_sign_negative() && !negative_zero {
         return Err(UnfitValue(
@@ -297,21 +298,21 @@ fn decimal(
     unsigned: bool,
 ) -> Result<(), UnfitValue> {
     let digits = value.strip_prefix('-').unwrap_or(value);
-    let (whole, behind) = digits.split_once('.').unwrap_or((digits, ""));
+    let (whole, decimals) = digits.split_once('.').unwrap_or((digits, ""));
     let numeric = |t: &str| t.bytes().all(|b| b.is_ascii_digit());
-    if whole.is_empty() || !numeric(whole) || !numeric(behind) {
+    if whole.is_empty() || !numeric(whole) || !numeric(decimals) {
         return Err(UnfitValue("not a decimal number"));
     }
     let significant = whole.trim_start_matches('0');
     if significant.len() > usize::from(precision.saturating_sub(scale)) {
-        return Err(RANGE);
+        return Err(OUT_OF_RANGE);
     }
-    if behind.trim_end_matches('0').len() > usize::from(scale) {
-        return Err(DIGITS);
+    if decimals.trim_end_matches('0').len() > usize::from(scale) {
+        return Err(TOO_MANY_DIGITS);
     }
     let negative = value.len() > digits.len();
-    if unsigned && negative && !(significant.is_empty() && behind.bytes().all(|b| b == b'0')) {
-        return Err(RANGE);
+    if unsigned && negative && !(significant.is_empty() && decimals.bytes().all(|b| b == b'0')) {
+        return Err(OUT_OF_RANGE);
     }
     out.extend_from_slice(value.as_bytes());
     Ok(())
@@ -321,7 +322,7 @@ fn checked_date(date: CivilDate) -> Result<CivilDate, UnfitValue> {
     if date.year <= 9_999 && date.month <= 12 && date.day <= 31 {
         Ok(date)
     } else {
-        Err(RANGE)
+        Err(OUT_OF_RANGE)
     }
 }
 
@@ -329,17 +330,21 @@ fn checked_date(date: CivilDate) -> Result<CivilDate, UnfitValue> {
 pub(crate) fn checked_date_time(value: CivilDateTime, digits: u8) -> Result<CivilDateTime, UnfitValue> {
     checked_date(value.date)?;
     if value.hour > 23 || value.minute > 59 || value.second > 59 {
-        return Err(RANGE);
+        return Err(OUT_OF_RANGE);
     }
     if !literal::fits_fraction(value.micros, digits) {
-        return Err(DIGITS);
+        return Err(TOO_MANY_DIGITS);
     }
     Ok(value)
 }
 
 pub(super) fn fits_tier(length: usize, tier: u8) -> Result<(), UnfitValue> {
     let most = (1u64 << (u32::from(tier).clamp(1, 4) * 8)) - 1;
-    if length as u64 <= most { Ok(()) } else { Err(LONG) }
+    if length as u64 <= most {
+        Ok(())
+    } else {
+        Err(TOO_LONG)
+    }
 }
 
 fn is_utf8(charset: &str) -> bool {
@@ -353,29 +358,29 @@ fn text<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: &[u8]) ->
         ColumnType::Enum { members, .. } => {
             // The number of the member: a label would be compared by collation.
             let label = as_utf8(column, value)?;
-            let number = members.iter().position(|m| *m == label).ok_or(MEMBER)?;
+            let number = members.iter().position(|m| *m == label).ok_or(UNKNOWN_MEMBER)?;
             literal::unsigned(out, number as u64 + 1);
             return Ok(());
         }
-        _ => return Err(KIND),
+        _ => return Err(WRONG_KIND),
     }
     check_length(column, value)?;
     match &column.text {
         TextPath::Utf8 => {
-            let text = std::str::from_utf8(value).map_err(|_| CHARACTER)?;
+            let text = std::str::from_utf8(value).map_err(|_| INVALID_CHARACTER)?;
             // The server would refuse it, too, but without saying which row.
             if let ColumnType::VarChar { length, .. } = column.to
                 && value.len() > length as usize
                 && text.chars().count() > length as usize
             {
-                return Err(LONG);
+                return Err(TOO_LONG);
             }
             F::text(out, value);
         }
         TextPath::Introducer(_, true) if value.is_ascii() => F::text(out, value),
         TextPath::Introducer(charset, _) => F::introduced(out, charset, value),
         TextPath::Decode(decoder) => {
-            let converted = decoder.decode(value).map_err(|_| CHARACTER)?;
+            let converted = decoder.decode(value).map_err(|_| INVALID_CHARACTER)?;
             if let ColumnType::Text { tier, charset, .. } = &column.to
                 && is_utf8(charset)
             {
@@ -393,7 +398,9 @@ fn as_utf8(column: &ColumnPlan, value: &[u8]) -> Result<String, UnfitValue> {
         TextPath::Introducer(charset, _) => oms_charset::Decoder::find(charset),
         TextPath::Utf8 => oms_charset::Decoder::find("utf8mb4"),
     };
-    decoder.and_then(|d| d.decode(value).ok()).ok_or(CHARACTER)
+    decoder
+        .and_then(|d| d.decode(value).ok())
+        .ok_or(INVALID_CHARACTER)
 }
 
 /// Strict mode refuses text that is too long, except where only spaces would be cut, which it cuts
@@ -419,7 +426,7 @@ fn check_length(column: &ColumnPlan, value: &[u8]) -> Result<(), UnfitValue> {
             if characters as u64 <= u64::from(*length) {
                 Ok(())
             } else {
-                Err(LONG)
+                Err(TOO_LONG)
             }
         }
         ColumnType::Text { tier, charset, .. } => {
@@ -443,16 +450,16 @@ fn binary<F: ValueFormat>(out: &mut Vec<u8>, value: &[u8], to: &ColumnType) -> R
     match to {
         ColumnType::Binary { length } => {
             if value.len() > *length as usize {
-                return Err(LONG);
+                return Err(TOO_LONG);
             }
             if value.len() < *length as usize {
                 return Err(PADDING);
             }
         }
-        ColumnType::VarBinary { length } if value.len() > *length as usize => return Err(LONG),
+        ColumnType::VarBinary { length } if value.len() > *length as usize => return Err(TOO_LONG),
         ColumnType::Blob { tier } => fits_tier(value.len(), *tier)?,
         ColumnType::VarBinary { .. } => {}
-        _ => return Err(KIND),
+        _ => return Err(WRONG_KIND),
     }
     F::bytes(out, value);
     Ok(())
@@ -468,7 +475,7 @@ fn member<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) ->
             .get(usize::from(value) - 1)
             .copied()
             .flatten()
-            .ok_or(MEMBER)?;
+            .ok_or(UNKNOWN_MEMBER)?;
         literal::unsigned(out, u64::from(number));
         return Ok(false);
     }
@@ -478,7 +485,7 @@ fn member<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u16) ->
             F::text(out, label.as_bytes());
             Ok(false)
         }
-        _ => Err(KIND),
+        _ => Err(WRONG_KIND),
     }
 }
 
@@ -487,9 +494,9 @@ fn enum_label(column: &ColumnPlan, value: u16) -> Result<&str, UnfitValue> {
         ColumnType::Enum { members, .. } if value > 0 => members
             .get(usize::from(value) - 1)
             .map(String::as_str)
-            .ok_or(MEMBER),
+            .ok_or(UNKNOWN_MEMBER),
         ColumnType::Enum { .. } => Err(UnfitValue("the empty ENUM value has no label")),
-        _ => Err(KIND),
+        _ => Err(WRONG_KIND),
     }
 }
 
@@ -503,25 +510,25 @@ fn members<F: ValueFormat>(out: &mut Vec<u8>, column: &ColumnPlan, value: u64) -
                 .copied()
                 .flatten()
                 .filter(|n| *n <= 64)
-                .ok_or(MEMBER)?;
+                .ok_or(UNKNOWN_MEMBER)?;
             bits |= 1 << (number - 1);
         }
         F::set(out, bits);
         return Ok(());
     }
     let ColumnType::Set { members, .. } = &column.from else {
-        return Err(KIND);
+        return Err(WRONG_KIND);
     };
     let labels: Option<Vec<&str>> = chosen
         .map(|b| members.get(b as usize).map(String::as_str))
         .collect();
-    let labels = labels.ok_or(MEMBER)?.join(",");
+    let labels = labels.ok_or(UNKNOWN_MEMBER)?.join(",");
     match &column.to {
         ColumnType::Char { .. } | ColumnType::VarChar { .. } | ColumnType::Text { .. } => {
             F::text(out, labels.as_bytes());
             Ok(())
         }
-        _ => Err(KIND),
+        _ => Err(WRONG_KIND),
     }
 }
 
@@ -547,9 +554,9 @@ pub(crate) fn key_literal(
             ColumnType::Set { members, .. } => {
                 let chosen = (0..64usize).filter(|bit| v >> bit & 1 == 1);
                 let labels: Option<Vec<&str>> = chosen.map(|b| members.get(b).map(String::as_str)).collect();
-                Some(labels.ok_or(MEMBER)?.join(","))
+                Some(labels.ok_or(UNKNOWN_MEMBER)?.join(","))
             }
-            _ => return Err(KIND),
+            _ => return Err(WRONG_KIND),
         },
         _ => None,
     };

@@ -1,4 +1,4 @@
-//! The position of a snapshot of MySQL without GTID mode.
+//! Determines the log position of a snapshot of MySQL without GTID mode.
 //!
 //! The argument is in `node/docs/design/snapshot-and-log.md`.
 
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::connection::ServerInfo;
 
-/// Begins a snapshot whose position can be told.
+/// Begins a snapshot whose position can be determined.
 pub(super) async fn begin(
     conn: &mut Conn,
     info: &ServerInfo,
@@ -58,12 +58,12 @@ pub(super) async fn begin(
 
 /// A place in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct LogPlace {
+struct BinlogCoordinates {
     file: String,
     offset: u64,
 }
 
-impl LogPlace {
+impl BinlogCoordinates {
     fn position(&self, info: &ServerInfo) -> Position {
         Position::from(BinlogPosition {
             server: info.server.clone(),
@@ -77,10 +77,10 @@ impl LogPlace {
 
 /// A snapshot, and what is known of it.
 #[derive(Debug)]
-struct Look {
+struct SnapshotAttempt {
     /// Ends of the log before and after it was taken.
-    low: LogPlace,
-    high: LogPlace,
+    low: BinlogCoordinates,
+    high: BinlogCoordinates,
     /// Whether it certainly holds all that is before `low`.
     is_enclosed: bool,
 }
@@ -107,13 +107,13 @@ async fn look_statement(conn: &mut Conn) -> Result<Option<String>, Failure> {
 }
 
 /// `None`: the status does not show all transactions, or may not be asked for.
-async fn take(conn: &mut Conn, statement: &str) -> Result<Option<Look>, Failure> {
+async fn take(conn: &mut Conn, statement: &str) -> Result<Option<SnapshotAttempt>, Failure> {
     let mut result = conn.query_iter(statement).await.map_err(at_source)?;
     let mut answers: Vec<Row> = Vec::with_capacity(4);
     while !result.is_empty() {
         match result.collect::<Row>().await {
             Ok(rows) => answers.extend(rows),
-            // The account may not (ER_SPECIFIC_ACCESS_DENIED_ERROR): the other way says what is missing.
+            // The account may not (ER_SPECIFIC_ACCESS_DENIED_ERROR): the other method reports the missing privilege.
             Err(mysql_async::Error::Server(e)) if e.code == 1227 => {
                 drop(result);
                 return Ok(None);
@@ -132,16 +132,16 @@ async fn take(conn: &mut Conn, statement: &str) -> Result<Option<Look>, Failure>
     let (Some(first), Some(second)) = (writers(&first), writers(&second)) else {
         return Ok(None);
     };
-    Ok(Some(Look {
+    Ok(Some(SnapshotAttempt {
         low: log_place(low)?,
         high: log_place(high)?,
         is_enclosed: first.is_disjoint(&second),
     }))
 }
 
-fn log_place(row: &Row) -> Result<LogPlace, Failure> {
+fn log_place(row: &Row) -> Result<BinlogCoordinates, Failure> {
     match (row.get(0), row.get(1)) {
-        (Some(file), Some(offset)) => Ok(LogPlace { file, offset }),
+        (Some(file), Some(offset)) => Ok(BinlogCoordinates { file, offset }),
         _ => Err(unknown("the binary log status has an unexpected form")),
     }
 }
@@ -154,7 +154,7 @@ fn status(row: &Row) -> String {
 /// The numbers of the transactions that changed rows and are not committed, from the text of `SHOW ENGINE INNODB
 /// STATUS`. `None`: the text is not complete or has another form.
 ///
-/// Statements of sessions are part of the text and may hold anything. They come behind the lines that matter of
+/// Statements of sessions are part of the text and may hold anything. They come after the lines that matter of
 /// their transaction, and whatever they pretend can only add transactions.
 fn writers(text: &str) -> Option<BTreeSet<&str>> {
     let (_, list) = text.split_once("\nLIST OF TRANSACTIONS FOR EACH SESSION:\n")?;

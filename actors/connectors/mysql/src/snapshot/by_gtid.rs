@@ -1,4 +1,4 @@
-//! The position of a snapshot of MySQL with GTID mode on.
+//! Determines the log position of a snapshot of MySQL with GTID mode on.
 //!
 //! The argument is in `node/docs/design/snapshot-and-log.md`.
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{binlog, connection::ServerInfo};
 
-/// Begins a snapshot whose position can be told.
+/// Begins a snapshot whose position can be determined.
 pub(super) async fn begin(
     conn: &mut Conn,
     info: &ServerInfo,
@@ -47,7 +47,7 @@ async fn place(
     gap: &LogGapReader<'_>,
     low: &Position,
     in_log: &MysqlGtidSet,
-    look: &Look,
+    look: &SnapshotAttempt,
 ) -> Result<Option<Position>, Failure> {
     if !look.is_continuous {
         return Ok(None);
@@ -74,26 +74,26 @@ fn executed(position: &Position) -> Result<&MysqlGtidSet, Failure> {
     }
 }
 
-/// What a server tells before and after it takes a snapshot, in one packet: the order of the statements carries
+/// Reads the GTID state before and after a snapshot is taken, in one packet: the order of the statements carries
 /// the argument, and nothing but the server's own work lies between them.
-const LOOK: &str = "SELECT @@global.gtid_executed; SELECT @@global.gtid_owned; \
+const SNAPSHOT_STATEMENTS: &str = "SELECT @@global.gtid_executed; SELECT @@global.gtid_owned; \
                     START TRANSACTION WITH CONSISTENT SNAPSHOT; \
                     SELECT @@global.gtid_owned; SELECT @@global.gtid_executed";
 
 /// A snapshot, and what is known of it.
 #[derive(Debug)]
-struct Look {
+struct SnapshotAttempt {
     /// Certainly in the snapshot: they were executed and not owned any more.
     before: MysqlGtidSet,
-    /// All that existed when the snapshot had been taken; others are certainly not in it.
+    /// The transactions that existed when the snapshot had been taken; others are certainly not in it.
     known: MysqlGtidSet,
-    /// Those that existed and are not certain.
+    /// The known transactions that may or may not be in the snapshot.
     unsure: MysqlGtidSet,
     /// Whether what was executed before is still.
     is_continuous: bool,
 }
 
-impl Look {
+impl SnapshotAttempt {
     fn new(
         executed_before: &MysqlGtidSet,
         owned_before: &MysqlGtidSet,
@@ -135,8 +135,8 @@ impl Look {
     }
 }
 
-async fn take(conn: &mut Conn) -> Result<Look, Failure> {
-    let mut result = conn.query_iter(LOOK).await.map_err(at_source)?;
+async fn take(conn: &mut Conn) -> Result<SnapshotAttempt, Failure> {
+    let mut result = conn.query_iter(SNAPSHOT_STATEMENTS).await.map_err(at_source)?;
     let mut answers = Vec::with_capacity(4);
     while !result.is_empty() {
         answers.extend(result.collect::<Option<String>>().await.map_err(at_source)?);
@@ -153,7 +153,7 @@ async fn take(conn: &mut Conn) -> Result<Look, Failure> {
         let parsed = text(answer).parse::<MysqlGtidSet>();
         parsed.map_err(|e| unknown("the server's GTID state cannot be read").with_source(e))
     };
-    Ok(Look::new(
+    Ok(SnapshotAttempt::new(
         &set(executed_before)?,
         &binlog::owned(&text(owned_before))?,
         &binlog::owned(&text(owned_after))?,
@@ -178,7 +178,7 @@ mod tests {
     fn transactions_are_told_apart() {
         // 4 is executed and owned, as MySQL 5.6 shows what is written and not committed; 5 was owned and is done by now;
         // 6 came while the snapshot was taken.
-        let look = Look::new(&set("1-4"), &set("4-5"), &set("6"), &set("1-5"));
+        let look = SnapshotAttempt::new(&set("1-4"), &set("4-5"), &set("6"), &set("1-5"));
         let of = |number| {
             let (server, tag) = (A.parse().unwrap(), "".into());
             look.membership(Some(&Gtid::Mysql { server, tag, number }))
@@ -188,8 +188,8 @@ mod tests {
         assert_eq!(of(7), SnapshotMembership::Out);
         assert_eq!(look.membership(None), SnapshotMembership::Unsure);
         assert!(!look.is_settled() && look.is_continuous);
-        assert!(Look::new(&set("1-4"), &set(""), &set(""), &set("1-4")).is_settled());
+        assert!(SnapshotAttempt::new(&set("1-4"), &set(""), &set(""), &set("1-4")).is_settled());
         // RESET BINARY LOGS AND GTIDS in between.
-        assert!(!Look::new(&set("1-4"), &set(""), &set(""), &set("1-2")).is_continuous);
+        assert!(!SnapshotAttempt::new(&set("1-4"), &set(""), &set(""), &set("1-2")).is_continuous);
     }
 }

@@ -10,7 +10,7 @@ use oms_core::{CivilDate, CivilDateTime, Column, ColumnType, Duration, RowBuilde
 /// selected as numbers.
 ///
 /// # Errors
-/// What was expected, when the wire value is of another form. Never the value.
+/// The expected form, if the wire value is of another form. Never the value.
 pub(super) fn push(row: &mut RowBuilder, column: &Column, value: &Wire) -> Result<(), &'static str> {
     let canonical = match (&column.ty, value) {
         (_, Wire::NULL) => Value::Null,

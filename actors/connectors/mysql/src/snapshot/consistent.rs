@@ -71,7 +71,7 @@ fn binlog(position: Position) -> Result<BinlogPosition, Failure> {
     }
 }
 
-/// MariaDB takes the snapshot between two group commits and tells its position
+/// MariaDB takes the snapshot between two group commits and reports its position
 /// (<https://mariadb.com/kb/en/enhancements-for-start-transaction-with-consistent-snapshot/>).
 async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, Failure> {
     let status: Vec<(String, String)> = conn
@@ -107,7 +107,7 @@ async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, F
     }))
 }
 
-/// MySQL does not tell the position of a snapshot; it is found out by what the server shows around it.
+/// MySQL does not report the position of a snapshot; it is derived from what the server shows around it.
 async fn mysql(conn: &mut Conn, source: &dyn Source, schemas: Vec<TableSchema>) -> Result<Position, Failure> {
     let info = ServerInfo::probe(conn, Side::Source).await?;
     let gap = gap(source, schemas);

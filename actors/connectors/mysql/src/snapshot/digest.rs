@@ -14,50 +14,50 @@ use crate::catalog::quoted;
 use crate::connection::Flavor;
 
 /// Hexadecimal digits of a SHA-256.
-const DIGITS: u64 = 64;
+const SHA256_HEX_DIGITS: u64 = 64;
 /// `ER_UNKNOWN_CHARACTER_SET`.
 const UNKNOWN_CHARACTER_SET: u16 = 1115;
 
 /// A value as it enters the text of its row.
-struct Part {
-    /// What the server calculates it from: a column's name.
+struct HashedValue {
+    /// The SQL expression of the value: a column's name.
     value: String,
     form: DigestForm,
     nullable: bool,
 }
 
-/// An expression whose value is NULL or from which all values of the row can be told.
+/// An expression whose value is NULL or from which all values of the row can be recovered.
 ///
 /// Commas stand between the values. Numbers, times and members hold none and are never empty, so that an empty one
 /// is NULL; floats and SHA-256 have a fixed length. Strings have their length before them; where that is empty, the
 /// string is NULL and left out, as CONCAT_WS does. A string that comes last ends with the row and needs no length, so
-/// that the server does not have to look for its end twice; a digit tells whether it is NULL.
+/// that the server does not have to look for its end twice; a digit shows whether it is NULL.
 ///
 /// The comma is binary, and that makes the whole text binary, whatever the columns are: their bytes are taken as they
 /// are stored. Without that the server would convert all to one character set and, on the way, make question marks of
 /// what it cannot convert. Casting each string to BINARY does the same and takes an eighth longer.
-fn row_text(parts: &[Part]) -> String {
+fn row_text(parts: &[HashedValue]) -> String {
     let mut texts = Vec::new();
     for (at, part) in parts.iter().enumerate() {
         let value = &part.value;
-        let told = |text: String| match part.nullable {
+        let or_empty = |text: String| match part.nullable {
             true => format!("IFNULL({text}, '')"),
             false => text,
         };
         match part.form {
-            DigestForm::Number | DigestForm::Time => texts.push(told(value.clone())),
-            DigestForm::Real => texts.push(told(format!("HEX(POINT({value}, 0))"))),
+            DigestForm::Number | DigestForm::Time => texts.push(or_empty(value.clone())),
+            DigestForm::Real => texts.push(or_empty(format!("HEX(POINT({value}, 0))"))),
             DigestForm::Bytes => {
                 if at + 1 < parts.len() {
-                    texts.push(told(format!("LENGTH({value})")));
+                    texts.push(or_empty(format!("LENGTH({value})")));
                 } else if part.nullable {
                     texts.push(format!("ISNULL({value})"));
                 }
                 texts.push(value.clone());
             }
-            DigestForm::LongBytes => texts.push(told(format!("SHA2({value}, 256)"))),
-            DigestForm::Member => texts.push(told(format!("CAST({value} AS UNSIGNED)"))),
-            DigestForm::Characters => texts.push(told(format!(
+            DigestForm::LongBytes => texts.push(or_empty(format!("SHA2({value}, 256)"))),
+            DigestForm::Member => texts.push(or_empty(format!("CAST({value} AS UNSIGNED)"))),
+            DigestForm::Characters => texts.push(or_empty(format!(
                 "SHA2(CAST({value} AS CHAR CHARACTER SET utf8mb4), 256)"
             ))),
         }
@@ -66,12 +66,12 @@ fn row_text(parts: &[Part]) -> String {
 }
 
 /// `None` when a column is not there.
-fn parts(table: &TableSchema, columns: &[DigestColumn]) -> Option<Vec<Part>> {
+fn parts(table: &TableSchema, columns: &[DigestColumn]) -> Option<Vec<HashedValue>> {
     use oms_core::ColumnType::{Bit, Year};
     let part = |wanted: &DigestColumn| {
         let column = table.columns.get(wanted.column)?;
         let name = quoted(&column.name);
-        Some(Part {
+        Some(HashedValue {
             // A BIT or YEAR is a number when one calculates with it.
             value: match column.ty {
                 Bit { .. } | Year => format!("{name} + 0"),
@@ -116,7 +116,7 @@ impl ChunkHashQueries {
         let clustered = table.row_key().is_some_and(|key| key.primary) && table.engine == "InnoDB";
         let [database, name] = [&table.name.database, &table.name.table].map(hex::encode);
         let again = format!(
-            "SELECT LENGTH(@omsnode_rows) DIV {DIGITS}, @omsnode_rows FROM information_schema.tables WHERE table_schema = \
+            "SELECT LENGTH(@omsnode_rows) DIV {SHA256_HEX_DIGITS}, @omsnode_rows FROM information_schema.tables WHERE table_schema = \
              _utf8mb4 X'{database}' AND table_name = _utf8mb4 X'{name}' AND create_options NOT LIKE '%partitioned%'"
         );
         Ok(Some(Self {
@@ -162,8 +162,8 @@ fn aggregates(row_text: &str, order: &str) -> String {
     format!("COUNT(*) AS n, GROUP_CONCAT(SHA2({row_text}, 256){order} SEPARATOR '') AS g")
 }
 
-/// The statement for one key with the digest of its row behind it, and the columns of the key. `None` when a column is not there.
-pub(super) fn key_behind<'t>(
+/// The statement for one key with the digest of its row after it, and the columns of the key. `None` when a column is not there.
+pub(super) fn key_after<'t>(
     table: &'t TableSchema,
     after: Option<&Row>,
     rows: u64,
@@ -174,7 +174,7 @@ pub(super) fn key_behind<'t>(
         return Ok(None);
     };
     let digest = format!("SHA2({}, 256)", row_text(&parts));
-    statement::key_behind(table, after, rows, &digest, flavor).map(Some)
+    statement::key_after(table, after, rows, &digest, flavor).map(Some)
 }
 
 /// Asks for a digest. `None`: some row is not in it. That is so when a row's text is longer than the server
@@ -189,9 +189,9 @@ pub(super) async fn ask(conn: &mut Conn, sql: String) -> Result<Option<ChunkDige
     answers.drop_result().await?;
     let found: Option<(u64, Option<u64>, Option<String>)> = row.and_then(|row| from_row_opt(row).ok());
     Ok(found.and_then(|(rows, length, digest)| {
-        let all = rows.checked_mul(DIGITS)?;
+        let all = rows.checked_mul(SHA256_HEX_DIGITS)?;
         let digest = digest.unwrap_or_default().to_ascii_lowercase();
-        (length.unwrap_or(0) == all && (rows == 0 || digest.len() as u64 == DIGITS))
+        (length.unwrap_or(0) == all && (rows == 0 || digest.len() as u64 == SHA256_HEX_DIGITS))
             .then_some(ChunkDigest { rows, digest })
     }))
 }
@@ -230,7 +230,7 @@ pub(super) async fn is_right(conn: &mut Conn, flavor: Flavor) -> Result<bool, Er
             other => other?,
         }
     }
-    let part = |value: &str, form| Part {
+    let part = |value: &str, form| HashedValue {
         value: value.to_owned(),
         form,
         nullable: true,
@@ -258,7 +258,7 @@ pub(super) async fn is_right(conn: &mut Conn, flavor: Flavor) -> Result<bool, Er
     Ok(false)
 }
 
-/// What [`is_right`] must find.
+/// The checksum that [`is_right`] must find.
 fn known() -> ChunkDigest {
     let sha = |bytes: &[u8]| hex::encode(ring::digest::digest(&ring::digest::SHA256, bytes));
     let rows = [sha(b"1,3,\xc3\xbc ,0,\xfc"), sha(b"-2,,1")];
@@ -367,7 +367,7 @@ mod tests {
             nullable: false,
         };
         assert!(parts(&table, &[missing]).is_none());
-        let (sql, key) = key_behind(&table, None, 5, &columns[..1], Flavor::OceanBase)
+        let (sql, key) = key_after(&table, None, 5, &columns[..1], Flavor::OceanBase)
             .unwrap()
             .unwrap();
         assert_eq!(key.len(), 1);

@@ -1,4 +1,4 @@
-//! The position of a snapshot of MySQL without GTID mode, from the list of InnoDB's transactions.
+//! Determines the log position of a snapshot of MySQL without GTID mode, from the list of InnoDB's transactions.
 //!
 //! The slow way, for servers whose engine status cannot be used. The argument is in
 //! `node/docs/design/snapshot-and-log.md`.
@@ -18,14 +18,14 @@ use super::{
 };
 use crate::{binlog, connection::ServerInfo};
 
-/// How long transactions that are in the log may take to become visible.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time limit for logged transactions to become visible.
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Between two looks at the server.
-const PAUSE: Duration = Duration::from_millis(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(120);
 /// Longest wait between two looks at a list that others look at too.
-const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Begins a snapshot whose position can be told.
+/// Begins a snapshot whose position can be determined.
 pub(super) async fn begin(
     conn: &mut Conn,
     info: &ServerInfo,
@@ -62,13 +62,13 @@ async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
         ))
     };
     let me = u64::from(conn.id());
-    let mut looks = Looks::of(me);
+    let mut looks = PollBackoff::seeded(me);
     loop {
         // Our transaction of an earlier attempt must not be taken for the new one.
         if !transactions(conn).await?.iter().any(|t| t.thread == me) {
             break;
         }
-        if started.elapsed() > PATIENCE {
+        if started.elapsed() > VISIBILITY_TIMEOUT {
             return Err(late("the list of transactions is not renewed"));
         }
         tokio::time::sleep(looks.next_pause()).await;
@@ -83,7 +83,7 @@ async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
                 .map(|t| t.id)
                 .collect();
         }
-        if started.elapsed() > PATIENCE {
+        if started.elapsed() > VISIBILITY_TIMEOUT {
             run(conn, "ROLLBACK").await?;
             return Err(late("the list of transactions is not renewed"));
         }
@@ -95,7 +95,7 @@ async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
         if !all.iter().any(|t| writers.contains(&t.id)) {
             return Ok(());
         }
-        if started.elapsed() > PATIENCE {
+        if started.elapsed() > VISIBILITY_TIMEOUT {
             return Err(late("a writing transaction stays open for a minute"));
         }
         tokio::time::sleep(looks.next_pause()).await;
@@ -103,13 +103,13 @@ async fn wait_for_engine(conn: &mut Conn) -> Result<(), Failure> {
 }
 
 /// Pauses between looks at a shared list: growing, and unlike those of other connections.
-struct Looks {
+struct PollBackoff {
     taken: u32,
     state: u64,
 }
 
-impl Looks {
-    fn of(connection: u64) -> Self {
+impl PollBackoff {
+    fn seeded(connection: u64) -> Self {
         Self {
             taken: 0,
             state: connection,
@@ -119,15 +119,15 @@ impl Looks {
     /// From 120 ms up to three seconds; each a random part longer than half of its bound.
     fn next_pause(&mut self) -> Duration {
         self.taken = self.taken.saturating_add(1);
-        let bound = (PAUSE * 2 * self.taken).min(LONGEST_PAUSE);
+        let bound = (POLL_INTERVAL * 2 * self.taken).min(MAX_POLL_INTERVAL);
         let half = bound / 2;
         half + half * u32::from(random_byte(&mut self.state)) / 255
     }
 }
 
 /// `ER_CANNOT_CONVERT_STRING`.
-const UNCONVERTIBLE: u16 = 3854;
-/// How often the list is asked for again because of it.
+const ER_CANNOT_CONVERT_STRING: u16 = 3854;
+/// The number of times that the list is queried again after that error.
 const UNCONVERTIBLE_TRIES: u32 = 300;
 
 struct EngineTransaction {
@@ -144,17 +144,19 @@ async fn transactions(conn: &mut Conn) -> Result<Vec<EngineTransaction>, Failure
             Ok(rows) => break rows,
             // MySQL 9.7 fails to show the statement of another session that holds characters beyond U+FFFF,
             // although it is not asked for: until that statement is over.
-            Err(mysql_async::Error::Server(e)) if e.code == UNCONVERTIBLE && tries < UNCONVERTIBLE_TRIES => {
+            Err(mysql_async::Error::Server(e))
+                if e.code == ER_CANNOT_CONVERT_STRING && tries < UNCONVERTIBLE_TRIES =>
+            {
                 tries += 1;
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             Err(e) => {
                 let e = at_source(e);
-                let words = format!(
+                let message = format!(
                     "the transactions of InnoDB must be listed (PROCESS privilege), or GTID mode enabled: {}",
                     e.detail()
                 );
-                return Err(unknown(words).with_source(e));
+                return Err(unknown(message).with_source(e));
             }
         }
     };
@@ -178,12 +180,15 @@ mod tests {
     #[test]
     fn pauses_differ_between_connections() {
         let pauses = |id| {
-            let mut looks = Looks::of(id);
+            let mut looks = PollBackoff::seeded(id);
             (0..20).map(|_| looks.next_pause()).collect::<Vec<_>>()
         };
         for id in 1..50 {
             let of = pauses(id);
-            assert!(of.iter().all(|p| (PAUSE..=LONGEST_PAUSE).contains(p)), "{of:?}");
+            assert!(
+                of.iter().all(|p| (POLL_INTERVAL..=MAX_POLL_INTERVAL).contains(p)),
+                "{of:?}"
+            );
             assert_ne!(of, pauses(id + 1));
         }
     }

@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use oms_core::{BinlogPosition, Failure, Gtid, GtidState, LogEvent, Position, Source, TableMap, codes};
 
-/// How long the log of a gap may take to be read.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Where the first event of a file begins.
-const HEAD: u64 = 4;
+/// The timeout for reading a gap's log.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
+/// The offset of a file's first event.
+const FIRST_EVENT_OFFSET: u64 = 4;
 
 /// Whether a transaction is in a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl<'s> LogGapReader<'s> {
         Self { source, tables }
     }
 
-    /// The position of a snapshot that holds everything before `low` and nothing behind `high`, if
+    /// The position of a snapshot that holds everything before `low` and nothing after `high`, if
     /// no transaction between the two concerns the tables.
     pub(super) async fn untouched(
         &self,
@@ -42,13 +42,13 @@ impl<'s> LogGapReader<'s> {
         self.cut(low, high, |_| SnapshotMembership::Unsure).await
     }
 
-    /// The position, between `low` and `high`, of a snapshot for these tables: behind every
+    /// The position, between `low` and `high`, of a snapshot for these tables: after every
     /// transaction on them that is in it, before every one that is not. `None` when there is none,
     /// or when it is unknown where one of them belongs.
     ///
-    /// `member` tells it by the name of the transaction. The caller knows that transactions at or
+    /// `member` decides that by the name of the transaction. The caller knows that transactions at or
     /// before `low` that a capture from there does not repeat are in the snapshot, and that those
-    /// behind `high` are not. Even if the two are one place there may be transactions to be judged:
+    /// after `high` are not. Even if the two are one place there may be transactions to be judged:
     /// those that `low` does not count by name, because they were being committed.
     pub(super) async fn cut(
         &self,
@@ -60,7 +60,7 @@ impl<'s> LogGapReader<'s> {
             let mut decoder = self.source.decoder(Arc::clone(&self.tables), low)?;
             let mut capture = self.source.open_capture(&start_of_reading(low)).await?;
             let mut events = Vec::new();
-            let mut cut = Cut::new(low.clone(), &member);
+            let mut cut = PositionSearch::new(low.clone(), &member);
             loop {
                 let record = capture.next().await?;
                 decoder.decode(&record, &mut events)?;
@@ -74,7 +74,7 @@ impl<'s> LogGapReader<'s> {
                 }
             }
         };
-        match tokio::time::timeout(PATIENCE, read).await {
+        match tokio::time::timeout(SCAN_TIMEOUT, read).await {
             Ok(result) => result,
             Err(_) => Err(Failure::new(
                 codes::import::SNAPSHOT_POSITION_UNKNOWN,
@@ -86,11 +86,11 @@ impl<'s> LogGapReader<'s> {
 
 /// `low` for a capture. One that goes by names takes the offset of its start for reached until
 /// something else comes; but `low` may count transactions whose names it does not have, and which
-/// come yet. From the head of the file on, heartbeats tell what was really reached.
+/// come yet. From the head of the file on, heartbeats show what was really reached.
 fn start_of_reading(low: &Position) -> Position {
     match low {
         Position::Binlog(p) if p.gtid != GtidState::None => Position::from(BinlogPosition {
-            offset: HEAD,
+            offset: FIRST_EVENT_OFFSET,
             ..BinlogPosition::clone(p)
         }),
         other => other.clone(),
@@ -98,10 +98,10 @@ fn start_of_reading(low: &Position) -> Position {
 }
 
 /// Looks for the position while the log goes by.
-struct Cut<'m, M> {
+struct PositionSearch<'m, M> {
     low: Position,
     member: &'m M,
-    /// Behind the last transaction that was read, with the names of all of them; never before `low`.
+    /// After the last transaction that was read, with the names of all of them; never before `low`.
     reached: Position,
     /// Before the first transaction on the tables that is not in the snapshot.
     end: Option<Position>,
@@ -109,7 +109,7 @@ struct Cut<'m, M> {
     concerned: bool,
 }
 
-impl<'m, M: Fn(Option<&Gtid>) -> SnapshotMembership> Cut<'m, M> {
+impl<'m, M: Fn(Option<&Gtid>) -> SnapshotMembership> PositionSearch<'m, M> {
     fn new(low: Position, member: &'m M) -> Self {
         Self {
             reached: low.clone(),
@@ -184,7 +184,7 @@ mod tests {
         })
     }
 
-    /// What a transaction is called in a test, as the tag of a name.
+    /// Begins a transaction whose GTID's tag is this name.
     fn named(name: &str) -> LogEvent {
         let id = Gtid::Mysql {
             server: uuid::Uuid::nil(),
@@ -209,7 +209,7 @@ mod tests {
             "out" => SnapshotMembership::Out,
             _ => SnapshotMembership::Unsure,
         };
-        let mut cut = Cut::new(at(100), &member);
+        let mut cut = PositionSearch::new(at(100), &member);
         for (id, end, concerned) in log {
             let mut events = vec![named(id)];
             if *concerned {
@@ -278,7 +278,7 @@ mod tests {
                 SnapshotMembership::In
             }
         };
-        let mut cut = Cut::new(at(100, "1-7"), &member);
+        let mut cut = PositionSearch::new(at(100, "1-7"), &member);
         for (id, position) in [
             ("8", at(90, "1-8")),
             ("9", at(100, "1-9")),
@@ -321,7 +321,7 @@ mod tests {
                 context: Default::default(),
             }))
         };
-        let mut cut = Cut::new(at(100), &member);
+        let mut cut = PositionSearch::new(at(100), &member);
         assert!(cut.accept(ddl(100)));
         assert!(!cut.accept(ddl(101)));
     }

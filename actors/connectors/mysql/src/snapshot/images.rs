@@ -1,4 +1,4 @@
-//! Helpers for callers' own queries that return several images of a row in one result row.
+//! Selects and decodes several images of a table row in one result row.
 
 use mysql_async::Conn;
 use oms_core::{Column, Failure, Row, RowBuilder, codes};
@@ -9,14 +9,14 @@ use crate::connection::{Endpoint, Side, connect, failure};
 /// A connection whose results come as the bytes that are stored, as [`image`] takes them.
 ///
 /// # Errors
-/// Those of [`connect`].
+/// Any error of [`connect`].
 pub async fn connect_for_images(endpoint: &Endpoint, side: Side) -> Result<Conn, Failure> {
     let mut conn = connect(endpoint, side).await?;
     prepare(&mut conn).await.map_err(|e| failure(e, side))?;
     Ok(conn)
 }
 
-/// What to select so that [`image`] can read it: all columns, of the table of this alias.
+/// The select list that [`image`] reads: all columns, of the table of this alias.
 pub fn image_list(columns: &[Column], alias: &str) -> String {
     let columns: Vec<&Column> = columns.iter().collect();
     select_list(&columns, Some(alias))

@@ -13,8 +13,9 @@ use oms_core::{
 };
 
 use super::{
-    reader::{build, prepare},
+    reader::prepare,
     statement::{self, QueryContext},
+    wire_row::build,
 };
 use crate::{
     catalog::quoted,
@@ -25,20 +26,20 @@ use crate::{
 const PATHS_PER_STATEMENT: usize = 400;
 /// Every row of a statement is asked for the paths of all. Rows go together until that is so many more than twice their own.
 const SPARE_PATHS: usize = 32;
-/// How often a table without a key is read for the types at paths that were not seen before.
-const MOST_SCANS: usize = 8;
-/// What `JSON_TYPE` says of values that a text would not give back.
-const TYPED: &str = "('DECIMAL', 'DATE', 'TIME', 'DATETIME', 'TIMESTAMP', 'BLOB')";
+/// The maximum number of scans of a table without a key for the types at paths that were not seen before.
+const MAX_SCANS: usize = 8;
+/// The `JSON_TYPE` names of values that JSON text does not preserve.
+const TYPED_JSON_TYPES: &str = "('DECIMAL', 'DATE', 'TIME', 'DATETIME', 'TIMESTAMP', 'BLOB')";
 
 /// A document of a batch with its values in question.
-struct Document {
+struct CandidateDocument {
     row: usize,
     candidates: Vec<JsonTypeCandidate>,
     /// Offsets of those that are known to be typed.
     typed: BTreeSet<usize>,
 }
 
-impl Document {
+impl CandidateDocument {
     fn paths(&self) -> impl Iterator<Item = &str> {
         self.candidates.iter().filter_map(|c| c.path.as_deref())
     }
@@ -52,9 +53,9 @@ impl Document {
     }
 }
 
-/// What is known of a column of a table without a key, whose rows cannot be asked for one by one.
+/// The scan results for a column of a table without a key, whose rows cannot be asked for one by one.
 #[derive(Debug, Default)]
-struct Scanned {
+struct ColumnScan {
     scans: usize,
     /// Whether the path holds typed values and no double or string in any row.
     paths: HashMap<String, bool>,
@@ -68,7 +69,7 @@ pub(super) struct JsonTypeResolver {
     conn: Option<Conn>,
     builder: RowBuilder,
     /// Of the table without a key that was read last, by column.
-    scanned: Option<(TableName, HashMap<usize, Scanned>)>,
+    scanned: Option<(TableName, HashMap<usize, ColumnScan>)>,
 }
 
 impl JsonTypeResolver {
@@ -128,9 +129,9 @@ impl JsonTypeResolver {
         view: QueryContext,
         (at, column): (usize, &Column),
         rows: &[Row],
-        documents: &mut [Document],
+        documents: &mut [CandidateDocument],
     ) -> Result<(), Failure> {
-        let paths: BTreeSet<&str> = documents.iter().flat_map(Document::paths).collect();
+        let paths: BTreeSet<&str> = documents.iter().flat_map(CandidateDocument::paths).collect();
         let paths: Vec<String> = paths.into_iter().map(str::to_owned).collect();
         let mut read = table.row_key_columns().unwrap_or_default();
         let mut keys = Vec::new();
@@ -150,7 +151,8 @@ impl JsonTypeResolver {
         read.push(at);
         let columns: Vec<&Column> = read.iter().filter_map(|i| table.columns.get(*i)).collect();
         for paths in paths.chunks(PATHS_PER_STATEMENT) {
-            let flag = |path: &String| format!("IF({} IN {TYPED}, '1', '0')", type_at(column, path));
+            let flag =
+                |path: &String| format!("IF({} IN {TYPED_JSON_TYPES}, '1', '0')", type_at(column, path));
             let flags: Vec<String> = paths.iter().map(flag).collect();
             let list = statement::select_list(&columns, None);
             let list = format!("{list}, CONCAT({}) AS omsnode_typed", flags.join(", "));
@@ -182,22 +184,22 @@ impl JsonTypeResolver {
         table: &TableSchema,
         view: QueryContext,
         (at, column): (usize, &Column),
-        documents: &mut [Document],
+        documents: &mut [CandidateDocument],
     ) -> Result<(), Failure> {
         let known = self.scanned.take().filter(|(name, _)| *name == table.name);
         let (name, mut columns) = known.unwrap_or_else(|| (table.name.clone(), HashMap::new()));
         let known = columns.entry(at).or_default();
-        let all = documents.iter().flat_map(Document::paths);
+        let all = documents.iter().flat_map(CandidateDocument::paths);
         let new: BTreeSet<&str> = all.filter(|path| !known.paths.contains_key(*path)).collect();
         let new: Vec<&str> = new.into_iter().collect();
         for paths in new.chunks(PATHS_PER_STATEMENT) {
-            if known.scans >= MOST_SCANS {
+            if known.scans >= MAX_SCANS {
                 break;
             }
             known.scans += 1;
             let flag = |path: &&str| {
                 let ty = type_at(column, path);
-                format!("IF(MAX({ty} IN {TYPED}) > MAX({ty} IN ('DOUBLE', 'STRING')), '1', '0')")
+                format!("IF(MAX({ty} IN {TYPED_JSON_TYPES}) > MAX({ty} IN ('DOUBLE', 'STRING')), '1', '0')")
             };
             let flags: Vec<String> = paths.iter().map(flag).collect();
             let (select, place) = (statement::select(table, view), statement::place(table, view));
@@ -237,13 +239,13 @@ impl JsonTypeResolver {
     }
 }
 
-/// The documents of a column that have values in question, with what their digits tell.
-fn documents(rows: &[Row], column: usize) -> Vec<Document> {
+/// The documents of a column that have values in question, with what their digits show.
+fn documents(rows: &[Row], column: usize) -> Vec<CandidateDocument> {
     let document = |(row, values): (usize, &Row)| {
         let Value::Json(text) = values.get(column) else {
             return None;
         };
-        let mut document = Document {
+        let mut document = CandidateDocument {
             row,
             candidates: json::candidates(text),
             typed: BTreeSet::new(),
@@ -254,8 +256,8 @@ fn documents(rows: &[Row], column: usize) -> Vec<Document> {
     rows.iter().enumerate().filter_map(document).collect()
 }
 
-/// How many of the first documents are asked about together; at least one.
-fn alike(documents: &[Document]) -> usize {
+/// The number of leading documents that one query covers; at least one.
+fn alike(documents: &[CandidateDocument]) -> usize {
     let (mut paths, mut most) = (BTreeSet::new(), 0);
     for (count, document) in documents.iter().enumerate() {
         paths.extend(document.paths());

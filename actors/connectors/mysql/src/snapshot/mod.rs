@@ -14,7 +14,8 @@ mod literal;
 mod reader;
 mod rounds;
 mod statement;
+mod wire_row;
 
 pub use condition::sql_condition;
 pub use images::{connect_for_images, image, image_list};
-pub use reader::MysqlSnapshotReader;
+pub use reader::{MysqlSnapshotReader, RowIdSnapshot};

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-/// How long a moment is looked for at which a snapshot's position can be told.
-const PATIENCE: Duration = Duration::from_secs(180);
-/// Looks of a round, of which the last one may be settled by reading the log.
-const LOOKS: u32 = 250;
-/// Longest pause between two looks of a round.
-const LONGEST_PAUSE: Duration = Duration::from_millis(4);
+/// The time limit for taking a snapshot whose position can be determined.
+const TIMEOUT: Duration = Duration::from_secs(180);
+/// Polls of a round, of which the last one may be settled by reading the log.
+const POLLS_PER_ROUND: u32 = 250;
+/// Longest pause between two polls of a round.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 /// Schedules cycles of cheap polls of a server, until one finds it quiescent or the time limit is reached.
 ///
@@ -30,16 +30,16 @@ impl PollSchedule {
         }
     }
 
-    /// How many looks the next round has; `None` when the time is over.
+    /// The number of polls in the next round; `None` when the time is over.
     pub(super) fn next(&mut self) -> Option<u32> {
-        if self.started.elapsed() > PATIENCE {
+        if self.started.elapsed() > TIMEOUT {
             return None;
         }
         self.rounds = self.rounds.saturating_add(1);
-        Some(if self.rounds == 1 { 1 } else { LOOKS })
+        Some(if self.rounds == 1 { 1 } else { POLLS_PER_ROUND })
     }
 
-    /// What to say when [`PollSchedule::next`] gave `None`.
+    /// The error message for when [`PollSchedule::next`] returned `None`.
     pub(super) fn failure_text(&self) -> String {
         format!(
             "within {} s, every snapshot met a transaction on these tables that was being committed; pause their \
@@ -48,9 +48,9 @@ impl PollSchedule {
         )
     }
 
-    /// Waits between two looks: up to 4 ms, at random.
+    /// Waits between two polls: up to 4 ms, at random.
     pub(super) async fn pause(&mut self) {
-        tokio::time::sleep(self.next_pause(LONGEST_PAUSE)).await;
+        tokio::time::sleep(self.next_pause(MAX_POLL_INTERVAL)).await;
     }
 
     fn next_pause(&mut self, longest: Duration) -> Duration {
@@ -58,7 +58,7 @@ impl PollSchedule {
     }
 }
 
-/// Knuth's MMIX generator: spread over connections and moments is all that is asked of it.
+/// Knuth's MMIX generator: spread over connections and time is all that is asked of it.
 pub(super) fn random_byte(state: &mut u64) -> u8 {
     *state = state
         .wrapping_mul(6_364_136_223_846_793_005)
@@ -75,11 +75,11 @@ mod tests {
         let mut rounds = PollSchedule::begin(7);
         assert_eq!(
             [rounds.next(), rounds.next(), rounds.next()],
-            [Some(1), Some(LOOKS), Some(LOOKS)]
+            [Some(1), Some(POLLS_PER_ROUND), Some(POLLS_PER_ROUND)]
         );
-        let pauses: Vec<_> = (0..200).map(|_| rounds.next_pause(LONGEST_PAUSE)).collect();
-        assert!(pauses.iter().all(|p| *p <= LONGEST_PAUSE));
-        let quarter = |n: u32| pauses.iter().filter(|p| **p >= LONGEST_PAUSE * n / 4).count();
+        let pauses: Vec<_> = (0..200).map(|_| rounds.next_pause(MAX_POLL_INTERVAL)).collect();
+        assert!(pauses.iter().all(|p| *p <= MAX_POLL_INTERVAL));
+        let quarter = |n: u32| pauses.iter().filter(|p| **p >= MAX_POLL_INTERVAL * n / 4).count();
         assert!(quarter(3) > 20 && quarter(1) < 180, "{pauses:?}");
     }
 }

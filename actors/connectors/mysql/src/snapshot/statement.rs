@@ -9,7 +9,7 @@ use crate::connection::Flavor;
 /// The server flavor and snapshot SCN for which a query is built.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueryContext {
-    /// What it is.
+    /// The server product.
     pub(super) flavor: Flavor,
     /// The system change number at which OceanBase is asked for rows; `None`: as they are now.
     pub(super) as_of: Option<u64>,
@@ -29,8 +29,8 @@ pub(super) fn place(table: &TableSchema, view: QueryContext) -> String {
     }
 }
 
-/// The beginning of a statement that reads the table. OceanBase is told what to read when it is asked for a moment: by
-/// itself it may take any index, and one that was made behind the moment is refused with error 1412. Where rows lie in a heap, the
+/// The beginning of a statement that reads the table. OceanBase is told what to read when it is asked for an earlier SCN: by
+/// itself it may take any index, and one that was made after that SCN is refused with error 1412. Where rows lie in a heap, the
 /// index of the primary key has the name of its first column.
 pub(super) fn select(table: &TableSchema, view: QueryContext) -> String {
     if view.as_of.is_none() {
@@ -64,7 +64,7 @@ struct KeyColumns<'t> {
 
 fn key(table: &TableSchema) -> Result<KeyColumns<'_>, Failure> {
     let unusable =
-        |words: &str| Failure::new(codes::import::KEY_NOT_USABLE, words.to_owned()).context(&table.name);
+        |reason: &str| Failure::new(codes::import::KEY_NOT_USABLE, reason.to_owned()).context(&table.name);
     let key = table.row_key().ok_or_else(|| unusable("the table has no key"))?;
     let columns: Vec<&Column> = key
         .parts
@@ -104,7 +104,7 @@ pub(super) fn select_list(columns: &[&Column], alias: Option<&str>) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-fn all_columns(table: &TableSchema) -> String {
+pub(super) fn all_columns(table: &TableSchema) -> String {
     select_list(&table.columns.iter().collect::<Vec<_>>(), None)
 }
 
@@ -206,9 +206,9 @@ fn within(
 }
 
 /// Bytes of long columns above which a row is read alone.
-pub(super) const LARGE: u64 = 1 << 20;
+pub(super) const LARGE_ROW_BYTES: u64 = 1 << 20;
 
-/// The rows of a chunk, of large ones without their long values: behind the columns comes how many bytes those have.
+/// The rows of a chunk, of large ones without their long values: after the columns comes how many bytes those have.
 /// `None`: the table has no columns that could be long.
 pub(super) fn chunk_of_small(
     table: &TableSchema,
@@ -237,7 +237,7 @@ pub(super) fn chunk_of_small(
     for column in &table.columns {
         let plain = select_list(&[column], None);
         list.push(match is_long(&column) {
-            true => format!("IF({size} > {LARGE}, NULL, {plain})"),
+            true => format!("IF({size} > {LARGE_ROW_BYTES}, NULL, {plain})"),
             false => plain,
         });
     }
@@ -355,7 +355,7 @@ pub(super) fn estimate(
 pub(super) struct NearestKeyQueries<'t> {
     /// For the least key not less than the guess, and for the greatest one less than it.
     pub(super) statements: [String; 2],
-    /// What they select.
+    /// The selected columns.
     pub(super) columns: Vec<&'t Column>,
 }
 
@@ -400,20 +400,20 @@ pub(super) fn key_near<'t>(
 }
 
 /// The keys up to the end of a chunk, and the columns that are selected.
-pub(super) fn keys_behind<'t>(
+pub(super) fn keys_after<'t>(
     table: &'t TableSchema,
     after: Option<&Row>,
     rows: u64,
     view: impl Into<QueryContext>,
 ) -> Result<(String, Vec<&'t Column>), Failure> {
     let key = key(table)?;
-    let mut sql = behind(table, &key, after, "", view.into())?;
+    let mut sql = select_keys_after(table, &key, after, "", view.into())?;
     sql.push_str(&format!(" LIMIT {}", rows.max(1)));
     Ok((sql, key.columns))
 }
 
-/// The key that lies so many rows behind another, with an expression of its row behind it; and the key's columns.
-pub(super) fn key_behind<'t>(
+/// The key that lies so many rows after another, with an expression of its row after it; and the key's columns.
+pub(super) fn key_after<'t>(
     table: &'t TableSchema,
     after: Option<&Row>,
     rows: u64,
@@ -421,13 +421,13 @@ pub(super) fn key_behind<'t>(
     view: impl Into<QueryContext>,
 ) -> Result<(String, Vec<&'t Column>), Failure> {
     let key = key(table)?;
-    let mut sql = behind(table, &key, after, &format!(", {expression}"), view.into())?;
+    let mut sql = select_keys_after(table, &key, after, &format!(", {expression}"), view.into())?;
     sql.push_str(&format!(" LIMIT 1 OFFSET {}", rows.saturating_sub(1)));
     Ok((sql, key.columns))
 }
 
 /// Keys in their order, with more columns.
-fn behind(
+fn select_keys_after(
     table: &TableSchema,
     key: &KeyColumns<'_>,
     after: Option<&Row>,
@@ -454,7 +454,7 @@ pub(super) fn keys(table: &TableSchema, wanted: &[Row], view: QueryContext) -> R
     keys_with(table, wanted, view, &all_columns(table))
 }
 
-/// The same with another select list.
+/// Like [`keys`], with another select list.
 pub(super) fn keys_with(
     table: &TableSchema,
     wanted: &[Row],

@@ -20,7 +20,7 @@ pub(crate) enum AuthMethod {
 }
 
 impl AuthMethod {
-    pub(crate) fn of(name: &[u8]) -> Option<Self> {
+    pub(crate) fn from_plugin_name(name: &[u8]) -> Option<Self> {
         match name {
             b"mysql_native_password" => Some(Self::NativePassword),
             b"caching_sha2_password" => Some(Self::CachingSha2),
@@ -47,7 +47,12 @@ impl AuthMethod {
     }
 
     /// The first answer to the server's nonce.
-    pub(crate) fn answer(self, nonce: &[u8], password: &str, encrypted: bool) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn initial_response(
+        self,
+        nonce: &[u8],
+        password: &str,
+        encrypted: bool,
+    ) -> Result<Vec<u8>, Failure> {
         let secret = password.as_bytes();
         Ok(match self {
             _ if password.is_empty() && self != Self::ClearPassword => Vec::new(),
@@ -70,8 +75,8 @@ impl AuthMethod {
         })
     }
 
-    /// Answers the server's "more data" (behind its marker byte), if it wants an answer.
-    pub(crate) async fn more<S: AsyncRead + AsyncWrite + Unpin>(
+    /// Answers the server's "more data" (after its marker byte), if it wants an answer.
+    pub(crate) async fn answer_more_data<S: AsyncRead + AsyncWrite + Unpin>(
         self,
         data: &Bytes,
         nonce: &[u8],

@@ -66,7 +66,7 @@ impl<'a> BytesReader<'a> {
     /// A little-endian number of 0 to 8 bytes.
     #[inline]
     pub(crate) fn uint(&mut self, bytes: usize) -> Result<u64, UnexpectedEnd> {
-        // Nearly always there is more behind the number, and one load gets all of it.
+        // Nearly always there is more after the number, and one load gets all of it.
         if let (Some(word), Some(tail)) = (self.rest.first_chunk::<8>(), self.rest.get(bytes..))
             && (1..=8).contains(&bytes)
         {
@@ -101,7 +101,7 @@ impl<'a> BytesReader<'a> {
         number
     }
 
-    /// Bytes behind their length-encoded length.
+    /// Reads bytes that are prefixed by a length-encoded integer.
     pub(crate) fn lenenc_bytes(&mut self) -> Result<&'a [u8], UnexpectedEnd> {
         let before = *self;
         let n = self.lenenc()?;

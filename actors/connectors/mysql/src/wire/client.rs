@@ -20,7 +20,7 @@ const LOCAL_FILES: u32 = 1 << 7;
 const MULTI_STATEMENTS: u32 = 1 << 16;
 const MULTI_RESULTS: u32 = 1 << 17;
 /// `MARIADB_CLIENT_STMT_BULK_OPERATIONS`.
-const BULK: u32 = 1 << 2;
+const BULK_CAPABILITY: u32 = 1 << 2;
 
 const COM_QUERY: u8 = 0x03;
 const COM_STMT_PREPARE: u8 = 0x16;
@@ -28,7 +28,7 @@ const COM_STMT_EXECUTE: u8 = 0x17;
 const COM_STMT_SEND_LONG_DATA: u8 = 0x18;
 const COM_STMT_CLOSE: u8 = 0x19;
 const COM_STMT_BULK_EXECUTE: u8 = 0xfa;
-/// Types stand in front of the rows.
+/// Types stand before the rows.
 const BULK_WITH_TYPES: u16 = 128;
 
 const MORE_RESULTS: u16 = 8;
@@ -36,9 +36,9 @@ const MORE_RESULTS: u16 = 8;
 const VAR_STRING: u8 = 253;
 
 /// The longest answer: one row of a small result.
-const LONGEST_ANSWER: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Parts in which long values are sent.
-const PIECE: usize = 1 << 20;
+const LONG_DATA_CHUNK_BYTES: usize = 1 << 20;
 
 /// The server's response to one statement.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl Drop for Client {
 }
 
 /// An answer that is no row.
-enum Answer {
+enum ResponseHead {
     Done {
         outcome: StatementOutcome,
         more: bool,
@@ -105,12 +105,12 @@ impl Client {
     ) -> Result<Option<Self>, Failure> {
         let wanted = ClientCapabilities {
             flags: FOUND_ROWS | LOCAL_FILES | MULTI_STATEMENTS | MULTI_RESULTS,
-            mariadb: BULK,
+            mariadb: BULK_CAPABILITY,
         };
-        let (packets, able) = login::open(endpoint, LONGEST_ANSWER, within, wanted).await?;
+        let (packets, able) = login::open(endpoint, MAX_RESPONSE_BYTES, within, wanted).await?;
         // A server that takes no files leaves that flag out.
         let needed = wanted.flags & !LOCAL_FILES;
-        let is_able = able.flags & needed == needed && able.mariadb == BULK;
+        let is_able = able.flags & needed == needed && able.mariadb == BULK_CAPABILITY;
         Ok(is_able.then_some(Self {
             packets,
             prepared: None,
@@ -128,12 +128,12 @@ impl Client {
     ) -> Result<(), Error> {
         self.command(&[COM_QUERY], sql).await?;
         loop {
-            let more = match self.answer().await? {
-                Answer::Done { outcome, more } => {
+            let more = match self.read_response_head().await? {
+                ResponseHead::Done { outcome, more } => {
                     out.push(outcome);
                     more
                 }
-                Answer::File => {
+                ResponseHead::File => {
                     if let Some((text, most)) = &file {
                         for piece in text.chunks((*most).max(1)) {
                             self.packets.write(piece).await?;
@@ -142,7 +142,7 @@ impl Client {
                     self.packets.write(&[]).await?;
                     continue;
                 }
-                Answer::Rows(columns) => {
+                ResponseHead::Rows(columns) => {
                     out.push(StatementOutcome::default());
                     self.result(columns).await?.1
                 }
@@ -156,11 +156,11 @@ impl Client {
     /// The rows of one query; none of another statement.
     pub(crate) async fn rows(&mut self, sql: &[u8]) -> Result<Vec<Row>, Error> {
         self.command(&[COM_QUERY], sql).await?;
-        match self.answer().await? {
-            Answer::Rows(columns) => Ok(self.result(columns).await?.0),
-            Answer::Done { .. } => Ok(Vec::new()),
+        match self.read_response_head().await? {
+            ResponseHead::Rows(columns) => Ok(self.result(columns).await?.0),
+            ResponseHead::Done { .. } => Ok(Vec::new()),
             // There is none to give, and the server waits for it.
-            Answer::File => Err(garbled()),
+            ResponseHead::File => Err(protocol_error()),
         }
     }
 
@@ -168,7 +168,7 @@ impl Client {
     pub(crate) async fn execute(&mut self, sql: &[u8], values: &[Bytes]) -> Result<StatementOutcome, Error> {
         let id = self.prepare(sql).await?;
         for (at, value) in (0u16..).zip(values) {
-            for piece in value.chunks(PIECE) {
+            for piece in value.chunks(LONG_DATA_CHUNK_BYTES) {
                 let mut head = vec![COM_STMT_SEND_LONG_DATA];
                 head.extend(id.to_le_bytes());
                 head.extend(at.to_le_bytes());
@@ -185,7 +185,7 @@ impl Client {
         command.push(1);
         command.extend([VAR_STRING, 0].repeat(values.len()));
         self.command(&[], &command).await?;
-        let outcome = self.done().await;
+        let outcome = self.read_outcome().await;
         self.close(id).await?;
         outcome
     }
@@ -212,12 +212,12 @@ impl Client {
         head.extend(BULK_WITH_TYPES.to_le_bytes());
         head.extend(rows.types.iter().flatten());
         self.command(&head, &rows.rows).await?;
-        self.done().await
+        self.read_outcome().await
     }
 
     async fn command(&mut self, head: &[u8], body: &[u8]) -> Result<(), Error> {
         self.resting = false;
-        Ok(self.packets.command_behind(head, body).await?)
+        Ok(self.packets.command_with_head(head, body).await?)
     }
 
     async fn prepare(&mut self, sql: &[u8]) -> Result<u32, Error> {
@@ -226,10 +226,10 @@ impl Client {
         let mut r = BytesReader::new(packet.get(1..).unwrap_or_default());
         let (id, columns, parameters) = (r.u32(), r.u16(), r.u16());
         let (Ok(id), Ok(columns), Ok(parameters)) = (id, columns, parameters) else {
-            return Err(garbled());
+            return Err(protocol_error());
         };
         for described in [parameters, columns] {
-            // Each description, and an end behind them.
+            // Each description, and an end after them.
             for _ in 0..described.checked_add(1).filter(|n| *n > 1).unwrap_or_default() {
                 self.read().await?;
             }
@@ -240,16 +240,16 @@ impl Client {
     /// The server does not answer.
     async fn close(&mut self, id: u32) -> Result<(), Error> {
         self.packets
-            .command_behind(&[COM_STMT_CLOSE], &id.to_le_bytes())
+            .command_with_head(&[COM_STMT_CLOSE], &id.to_le_bytes())
             .await?;
         self.resting = true;
         Ok(())
     }
 
-    async fn done(&mut self) -> Result<StatementOutcome, Error> {
-        match self.answer().await? {
-            Answer::Done { outcome, .. } => Ok(outcome),
-            _ => Err(garbled()),
+    async fn read_outcome(&mut self) -> Result<StatementOutcome, Error> {
+        match self.read_response_head().await? {
+            ResponseHead::Done { outcome, .. } => Ok(outcome),
+            _ => Err(protocol_error()),
         }
     }
 
@@ -262,21 +262,21 @@ impl Client {
                 Err(Error::Server(login::server_error(&packet)))
             }
             Some(_) => Ok(packet),
-            None => Err(garbled()),
+            None => Err(protocol_error()),
         }
     }
 
-    async fn answer(&mut self) -> Result<Answer, Error> {
+    async fn read_response_head(&mut self) -> Result<ResponseHead, Error> {
         let packet = self.read().await?;
         let mut r = BytesReader::new(&packet);
         match packet.first() {
             Some(0x00) => {
-                let (outcome, more) = done(r).map_err(|_| garbled())?;
+                let (outcome, more) = parse_outcome(r).map_err(|_| protocol_error())?;
                 self.resting = !more;
-                Ok(Answer::Done { outcome, more })
+                Ok(ResponseHead::Done { outcome, more })
             }
-            Some(0xfb) => Ok(Answer::File),
-            _ => r.lenenc().map(Answer::Rows).map_err(|_| garbled()),
+            Some(0xfb) => Ok(ResponseHead::File),
+            _ => r.lenenc().map(ResponseHead::Rows).map_err(|_| protocol_error()),
         }
     }
 
@@ -287,7 +287,7 @@ impl Client {
             described.push(Column::deserialize((), &mut ParseBuf(&packet))?);
         }
         if described.len() as u64 != columns {
-            return Err(garbled());
+            return Err(protocol_error());
         }
         let described: Arc<[Column]> = described.into();
         let mut rows = Vec::new();
@@ -304,7 +304,9 @@ impl Client {
                     let _ = r.u8();
                     values.push(Value::NULL);
                 } else {
-                    values.push(Value::Bytes(r.lenenc_bytes().map_err(|_| garbled())?.to_vec()));
+                    values.push(Value::Bytes(
+                        r.lenenc_bytes().map_err(|_| protocol_error())?.to_vec(),
+                    ));
                 }
             }
             rows.push(new_row(values, described.clone()));
@@ -321,14 +323,14 @@ impl Client {
     }
 }
 
-/// What a server said of a statement, and whether another answer follows.
-fn done(mut r: BytesReader<'_>) -> Result<(StatementOutcome, bool), UnexpectedEnd> {
+/// Parses a statement's outcome, and whether another result follows.
+fn parse_outcome(mut r: BytesReader<'_>) -> Result<(StatementOutcome, bool), UnexpectedEnd> {
     r.u8()?;
     let affected = r.lenenc()?;
     r.lenenc()?;
     let status = r.u16()?;
     let warnings = r.u16()?;
-    // Behind its length.
+    // After its length.
     let info = r.lenenc_bytes().unwrap_or_default();
     let outcome = StatementOutcome {
         affected,
@@ -338,7 +340,7 @@ fn done(mut r: BytesReader<'_>) -> Result<(StatementOutcome, bool), UnexpectedEn
     Ok((outcome, status & MORE_RESULTS != 0))
 }
 
-fn garbled() -> Error {
+fn protocol_error() -> Error {
     Error::Io(IoError::Io(io::Error::new(
         io::ErrorKind::InvalidData,
         "the server's answer is not understood",

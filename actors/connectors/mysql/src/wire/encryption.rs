@@ -1,4 +1,4 @@
-//! The byte stream under the dump, with or without TLS.
+//! The byte stream of a connection to a server, with or without TLS.
 
 use std::{
     io,
@@ -41,7 +41,7 @@ impl Stream {
     }
 }
 
-/// What a client checks of a server in this mode; `ca_pem` as [`Endpoint::tls_ca_pem`].
+/// The client's TLS configuration for this mode; `ca_pem` as [`Endpoint::tls_ca_pem`].
 ///
 /// # Errors
 /// When `ca_pem` holds no certificate that can be read.

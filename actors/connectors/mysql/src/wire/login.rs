@@ -31,8 +31,8 @@ pub(crate) struct ClientCapabilities {
     pub(crate) mariadb: u32,
 }
 
-/// What the server says first.
-struct Greeting {
+/// The server's initial handshake packet.
+struct ServerGreeting {
     capabilities: u32,
     /// MariaDB's own.
     mariadb: u32,
@@ -40,7 +40,7 @@ struct Greeting {
     method: Vec<u8>,
 }
 
-impl Greeting {
+impl ServerGreeting {
     fn parse(packet: &[u8]) -> Option<Self> {
         let mut r = BytesReader::new(packet);
         if r.u8().ok()? != 10 {
@@ -178,7 +178,7 @@ async fn handshake(
     if first.first() == Some(&0xff) {
         return Err(refusal(&first));
     }
-    let Some(greeting) = Greeting::parse(&first) else {
+    let Some(greeting) = ServerGreeting::parse(&first) else {
         return Err(Failure::new(
             codes::src::WRONG_PROTOCOL,
             "the first packet is not a MySQL greeting",
@@ -227,7 +227,7 @@ async fn handshake(
         packets = PacketStream::new(stream, limit).with_sequence(sequence);
     }
     // A greeting has no room for the nonce of a signature: the server then asks again.
-    let method = AuthMethod::of(&greeting.method).filter(|method| !method.signs());
+    let method = AuthMethod::from_plugin_name(&greeting.method).filter(|method| !method.signs());
     let method = method.unwrap_or(AuthMethod::NativePassword);
     let method = authenticate(endpoint, &mut packets, head, greeting, method, encrypted).await?;
     Ok((packets, able, method))
@@ -237,13 +237,13 @@ async fn authenticate(
     endpoint: &Endpoint,
     packets: &mut PacketStream<Stream>,
     mut response: Vec<u8>,
-    greeting: Greeting,
+    greeting: ServerGreeting,
     mut method: AuthMethod,
     encrypted: bool,
 ) -> Result<AuthMethod, Failure> {
     let password = endpoint.password.expose();
     let mut nonce = greeting.nonce;
-    let answer = method.answer(&nonce, password, encrypted)?;
+    let answer = method.initial_response(&nonce, password, encrypted)?;
     response.extend(endpoint.user.as_bytes());
     response.push(0);
     response.push(u8::try_from(answer.len()).unwrap_or_default());
@@ -260,7 +260,7 @@ async fn authenticate(
             Some(0xfe) => {
                 let mut r = BytesReader::new(packet.get(1..).unwrap_or_default());
                 let name = r.until_zero().unwrap_or(b"mysql_old_password");
-                method = AuthMethod::of(name).ok_or_else(|| {
+                method = AuthMethod::from_plugin_name(name).ok_or_else(|| {
                     Failure::new(
                         codes::src::ACCESS_DENIED,
                         format!(
@@ -273,14 +273,14 @@ async fn authenticate(
                 })?;
                 let unterminated = r.rest().strip_suffix(b"\0").filter(|_| !method.signs());
                 nonce = unterminated.unwrap_or(r.rest()).to_vec();
-                let answer = method.answer(&nonce, password, encrypted)?;
+                let answer = method.initial_response(&nonce, password, encrypted)?;
                 packets.write(&answer).await.map_err(broken)?;
             }
             // The first servers with parsec send its salt without the marker.
             Some(&first) if first == 0x01 || method == AuthMethod::Parsec => {
                 let data: Bytes = packet.slice(usize::from(first == 0x01)..);
                 method
-                    .more(&data, &nonce, password, encrypted, packets)
+                    .answer_more_data(&data, &nonce, password, encrypted, packets)
                     .await
                     .map_err(broken)?;
             }
@@ -395,7 +395,7 @@ mod tests {
         .await
         .unwrap_err();
         assert_eq!(nobody.code(), codes::src::UNREACHABLE);
-        assert!(Greeting::parse(&[9, 0]).is_none());
-        assert!(Greeting::parse(b"\x0a5.6\0\x01\0\0\0abc").is_none());
+        assert!(ServerGreeting::parse(&[9, 0]).is_none());
+        assert!(ServerGreeting::parse(b"\x0a5.6\0\x01\0\0\0abc").is_none());
     }
 }

@@ -8,13 +8,13 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::encryption::Stream;
 
 /// The largest body of one packet; longer ones continue in the next.
-const FULL: usize = 0xff_ffff;
-/// What is copied to go in one write with what stands before it.
-const SMALL: usize = 16 << 10;
-/// What is read at a time: the first at rest, and twice as much whenever a read fills most of it, up to the second.
-const LEAST_BLOCK: usize = 8 << 10;
+const MAX_BODY_BYTES: usize = 0xff_ffff;
+/// The longest body that is copied, to be sent in one write with the bytes before it.
+const MAX_COPIED_BYTES: usize = 16 << 10;
+/// The size of a read: the first at rest, and twice as much whenever a read fills most of it, up to the second.
+const MIN_READ_BYTES: usize = 8 << 10;
 const READ_BLOCK: usize = 256 << 10;
-/// Bytes in front of an event of the binary log that tell its size.
+/// Bytes before an event of the binary log that give its size.
 const EVENT_HEADER: usize = 19;
 
 /// Reads and writes packets over a byte stream.
@@ -38,7 +38,7 @@ impl<S> PacketStream<S> {
         Self {
             stream,
             received: BytesMut::new(),
-            block: LEAST_BLOCK,
+            block: MIN_READ_BYTES,
             continued: BytesMut::new(),
             sequence: 0,
             limit,
@@ -55,7 +55,7 @@ impl<S> PacketStream<S> {
         (self.stream, self.sequence)
     }
 
-    /// Goes on with the numbering of the packets before encryption.
+    /// Continues the numbering of the packets before encryption.
     pub(crate) fn with_sequence(mut self, sequence: u8) -> Self {
         self.sequence = sequence;
         self
@@ -83,7 +83,7 @@ impl<S> PacketStream<S> {
             self.sequence = sequence.wrapping_add(1);
             self.received.advance(4);
             let body = self.received.split_to(length);
-            if length == FULL {
+            if length == MAX_BODY_BYTES {
                 if self.continued.is_empty() {
                     self.continued.reserve(expected_length(&body).min(self.limit));
                 }
@@ -99,7 +99,7 @@ impl<S> PacketStream<S> {
     }
 
     /// Bytes to read for the packet that is arriving.
-    fn wanted(&self) -> usize {
+    fn bytes_needed(&self) -> usize {
         match self.received.first_chunk::<4>() {
             Some(&[a, b, c, _]) => {
                 let length = usize::from(a) | usize::from(b) << 8 | usize::from(c) << 16;
@@ -110,7 +110,7 @@ impl<S> PacketStream<S> {
     }
 }
 
-/// Bytes of a packet of several parts: an event's header tells its size.
+/// Bytes of a packet of several parts: an event's header gives its size.
 fn expected_length(first: &[u8]) -> usize {
     match first.split_first() {
         Some((0, event)) if event.len() >= EVENT_HEADER => match event.get(9..13) {
@@ -158,7 +158,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PacketStream<S> {
 
     /// Waits for at least one more byte.
     async fn receive(&mut self) -> io::Result<()> {
-        let wanted = self.wanted();
+        let wanted = self.bytes_needed();
         if self.received.capacity() - self.received.len() < wanted.min(READ_BLOCK) {
             self.received.reserve(wanted.max(self.block));
         }
@@ -172,30 +172,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PacketStream<S> {
 
     /// Sends a packet that continues the exchange.
     pub(crate) async fn write(&mut self, body: &[u8]) -> io::Result<()> {
-        self.write_behind(&[], body).await
+        self.write_with_head(&[], body).await
     }
 
     /// Sends a command, which starts a new exchange.
     pub(crate) async fn command(&mut self, body: &[u8]) -> io::Result<()> {
-        self.command_behind(&[], body).await
+        self.command_with_head(&[], body).await
     }
 
     /// Sends a command whose beginning stands elsewhere than the rest, which is not copied. The beginning is shorter than a packet.
-    pub(crate) async fn command_behind(&mut self, head: &[u8], body: &[u8]) -> io::Result<()> {
+    pub(crate) async fn command_with_head(&mut self, head: &[u8], body: &[u8]) -> io::Result<()> {
         self.sequence = 0;
-        self.write_behind(head, body).await
+        self.write_with_head(head, body).await
     }
 
-    async fn write_behind(&mut self, mut head: &[u8], mut body: &[u8]) -> io::Result<()> {
+    async fn write_with_head(&mut self, mut head: &[u8], mut body: &[u8]) -> io::Result<()> {
         loop {
-            let (part, later) = body.split_at(body.len().min(FULL.saturating_sub(head.len())));
+            let (part, later) = body.split_at(body.len().min(MAX_BODY_BYTES.saturating_sub(head.len())));
             let length = head.len() + part.len();
             let [a, b, c, _] = (length as u32).to_le_bytes();
-            let mut front = Vec::with_capacity(4 + head.len() + part.len().min(SMALL));
+            let mut front = Vec::with_capacity(4 + head.len() + part.len().min(MAX_COPIED_BYTES));
             front.extend([a, b, c, self.sequence]);
             front.extend(head);
             self.sequence = self.sequence.wrapping_add(1);
-            if part.len() <= SMALL {
+            if part.len() <= MAX_COPIED_BYTES {
                 front.extend(part);
                 self.stream.write_all(&front).await?;
             } else {
@@ -203,7 +203,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> PacketStream<S> {
                 self.stream.write_all(part).await?;
             }
             // A packet that is not full ends the message.
-            if length < FULL {
+            if length < MAX_BODY_BYTES {
                 return self.stream.flush().await;
             }
             (head, body) = (&[], later);
@@ -219,13 +219,13 @@ mod tests {
         let mut out = Vec::new();
         let mut rest = body;
         loop {
-            let (part, tail) = rest.split_at(rest.len().min(FULL));
+            let (part, tail) = rest.split_at(rest.len().min(MAX_BODY_BYTES));
             out.extend(&(part.len() as u32).to_le_bytes()[..3]);
             out.push(sequence);
             sequence = sequence.wrapping_add(1);
             out.extend(part);
             rest = tail;
-            if part.len() < FULL {
+            if part.len() < MAX_BODY_BYTES {
                 return out;
             }
         }
@@ -233,7 +233,15 @@ mod tests {
 
     #[tokio::test]
     async fn packets_of_any_size_come_whole() {
-        for length in [0usize, 1, 300_000, FULL - 1, FULL, FULL + 1, 2 * FULL] {
+        for length in [
+            0usize,
+            1,
+            300_000,
+            MAX_BODY_BYTES - 1,
+            MAX_BODY_BYTES,
+            MAX_BODY_BYTES + 1,
+            2 * MAX_BODY_BYTES,
+        ] {
             let body: Vec<u8> = (0..length).map(|i| (i % 253) as u8).collect();
             let (client, mut server) = tokio::io::duplex(1 << 16);
             let bytes = frame(&body, 0);

@@ -1,4 +1,4 @@
-//! A real server whose log is followed.
+//! The test fixture for capture: a real server whose binary log is read.
 #![allow(dead_code, unreachable_pub)]
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -16,16 +16,16 @@ use oms_mysql::{
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
 /// A server, a connection of its administrator and the address of our account.
-pub struct Bed {
+pub struct BinlogFixture {
     pub server: Server,
     pub client: Client,
     pub endpoint: Endpoint,
 }
 
 /// How many rows of a table are equal to the bytes of one.
-pub type Content = HashMap<(u32, Vec<u8>), i64>;
+pub type RowCounts = HashMap<(u32, Vec<u8>), i64>;
 
-impl Bed {
+impl BinlogFixture {
     /// Starts a server with a database `d`, in which the client is.
     pub async fn start(kind: ServerKind, options: ServerOptions) -> Self {
         let server = Server::start(kind, options).await.unwrap();
@@ -105,8 +105,8 @@ impl Bed {
     }
 
     /// The tables' rows now, by queries.
-    pub async fn content(&self, tables: &Arc<TableMap>) -> Content {
-        let mut content = Content::new();
+    pub async fn content(&self, tables: &Arc<TableMap>) -> RowCounts {
+        let mut content = RowCounts::new();
         let mut reader = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None)
             .await
             .unwrap();
@@ -128,7 +128,7 @@ async fn read_all(reader: &mut MysqlSnapshotReader, table: &Arc<TableSchema>) ->
     rows
 }
 
-/// Decodes records that lie behind a position.
+/// Decodes records that lie after a position.
 pub fn decode(
     tables: &Arc<TableMap>,
     from: &Position,
@@ -143,7 +143,7 @@ pub fn decode(
 }
 
 /// Applies the changes of full row images to a content, transaction by transaction.
-pub fn apply(content: &mut Content, events: &[LogEvent]) {
+pub fn apply(content: &mut RowCounts, events: &[LogEvent]) {
     let mut inside = false;
     for event in events {
         match event {
@@ -175,7 +175,7 @@ pub fn apply(content: &mut Content, events: &[LogEvent]) {
 }
 
 /// Fails with the first difference in words.
-pub fn assert_equal(tables: &TableMap, logged: &Content, queried: &Content) {
+pub fn assert_equal(tables: &TableMap, logged: &RowCounts, queried: &RowCounts) {
     for (side, ours, theirs) in [("log", logged, queried), ("query", queried, logged)] {
         for ((table, bytes), count) in ours {
             if theirs.get(&(*table, bytes.clone())) == Some(count) {
@@ -214,8 +214,8 @@ fn short(value: &Value<'_>) -> String {
     text.chars().take(300).collect()
 }
 
-/// The same rows without the marks of types, which a plain query does not give.
-pub fn as_printed(content: Content) -> Content {
+/// Removes from rows the marks of types, which a plain query does not give.
+pub fn as_printed(content: RowCounts) -> RowCounts {
     let each = content.into_iter().map(|((table, bytes), count)| {
         let row = oms_core::Row::from_bytes(bytes.into()).unwrap();
         let mut builder = oms_core::RowBuilder::new();

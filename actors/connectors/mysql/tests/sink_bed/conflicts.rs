@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::{sink_bed::Bed, values};
+use super::{sink_bed::MysqlSinkFixture, values};
 use oms_core::{
     ApplyMode, CONFLICTS, Cascade, CascadeAction, ChangeKind, Claim, ClaimToken, ComponentId, ConflictCause,
     ConflictRule, ConflictRules, Epoch, Failure, Row, RowBuilder, RowConflict, RowOp, SinkOptions, TableName,
@@ -24,12 +24,17 @@ fn with_id(id: &Row, values: &Row) -> Row {
     RowBuilder::build(all.into_iter()).unwrap()
 }
 
-async fn claim(bed: &Bed, pair: &TablePair, component: &str, rule: ConflictRule) -> Arc<dyn Claim> {
+async fn claim(
+    bed: &MysqlSinkFixture,
+    pair: &TablePair,
+    component: &str,
+    rule: ConflictRule,
+) -> Arc<dyn Claim> {
     claim_all(bed, vec![pair.clone()], component, ConflictRules::new(rule)).await
 }
 
 async fn claim_all(
-    bed: &Bed,
+    bed: &MysqlSinkFixture,
     pairs: Vec<TablePair>,
     component: &str,
     rules: ConflictRules,
@@ -48,7 +53,7 @@ async fn claim_all(
     bed.sink.claim(token, options).await.unwrap()
 }
 
-async fn decided(bed: &Bed, component: &str) -> Vec<RowConflict> {
+async fn decided(bed: &MysqlSinkFixture, component: &str) -> Vec<RowConflict> {
     let reader = bed.sink.records(&component.parse().unwrap()).unwrap();
     let records = reader.read(CONFLICTS, 0, 1_000).await.unwrap();
     assert!(records.is_sorted_by_key(|r| r.number));
@@ -59,7 +64,7 @@ async fn decided(bed: &Bed, component: &str) -> Vec<RowConflict> {
 }
 
 /// The table as the other end's applications left it: every row `x` as it was but 1 to 5.
-async fn prepare(bed: &Bed, shape: TableShape) -> (TableName, TablePair) {
+async fn prepare(bed: &MysqlSinkFixture, shape: TableShape) -> (TableName, TablePair) {
     let name = TableName::new("sink_contract", "conflicts");
     bed.create_table(&name, shape).await;
     let schema = values::load(bed, &name).await;
@@ -96,7 +101,7 @@ fn batch() -> Vec<RowOp> {
     ops
 }
 
-async fn found(bed: &Bed, name: &TableName, ids: impl Fn(i64) -> bool) -> Vec<Row> {
+async fn found(bed: &MysqlSinkFixture, name: &TableName, ids: impl Fn(i64) -> bool) -> Vec<Row> {
     let rows = bed.rows(name).await;
     let id = |row: &Row| match row.get(0) {
         oms_core::Value::Int(id) => id,
@@ -107,7 +112,7 @@ async fn found(bed: &Bed, name: &TableName, ids: impl Fn(i64) -> bool) -> Vec<Ro
     rows
 }
 
-async fn rules(bed: &Bed) {
+async fn rules(bed: &MysqlSinkFixture) {
     let newest = |source_wins_ties| ConflictRule::Newest {
         column: "u".to_owned(),
         source_wins_ties,
@@ -153,7 +158,7 @@ async fn rules(bed: &Bed) {
 }
 
 /// A backlog of one hot row: its changes lose until one meets the local row, and those after that one are written.
-async fn hot_row(bed: &Bed) {
+async fn hot_row(bed: &MysqlSinkFixture) {
     let (name, pair) = prepare(bed, TableShape::Keyed).await;
     let mut rules = ConflictRules::new(ConflictRule::Destination);
     rules.has_peers = true;
@@ -173,7 +178,7 @@ async fn hot_row(bed: &Bed) {
 }
 
 /// Rows that one end has deleted, or that both have inserted.
-async fn absent_rows(bed: &Bed, name: &TableName, claimed: &dyn Claim, rule: &ConflictRule) {
+async fn absent_rows(bed: &MysqlSinkFixture, name: &TableName, claimed: &dyn Claim, rule: &ConflictRule) {
     let update = change(Some(&row(3, 3, "x")), Some(&row(3, 4, "here")));
     let delete = change(Some(&row(6, 1_006, "x")), None);
     let insert = change(None, Some(&row(7, 9_999, "here")));
@@ -197,8 +202,8 @@ async fn absent_rows(bed: &Bed, name: &TableName, claimed: &dyn Claim, rule: &Co
         .unwrap();
 }
 
-/// What no rule decides stops, and leaves everything as it was.
-async fn refusals(bed: &Bed) {
+/// A conflict that no rule decides stops the worker and changes nothing.
+async fn refusals(bed: &MysqlSinkFixture) {
     let (name, pair) = prepare(bed, TableShape::KeyedAndUnique).await;
     let before = bed.rows(&name).await;
     let stop = claim(bed, &pair, "p_conflicts.incr-sync", ConflictRule::Stop).await;
@@ -247,7 +252,7 @@ async fn refusals(bed: &Bed) {
 }
 
 /// A row that nobody changed is found whatever its columns hold: no type makes a conflict of equal values.
-async fn equal_values_are_no_conflict(bed: &Bed) {
+async fn equal_values_are_no_conflict(bed: &MysqlSinkFixture) {
     let samples = common();
     let (name, pair) = values::table(bed, "compared", &samples, ", PRIMARY KEY (id)").await;
     let all = values::rows(&samples);
@@ -270,7 +275,7 @@ async fn equal_values_are_no_conflict(bed: &Bed) {
 }
 
 /// A row that stays, and passes a value of a unique key on, is deleted and comes back: that is one change, and decided about as one.
-async fn rows_that_come_back(bed: &Bed) {
+async fn rows_that_come_back(bed: &MysqlSinkFixture) {
     let newest = ConflictRule::Newest {
         column: "u".to_owned(),
         source_wins_ties: true,
@@ -317,7 +322,7 @@ async fn rows_that_come_back(bed: &Bed) {
 }
 
 /// An update that changes nothing cannot be in conflict, and takes nothing back.
-async fn nothing_changed(bed: &Bed) {
+async fn nothing_changed(bed: &MysqlSinkFixture) {
     let (name, pair) = prepare(bed, TableShape::Keyed).await;
     let claimed = claim(bed, &pair, "p_conflicts.incr-sync", ConflictRule::Source).await;
     let same = change(Some(&row(1, 1, "x")), Some(&row(1, 1, "x")));
@@ -326,7 +331,7 @@ async fn nothing_changed(bed: &Bed) {
 }
 
 /// A change that would take another row's unique value is left out, and can be restored when that value is free.
-async fn unique_values(bed: &Bed) {
+async fn unique_values(bed: &MysqlSinkFixture) {
     let (name, pair) = prepare(bed, TableShape::KeyedAndUnique).await;
     let claimed = claim(bed, &pair, COMPONENT, ConflictRule::Source).await;
     let ops = [
@@ -359,7 +364,7 @@ async fn unique_values(bed: &Bed) {
 }
 
 /// Each increment is added once, whoever wins the other columns, and however often the batch is halved.
-async fn counters(bed: &Bed) {
+async fn counters(bed: &MysqlSinkFixture) {
     for (rule, source_wins) in [(ConflictRule::Source, true), (ConflictRule::Destination, false)] {
         let (name, pair) = prepare(bed, TableShape::Keyed).await;
         let resolution = TableResolution {
@@ -417,7 +422,7 @@ async fn counters(bed: &Bed) {
 }
 
 /// The children of a deleted parent go with it, and stay with it.
-async fn cascades(bed: &Bed) {
+async fn cascades(bed: &MysqlSinkFixture) {
     for (rule, kept) in [(ConflictRule::Source, 0), (ConflictRule::Destination, 1)] {
         let (parent, parents) = prepare(bed, TableShape::Keyed).await;
         let child = TableName::new("sink_contract", "children");
@@ -455,7 +460,7 @@ async fn cascades(bed: &Bed) {
 }
 
 /// Inserts into a table without a key take effect once, and a change that finds no row is recorded.
-async fn keyless(bed: &Bed) {
+async fn keyless(bed: &MysqlSinkFixture) {
     let (name, pair) = prepare(bed, TableShape::Keyless).await;
     let ops = [
         change(None, Some(&row(500, 1, "twice"))),
@@ -485,7 +490,7 @@ async fn keyless(bed: &Bed) {
 }
 
 /// Everything that a rule promises, on the server of the bed.
-pub(crate) async fn all(bed: &Bed) {
+pub(crate) async fn all(bed: &MysqlSinkFixture) {
     rules(bed).await;
     Box::pin(hot_row(bed)).await;
     refusals(bed).await;

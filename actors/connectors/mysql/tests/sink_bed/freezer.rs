@@ -1,4 +1,4 @@
-//! A process that freezes: a proxy that passes requests on until it is told to stop.
+//! Simulates a frozen process with a proxy that stops forwarding requests on demand.
 
 use std::sync::{
     Arc,
@@ -17,13 +17,13 @@ use tokio::{
     task::JoinSet,
 };
 
-struct Gate {
+struct RequestGate {
     /// Requests that may still pass.
     left: AtomicU64,
     stands: Notify,
 }
 
-impl Gate {
+impl RequestGate {
     fn lets_pass(&self) -> bool {
         let left = |left: u64| left.checked_sub(1);
         let passed = self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left);
@@ -36,7 +36,7 @@ impl Gate {
 
 pub(crate) struct ProxyFreezer {
     sink: Arc<dyn Sink>,
-    gate: Arc<Gate>,
+    gate: Arc<RequestGate>,
     _connections: JoinSet<()>,
 }
 
@@ -45,7 +45,7 @@ impl ProxyFreezer {
     pub(crate) async fn start(server: u16, sink: impl FnOnce(u16) -> Arc<dyn Sink>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("its address").port();
-        let gate = Arc::new(Gate {
+        let gate = Arc::new(RequestGate {
             left: AtomicU64::new(u64::MAX),
             stands: Notify::new(),
         });
@@ -79,7 +79,11 @@ impl ProxyFreezer {
 }
 
 /// Passes packets of the client on. A packet with the number 0 begins a request.
-async fn requests(gate: &Gate, mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> std::io::Result<()> {
+async fn requests(
+    gate: &RequestGate,
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+) -> std::io::Result<()> {
     loop {
         let mut header = [0u8; 4];
         from.read_exact(&mut header).await?;

@@ -1,4 +1,4 @@
-//! A real server for the contract of sinks.
+//! The test fixture for the sink contract: a real server and its sink.
 
 mod freezer;
 
@@ -17,7 +17,7 @@ use oms_testbed::{Server, ServerKind, ServerOptions};
 
 pub(crate) use freezer::ProxyFreezer;
 
-pub(crate) struct Bed {
+pub(crate) struct MysqlSinkFixture {
     pub(crate) server: Server,
     pub(crate) sink: Arc<dyn Sink>,
     make: fn(Endpoint) -> Arc<dyn Sink>,
@@ -42,7 +42,7 @@ pub(crate) fn oms_endpoint(server: &Server) -> Endpoint {
     }
 }
 
-impl Bed {
+impl MysqlSinkFixture {
     pub(crate) async fn start(kind: ServerKind, make: fn(Endpoint) -> Arc<dyn Sink>) -> Self {
         Self::start_with(kind, ServerOptions::destination(), make).await
     }
@@ -70,7 +70,7 @@ impl Bed {
 }
 
 #[async_trait]
-impl SinkFixture for Bed {
+impl SinkFixture for MysqlSinkFixture {
     fn sink(&self) -> Arc<dyn Sink> {
         self.sink.clone()
     }

@@ -9,7 +9,7 @@ use oms_core::{
     testing::sink::SinkFixture,
 };
 
-use super::Bed;
+use super::MysqlSinkFixture;
 
 pub(crate) struct Sample {
     pub(crate) ty: &'static str,
@@ -51,7 +51,7 @@ const SET_OF_64: &str = "SET('1','2','3','4','5','6','7','8','9','10','11','12',
     ,'25','26','27','28','29','30','31','32','33','34','35','36','37','38','39','40','41','42','43','44','45','46'\
     ,'47','48','49','50','51','52','53','54','55','56','57','58','59','60','61','62','63','64')";
 
-/// What every server of the family has.
+/// Samples of the types that every server of the family has.
 pub(crate) fn common() -> Vec<Sample> {
     use Value::*;
     let point: &[u8] = &[
@@ -244,7 +244,7 @@ fn describe(left: &[Row], right: &[Row], samples: &[Sample]) -> String {
     out
 }
 
-pub(crate) async fn load(bed: &Bed, name: &TableName) -> Arc<TableSchema> {
+pub(crate) async fn load(bed: &MysqlSinkFixture, name: &TableName) -> Arc<TableSchema> {
     let loaded = bed
         .sink
         .load_tables(std::slice::from_ref(name))
@@ -253,7 +253,7 @@ pub(crate) async fn load(bed: &Bed, name: &TableName) -> Arc<TableSchema> {
     Arc::new(loaded.into_iter().next().flatten().expect("the table exists"))
 }
 
-pub(crate) async fn claim(bed: &Bed, pair: TablePair) -> Arc<dyn Claim> {
+pub(crate) async fn claim(bed: &MysqlSinkFixture, pair: TablePair) -> Arc<dyn Claim> {
     let token = ClaimToken {
         component: "p_values.full-import".parse().expect("a name"),
         epoch: Epoch(1),
@@ -314,7 +314,12 @@ pub(crate) fn change(before: Option<&Row>, after: Option<&Row>) -> RowOp {
 }
 
 /// A table of the samples, with and without a key.
-pub(crate) async fn table(bed: &Bed, name: &str, samples: &[Sample], key: &str) -> (TableName, TablePair) {
+pub(crate) async fn table(
+    bed: &MysqlSinkFixture,
+    name: &str,
+    samples: &[Sample],
+    key: &str,
+) -> (TableName, TablePair) {
     let name = TableName::new("sink_contract", name);
     bed.execute(&format!("DROP TABLE IF EXISTS {name}")).await;
     bed.execute(&format!(
@@ -329,7 +334,7 @@ pub(crate) async fn table(bed: &Bed, name: &str, samples: &[Sample], key: &str) 
 
 /// Every value arrives as it was, by chunk and by change; rows without a key are told apart by each
 /// type's exact value.
-pub(crate) async fn round_trip(bed: &Bed, samples: &[Sample]) {
+pub(crate) async fn round_trip(bed: &MysqlSinkFixture, samples: &[Sample]) {
     let all = rows(samples);
     let (name, pair) = table(bed, "typed", samples, ", PRIMARY KEY (id)").await;
     let claimed = claim(bed, pair).await;
@@ -422,7 +427,7 @@ pub(crate) async fn round_trip(bed: &Bed, samples: &[Sample]) {
     assert!(bed.rows(&name).await == sorted(all), "keyless updates");
 }
 
-pub(crate) async fn narrow(bed: &Bed, shape: TableShape) -> (TableName, Arc<dyn Claim>) {
+pub(crate) async fn narrow(bed: &MysqlSinkFixture, shape: TableShape) -> (TableName, Arc<dyn Claim>) {
     let name = TableName::new("sink_contract", "narrow");
     bed.create_table(&name, shape).await;
     let schema = load(bed, &name).await;
@@ -432,7 +437,7 @@ pub(crate) async fn narrow(bed: &Bed, shape: TableShape) -> (TableName, Arc<dyn 
 
 /// A transaction that begins together with its first changes is fenced as any other: after another claim, and when it
 /// waits for the row that a claim has locked.
-pub(crate) async fn late_owners_write_nothing(bed: &Bed) {
+pub(crate) async fn late_owners_write_nothing(bed: &MysqlSinkFixture) {
     let (name, former) = narrow(bed, TableShape::Keyed).await;
     let plain = |id| change(None, Some(&TableShape::row(id, Some(id), Some("late"))));
     let mut late = former.applier(LaneId(0)).await.expect("an applier");
@@ -472,7 +477,7 @@ pub(crate) async fn late_owners_write_nothing(bed: &Bed) {
 }
 
 /// Changes that are written together find each row, or the batch fails; unique values wander as they like.
-pub(crate) async fn changes_together_are_exact(bed: &Bed) {
+pub(crate) async fn changes_together_are_exact(bed: &MysqlSinkFixture) {
     use oms_core::codes::apply::{ROW_EXISTS, ROW_MISSING};
     let (name, claimed) = narrow(bed, TableShape::KeyedAndUnique).await;
     let at = |id: i64, u: i64, t: &'static str| TableShape::row(id, Some(u), Some(t));
@@ -535,7 +540,7 @@ pub(crate) async fn changes_together_are_exact(bed: &Bed) {
 
 /// Rows of one definition at a destination of another; `Ok` with the rows as they are there.
 pub(crate) async fn convert(
-    bed: &Bed,
+    bed: &MysqlSinkFixture,
     source_type: oms_core::ColumnType,
     destination: &str,
     value: Value<'_>,
@@ -557,7 +562,7 @@ pub(crate) async fn convert(
 
 /// 64 MB by import, and 20 MB of text by a change. Where the server's limit is too low it is raised
 /// once, and the next attempt writes the row.
-pub(crate) async fn large_values(bed: &Bed) {
+pub(crate) async fn large_values(bed: &MysqlSinkFixture) {
     let name = TableName::new("sink_contract", "large");
     bed.execute(&format!("DROP TABLE IF EXISTS {name}")).await;
     bed.execute(&format!(

@@ -15,15 +15,15 @@ use super::{
 };
 
 /// The least time between two queries of the history, unless a batch is full.
-const PACE: Duration = Duration::from_millis(200);
+const MIN_AUDIT_INTERVAL: Duration = Duration::from_millis(200);
 const BATCH_BYTES: usize = 4 << 20;
 const BATCH_ITEMS: usize = 1 << 15;
 
-type Batch = Result<Vec<DumpItem>, Failure>;
+type AuditedBatch = Result<Vec<DumpItem>, Failure>;
 
 /// A [`DumpStream`] whose records carry the DDL that the service has dropped before them.
 pub(super) struct AuditedStream {
-    batches: mpsc::Receiver<Batch>,
+    batches: mpsc::Receiver<AuditedBatch>,
     ready: std::vec::IntoIter<DumpItem>,
     /// Ends with the stream.
     _reader: JoinSet<()>,
@@ -61,7 +61,7 @@ impl AuditedStream {
 async fn read(
     mut stream: DumpStream,
     mut audit: DdlAudit,
-    sender: &mpsc::Sender<Batch>,
+    sender: &mpsc::Sender<AuditedBatch>,
 ) -> Result<(), Failure> {
     let mut due = Instant::now();
     loop {
@@ -75,7 +75,7 @@ async fn read(
         }
         if !records.is_empty() {
             audit.check(&mut records).await?;
-            due = Instant::now() + PACE;
+            due = Instant::now() + MIN_AUDIT_INTERVAL;
         }
         if sender.send(Ok(batch)).await.is_err() {
             return Ok(());

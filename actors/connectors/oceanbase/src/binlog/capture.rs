@@ -14,9 +14,9 @@ use tokio::{
 use super::{audited_stream::AuditedStream, marker, stream::DumpItem};
 
 /// Between two heartbeats, written or given.
-const INTERVAL: Duration = Duration::from_secs(1);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// After a heartbeat that could not be written.
-const RETRY: Duration = Duration::from_secs(10);
+const HEARTBEAT_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// A running capture from the Binlog Service.
 ///
@@ -39,7 +39,7 @@ impl ServiceCapture {
                 if let Err(failure) = Box::pin(write_heartbeats(&endpoint)).await {
                     tracing::warn!("the lag grows while nothing else is written: {failure}");
                 }
-                sleep(RETRY).await;
+                sleep(HEARTBEAT_RETRY_DELAY).await;
             }
         });
         Self {
@@ -55,7 +55,7 @@ async fn write_heartbeats(endpoint: &Endpoint) -> Result<(), Failure> {
     let mut conn = connect(endpoint, Side::Source).await?;
     loop {
         marker::heartbeat(&mut conn).await?;
-        sleep(INTERVAL).await;
+        sleep(HEARTBEAT_INTERVAL).await;
     }
 }
 
@@ -75,7 +75,7 @@ impl Capture for ServiceCapture {
                 (DumpItem::Idle, Some((position, source_time_us)))
                     if Instant::now() >= self.next_heartbeat =>
                 {
-                    self.next_heartbeat = Instant::now() + INTERVAL;
+                    self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
                     return Ok(CapturedRecord {
                         flags: RecordFlags::HEARTBEAT,
                         source_time_us: *source_time_us,

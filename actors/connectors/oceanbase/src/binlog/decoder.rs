@@ -26,8 +26,8 @@ impl ServiceDecoder {
         let Some(one) = dropped.iter().find(is_own) else {
             return Ok(());
         };
-        let words = format!("{} at SCN {} or later: {}", one.table, one.scn, one.statement);
-        Err(Failure::new(codes::src::DDL_NOT_LOGGED, words))
+        let message = format!("{} at SCN {} or later: {}", one.table, one.scn, one.statement);
+        Err(Failure::new(codes::src::DDL_NOT_LOGGED, message))
     }
 }
 

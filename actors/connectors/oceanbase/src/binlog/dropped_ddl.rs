@@ -12,7 +12,7 @@ use oms_mysql::connection::Endpoint;
 
 use super::{
     marker,
-    stream::{DumpItem, DumpStream, HEADER, commit_scn},
+    stream::{DumpItem, DumpStream, HEADER_BYTES, commit_scn},
 };
 use crate::{
     source::{Redefinition, redefinitions_since},
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Begins a payload with attached statements. No event has this type.
-const ATTACHED: [u8; 5] = [0, 0, 0, 0, 0xfe];
+const ATTACHED_DDL_PREFIX: [u8; 5] = [0, 0, 0, 0, 0xfe];
 const QUERY: u8 = 2;
 
 /// Compares the records of one capture with the DDL history.
@@ -40,7 +40,7 @@ pub(super) struct DdlAudit {
 impl DdlAudit {
     /// Starts after a position.
     pub(super) async fn after(endpoint: &Endpoint, position: &Position) -> Result<Self, Failure> {
-        let scn = marker::in_time(Box::pin(scn_of(endpoint, position))).await?;
+        let scn = marker::with_read_timeout(Box::pin(scn_of(endpoint, position))).await?;
         let (conn, info) = open(endpoint).await?;
         Ok(Self {
             endpoint: endpoint.clone(),
@@ -93,7 +93,7 @@ impl DdlAudit {
         let (mut executed, _) = redefinitions_since(conn, since, self.lower_case).await?;
         executed.retain(|statement| statement.scn <= end_scn);
         let logged = Box::pin(self.logged_until(&end)).await?;
-        self.dropped.extend(missing(executed, logged));
+        self.dropped.extend(unlogged_statements(executed, logged));
         (self.scn, self.position) = (Some(end_scn.max(since)), end);
         Ok(())
     }
@@ -129,7 +129,7 @@ async fn scn_of(endpoint: &Endpoint, position: &Position) -> Result<Option<u64>,
         offset: last.offset,
         ..BinlogPosition::clone(at)
     };
-    let mut stream = Box::pin(DumpStream::near(endpoint, &start)).await?;
+    let mut stream = Box::pin(DumpStream::open_at_offset(endpoint, &start)).await?;
     loop {
         if let DumpItem::Record(record) = stream.next().await?
             && record.flags.has(RecordFlags::TXN_FIRST)
@@ -141,7 +141,9 @@ async fn scn_of(endpoint: &Endpoint, position: &Position) -> Result<Option<u64>,
 
 /// The default database and the text of a QUERY event.
 fn statement(event: &[u8]) -> Option<(String, String)> {
-    let body = event.get(HEADER..).filter(|_| event.get(4) == Some(&QUERY))?;
+    let body = event
+        .get(HEADER_BYTES..)
+        .filter(|_| event.get(4) == Some(&QUERY))?;
     let (fixed, rest) = body.split_first_chunk::<13>()?;
     let status = u16::from_le_bytes([fixed[11], fixed[12]]);
     let (database, text) = rest
@@ -152,7 +154,7 @@ fn statement(event: &[u8]) -> Option<(String, String)> {
 }
 
 /// The executed statements that the log lacks, in commit order. The service rewrites texts, so statements are counted by table.
-fn missing(mut executed: Vec<Redefinition>, mut logged: Vec<Redefinition>) -> Vec<Redefinition> {
+fn unlogged_statements(mut executed: Vec<Redefinition>, mut logged: Vec<Redefinition>) -> Vec<Redefinition> {
     // One that cannot be parsed may be logged as any statement, so it is matched last. Otherwise the latest are matched first: a stop
     // may come too early, but never too late.
     executed.sort_by_key(|own| (own.affects_rows.is_none(), std::cmp::Reverse(own.scn)));
@@ -180,17 +182,17 @@ fn attach(record: &mut CapturedRecord, statements: &[Redefinition]) {
     }
     // Plain texts and numbers cannot fail, and their JSON has no zero byte.
     let list = serde_json::to_vec(statements).unwrap_or_default();
-    record.payload = [&ATTACHED[..], &list[..], &[0][..], &record.payload[..]]
+    record.payload = [&ATTACHED_DDL_PREFIX[..], &list[..], &[0][..], &record.payload[..]]
         .concat()
         .into();
 }
 
 /// The statements that are attached to a payload, and the event itself; `None` if there are none.
 pub(super) fn detach(payload: &Bytes) -> Option<Result<(Vec<Redefinition>, Bytes), Failure>> {
-    let rest = payload.strip_prefix(&ATTACHED)?;
+    let rest = payload.strip_prefix(&ATTACHED_DDL_PREFIX)?;
     let parts = memchr::memchr(0, rest).and_then(|end| {
         let statements = serde_json::from_slice(rest.get(..end)?).ok()?;
-        Some((statements, payload.slice(ATTACHED.len() + end + 1..)))
+        Some((statements, payload.slice(ATTACHED_DDL_PREFIX.len() + end + 1..)))
     });
     let damaged = || Failure::new(codes::src::CORRUPT_EVENT, "a list of dropped DDL cannot be read");
     Some(parts.ok_or_else(damaged))
@@ -214,7 +216,7 @@ mod tests {
         let (add, odd) = ("ALTER TABLE t ADD c INT", "ALTER TABLE t SOMETHING NEW");
         let (index, other) = ("CREATE INDEX i ON t (c)", "TRUNCATE TABLE e.t");
         let scns = |executed: &[&str], logged: &[&str]| -> Vec<u64> {
-            let found = missing(statements(executed), statements(logged));
+            let found = unlogged_statements(statements(executed), statements(logged));
             found.iter().map(|statement| statement.scn).collect()
         };
         assert!(scns(&[add, other], &["ALTER TABLE `d`.`T` ADD COLUMN `c` INT", other]).is_empty());

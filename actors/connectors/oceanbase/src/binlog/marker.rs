@@ -20,19 +20,19 @@ use crate::tenant::{close, open};
 const TABLE: &str = "`omsnode_meta`.`binlog_marker_v1`";
 const PRIVILEGES: [&str; 5] = ["SELECT", "INSERT", "UPDATE", "DELETE", "CREATE"];
 /// How long the service may take to convert a marker.
-const PATIENCE: Duration = Duration::from_secs(300);
+const CONVERSION_TIMEOUT: Duration = Duration::from_secs(300);
 /// How many markers are written for a snapshot before it is given up for now.
-const ATTEMPTS: u32 = 10;
+const MAX_SNAPSHOT_ATTEMPTS: u32 = 10;
 
 /// The privileges on `omsnode_meta` that the account needs for markers and lacks.
 pub(crate) async fn missing_privileges(conn: &mut Conn) -> Result<Vec<&'static str>, Failure> {
-    let grants = Grants::of(conn).await;
+    let grants = Grants::query(conn).await;
     let grants = grants.map_err(|e| failure(e, Side::Source).context("SHOW GRANTS"))?;
     let lacks = |privilege: &&str| !grants.has_on_database(privilege, META_DATABASE);
     Ok(PRIVILEGES.into_iter().filter(lacks).collect())
 }
 
-fn at_table(error: Error) -> Failure {
+fn write_failure(error: Error) -> Failure {
     failure(error, Side::Source).context(format!("writing a marker to {TABLE}"))
 }
 
@@ -42,7 +42,7 @@ async fn write(conn: &mut Conn, name: &str) -> Result<(), Failure> {
         format!("INSERT INTO {TABLE} VALUES ('{name}', 1) ON DUPLICATE KEY UPDATE writes = writes + 1");
     match conn.query_drop(&change).await {
         Err(Error::Server(e)) if matches!(e.code, 1049 | 1146) => {}
-        other => return other.map_err(at_table),
+        other => return other.map_err(write_failure),
     }
     let statements = [
         format!("CREATE DATABASE IF NOT EXISTS `{META_DATABASE}`"),
@@ -52,7 +52,7 @@ async fn write(conn: &mut Conn, name: &str) -> Result<(), Failure> {
         change,
     ];
     for statement in statements {
-        conn.query_drop(statement).await.map_err(at_table)?;
+        conn.query_drop(statement).await.map_err(write_failure)?;
     }
     Ok(())
 }
@@ -73,7 +73,7 @@ struct Marker {
 impl Marker {
     async fn write(endpoint: &Endpoint) -> Result<Self, Failure> {
         let (mut conn, info) = open(endpoint).await?;
-        let before = service::converted(&mut conn, &info).await?;
+        let before = service::converted_position(&mut conn, &info).await?;
         let name = Uuid::new_v4().simple().to_string();
         write(&mut conn, &name).await?;
         let row = format!("FROM {TABLE} WHERE name = '{name}'");
@@ -84,10 +84,12 @@ impl Marker {
                 format!("a marker was deleted from {TABLE}"),
             )
         };
-        let scn = scn.map_err(at_table)?.ok_or_else(gone)?;
-        conn.query_drop(format!("DELETE {row}")).await.map_err(at_table)?;
+        let scn = scn.map_err(write_failure)?.ok_or_else(gone)?;
+        conn.query_drop(format!("DELETE {row}"))
+            .await
+            .map_err(write_failure)?;
         close(conn).await;
-        let stream = DumpStream::near(endpoint, &before).await?;
+        let stream = DumpStream::open_at_offset(endpoint, &before).await?;
         Ok(Self { name, scn, stream })
     }
 
@@ -121,32 +123,37 @@ impl Marker {
 }
 
 /// Limits a read of the log that ends at a marker at the latest.
-pub(super) async fn in_time<T>(reading: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    tokio::time::timeout(PATIENCE, reading).await.unwrap_or_else(|_| {
-        let words = format!(
-            "a marker has not come out of the log for {} s",
-            PATIENCE.as_secs()
-        );
-        Err(Failure::new(codes::src::BINLOG_SERVICE_BEHIND, words))
-    })
+pub(super) async fn with_read_timeout<T>(
+    reading: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
+    tokio::time::timeout(CONVERSION_TIMEOUT, reading)
+        .await
+        .unwrap_or_else(|_| {
+            let message = format!(
+                "a marker has not come out of the log for {} s",
+                CONVERSION_TIMEOUT.as_secs()
+            );
+            Err(Failure::new(codes::src::BINLOG_SERVICE_BEHIND, message))
+        })
 }
 
 /// A position before which is everything that was committed before the call. The log is in the order of commit SCNs.
-pub(super) async fn present(endpoint: &Endpoint) -> Result<Position, Failure> {
+pub(super) async fn current_position(endpoint: &Endpoint) -> Result<Position, Failure> {
     let mut marker = Marker::write(endpoint).await?;
-    in_time(marker.position()).await
+    with_read_timeout(marker.position()).await
 }
 
 /// A position and an SCN such that a transaction is before the one exactly if its commit SCN is at most the other.
 pub(super) async fn snapshot(endpoint: &Endpoint) -> Result<(Position, u64), Failure> {
-    for _ in 0..ATTEMPTS {
+    for _ in 0..MAX_SNAPSHOT_ATTEMPTS {
         let mut marker = Marker::write(endpoint).await?;
-        let position = in_time(marker.position()).await?;
+        let position = with_read_timeout(marker.position()).await?;
         // A transaction of another log stream may have the marker's SCN, and follow it.
-        if in_time(marker.is_last_of_its_time()).await? {
+        if with_read_timeout(marker.is_last_of_its_time()).await? {
             return Ok((position, marker.scn));
         }
     }
-    let words = format!("{ATTEMPTS} markers were each committed at once with another transaction");
-    Err(Failure::new(codes::src::TRANSIENT, words))
+    let message =
+        format!("{MAX_SNAPSHOT_ATTEMPTS} markers were each committed at once with another transaction");
+    Err(Failure::new(codes::src::TRANSIENT, message))
 }

@@ -18,8 +18,8 @@ use decoder::ServiceDecoder;
 use dropped_ddl::DdlAudit;
 pub(crate) use marker::missing_privileges;
 use oms_core::{
-    BackfillValues, Capture, CapturedTables, Failure, LogDecoder, LoopFilter, Position, SnapshotReader,
-    Source, TableMap, TableName, TableSchema, codes,
+    BackfillValues, Capture, CapturedTables, Failure, LogDecoder, LoopFilter, NamedPositions, Position,
+    SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, codes,
 };
 use oms_mysql::{
     binlog::{BinlogDecoder, OwnWrites, check_proof},
@@ -41,11 +41,11 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(crate) struct BinlogSource {
     pub(crate) endpoint: Endpoint,
-    /// Whose transactions its decoders leave out.
+    /// Selects the transactions that its decoders leave out.
     pub(crate) loop_filter: Option<LoopFilter>,
     /// Its decoders give the coordinates of rows and statements.
     pub(crate) coordinates: bool,
-    /// Tells its decoders which new tables are selected.
+    /// Decides for its decoders which new tables are selected.
     pub(crate) tables: CapturedTables,
 }
 
@@ -76,16 +76,12 @@ impl Source for BinlogSource {
     }
 
     async fn current_position(&self) -> Result<Position, Failure> {
-        Box::pin(marker::present(&self.endpoint)).await
-    }
-
-    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
-        Box::pin(named_position::position_named(&self.endpoint, text)).await
+        Box::pin(marker::current_position(&self.endpoint)).await
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         let (mut conn, info) = open(&self.endpoint).await?;
-        service::has(&mut conn, &info, position).await?;
+        service::check_position(&mut conn, &info, position).await?;
         close(conn).await;
         Ok(())
     }
@@ -97,9 +93,9 @@ impl Source for BinlogSource {
         match self.check_position(position).await {
             Ok(()) => check_proof(&self.endpoint, Flavor::OceanBase, at)
                 .await
-                .map_err(service::explained),
+                .map_err(service::explain_refusal),
             Err(failure) if failure.code() == codes::src::SERVER_CHANGED => Ok(()),
-            // The service's list does not tell a log that was purged from one that was created again.
+            // The service's list does not distinguish a log that was purged from one that was created again.
             Err(failure) => Err(failure),
         }
     }
@@ -132,5 +128,19 @@ impl Source for BinlogSource {
             None,
             BTreeSet::new(),
         )))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            named_positions: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl NamedPositions for BinlogSource {
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        Box::pin(named_position::position_named(&self.endpoint, text)).await
     }
 }

@@ -16,9 +16,9 @@ use crate::tenant::{close, open};
 /// The offset of a file's first event.
 const FIRST_EVENT: u64 = 4;
 
-/// See [`oms_core::Source::position_named`].
+/// See [`oms_core::NamedPositions::position_named`].
 pub(super) async fn position_named(endpoint: &Endpoint, text: &str) -> Result<Position, Failure> {
-    let (file, offset) = parsed(text)?;
+    let (file, offset) = parse_file_offset(text)?;
     let (mut conn, info) = open(endpoint).await?;
     check_listed(&service::logs(&mut conn).await?, file, offset)?;
     let head = BinlogPosition {
@@ -28,16 +28,16 @@ pub(super) async fn position_named(endpoint: &Endpoint, text: &str) -> Result<Po
         gtid: GtidState::None,
         proof: ContinuityProof::default(),
     };
-    let found = marker::in_time(Box::pin(scan(endpoint, &mut conn, head, offset))).await;
+    let found = marker::with_read_timeout(Box::pin(scan(endpoint, &mut conn, head, offset))).await;
     close(conn).await;
     found
 }
 
-fn invalid(words: String) -> Failure {
-    Failure::new(codes::api::INVALID_ARGUMENT, words)
+fn invalid(message: String) -> Failure {
+    Failure::new(codes::api::INVALID_ARGUMENT, message)
 }
 
-fn parsed(text: &str) -> Result<(&str, u64), Failure> {
+fn parse_file_offset(text: &str) -> Result<(&str, u64), Failure> {
     // A GTID has no dot.
     let parts = text
         .trim()
@@ -55,7 +55,10 @@ fn check_listed(listed: &[(String, u64)], file: &str, offset: u64) -> Result<(),
         Some(_) => codes::api::INVALID_ARGUMENT,
         None => codes::src::LOG_PURGED,
     };
-    Err(Failure::new(code, service::lacking(listed, file, offset)))
+    Err(Failure::new(
+        code,
+        service::describe_missing_offset(listed, file, offset),
+    ))
 }
 
 /// Reads from the head of a file until a transaction ends at the offset, or one begins at or after it.
@@ -65,12 +68,12 @@ async fn scan(
     head: BinlogPosition,
     offset: u64,
 ) -> Result<Position, Failure> {
-    let mut stream = DumpStream::near(endpoint, &head).await?;
+    let mut stream = DumpStream::open_at_offset(endpoint, &head).await?;
     let mut before: Option<Position> = None;
     let mut has_written = false;
     loop {
         let DumpItem::Record(record) = stream.next().await? else {
-            // Only a transaction tells the GTID, and an idle tenant commits none.
+            // Only a transaction shows the GTID, and an idle tenant commits none.
             if !std::mem::replace(&mut has_written, true) {
                 marker::heartbeat(conn).await?;
             }
@@ -106,7 +109,7 @@ mod tests {
     #[test]
     fn only_a_file_and_an_offset_are_taken() {
         assert_eq!(
-            parsed(" mysql-bin.000002:194 ").unwrap(),
+            parse_file_offset(" mysql-bin.000002:194 ").unwrap(),
             ("mysql-bin.000002", 194)
         );
         for text in [
@@ -114,7 +117,10 @@ mod tests {
             "mysql-bin.000002:x",
             "3e11fa47-71ca-11e1-9e33-c80aa9429562:7",
         ] {
-            assert_eq!(parsed(text).unwrap_err().code(), codes::api::INVALID_ARGUMENT);
+            assert_eq!(
+                parse_file_offset(text).unwrap_err().code(),
+                codes::api::INVALID_ARGUMENT
+            );
         }
     }
 

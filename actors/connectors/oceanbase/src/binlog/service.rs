@@ -11,11 +11,11 @@ const NOT_CONNECTED: u16 = 10102;
 /// Its number in ODP 4.2.1. From 4.2.3 on that is another error.
 const NOT_CONNECTED_421: u16 = 10025;
 /// How often, and after what pause, the list of files is asked for again. The service sends events before it lists them.
-const LOOKS: u32 = 10;
-const PAUSE: Duration = Duration::from_millis(300);
+const MAX_POLLS: u32 = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Says what ODP's refusal of a statement or a command for the service means.
-pub(super) fn explained(refused: Failure) -> Failure {
+pub(super) fn explain_refusal(refused: Failure) -> Failure {
     let is = |number: u16| refused.detail().contains(&format!("error {number} ("));
     // A tenant without a service does not know the statements (1064, 1235) or the commands (1047).
     let code = if is(NOT_CONNECTED) || is(NOT_CONNECTED_421) && refused.detail().contains("binlog service") {
@@ -35,7 +35,7 @@ async fn files(conn: &mut Conn, statement: &str) -> Result<Vec<(String, u64)>, E
 }
 
 /// Whether a service has a log of this tenant.
-pub(crate) async fn answers(conn: &mut Conn) -> Result<bool, Failure> {
+pub(crate) async fn has_tenant_log(conn: &mut Conn) -> Result<bool, Failure> {
     match files(conn, "SHOW MASTER STATUS").await {
         Ok(found) => Ok(!found.is_empty()),
         Err(Error::Server(_)) => Ok(false),
@@ -44,9 +44,13 @@ pub(crate) async fn answers(conn: &mut Conn) -> Result<bool, Failure> {
 }
 
 /// How far the service has converted the tenant's log. That may be within a transaction, and before some that are committed.
-pub(crate) async fn converted(conn: &mut Conn, info: &ServerInfo) -> Result<BinlogPosition, Failure> {
+pub(crate) async fn converted_position(
+    conn: &mut Conn,
+    info: &ServerInfo,
+) -> Result<BinlogPosition, Failure> {
     let found = files(conn, "SHOW MASTER STATUS").await;
-    let mut found = found.map_err(|e| explained(failure(e, Side::Source).context("SHOW MASTER STATUS")))?;
+    let mut found =
+        found.map_err(|e| explain_refusal(failure(e, Side::Source).context("SHOW MASTER STATUS")))?;
     let none = || {
         Failure::new(
             codes::src::NO_BINLOG_SERVICE,
@@ -65,38 +69,42 @@ pub(crate) async fn converted(conn: &mut Conn, info: &ServerInfo) -> Result<Binl
 }
 
 /// Refuses a position that the service's files do not hold.
-pub(super) async fn has(conn: &mut Conn, info: &ServerInfo, position: &Position) -> Result<(), Failure> {
+pub(super) async fn check_position(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    position: &Position,
+) -> Result<(), Failure> {
     let at = match position {
         Position::Binlog(at) if at.server == info.server => at,
         _ => {
-            let words = format!(
+            let message = format!(
                 "{position} is no position in the binary log of tenant {}",
                 info.server
             );
-            return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+            return Err(Failure::new(codes::src::SERVER_CHANGED, message));
         }
     };
     let mut listed = Vec::new();
-    for _ in 0..LOOKS {
+    for _ in 0..MAX_POLLS {
         listed = logs(conn).await?;
         let ends_here = listed.last().is_some_and(|(name, _)| *name == at.file);
         match listed.iter().find(|(name, _)| *name == at.file) {
             Some((_, size)) if *size >= at.offset || !ends_here => return Ok(()),
-            _ => tokio::time::sleep(PAUSE).await,
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
-    let words = lacking(&listed, &at.file, at.offset);
-    Err(Failure::new(codes::src::LOG_PURGED, words))
+    let message = describe_missing_offset(&listed, &at.file, at.offset);
+    Err(Failure::new(codes::src::LOG_PURGED, message))
 }
 
 /// The names and sizes of the service's files, oldest first.
 pub(super) async fn logs(conn: &mut Conn) -> Result<Vec<(String, u64)>, Failure> {
     let found = files(conn, "SHOW BINARY LOGS").await;
-    found.map_err(|e| explained(failure(e, Side::Source).context("SHOW BINARY LOGS")))
+    found.map_err(|e| explain_refusal(failure(e, Side::Source).context("SHOW BINARY LOGS")))
 }
 
 /// Says that these files do not hold an offset.
-pub(super) fn lacking(listed: &[(String, u64)], file: &str, offset: u64) -> String {
+pub(super) fn describe_missing_offset(listed: &[(String, u64)], file: &str, offset: u64) -> String {
     let there = match (listed.first(), listed.last()) {
         (Some((first, _)), Some((last, size))) => format!("only {first} to {last}:{size}"),
         _ => "no files".to_owned(),
@@ -110,7 +118,8 @@ mod tests {
 
     #[test]
     fn every_release_of_odp_waits_for_an_unreachable_service() {
-        let code = |text: &str| explained(Failure::new(codes::src::STATEMENT_FAILED, text.to_owned())).code();
+        let code =
+            |text: &str| explain_refusal(Failure::new(codes::src::STATEMENT_FAILED, text.to_owned())).code();
         for number in [10025, 10102] {
             let text = format!("error {number} (HY000): OBProxy connect binlog service failed");
             assert_eq!(code(&text), codes::src::BINLOG_SERVICE_BEHIND);

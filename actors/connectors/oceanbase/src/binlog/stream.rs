@@ -19,9 +19,9 @@ use uuid::Uuid;
 
 use super::service;
 
-pub(super) const HEADER: usize = 19;
+pub(super) const HEADER_BYTES: usize = 19;
 /// Where an event's header has its size.
-const SIZE: usize = 9;
+const SIZE_OFFSET: usize = 9;
 const ROTATE: u8 = 4;
 const FORMAT_DESCRIPTION: u8 = 15;
 const HEARTBEAT: u8 = 27;
@@ -29,7 +29,7 @@ const GTID: u8 = 33;
 /// `ER_MASTER_FATAL_ERROR_READING_BINLOG`.
 const CANNOT_READ: u16 = 1236;
 /// The service sends a heartbeat every second.
-const SILENCE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A transaction, as its GTID event identifies it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,14 +44,14 @@ pub(super) struct GtidTransaction {
 }
 
 impl GtidTransaction {
-    fn of(event: &[u8]) -> Option<Self> {
-        let (tenant, rest) = event.get(HEADER + 1..)?.split_first_chunk::<16>()?;
+    fn from_event(event: &[u8]) -> Option<Self> {
+        let (tenant, rest) = event.get(HEADER_BYTES + 1..)?.split_first_chunk::<16>()?;
         let (number, rest) = rest.split_first_chunk::<8>()?;
         Some(Self {
             tenant: Uuid::from_bytes(*tenant),
             number: u64::from_le_bytes(*number),
             commit_time: *rest.get(1..)?.first_chunk()?,
-            size: u32::from_le_bytes(*event.get(SIZE..)?.first_chunk()?),
+            size: u32::from_le_bytes(*event.get(SIZE_OFFSET..)?.first_chunk()?),
         })
     }
 
@@ -71,7 +71,7 @@ pub(super) fn commit_scn(record: &CapturedRecord) -> Option<u64> {
     if !record.flags.has(RecordFlags::TXN_FIRST) {
         return None;
     }
-    let time = GtidTransaction::of(&record.payload)?.commit_time;
+    let time = GtidTransaction::from_event(&record.payload)?.commit_time;
     let (seconds, micros) = (time.first_chunk()?, time.last_chunk()?);
     let second = u64::try_from(record.source_time_us / 1_000_000).ok()?;
     // Without the commit time in the event, only its second is known.
@@ -106,23 +106,23 @@ pub(super) struct DumpStream {
 }
 
 impl DumpStream {
-    /// Starts behind a position that a stream has given.
+    /// Starts after a position that a stream has given.
     pub(super) async fn after(endpoint: &Endpoint, position: &Position) -> Result<Self, Failure> {
         let at = match position {
             Position::Binlog(at) if matches!(at.gtid, GtidState::Mysql(_)) => at,
             _ => {
-                let words = format!("{position} is no position of the Binlog Service");
-                return Err(Failure::new(codes::src::SERVER_CHANGED, words));
+                let message = format!("{position} is no position of the Binlog Service");
+                return Err(Failure::new(codes::src::SERVER_CHANGED, message));
             }
         };
-        let mut stream = Self::near(endpoint, at).await?;
+        let mut stream = Self::open_at_offset(endpoint, at).await?;
         // The set is empty before the log's first transaction.
         stream.ended = last_of(&at.gtid);
         Ok(stream)
     }
 
     /// Starts with the first transaction that begins at this offset or later.
-    pub(super) async fn near(endpoint: &Endpoint, at: &BinlogPosition) -> Result<Self, Failure> {
+    pub(super) async fn open_at_offset(endpoint: &Endpoint, at: &BinlogPosition) -> Result<Self, Failure> {
         let from = BinlogPosition {
             gtid: GtidState::None,
             ..at.clone()
@@ -134,7 +134,7 @@ impl DumpStream {
         };
         let dump = BinlogDump::start(endpoint, Flavor::OceanBase, &options, &from).await;
         Ok(Self {
-            dump: dump.map_err(service::explained)?,
+            dump: dump.map_err(service::explain_refusal)?,
             follower: LogFollower::new(from),
             ready: VecDeque::new(),
             ended: None,
@@ -156,11 +156,11 @@ impl DumpStream {
     pub(super) async fn next(&mut self) -> Result<DumpItem, Failure> {
         loop {
             if let Some(record) = self.ready.pop_front() {
-                return self.numbered(record).map(DumpItem::Record);
+                return self.with_gtids(record).map(DumpItem::Record);
             }
             let event = self.event().await?;
             match event.get(4).copied().unwrap_or_default() {
-                // It names its file by a path on the service's machine, and tells no time.
+                // It names its file by a path on the service's machine, and has no timestamp.
                 HEARTBEAT if self.follower.is_between_transactions() => return Ok(DumpItem::Idle),
                 HEARTBEAT => continue,
                 GTID | ROTATE | FORMAT_DESCRIPTION => {}
@@ -174,19 +174,22 @@ impl DumpStream {
 
     async fn event(&mut self) -> Result<Bytes, Failure> {
         let lost = |why: String| Failure::new(codes::src::UNREACHABLE, format!("the Binlog Service: {why}"));
-        match self.dump.next(SILENCE).await {
+        match self.dump.next(READ_TIMEOUT).await {
             Ok(Some(DumpPacket::Event(event))) => Ok(event),
-            Ok(Some(DumpPacket::Error(error))) => Err(refused(error, self.follower.place())),
+            Ok(Some(DumpPacket::Error(error))) => Err(dump_failure(error, self.follower.place())),
             Ok(Some(DumpPacket::End)) => Err(lost("it ended the dump".to_owned())),
-            Ok(None) => Err(lost(format!("nothing came for {} s", SILENCE.as_secs())).lasting_for(SILENCE)),
+            Ok(None) => {
+                Err(lost(format!("nothing came for {} s", READ_TIMEOUT.as_secs())).lasting_for(READ_TIMEOUT))
+            }
             Err(error) => Err(lost(error.to_string())),
         }
     }
 
     /// Checks that a transaction is the next one, and gives its position the GTIDs.
-    fn numbered(&mut self, mut record: CapturedRecord) -> Result<CapturedRecord, Failure> {
+    fn with_gtids(&mut self, mut record: CapturedRecord) -> Result<CapturedRecord, Failure> {
         if record.flags.has(RecordFlags::TXN_FIRST) {
-            let named = GtidTransaction::of(&record.payload).filter(|_| record.payload.get(4) == Some(&GTID));
+            let named =
+                GtidTransaction::from_event(&record.payload).filter(|_| record.payload.get(4) == Some(&GTID));
             let follows = |next: &GtidTransaction| {
                 let last = (next.tenant, next.number.wrapping_sub(1));
                 self.ended.is_none_or(|ended| ended == last)
@@ -205,14 +208,14 @@ impl DumpStream {
 
     fn another_log(&self, found: Option<GtidTransaction>) -> Failure {
         let name = |(tenant, number): (Uuid, u64)| format!("{tenant}:{number}");
-        let words = format!(
+        let message = format!(
             "in {} transaction {} is followed by {}: the Binlog Service has another log than before, because it was created \
              again or another instance answers",
             self.follower.place().file,
             self.ended.map(name).unwrap_or_default(),
             found.map_or("one without a GTID".to_owned(), |t| name((t.tenant, t.number))),
         );
-        Failure::new(codes::src::SERVER_CHANGED, words)
+        Failure::new(codes::src::SERVER_CHANGED, message)
     }
 }
 
@@ -228,9 +231,9 @@ fn last_of(state: &GtidState) -> Option<(Uuid, u64)> {
     Some((tenant.parse().ok()?, intervals.last()?.1.checked_sub(1)?))
 }
 
-fn refused(error: ServerError, at: &BinlogPosition) -> Failure {
+fn dump_failure(error: ServerError, at: &BinlogPosition) -> Failure {
     if error.code != CANNOT_READ {
-        return service::explained(failure(mysql_async::Error::Server(error), Side::Source));
+        return service::explain_refusal(failure(mysql_async::Error::Server(error), Side::Source));
     }
     // Otherwise no event begins at the offset.
     let is_gone = ["open", "find"].iter().any(|word| error.message.contains(word));
@@ -238,6 +241,6 @@ fn refused(error: ServerError, at: &BinlogPosition) -> Failure {
         true => codes::src::LOG_PURGED,
         false => codes::src::SERVER_CHANGED,
     };
-    let words = format!("wanted {at}; the Binlog Service says: {}", error.message);
-    Failure::new(code, words)
+    let message = format!("wanted {at}; the Binlog Service says: {}", error.message);
+    Failure::new(code, message)
 }

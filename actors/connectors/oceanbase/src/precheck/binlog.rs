@@ -13,21 +13,21 @@ use crate::{
     tenant::{close, open},
 };
 
-const POLL: &str = "release the projects that read this data source and run `omsnode datasource update NAME --capture polling`";
+const POLLING_ADVICE: &str = "release the projects that read this data source and run `omsnode datasource update NAME --capture polling`";
 const KEEP_DDL: &str = "From its release 3.2 the service leaves out DDL that it cannot convert, unless binlog_ddl_convert_ignore_unsupported_ddl is false there";
-const UPGRADE: &str = "Use the Binlog Service 4.2 or later.";
+const UPGRADE_ADVICE: &str = "Use the Binlog Service 4.2 or later.";
 /// An SCN that no tenant has reached.
 const FAR_FUTURE: u64 = 1 << 62;
 
 pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Vec<PrecheckItem>, Failure> {
     let (mut conn, info) = open(endpoint).await?;
-    let converted = service::converted(&mut conn, &info).await?;
+    let converted = service::converted_position(&mut conn, &info).await?;
     let log = format!("every change is read from the Binlog Service, which is at {converted}");
     let log = match redefinitions_since(&mut conn, FAR_FUTURE, false).await {
         Ok(_) => PrecheckItem::passed(
             LOG,
             SOURCE,
-            format!("{log}. {KEEP_DDL}; such a statement stops the project. {UPGRADE}"),
+            format!("{log}. {KEEP_DDL}; such a statement stops the project. {UPGRADE_ADVICE}"),
         ),
         Err(failure) => warning(
             LOG,
@@ -35,7 +35,7 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
                 "{log}. {KEEP_DDL}, and that cannot be noticed: {}",
                 failure.text()
             ),
-            &format!("GRANT SELECT ON oceanbase.* TO the account, or change that setting. {UPGRADE}"),
+            &format!("GRANT SELECT ON oceanbase.* TO the account, or change that setting. {UPGRADE_ADVICE}"),
         ),
     };
     let missing = missing_privileges(&mut conn).await?.join(", ");
@@ -75,16 +75,16 @@ fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
         let found = columns.filter_map(|(t, c)| Some(format!("{}.`{}` ({})", t.name, c.name, why(c)?)));
         found.collect()
     };
-    let failed = |words: String, action: String| {
-        let failure = Failure::new(codes::src::NO_BINLOG_SERVICE, words);
+    let failed = |detail: String, action: String| {
+        let failure = Failure::new(codes::src::NO_BINLOG_SERVICE, detail);
         PrecheckItem::failed(SERVICE, SOURCE, &failure, &action)
     };
-    let (unlogged, long) = (named(unlogged), named(out_of_row));
+    let (unlogged, long) = (named(unlogged_reason), named(out_of_row));
     let damaged = named(damaged_by_release_2);
     let item = if !unlogged.is_empty() {
         failed(
             format!("it cannot log {}", listed(&unlogged)),
-            format!("Leave these tables out, or {POLL}."),
+            format!("Leave these tables out, or {POLLING_ADVICE}."),
         )
     } else if !long.is_empty() {
         failed(
@@ -94,28 +94,32 @@ fn of_columns(tables: &[TableSchema]) -> PrecheckItem {
             ),
             format!(
                 "Skip this item if no value is longer than the table's LOB_INROW_THRESHOLD, or if your release logs such \
-                 values. Otherwise {POLL}."
+                 values. Otherwise {POLLING_ADVICE}."
             ),
         )
         .skippable()
     } else {
-        let words =
+        let detail =
             "the service logs all selected columns; it does not log rows that are written by direct load";
-        PrecheckItem::passed(SERVICE, SOURCE, words)
+        PrecheckItem::passed(SERVICE, SOURCE, detail)
     };
     if damaged.is_empty() {
         return item;
     }
-    // Nothing that the service sends through ODP tells its release.
-    let words = format!(
+    // Nothing that the service sends through ODP shows its release.
+    let detail = format!(
         "its release 2.0 logs wrong values for large numbers in {}",
         listed(&damaged)
     );
     match item.status {
-        PrecheckStatus::Passed => warning(SERVICE, words, &format!("{UPGRADE} Otherwise {POLL}.")),
+        PrecheckStatus::Passed => warning(
+            SERVICE,
+            detail,
+            &format!("{UPGRADE_ADVICE} Otherwise {POLLING_ADVICE}."),
+        ),
         _ => PrecheckItem {
-            message: format!("{}; {words}", item.message),
-            action: format!("{} {UPGRADE}", item.action),
+            message: format!("{}; {detail}", item.message),
+            action: format!("{} {UPGRADE_ADVICE}", item.action),
             ..item
         },
     }
@@ -134,7 +138,7 @@ fn damaged_by_release_2(column: &Column) -> Option<&'static str> {
 }
 
 /// Why the service leaves a column out, or logs what cannot be decoded.
-fn unlogged(column: &Column) -> Option<&'static str> {
+fn unlogged_reason(column: &Column) -> Option<&'static str> {
     let bytes = match &column.ty {
         ColumnType::VarBinary { length } => u64::from(*length),
         ColumnType::VarChar { length, charset, .. } => {

@@ -11,12 +11,12 @@ use crate::{
     tenant::{close, open},
 };
 
-/// What OceanBase keeps of the past unless told otherwise, in seconds.
+/// OceanBase's default undo retention, in seconds.
 const USUAL_RETENTION: u64 = 1_800;
 /// An SCN below this counts microseconds, as those of releases 3 and 4.0 do.
 const NANOSECONDS_FROM: u64 = 1_000_000_000_000_000_000;
 const NO_SUCH_TABLE: u16 = 1146;
-const UPGRADE: &str = "Polling needs OceanBase 4.2 or later in MySQL mode. From an earlier release, leave out the step \
+const UPGRADE_ADVICE: &str = "Polling needs OceanBase 4.2 or later in MySQL mode. From an earlier release, leave out the step \
                        `incremental` and stop writing during the migration.";
 
 /// Tries what polling asks, and looks how long the past is kept.
@@ -42,21 +42,21 @@ pub(crate) async fn items(endpoint: &Endpoint, plan: &PrecheckPlan) -> Result<Ve
             log(&mut conn, plan).await?,
         ],
     };
-    if service::answers(&mut conn).await? {
-        let words = "a Binlog Service answers, but this data source polls; one with `--capture binlog` would get every change";
-        items.push(PrecheckItem::passed(SERVICE, SOURCE, words));
+    if service::has_tenant_log(&mut conn).await? {
+        let message = "a Binlog Service answers, but this data source polls; one with `--capture binlog` would get every change";
+        items.push(PrecheckItem::passed(SERVICE, SOURCE, message));
     }
     close(conn).await;
     Ok(items)
 }
 
 fn cannot_compare(why: &str) -> PrecheckItem {
-    let words = format!("rows at earlier SCNs cannot be compared: {why}");
+    let message = format!("rows at earlier SCNs cannot be compared: {why}");
     PrecheckItem::failed(
         LOG,
         SOURCE,
-        &Failure::new(codes::src::LOG_DISABLED, words),
-        UPGRADE,
+        &Failure::new(codes::src::LOG_DISABLED, message),
+        UPGRADE_ADVICE,
     )
 }
 
@@ -77,11 +77,11 @@ async fn log(conn: &mut Conn, plan: &PrecheckPlan) -> Result<PrecheckItem, Failu
     for (table, what, when) in dictionary.iter().filter(|_| plan.steps.follows_ddl) {
         let query = format!("SELECT {what} FROM oceanbase.{table}{when} o LIMIT 1");
         if let Some(number) = refusal(conn, &query).await? {
-            let words = format!("DDL cannot be replicated: oceanbase.{table}: error {number}");
+            let message = format!("DDL cannot be replicated: oceanbase.{table}: error {number}");
             return Ok(PrecheckItem::failed(
                 LOG,
                 SOURCE,
-                &Failure::new(codes::src::LOG_DISABLED, words),
+                &Failure::new(codes::src::LOG_DISABLED, message),
                 "GRANT SELECT ON oceanbase.* TO the account, or leave `incremental.ddl` at `stop`.",
             ));
         }
@@ -101,14 +101,14 @@ async fn log(conn: &mut Conn, plan: &PrecheckPlan) -> Result<PrecheckItem, Failu
             table.name
         );
         if let Some(number) = refusal(conn, &query).await? {
-            let words = format!(
+            let message = format!(
                 "{} has no key, and its hidden one cannot be read: error {number}",
                 table.name
             );
             return Ok(PrecheckItem::failed(
                 LOG,
                 SOURCE,
-                &Failure::new(codes::src::LOG_DISABLED, words),
+                &Failure::new(codes::src::LOG_DISABLED, message),
                 "Give tables without a key a primary key, or leave them out.",
             ));
         }

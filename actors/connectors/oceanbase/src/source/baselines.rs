@@ -20,7 +20,7 @@ use super::{
 };
 
 /// Keys that one statement looks for.
-pub(super) const KEYS: usize = 500;
+pub(super) const KEYS_PER_QUERY: usize = 500;
 
 /// Bytes of rows that are read at a time.
 const BATCH_BYTES: usize = 8 << 20;
@@ -53,13 +53,13 @@ impl<'r> PeerBaselines<'r> {
         canonical(self.places.iter().map(|place| row.get(*place)))
     }
 
-    /// Rows with these keys at a moment, by key.
+    /// Rows with these keys at an SCN, by key.
     async fn rows_at(&mut self, scn: u64, keys: &[Row]) -> Result<HashMap<Vec<u8>, Row>, Failure> {
         let name = self.table.name.clone();
-        let explained = |failed: Failure| scn::explained(failed.context(&name), scn);
+        let explained = |failed: Failure| scn::explain_refusal(failed.context(&name), scn);
         let mut found = HashMap::new();
         self.reader.read_as_of(Some(scn));
-        for some in keys.chunks(KEYS) {
+        for some in keys.chunks(KEYS_PER_QUERY) {
             let started = self.reader.read_keys(self.table.clone(), some).await;
             started.map_err(explained)?;
             while let Some(batch) = self.reader.next_batch(BATCH_BYTES).await.map_err(explained)? {
@@ -71,8 +71,8 @@ impl<'r> PeerBaselines<'r> {
         Ok(found)
     }
 
-    /// What the other direction left of these rows, by key.
-    async fn left(
+    /// The versions of these rows that the opposite direction last wrote, by key.
+    async fn peer_versions(
         &mut self,
         rows: impl Iterator<Item = &'r LastWrite>,
     ) -> Result<HashMap<Vec<u8>, Row>, Failure> {
@@ -89,13 +89,13 @@ impl<'r> PeerBaselines<'r> {
     }
 
     /// Parts changes: of rows that the other direction did not write, and of those that both wrote.
-    pub(super) fn parted(
+    pub(super) fn split_by_writer(
         &self,
         changes: Vec<(DiffChange, bool)>,
     ) -> (Vec<(DiffChange, bool)>, Vec<DiffChange>) {
         let (mut same, mut of_both) = (Vec::new(), Vec::new());
         for (change, moved) in changes {
-            match self.echoes.last(&self.canonical(change.row())) {
+            match self.echoes.last_write(&self.canonical(change.row())) {
                 None => same.push((change, moved)),
                 Some(_) => of_both.push(change),
             }
@@ -103,44 +103,49 @@ impl<'r> PeerBaselines<'r> {
         (same, of_both)
     }
 
-    /// Tells changes of rows against what the other end has of them. What it has already is left out.
-    pub(super) async fn told(&mut self, changes: Vec<DiffChange>) -> Result<Vec<DiffChange>, Failure> {
+    /// Expresses changes against the peer's versions of the rows. Changes that the peer has already are left out.
+    pub(super) async fn rebase_on_peer(
+        &mut self,
+        changes: Vec<DiffChange>,
+    ) -> Result<Vec<DiffChange>, Failure> {
         let lasts: Vec<Option<(Vec<u8>, &LastWrite)>> = changes
             .iter()
             .map(|change| {
                 let key = self.canonical(change.row());
-                let last = self.echoes.last(&key)?;
+                let last = self.echoes.last_write(&key)?;
                 Some((key, last))
             })
             .collect();
         if lasts.iter().all(Option::is_none) {
             return Ok(changes);
         }
-        let mut left = self.left(lasts.iter().flatten().map(|(_, last)| *last)).await?;
+        let mut left = self
+            .peer_versions(lasts.iter().flatten().map(|(_, last)| *last))
+            .await?;
         let mut all = Vec::with_capacity(changes.len());
         for (change, last) in changes.into_iter().zip(lasts) {
             match last {
                 None => all.push(change),
-                Some((key, _)) => all.extend(change.against(left.remove(&key))),
+                Some((key, _)) => all.extend(change.rebase_on(left.remove(&key))),
             }
         }
         Ok(all)
     }
 
     /// Keys of rows that the other direction left in the table and that are not there at the end: somebody else has deleted them. They may have
-    /// come and gone between the two moments, so that no comparison shows it.
-    pub(super) async fn come_and_gone(
+    /// been inserted and deleted between the two SCNs, so that no comparison shows it.
+    pub(super) async fn transient_keys(
         &mut self,
         between: ScnInterval,
     ) -> Result<Vec<(Row, &'r LastWrite)>, Failure> {
         let mut missing: BTreeMap<Vec<u8>, (Row, &LastWrite)> = BTreeMap::new();
-        for last in self.echoes.came() {
+        for last in self.echoes.possible_inserts() {
             let key = self.echoes.key(&self.table, last)?;
             missing.insert(self.canonical(&key_only(&self.table, &key)?), (key, last));
         }
         let keys: Vec<Row> = missing.values().map(|(key, _)| key.clone()).collect();
         for scn in [between.to, between.from] {
-            for some in keys.chunks(KEYS) {
+            for some in keys.chunks(KEYS_PER_QUERY) {
                 for there in self.rows_at(scn, some).await?.keys() {
                     missing.remove(there);
                 }
@@ -149,9 +154,12 @@ impl<'r> PeerBaselines<'r> {
         Ok(missing.into_values().collect())
     }
 
-    /// Tells of such rows that they are gone, with what they were.
-    pub(super) async fn gone(&mut self, keys: &[(Row, &'r LastWrite)]) -> Result<Vec<DiffChange>, Failure> {
-        let mut left = self.left(keys.iter().map(|(_, last)| *last)).await?;
+    /// Builds the deletes of such rows, with their last images.
+    pub(super) async fn build_deletes(
+        &mut self,
+        keys: &[(Row, &'r LastWrite)],
+    ) -> Result<Vec<DiffChange>, Failure> {
+        let mut left = self.peer_versions(keys.iter().map(|(_, last)| *last)).await?;
         let each = keys.iter().map(|(key, _)| {
             let key = key_only(&self.table, key)?;
             let row = left.remove(&self.canonical(&key));

@@ -39,8 +39,8 @@ impl DiffChange {
         }
     }
 
-    /// The same change for somebody who has this of the row. `None`: he has what it comes to.
-    pub(super) fn against(self, baseline: Option<Row>) -> Option<Self> {
+    /// Expresses the change against a baseline version of the row. `None`: the baseline equals the result.
+    pub(super) fn rebase_on(self, baseline: Option<Row>) -> Option<Self> {
         let after = match self {
             Self::Insert(after) | Self::Update { after, .. } => Some(after),
             Self::Delete(_) => None,
@@ -114,7 +114,7 @@ impl BatchWriter {
     }
 }
 
-/// The batch at the end of a round.
+/// The batch at the end of a polling cycle.
 pub(super) fn end() -> Bytes {
     Bytes::from_static(&[VERSION])
 }
@@ -135,7 +135,7 @@ fn put_row(bytes: &mut BytesMut, row: &Row) {
 /// A batch being read; its rows share its bytes.
 #[derive(Debug)]
 pub(super) struct BatchReader {
-    /// The table and the digest of its columns; `None` at the end of a round.
+    /// The table and the digest of its columns; `None` at the end of a polling cycle.
     pub(super) table: Option<(TableName, u64)>,
     rest: Bytes,
 }
@@ -268,21 +268,21 @@ mod tests {
             before: other.clone(),
             after: new.clone(),
         };
-        assert_eq!(update.clone().against(Some(other.clone())), Some(against_other));
-        assert_eq!(update.clone().against(Some(new.clone())), None);
-        assert_eq!(update.against(None), Some(DiffChange::Insert(new.clone())));
+        assert_eq!(update.clone().rebase_on(Some(other.clone())), Some(against_other));
+        assert_eq!(update.clone().rebase_on(Some(new.clone())), None);
+        assert_eq!(update.rebase_on(None), Some(DiffChange::Insert(new.clone())));
         let insert = DiffChange::Insert(new.clone());
         let over_old = DiffChange::Update {
             before: old.clone(),
             after: new,
         };
-        assert_eq!(insert.against(Some(old.clone())), Some(over_old));
+        assert_eq!(insert.rebase_on(Some(old.clone())), Some(over_old));
         let delete = DiffChange::Delete(old);
         assert_eq!(
-            delete.clone().against(Some(other.clone())),
+            delete.clone().rebase_on(Some(other.clone())),
             Some(DiffChange::Delete(other))
         );
-        assert_eq!(delete.against(None), None);
+        assert_eq!(delete.rebase_on(None), None);
     }
 
     #[test]

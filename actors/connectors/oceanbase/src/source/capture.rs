@@ -18,15 +18,15 @@ use super::{
 };
 
 /// Records that may wait to be taken; each has about 256 KiB.
-const WAITING: usize = 8;
-/// The shortest pause between two rounds.
-const SHORTEST: Duration = Duration::from_millis(500);
+const CHANNEL_CAPACITY: usize = 8;
+/// The shortest pause between two polling cycles.
+const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// The longest: far below what any tenant keeps of the past.
-const LONGEST: Duration = Duration::from_secs(60);
-/// For so long rounds may be put off because tables are redefined.
-const STANDSTILL: Duration = Duration::from_secs(600);
-/// A pause takes so many times as long as the round before it: rounds take at most a third of one connection's time.
-const PAUSE: u32 = 2;
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+/// How long polling cycles may be postponed because tables are redefined.
+const MAX_POSTPONEMENT: Duration = Duration::from_secs(600);
+/// A pause takes so many times as long as the cycle before it: polling takes at most a third of one connection's time.
+const PAUSE_FACTOR: u32 = 2;
 /// Runs polling cycles in a task of its own, so that cancelling a read interrupts none.
 #[derive(Debug)]
 pub(super) struct PollingCapture {
@@ -35,16 +35,16 @@ pub(super) struct PollingCapture {
 }
 
 impl PollingCapture {
-    /// Begins behind a position that was checked.
+    /// Begins after a position that was checked.
     pub(super) fn start(
         endpoint: Endpoint,
         (tables, own): (CapturedTables, Option<ProjectId>),
         history: SelectionHistory,
         from: ScnPosition,
     ) -> Self {
-        let (sender, records) = mpsc::channel(WAITING);
+        let (sender, records) = mpsc::channel(CHANNEL_CAPACITY);
         let running = tokio::spawn(async move {
-            let Err(end) = follow(&endpoint, (&tables, own.as_ref()), &history, from, &sender).await;
+            let Err(end) = poll_forever(&endpoint, (&tables, own.as_ref()), &history, from, &sender).await;
             if let PollAbort::Failed(failure) = end {
                 // Whoever no longer takes records does not want to know why they end.
                 let _ = sender.send(Err(failure)).await;
@@ -75,7 +75,7 @@ impl Capture for PollingCapture {
     }
 }
 
-async fn follow(
+async fn poll_forever(
     endpoint: &Endpoint,
     followed: (&CapturedTables, Option<&ProjectId>),
     history: &SelectionHistory,
@@ -89,14 +89,14 @@ async fn follow(
         let pause = match rounds.next().await? {
             PollOutcome::Round => {
                 last = Instant::now();
-                (begun.elapsed() * PAUSE).clamp(SHORTEST, LONGEST)
+                (begun.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)
             }
-            PollOutcome::Nothing if last.elapsed() > STANDSTILL => {
-                let words = "no polling cycle was finished for ten minutes: tables are redefined all the time, or the server's dictionary \
+            PollOutcome::Nothing if last.elapsed() > MAX_POSTPONEMENT => {
+                let message = "no polling cycle was finished for ten minutes: tables are redefined all the time, or the server's dictionary \
                              and its definitions differ";
-                return Err(Failure::new(codes::src::TRANSIENT, words).into());
+                return Err(Failure::new(codes::src::TRANSIENT, message).into());
             }
-            PollOutcome::Nothing => SHORTEST,
+            PollOutcome::Nothing => MIN_PAUSE,
         };
         sleep(pause).await;
     }

@@ -10,13 +10,13 @@ use oms_mysql::connection::{Side, failure};
 use super::{scn, selection::SelectionHistory, shape};
 
 /// The age in nanoseconds at which the snapshot of a proof is replaced: far below what a tenant keeps.
-pub(super) const RENEWAL: u64 = 60_000_000_000;
+pub(super) const PROOF_RENEWAL_NS: u64 = 60_000_000_000;
 
 /// How long a tenant's SCN may stay below a position. After a restart it stands almost still until the clock has caught up.
 const SCN_TIMEOUT: Duration = Duration::from_secs(60);
 const SCN_POLL: Duration = Duration::from_millis(100);
 
-/// Waits until the tenant can be read at an SCN. Only then does a proof tell a restart from a restore.
+/// Waits until the tenant can be read at an SCN. Only then does a proof distinguish a restart from a restore.
 ///
 /// # Errors
 /// `OMS-SRC-0035` when the tenant's SCN stays below it.
@@ -74,9 +74,9 @@ pub(super) async fn check(
     await_scn(conn, at.scn).await?;
     match difference(conn, tables, history, at).await {
         Ok(None) => Ok(()),
-        Ok(Some(words)) => Err(Failure::new(
+        Ok(Some(mismatch)) => Err(Failure::new(
             codes::src::LOG_DIVERGED,
-            format!("at {at} the captured tables had {words}"),
+            format!("at {at} the captured tables had {mismatch}"),
         )),
         // The past cannot be read, which polling deals with.
         Err(failure) if [LOG_PURGED, REDEFINED, TABLE_MISSING].contains(&failure.code()) => Ok(()),
@@ -97,7 +97,7 @@ async fn difference(
         return Ok(None);
     }
     let now = shape::read(conn, tables).await?;
-    let Some(counted) = history.covered(conn, tables, &now, at).await? else {
+    let Some(counted) = history.layout_at(conn, tables, &now, at).await? else {
         return Ok(None);
     };
     let names: Vec<TableName> = counted.names().cloned().collect();
@@ -122,7 +122,7 @@ async fn difference(
     if found.is_some() {
         // A partition that was dropped meanwhile takes its rows from the past, too.
         let now = shape::read(conn, tables).await?;
-        if history.covered(conn, tables, &now, at).await?.is_none() {
+        if history.layout_at(conn, tables, &now, at).await?.is_none() {
             return Ok(None);
         }
     }
@@ -135,7 +135,7 @@ async fn count(conn: &mut Conn, tables: &[TableName], scn: u64, condition: &str)
         let query = format!("SELECT /*+ FULL(n) */ COUNT(*) FROM {table} AS OF SNAPSHOT {scn} n {condition}");
         let counted = conn.query_first::<u64, _>(query).await;
         sum += counted
-            .map_err(|e| scn::explained(failure(e, Side::Source).context(table), scn))?
+            .map_err(|e| scn::explain_refusal(failure(e, Side::Source).context(table), scn))?
             .unwrap_or_default();
     }
     Ok(sum)

@@ -35,7 +35,7 @@ struct TableStart {
 #[derive(Debug, Default)]
 pub(super) struct DdlCrossing {
     statements: Vec<DdlOperation>,
-    /// As they are at the end of the cycle.
+    /// The schemas at the end of the cycle.
     tables: Vec<Arc<TableSchema>>,
     starts: BTreeMap<TableName, TableStart>,
 }
@@ -102,7 +102,7 @@ impl DdlCrossing {
         let is_empty = self
             .statements
             .iter()
-            .any(|o| o.at.scn == scn && o.names(name) && (o.creates() || o.truncates()));
+            .any(|o| o.at.scn == scn && o.names(name) && (o.creates_table() || o.truncates()));
         let start = TableStart {
             scn,
             keeps_partitions,

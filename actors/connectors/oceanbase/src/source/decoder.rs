@@ -29,11 +29,11 @@ impl LogDecoder for PollingDecoder {
     fn decode(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let flags = record.flags;
         let position = || {
-            let words = "the end of a polling cycle without a position";
+            let detail = "the end of a polling cycle without a position";
             record
                 .position
                 .clone()
-                .ok_or_else(|| Failure::new(codes::src::CORRUPT_EVENT, words))
+                .ok_or_else(|| Failure::new(codes::src::CORRUPT_EVENT, detail))
         };
         if flags.has(RecordFlags::CONTEXT) {
             return Ok(());
@@ -50,9 +50,9 @@ impl LogDecoder for PollingDecoder {
             return Ok(());
         }
         if let Some(definition) = DdlPayload::decode(&record.payload) {
-            let words = |e: serde_json::Error| format!("a DDL statement: {e}");
+            let detail = |e: serde_json::Error| format!("a DDL statement: {e}");
             let DdlPayload { database, statement } =
-                definition.map_err(|e| Failure::new(codes::src::CORRUPT_EVENT, words(e)))?;
+                definition.map_err(|e| Failure::new(codes::src::CORRUPT_EVENT, detail(e)))?;
             out.push(LogEvent::Ddl(Box::new(LoggedDdl {
                 database,
                 statement,
@@ -87,8 +87,8 @@ impl PollingDecoder {
             return Ok(());
         };
         if self.digests.get(table as usize) != Some(&digest) {
-            let words = format!("{name}: its columns are not those with which its changes were captured");
-            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, words));
+            let message = format!("{name}: its columns are not those with which its changes were captured");
+            return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message));
         }
         while let Some(change) = batch.next().map_err(unreadable)? {
             let (before, after) = match change {

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// What such a record begins with, where batches of changes have their version.
+/// The first byte of such a record, where batches of changes have their version.
 const STATEMENT: u8 = 2;
 
 /// A DDL statement as the change log stores it.

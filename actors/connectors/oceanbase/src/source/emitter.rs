@@ -1,7 +1,7 @@
 //! Emits one table's changes in a polling cycle, each expressed against the peer's version of the row.
 
 use super::{
-    baselines::{KEYS, PeerBaselines},
+    baselines::{KEYS_PER_QUERY, PeerBaselines},
     batch::DiffChange,
     record_encoder::{ReceiverGone, RecordEncoder},
     round::PollAbort,
@@ -41,14 +41,14 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
         self.record_encoder.push(&self.scope.table, change).await
     }
 
-    /// Gives as deleted what came by the other direction and went by somebody else between the two moments.
-    pub(super) async fn give_come_and_gone(&mut self, between: ScnInterval) -> Result<(), PollAbort> {
+    /// Emits deletes for rows that the opposite direction inserted and another writer deleted between the two SCNs.
+    pub(super) async fn emit_transient_deletes(&mut self, between: ScnInterval) -> Result<(), PollAbort> {
         let Some(baselines) = &mut self.baselines else {
             return Ok(());
         };
-        let keys = baselines.come_and_gone(between).await?;
-        for some in keys.chunks(KEYS) {
-            for change in baselines.gone(some).await? {
+        let keys = baselines.transient_keys(between).await?;
+        for some in keys.chunks(KEYS_PER_QUERY) {
+            for change in baselines.build_deletes(some).await? {
                 self.record_encoder.push(&self.scope.table, &change).await?;
             }
         }
@@ -57,7 +57,7 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
 
     /// Gives a change, when [`ChangeEmitter::flush`] is called at the latest. `moved`: the row was given as deleted
     /// before, so it comes as a new one.
-    pub(super) async fn give(&mut self, change: DiffChange, moved: bool) -> Result<(), PollAbort> {
+    pub(super) async fn emit(&mut self, change: DiffChange, moved: bool) -> Result<(), PollAbort> {
         let change = match change {
             DiffChange::Update { after, .. } if moved => {
                 self.push(&DiffChange::Insert(after)).await?;
@@ -71,7 +71,7 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
         }
         self.waiting_bytes += change.size();
         self.waiting.push(change);
-        if self.waiting.len() >= KEYS || self.waiting_bytes >= WAITING_BYTES {
+        if self.waiting.len() >= KEYS_PER_QUERY || self.waiting_bytes >= WAITING_BYTES {
             self.flush().await?;
         }
         Ok(())
@@ -84,20 +84,20 @@ impl<'g, 's> ChangeEmitter<'g, 's> {
         let Some(baselines) = &mut self.baselines else {
             return Ok(());
         };
-        for change in baselines.told(waiting).await? {
+        for change in baselines.rebase_on_peer(waiting).await? {
             self.push(&change).await?;
         }
         Ok(())
     }
 
     /// Gives all changes of rows that are there at the end: first what frees values of unique keys, then the rest.
-    pub(super) async fn give_all(&mut self, changes: Vec<(DiffChange, bool)>) -> Result<(), PollAbort> {
+    pub(super) async fn emit_all(&mut self, changes: Vec<(DiffChange, bool)>) -> Result<(), PollAbort> {
         let mut changes = changes;
         if let Some(baselines) = &mut self.baselines {
-            let (same, of_both) = baselines.parted(changes);
+            let (same, of_both) = baselines.split_by_writer(changes);
             changes = same;
-            let told = baselines.told(of_both).await?;
-            // Whether values of unique keys pass on was told by what the rows were at the beginning.
+            let told = baselines.rebase_on_peer(of_both).await?;
+            // Whether values of unique keys pass on was decided from the rows at the beginning.
             let moves = self.scope.has_moves();
             changes.extend(told.into_iter().map(|change| (change, moves)));
         }

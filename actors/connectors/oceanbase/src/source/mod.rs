@@ -30,8 +30,9 @@ use decoder::PollingDecoder;
 use mysql_async::Conn;
 use oms_connector::SelectionChange;
 use oms_core::{
-    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, Position, ProjectId,
-    ScnPosition, SnapshotReader, Source, TableMap, TableName, TableSchema, codes,
+    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, NamedPositions, Position,
+    ProjectId, RetentionReport, ScnPosition, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
+    TableSchema, codes,
 };
 use oms_mysql::{
     catalog::Catalog,
@@ -41,7 +42,7 @@ use oms_mysql::{
 pub(crate) use operations::redefined_by_others;
 pub(crate) use redefinition::{Redefinition, redefinitions_since};
 use selection::SelectionHistory;
-pub(crate) use statement::{HIDDEN, WHOLE_WITH_HIDDEN, quoted};
+pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, HIDDEN_KEY, quoted};
 
 use crate::{
     reader::{OceanBaseReader, SnapshotProvider},
@@ -77,7 +78,7 @@ impl OceanBaseSource {
         }
     }
 
-    /// The same source, which also accepts positions from before these changes of its tables (oldest first). The first
+    /// Also accepts positions from before these changes of its tables (oldest first). The first
     /// cycle after such a position leaves out the added tables, and readers as of it refuse them (`OMS-SRC-0019`).
     #[must_use]
     pub fn with_selection_changes(mut self, changes: Vec<SelectionChange>) -> Self {
@@ -85,18 +86,18 @@ impl OceanBaseSource {
         self
     }
 
-    /// The same source, whose readers see all rows as they were at a position: what follows it is exactly what they
+    /// Makes readers see all rows as they were at a position: what follows it is exactly what they
     /// lack.
     ///
     /// # Errors
     /// `OMS-SRC-0014` when the position is not one of OceanBase.
     pub fn reading_as_of(mut self, position: &Position) -> Result<Self, Failure> {
-        self.as_of = Some(scn::of(position)?.clone());
+        self.as_of = Some(scn::from_position(position)?.clone());
         Ok(self)
     }
 
-    /// The same source, whose log leaves out what projects of this one's family write there, as far as their sinks note it
-    /// ([`crate::OceanBaseSink::journaling`]). A row that both they and others have written since the last round is given as it is; so changes
+    /// Leaves out of the log what the projects of this replication topology write, as far as their sinks note it
+    /// ([`crate::OceanBaseSink::journaling`]). A row that both they and others have written since the last cycle is given as it is; so changes
     /// are to be applied whatever the destination has of their rows ([`oms_core::ApplyMode::Safe`]).
     #[must_use]
     pub fn leaving_out(mut self, project: &ProjectId) -> Self {
@@ -108,20 +109,20 @@ impl OceanBaseSource {
         tenant::open(&self.endpoint).await
     }
 
-    /// Refuses a position that rounds cannot go on from; gives the connection back.
-    async fn can_go_on(&self, from: &ScnPosition) -> Result<(), Failure> {
+    /// Refuses a position that polling cannot resume from; gives the connection back.
+    async fn check_resumable(&self, from: &ScnPosition) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
-        scn::is_of(from, &info)?;
+        scn::check_same_server(from, &info)?;
         continuity::await_scn(&mut conn, from.scn).await?;
         let shape = shape::read(&mut conn, &self.tables).await?;
         if self.tables.has_ddl() {
-            // What became of them since is found on the way. Whether their rows of then are kept, these tell for all.
+            // Later changes are found while polling. This query shows for all tables whether their earlier rows are retained.
             shape::storage(&mut conn, &self.tables, Some(from.scn)).await?;
         } else {
             let added = self.history.resume(&mut conn, &self.tables, &shape, from).await?;
             for table in shape.names() {
                 if !added.contains(table) {
-                    scn::is_kept(&mut conn, table, from.scn).await?;
+                    scn::check_retained(&mut conn, table, from.scn).await?;
                 }
             }
         }
@@ -131,8 +132,8 @@ impl OceanBaseSource {
 }
 
 impl OceanBaseSource {
-    /// Refuses a moment of which rows cannot be read by the definitions of now.
-    async fn shows(&self, conn: &mut Conn, as_of: &ScnPosition) -> Result<(), Failure> {
+    /// Refuses an SCN whose rows cannot be read with the current schemas.
+    async fn check_readable_as_of(&self, conn: &mut Conn, as_of: &ScnPosition) -> Result<(), Failure> {
         let shape = shape::read(conn, &self.tables).await?;
         self.history
             .check_readable(conn, &self.tables, &shape, as_of)
@@ -148,7 +149,7 @@ impl SnapshotProvider for OceanBaseSource {
         use codes::src::{LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING};
         match self.current_position().await {
             Ok(position) => {
-                let scn = scn::of(&position)?.scn;
+                let scn = scn::from_position(&position)?.scn;
                 Ok((position, Some(scn)))
             }
             Err(refusal) if [LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING].contains(&refusal.code()) => {
@@ -189,12 +190,12 @@ impl Source for OceanBaseSource {
 
     async fn current_position(&self) -> Result<Position, Failure> {
         let (mut conn, info) = self.open().await?;
-        // First the moment: what the tables are like is then not older than it.
+        // Read the SCN first, so that the table layout is not older than it.
         let scn = scn::current(&mut conn).await?;
         let shape = shape::read(&mut conn, &self.tables).await?;
         if let Some(began) = &self.as_of {
             // What was read as of then was read of these tables.
-            self.shows(&mut conn, began).await?;
+            self.check_readable_as_of(&mut conn, began).await?;
         }
         close(conn).await;
         Ok(Position::from(ScnPosition {
@@ -206,42 +207,12 @@ impl Source for OceanBaseSource {
         }))
     }
 
-    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
-        let now = scn::of(&self.current_position().await?)?.clone();
-        let Some(scn) = text.trim().parse().ok().filter(|scn| *scn <= now.scn) else {
-            let words = format!("{text:?} is no SCN of the past; the present one is {}", now.scn);
-            return Err(Failure::new(codes::api::INVALID_ARGUMENT, words));
-        };
-        // The position gets the present checksum of the tables, so that must be the one of then.
-        let (mut conn, _) = self.open().await?;
-        let mut layouts = Vec::new();
-        for at in [scn, now.scn] {
-            let storage = shape::storage(&mut conn, &self.tables, Some(at)).await?;
-            let mut columns = shape::DictionaryColumns::new();
-            if self.tables.has_ddl() {
-                columns = shape::columns(&mut conn, &self.tables, at).await?;
-                columns
-                    .values_mut()
-                    .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
-            }
-            layouts.push((storage, columns));
-        }
-        close(conn).await;
-        if layouts.first() != layouts.last() {
-            let words = format!("a table was created, truncated or redefined after SCN {scn}");
-            return Err(Failure::new(codes::src::REDEFINED, words));
-        }
-        let named = ScnPosition { scn, ..now };
-        self.can_go_on(&named).await?;
-        Ok(named.into())
-    }
-
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
-        self.can_go_on(scn::of(position)?).await
+        self.check_resumable(scn::from_position(position)?).await
     }
 
     async fn start_position(&self) -> Result<Position, Failure> {
-        let mut start = scn::of(&self.current_position().await?)?.clone();
+        let mut start = scn::from_position(&self.current_position().await?)?.clone();
         let (mut conn, _) = self.open().await?;
         let names: Vec<TableName> = shape::read(&mut conn, &self.tables)
             .await?
@@ -264,19 +235,9 @@ impl Source for OceanBaseSource {
         Ok(())
     }
 
-    async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
-        let from = scn::of(position)?;
-        let (mut conn, _) = self.open().await?;
-        let kept = scn::undo_retention(&mut conn).await?;
-        let now = scn::current(&mut conn).await?;
-        close(conn).await;
-        let passed = Duration::from_nanos(now.saturating_sub(from.scn));
-        Ok(kept.map(|seconds| Duration::from_secs(seconds).saturating_sub(passed)))
-    }
-
     async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
-        let from = scn::of(from)?.clone();
-        self.can_go_on(&from).await?;
+        let from = scn::from_position(from)?.clone();
+        self.check_resumable(&from).await?;
         let capture = PollingCapture::start(
             self.endpoint.clone(),
             (self.tables.clone(), self.own.clone()),
@@ -293,8 +254,8 @@ impl Source for OceanBaseSource {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         if let Some(as_of) = &self.as_of {
             let (mut conn, info) = self.open().await?;
-            scn::is_of(as_of, &info)?;
-            self.shows(&mut conn, as_of).await?;
+            scn::check_same_server(as_of, &info)?;
+            self.check_readable_as_of(&mut conn, as_of).await?;
             close(conn).await;
         }
         let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
@@ -305,5 +266,63 @@ impl Source for OceanBaseSource {
             self.as_of.clone(),
             added.unwrap_or_default(),
         )))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            named_positions: Some(self),
+            retention: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl NamedPositions for OceanBaseSource {
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let now = scn::from_position(&self.current_position().await?)?.clone();
+        let Some(scn) = text.trim().parse().ok().filter(|scn| *scn <= now.scn) else {
+            let message = format!("{text:?} is no SCN of the past; the present one is {}", now.scn);
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
+        };
+        // The position gets the present checksum of the tables, so that must be the one of then.
+        let (mut conn, _) = self.open().await?;
+        let mut layouts = Vec::new();
+        for at in [scn, now.scn] {
+            let storage = shape::storage(&mut conn, &self.tables, Some(at)).await?;
+            let mut columns = shape::DictionaryColumns::new();
+            if self.tables.has_ddl() {
+                columns = shape::columns(&mut conn, &self.tables, at).await?;
+                columns
+                    .values_mut()
+                    .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
+            }
+            layouts.push((storage, columns));
+        }
+        close(conn).await;
+        if layouts.first() != layouts.last() {
+            let message = format!("a table was created, truncated or redefined after SCN {scn}");
+            return Err(Failure::new(codes::src::REDEFINED, message));
+        }
+        let named = ScnPosition { scn, ..now };
+        self.check_resumable(&named).await?;
+        Ok(named.into())
+    }
+}
+
+#[async_trait]
+impl RetentionReport for OceanBaseSource {
+    async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
+        let from = scn::from_position(position)?;
+        let (mut conn, _) = self.open().await?;
+        let kept = scn::undo_retention(&mut conn).await?;
+        let now = scn::current(&mut conn).await?;
+        close(conn).await;
+        let passed = Duration::from_nanos(now.saturating_sub(from.scn));
+        Ok(kept.map(|seconds| Duration::from_secs(seconds).saturating_sub(passed)))
+    }
+
+    async fn log_retention(&self) -> Result<oms_core::LogRetention, Failure> {
+        Ok(oms_core::LogRetention::default())
     }
 }

@@ -8,7 +8,7 @@ use oms_mysql::{
 };
 use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
 
-/// Steps behind a moment. The versions are microseconds of the same clock, given a little before the commit: they only narrow
+/// The DDL operations after an SCN. The versions are microseconds of the same clock, given a little before the commit: they only narrow
 /// down what is looked at, by an hour to spare. Definitions of accounts belong to no database, and may hold passwords. Of a database that is
 /// gone (no name) only that counts.
 const OPERATIONS: &str = "SELECT o.ora_rowscn, o.schema_version, IFNULL(d.database_name, ''), o.table_id, o.operation_type, \
@@ -17,19 +17,19 @@ const OPERATIONS: &str = "SELECT o.ora_rowscn, o.schema_version, IFNULL(d.databa
     AND (d.database_name IS NOT NULL OR o.operation_type = 204)";
 const HOUR_US: u64 = 3_600_000_000;
 const SETTLED_US: u64 = 60_000_000;
-/// As which MySQL OceanBase reads versioned comments.
-const VERSION: u32 = 50_725;
+/// The MySQL version with which OceanBase reads versioned comments.
+const COMMENT_VERSION: u32 = 50_725;
 /// Stands for the default database of a statement where that is not known. No database has such a name.
-const UNKNOWN: &str = "\u{1}";
+const UNKNOWN_DATABASE: &str = "\u{1}";
 /// Kinds of operations: a table is made; an index is made, can be used, is gone.
 const CREATE_TABLE: i64 = 4;
 const CREATE_INDEX: i64 = 20;
 const ENABLE_INDEX: i64 = 13;
 const DROP_INDEX: i64 = 18;
-/// How long it is waited for the server to take back an index or another constraint that the rows do not fulfil: while it looks at them, and
-/// where it does not tell that it does.
-const LOOKS_NS: u64 = 60_000_000_000;
-const LOOKS_UNTOLD_NS: u64 = 2_000_000_000;
+/// How long to wait for the server to roll back an index or constraint that the rows violate: while it reports validating them, and
+/// where it does not report that.
+const VALIDATION_WAIT_NS: u64 = 60_000_000_000;
+const UNREPORTED_VALIDATION_WAIT_NS: u64 = 2_000_000_000;
 
 /// One step of a DDL statement. One step of each statement has its text.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,11 +43,11 @@ pub(super) struct DdlOperation {
     kind: i64,
     /// Empty: the text is that of another step.
     pub(super) text: String,
-    /// What the text says, if it can be read.
+    /// The parsed statement, if it can be parsed.
     pub(super) statement: Option<DdlStatement>,
 }
 
-/// Everything that was defined behind a moment, in the order in which it took effect.
+/// Reads all DDL after an SCN, in the order in which it took effect.
 ///
 /// # Errors
 /// `OMS-SRC-0005` when the account may not read it.
@@ -78,7 +78,7 @@ pub(super) async fn read(
     Ok(all)
 }
 
-/// Those of the tables that DDL of others than omsnode names after one SCN, up to another. The server records the statements that drop
+/// The tables that DDL of others than omsnode names after one SCN, up to another. The server records the statements that drop
 /// and rename tables without their comments, so these do not count.
 ///
 /// # Errors
@@ -107,9 +107,9 @@ pub(crate) async fn redefined_by_others(
     Ok(tables.iter().filter(is_named).cloned().collect())
 }
 
-/// The statements behind a place, without those that the server took back. `None`: of one of them that is not known yet, as of a
-/// moment.
-pub(super) fn lasting(
+/// The statements after a place, without those that the server took back. `None`: of one of them that is not known yet, as of an
+/// SCN.
+pub(super) fn lasting_statements(
     operations: &[DdlOperation],
     behind: Option<ScnStatement>,
     now: u64,
@@ -119,9 +119,9 @@ pub(super) fn lasting(
         .iter()
         .filter(|o| !o.text.is_empty() && Some(o.at) > behind);
     for statement in statements {
-        let before = all.iter().rposition(|o| o.is_about_that_of(statement));
-        match before.and_then(|i| Some((i, all.get(i)?.constrains()?))) {
-            Some((i, clause)) if statement.takes_back(clause) => {
+        let before = all.iter().rposition(|o| o.has_same_table(statement));
+        match before.and_then(|i| Some((i, all.get(i)?.added_constraint()?))) {
+            Some((i, clause)) if statement.undoes(clause) => {
                 all.remove(i);
             }
             _ => all.push(statement),
@@ -136,7 +136,13 @@ pub(super) fn lasting(
             operations.iter().any(is_end)
         };
         let looks = operations.iter().filter(made).any(|index| !ended(index));
-        statement.constrains().is_some() && age < if looks { LOOKS_NS } else { LOOKS_UNTOLD_NS }
+        statement.added_constraint().is_some()
+            && age
+                < if looks {
+                    VALIDATION_WAIT_NS
+                } else {
+                    UNREPORTED_VALIDATION_WAIT_NS
+                }
     };
     (!all.iter().any(is_open)).then_some(all)
 }
@@ -152,7 +158,7 @@ pub(super) struct DdlWatermark {
 }
 
 impl DdlWatermark {
-    /// Takes one at this moment. `None`: the account may not see the steps.
+    /// Takes a watermark at this SCN. `None`: the account may not see the operations.
     pub(super) async fn take(conn: &mut Conn, scn: u64) -> Result<Option<Self>, Failure> {
         Self::counted(conn, (scn / 1_000).saturating_sub(HOUR_US)).await
     }
@@ -168,13 +174,13 @@ impl DdlWatermark {
         }
     }
 
-    /// Whether the server went by all statements for long when it was taken at this moment: it goes by one a little after it took effect.
+    /// Whether all statements were long in force at this SCN. The server applies a statement a little after it took effect.
     pub(super) fn is_settled(&self, scn: u64) -> bool {
         self.newest + SETTLED_US < scn / 1_000
     }
 
-    /// Whether nothing was defined since.
-    pub(super) async fn holds(&self, conn: &mut Conn) -> Result<bool, Failure> {
+    /// Whether no DDL has run since.
+    pub(super) async fn is_current(&self, conn: &mut Conn) -> Result<bool, Failure> {
         Ok(Self::counted(conn, self.since).await? == Some(*self))
     }
 }
@@ -204,13 +210,13 @@ impl DdlOperation {
 
     /// Whether it is the step that made a table which a statement creates. One that is made to take the place of another is
     /// not.
-    pub(super) fn creates(&self) -> bool {
+    pub(super) fn creates_table(&self) -> bool {
         self.kind == CREATE_TABLE && !self.text.is_empty()
     }
 
     /// Constraints that it adds and does nothing else. The server notes the statement before it looks whether the rows fulfil them,
     /// and takes it back by another one if they do not.
-    fn constrains(&self) -> Option<&AlterClause> {
+    fn added_constraint(&self) -> Option<&AlterClause> {
         let Some(DdlStatement::AlterTable(alter)) = &self.statement else {
             return None;
         };
@@ -221,7 +227,7 @@ impl DdlOperation {
     }
 
     /// Whether it can be refused because of rows that are there.
-    pub(super) fn demands(&self) -> bool {
+    pub(super) fn validates_rows(&self) -> bool {
         use oms_schema::IndexKind::{Primary, Unique};
         let demands = |clause: &AlterClause| match clause {
             AlterClause::AddIndex { index, .. } => matches!(index.kind, Primary | Unique),
@@ -238,8 +244,8 @@ impl DdlOperation {
         }
     }
 
-    /// Whether it takes such a statement back.
-    fn takes_back(&self, clause: &AlterClause) -> bool {
+    /// Whether it reverts a statement that added this constraint.
+    fn undoes(&self, clause: &AlterClause) -> bool {
         match (clause, &self.statement) {
             (AlterClause::AddIndex { index, .. }, Some(DdlStatement::DropIndex { name, .. })) => {
                 index.name.is_empty() || index.name.eq_ignore_ascii_case(name)
@@ -254,7 +260,7 @@ impl DdlOperation {
     }
 
     /// Whether both are about one table. A step that is about an index has that one's number.
-    fn is_about_that_of(&self, other: &Self) -> bool {
+    fn has_same_table(&self, other: &Self) -> bool {
         let named = other.statement.iter().flat_map(DdlStatement::objects);
         self.table == other.table || named.into_iter().any(|name| self.names(name))
     }
@@ -300,7 +306,7 @@ impl DdlOperation {
     /// is made that depends on more than the row, and where the statement is not understood.
     pub(super) fn keeps_rows_alike(&self) -> bool {
         match &self.statement {
-            Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().all(keeps_alike),
+            Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().all(keeps_rows_comparable),
             Some(
                 DdlStatement::TruncateTable { .. }
                 | DdlStatement::CreateIndex { .. }
@@ -318,15 +324,18 @@ impl DdlOperation {
 /// The default database of a statement, as far as it needs one, and what it says. The server notes the database of the table instead.
 fn understood(text: &str, database: String, lower_case: bool) -> (String, Option<DdlStatement>) {
     let parse = |default: &str| {
-        let mut context = StatementContext::new(Flavor::OceanBase, VERSION).in_database(default);
+        let mut context = StatementContext::new(Flavor::OceanBase, COMMENT_VERSION).in_database(default);
         context.lower_case_names = lower_case;
         DdlStatement::parse(text, &context).ok()
     };
-    let Some(read) = parse(UNKNOWN) else {
+    let Some(read) = parse(UNKNOWN_DATABASE) else {
         return (database, None);
     };
     let names = read.objects();
-    let incomplete = names.iter().filter(|name| name.database == UNKNOWN).count();
+    let incomplete = names
+        .iter()
+        .filter(|name| name.database == UNKNOWN_DATABASE)
+        .count();
     if incomplete == 0 {
         (String::new(), Some(read))
     } else if incomplete == names.len() {
@@ -338,7 +347,7 @@ fn understood(text: &str, database: String, lower_case: bool) -> (String, Option
     }
 }
 
-fn keeps_alike(clause: &AlterClause) -> bool {
+fn keeps_rows_comparable(clause: &AlterClause) -> bool {
     use oms_schema::{DataType as T, DefaultValue as D};
     match clause {
         AlterClause::AddColumn { spec, .. } => {
@@ -416,7 +425,7 @@ mod tests {
         let add = operation(second, (7, 3), "alter table t add unique u (a)");
         let index = operation(second, (9, CREATE_INDEX), "");
         let given = |all: &[DdlOperation], now| -> Option<Vec<String>> {
-            lasting(all, None, now).map(|all| all.iter().map(|o| o.text.clone()).collect())
+            lasting_statements(all, None, now).map(|all| all.iter().map(|o| o.text.clone()).collect())
         };
         let begun = [add.clone(), index.clone()];
         assert_eq!(given(&begun, 5 * second), None);
@@ -459,7 +468,7 @@ mod tests {
             operation(5, (7, 3), "ALTER TABLE t ADD a INT"),
             operation(6, (7, 3), "ALTER TABLE t ADD b INT"),
         ];
-        let behind = lasting(&all, Some(all[0].at), 9).unwrap();
+        let behind = lasting_statements(&all, Some(all[0].at), 9).unwrap();
         assert_eq!(behind, [&all[1]]);
     }
 }

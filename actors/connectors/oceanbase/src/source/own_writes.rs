@@ -32,7 +32,7 @@ pub(super) struct ReplicatedWrites {
 pub(super) struct LastWrite {
     /// It left the row there.
     pub(super) there: bool,
-    /// The row may have come between the two moments.
+    /// The row may have been inserted between the two SCNs.
     came: bool,
     /// The number of its commit.
     pub(super) scn: u64,
@@ -50,23 +50,23 @@ impl ReplicatedWrites {
     /// Reads the journal.
     ///
     /// # Errors
-    /// `OMS-SRC-0008` when entries of behind the first moment may have been removed.
+    /// `OMS-SRC-0008` when entries after the first SCN may have been removed.
     pub(super) async fn read(
         conn: &mut Conn,
         project: &ProjectId,
         b: ScnInterval,
         crossing: &DdlCrossing,
     ) -> Result<Self, Failure> {
-        let kept = u64::try_from(journal::KEPT.as_nanos()).unwrap_or(u64::MAX);
+        let kept = u64::try_from(journal::RETENTION.as_nanos()).unwrap_or(u64::MAX);
         if b.to.saturating_sub(b.from) >= kept {
-            let words = format!(
+            let message = format!(
                 "SCN {}: which changes the other direction made is kept for {} hours",
                 b.from,
-                journal::KEPT.as_secs() / 3_600
+                journal::RETENTION.as_secs() / 3_600
             );
-            return Err(Failure::new(codes::src::LOG_PURGED, words));
+            return Err(Failure::new(codes::src::LOG_PURGED, message));
         }
-        let made = (b.from / 1_000_000_000).saturating_sub(journal::LONGEST.as_secs());
+        let made = (b.from / 1_000_000_000).saturating_sub(journal::MAX_COMMIT_DELAY.as_secs());
         let family = project.family();
         let query = format!(
             "SELECT j.ora_rowscn, j.written FROM {META_DATABASE}.{} j WHERE j.component >= '{family}' AND j.component < '{family}~' \
@@ -124,7 +124,7 @@ impl ReplicatedWrites {
     }
 
     /// Of one table; `None`: nothing is listed.
-    pub(super) fn of(&self, table: &TableName) -> Option<ReplicatedTableWrites<'_>> {
+    pub(super) fn for_table(&self, table: &TableName) -> Option<ReplicatedTableWrites<'_>> {
         let table = &self.lookup_name(table.clone());
         Some(ReplicatedTableWrites {
             keys: self.keys.get(table)?,
@@ -138,23 +138,23 @@ impl<'e> ReplicatedTableWrites<'e> {
     pub(super) fn places(&self, table: &TableSchema) -> Result<Vec<usize>, Failure> {
         let place = |name: &String| {
             table.column_index(name).ok_or_else(|| {
-                let words = format!(
+                let message = format!(
                     "{}: the other direction wrote column {name}, which it lacks",
                     table.name
                 );
-                Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+                Failure::new(codes::schema::DEFINITION_DIFFERS, message)
             })
         };
         self.columns.iter().map(place).collect()
     }
 
-    /// What it wrote last of the row with this key.
-    pub(super) fn last(&self, key: &[u8]) -> Option<&'e LastWrite> {
+    /// The last write of the row with this key.
+    pub(super) fn last_write(&self, key: &[u8]) -> Option<&'e LastWrite> {
         self.keys.get(key)
     }
 
     /// Rows that it left there and that may not have been there before.
-    pub(super) fn came(&self) -> impl Iterator<Item = &'e LastWrite> {
+    pub(super) fn possible_inserts(&self) -> impl Iterator<Item = &'e LastWrite> {
         self.keys.values().filter(|last| last.there && last.came)
     }
 
@@ -166,11 +166,11 @@ impl<'e> ReplicatedTableWrites<'e> {
             .map(|part| places.iter().position(|place| Some(*place) == part.column))
             .collect();
         let order = order.filter(|order| order.len() == places.len()).ok_or_else(|| {
-            let words = format!(
+            let message = format!(
                 "{}: the other direction finds its rows by another key",
                 table.name
             );
-            Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+            Failure::new(codes::schema::DEFINITION_DIFFERS, message)
         })?;
         let cells: Vec<Value<'_>> = order.iter().map(|place| last.key.get(*place)).collect();
         RowBuilder::build(cells.into_iter())
@@ -193,7 +193,7 @@ pub(super) fn key_only(table: &TableSchema, key: &Row) -> Result<Row, Failure> {
         .map_err(|e| Failure::new(codes::src::CORRUPT_EVENT, "a key of the journal").with_source(e))
 }
 
-/// The same bytes for the same key, whichever type of integer it has.
+/// Encodes a key so that the bytes do not depend on its integer type.
 pub(super) fn canonical<'v>(values: impl Iterator<Item = Value<'v>>) -> Vec<u8> {
     let mut key = Vec::new();
     for value in values {

@@ -12,9 +12,9 @@ use super::{
 /// The rows of a table that a destination retains if it was current at an earlier SCN and has executed the DDL since.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum RetainedRows {
-    /// What the source shows of that moment now.
+    /// All rows that the source now shows for that SCN.
     Whole,
-    /// The same, of these partitions. The others are empty.
+    /// Only the rows of these partitions. The others are empty.
     Partitions(Vec<String>),
     /// No row.
     Nothing,
@@ -24,9 +24,9 @@ pub(super) enum RetainedRows {
 
 /// Judges by what the table was and is stored as, and by all operations in between.
 ///
-/// Whatever makes it [`RetainedRows::Lost`] stays among the operations: judged again, later and from the same moment,
+/// Whatever makes it [`RetainedRows::Lost`] stays among the operations: judged again, later and from the same SCN,
 /// it is lost again.
-pub(super) fn past(
+pub(super) fn retained_rows(
     table: &TableName,
     then: Option<&TableStorage>,
     now: &TableStorage,
@@ -38,7 +38,7 @@ pub(super) fn past(
     let about = |o: &&DdlOperation| !o.text.is_empty() && (o.table == number || o.names(table));
     let about: Vec<&DdlOperation> = operations.iter().filter(about).collect();
     // A table that is made to take the place of another has a number of its own, which no statement created.
-    if about.iter().any(|o| o.creates() && o.table == number) {
+    if about.iter().any(|o| o.creates_table() && o.table == number) {
         return RetainedRows::Nothing;
     }
     let Some(then) = then.filter(|then| self::number(then) == Some(number)) else {
@@ -114,7 +114,7 @@ mod tests {
 
     fn judged(then: Option<&TableStorage>, now: &TableStorage, statements: &[&str]) -> RetainedRows {
         let all: Vec<DdlOperation> = statements.iter().map(|text| operation(ALTER, text)).collect();
-        past(&TableName::new("d", "t"), then, now, &all)
+        retained_rows(&TableName::new("d", "t"), then, now, &all)
     }
 
     #[test]
@@ -163,17 +163,17 @@ mod tests {
             operation(ALTER, "ALTER TABLE t ADD PRIMARY KEY (a)"),
         ];
         assert_eq!(
-            past(&TableName::new("d", "t"), None, &now, &made),
+            retained_rows(&TableName::new("d", "t"), None, &now, &made),
             RetainedRows::Lost
         );
         let created = [operation(CREATE, "CREATE TABLE t (a INT)")];
         assert_eq!(
-            past(&TableName::new("d", "t"), None, &now, &created),
+            retained_rows(&TableName::new("d", "t"), None, &now, &created),
             RetainedRows::Nothing
         );
         // Also in the place of one that was dropped.
         assert_eq!(
-            past(&TableName::new("d", "t"), Some(&plain("6/5")), &now, &created),
+            retained_rows(&TableName::new("d", "t"), Some(&plain("6/5")), &now, &created),
             RetainedRows::Nothing
         );
     }

@@ -9,7 +9,7 @@ use oms_mysql::connection::{Side, failure};
 use super::statement::{DiffMethod, DiffScope, ProbeFact, ScnInterval};
 
 /// Scopes that one statement probes at most.
-pub(super) const GROUP: usize = 100;
+pub(super) const SCOPES_PER_PROBE: usize = 100;
 
 /// A scope, with what the last polling cycle found.
 #[derive(Debug)]
@@ -34,15 +34,15 @@ impl From<DiffScope> for PolledScope {
 impl PolledScope {
     /// Without a delta scan, only the counts show that a row is gone.
     fn is_counted(&self, counts: bool) -> bool {
-        counts || self.scope.reading() == DiffMethod::Difference
+        counts || self.scope.diff_method() == DiffMethod::Difference
     }
 
-    /// What its probe asks for.
+    /// The facts that its probe queries.
     fn facts(&self, counts: bool) -> Vec<ProbeFact> {
         let is_counted = self.is_counted(counts);
         let all = [
             (ProbeFact::Changed, true),
-            (ProbeFact::Retained, self.scope.reading() == DiffMethod::Delta),
+            (ProbeFact::Retained, self.scope.diff_method() == DiffMethod::Delta),
             (ProbeFact::RowsBefore, is_counted && self.rows.is_none()),
             (ProbeFact::RowsAfter, is_counted),
         ];
@@ -53,18 +53,18 @@ impl PolledScope {
 }
 
 /// Scopes, each with a number that the caller chooses.
-pub(super) type Probed<'p> = [(usize, &'p PolledScope)];
+pub(super) type ProbedScopes<'p> = [(usize, &'p PolledScope)];
 /// The numbers of the scopes without changes, each with its number of rows where that is known.
 pub(super) type IdleScopes = BTreeMap<usize, Option<u64>>;
 /// The values of a probe, by scope and [`ProbeFact`].
-type Answers = BTreeMap<(usize, u8), u64>;
+type ProbeResults = BTreeMap<(usize, u8), u64>;
 
 /// Finds the scopes that have the same rows at both SCNs. `counts` is as for [`super::round::compare`].
 ///
 /// If the server refuses the statement, none is found: the comparison of each scope then names the table that fails.
 pub(super) async fn idle_scopes(
     conn: &mut Conn,
-    probed: &Probed<'_>,
+    probed: &ProbedScopes<'_>,
     between: ScnInterval,
     counts: bool,
 ) -> Result<IdleScopes, Failure> {
@@ -80,14 +80,14 @@ pub(super) async fn idle_scopes(
         }
         Err(error) => return Err(failure(error, Side::Source).context("which tables have changed")),
     };
-    let answers: Answers = rows
+    let answers: ProbeResults = rows
         .into_iter()
         .map(|(number, fact, value, _)| ((number, fact), value))
         .collect();
-    Ok(judged(probed, &answers, counts))
+    Ok(evaluate_probes(probed, &answers, counts))
 }
 
-fn statement(probed: &Probed<'_>, between: ScnInterval, counts: bool) -> String {
+fn statement(probed: &ProbedScopes<'_>, between: ScnInterval, counts: bool) -> String {
     let mut queries = Vec::new();
     for (number, polled) in probed {
         for fact in polled.facts(counts) {
@@ -98,7 +98,7 @@ fn statement(probed: &Probed<'_>, between: ScnInterval, counts: bool) -> String 
 }
 
 /// Without a newer row, every row of the end was there at the start. So equal counts mean that none is gone.
-fn judged(probed: &Probed<'_>, answers: &Answers, counts: bool) -> IdleScopes {
+fn evaluate_probes(probed: &ProbedScopes<'_>, answers: &ProbeResults, counts: bool) -> IdleScopes {
     let mut idle = IdleScopes::new();
     for (number, polled) in probed {
         let answer = |fact: ProbeFact| answers.get(&(*number, fact as u8)).copied();
@@ -130,10 +130,10 @@ mod tests {
 
     /// The number of rows of an idle scope, or `None` if it must be compared.
     fn verdict(scope: &PolledScope, counts: bool, found: &[(ProbeFact, u64)]) -> Option<Option<u64>> {
-        let mut answers: Answers = found.iter().map(|(fact, n)| ((4, *fact as u8), *n)).collect();
+        let mut answers: ProbeResults = found.iter().map(|(fact, n)| ((4, *fact as u8), *n)).collect();
         // Of another scope.
         answers.insert((5, ProbeFact::Changed as u8), 1);
-        judged(&[(4, scope)], &answers, counts).remove(&4)
+        evaluate_probes(&[(4, scope)], &answers, counts).remove(&4)
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub(super) struct RecordEncoder<'s> {
 }
 
 impl<'s> RecordEncoder<'s> {
-    /// Of a round that ends at `scn`.
+    /// For a polling cycle that ends at `scn`.
     pub(super) fn new(records: &'s mpsc::Sender<Result<CapturedRecord, Failure>>, scn: u64) -> Self {
         Self {
             records,
@@ -49,7 +49,7 @@ impl<'s> RecordEncoder<'s> {
         self.begun
     }
 
-    /// Whether the round has no change so far.
+    /// Whether the cycle has no change so far.
     pub(super) fn is_empty(&self) -> bool {
         !self.begun && self.batch.is_none()
     }
@@ -104,15 +104,15 @@ impl<'s> RecordEncoder<'s> {
         self.records.send(Ok(record)).await.map_err(|_| ReceiverGone)
     }
 
-    /// Voids the round.
-    pub(super) async fn void(self) -> Result<(), ReceiverGone> {
+    /// Aborts the cycle.
+    pub(super) async fn abort_cycle(self) -> Result<(), ReceiverGone> {
         if self.begun {
             self.send(RecordFlags::TXN_ABORT, None, Bytes::new()).await?;
         }
         Ok(())
     }
 
-    /// Gives a DDL statement, which stands alone in front of the round.
+    /// Emits a DDL statement as a record of its own, before the polling cycle.
     pub(super) async fn define(
         &self,
         definition: &DdlPayload,
@@ -128,7 +128,7 @@ impl<'s> RecordEncoder<'s> {
         self.records.send(Ok(record)).await.map_err(|_| ReceiverGone)
     }
 
-    /// Ends the round; one without changes only moves the position.
+    /// Ends the cycle; one without changes only moves the position.
     pub(super) async fn finish(mut self, position: ScnPosition) -> Result<(), ReceiverGone> {
         self.flush().await?;
         let position = Some(Position::from(position));

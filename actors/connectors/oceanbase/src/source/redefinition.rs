@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::operations::{self, DdlOperation};
 
 /// How many characters of a statement are kept for messages.
-const SHOWN: usize = 200;
+const MAX_SHOWN_CHARS: usize = 200;
 
 /// A DDL statement, and one table that it names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,13 +24,13 @@ pub(crate) struct Redefinition {
 }
 
 impl Redefinition {
-    /// Those of a logged statement, given its default database.
+    /// The redefinitions of a logged statement, given its default database.
     pub(crate) fn of_logged(database: String, text: String, lower_case: bool) -> Vec<Self> {
         let at = ScnStatement { scn: 0, place: 0 };
-        Self::of(&DdlOperation::new(at, database, (0, 0), text, lower_case))
+        Self::from_operation(&DdlOperation::new(at, database, (0, 0), text, lower_case))
     }
 
-    fn of(operation: &DdlOperation) -> Vec<Self> {
+    fn from_operation(operation: &DdlOperation) -> Vec<Self> {
         let (tables, affects_rows): (Vec<TableName>, _) = match &operation.statement {
             Some(DdlStatement::DropDatabase { name, .. }) => (vec![TableName::new(name, "")], Some(true)),
             Some(statement) => (
@@ -48,7 +48,7 @@ impl Redefinition {
             scn: operation.at.scn,
             table,
             affects_rows,
-            statement: operation.text.chars().take(SHOWN).collect(),
+            statement: operation.text.chars().take(MAX_SHOWN_CHARS).collect(),
         };
         tables.into_iter().map(of_table).collect()
     }
@@ -75,7 +75,7 @@ pub(crate) async fn redefinitions_since(
     let newest = all.last().map_or(scn, |operation| operation.at.scn);
     all.retain(|operation| !operation.text.is_empty());
     all.dedup_by(|a, b| a.at.scn == b.at.scn && a.text == b.text);
-    let found = all.iter().flat_map(Redefinition::of);
+    let found = all.iter().flat_map(Redefinition::from_operation);
     Ok((found.filter(|r| r.affects_rows != Some(false)).collect(), newest))
 }
 
@@ -130,10 +130,10 @@ fn table_in(text: &str, database: &str) -> Option<TableName> {
 
 /// The first words, signs and quoted names of a statement, without comments. A quoted name keeps a leading backquote.
 fn tokens(text: &str) -> Vec<String> {
-    const WANTED: usize = 12;
+    const MAX_TOKENS: usize = 12;
     let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$';
     let (mut found, mut chars) = (Vec::new(), text.chars().peekable());
-    while found.len() < WANTED
+    while found.len() < MAX_TOKENS
         && let Some(first) = chars.next()
     {
         let mut token = String::from(first);

@@ -6,7 +6,7 @@ use oms_core::TableSchema;
 
 use super::shape::{DictionaryColumn, DictionaryColumns};
 
-/// The definitions that tables had at a moment, made of their present ones. `None`: rows of that moment cannot be read by them,
+/// The definitions that tables had at an SCN, made of their present ones. `None`: rows of that SCN cannot be read by them,
 /// because a table or column is gone or has another type.
 ///
 /// `now`: what the dictionary says of the same tables at present. Columns keep their order; of the keys the primary one is kept, which changes only
@@ -18,12 +18,16 @@ pub(super) fn rewound(
 ) -> Option<Vec<Arc<TableSchema>>> {
     let all = then.iter().map(|(name, columns)| {
         let schema = schemas.iter().find(|schema| schema.name == *name)?;
-        one(schema, now.get(name)?, columns).map(Arc::new)
+        rewind_table(schema, now.get(name)?, columns).map(Arc::new)
     });
     all.collect()
 }
 
-fn one(schema: &TableSchema, now: &[DictionaryColumn], then: &[DictionaryColumn]) -> Option<TableSchema> {
+fn rewind_table(
+    schema: &TableSchema,
+    now: &[DictionaryColumn],
+    then: &[DictionaryColumn],
+) -> Option<TableSchema> {
     let is_there = |column: &DictionaryColumn| now.iter().any(|c| c.name == column.name && c.ty == column.ty);
     if !then.iter().all(is_there) {
         return None;

@@ -53,19 +53,19 @@ pub(super) struct PollConnections {
     pub(super) keys: Option<MysqlSnapshotReader>,
 }
 
-/// Gives the changes of one scope between two moments: first the deletes, then the rest. `known`: how many rows there
-/// were at the beginning, where an earlier round told. The number of rows at the end, if it is known.
+/// Emits the changes of one scope between two SCNs: first the deletes, then the rest. `known`: how many rows there
+/// were at the beginning, where an earlier cycle counted them. The number of rows at the end, if it is known.
 ///
 /// `readable_from`: the first SCN at which the whole table can be read, if DDL has changed its storage.
 ///
-/// `counts`: rows are counted, and their numbers must add up. Without a delta scan they always are, since that tells whether any
+/// `counts`: rows are counted, and their numbers must add up. Without a delta scan they always are, since that shows whether any
 /// is gone.
 ///
 /// A row that stays and passes a value of a unique key on is given as a delete and an insert, so that every such value
 /// is free when it is taken.
 ///
 /// # Errors
-/// `OMS-SRC-0020` when the numbers of rows do not add up; `OMS-SRC-0008` and `-0019` when a moment cannot be read.
+/// `OMS-SRC-0020` when the numbers of rows do not add up; `OMS-SRC-0008` and `-0019` when an SCN cannot be read.
 pub(super) async fn compare(
     connections: &mut PollConnections,
     scope: &DiffScope,
@@ -83,9 +83,9 @@ pub(super) async fn compare(
     } = connections;
     let at_source = |e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        scn::explained(failed, between.from)
+        scn::explain_refusal(failed, between.from)
     };
-    let counts = counts || scope.reading() == DiffMethod::Difference;
+    let counts = counts || scope.diff_method() == DiffMethod::Difference;
     let before = match (known, scope.count_before(between.from)) {
         (_, None) => Some(0),
         (None, Some(sql)) if counts => Some(count(other, scope, sql, between.from).await?),
@@ -96,21 +96,21 @@ pub(super) async fn compare(
         (Some(before), Some(sql)) => Some(before + count(other, scope, sql, between.from).await?),
         (before, _) => before,
     };
-    let baselines = match (keys, echoes.of(&scope.table.name)) {
+    let baselines = match (keys, echoes.for_table(&scope.table.name)) {
         (Some(reader), Some(echoes)) => Some(PeerBaselines::new(reader, echoes, &scope.table)?),
         _ => None,
     };
     let mut emitter = ChangeEmitter::new(scope, record_encoder, baselines);
     let from = readable_from.unwrap_or(between.from);
     emitter
-        .give_come_and_gone(ScnInterval { from, ..between })
+        .emit_transient_deletes(ScnInterval { from, ..between })
         .await?;
     let columns = &scope.table.columns;
     let mut builder = RowBuilder::new();
     let mut held: Vec<(DiffChange, bool)> = Vec::new();
     let (mut held_bytes, mut inserted, mut deleted, mut flowing) = (0, 0u64, 0u64, false);
-    let prepared = rows.prep(scope.changed(between)).await.map_err(at_source)?;
-    let prepared_earlier = match scope.earlier(between) {
+    let prepared = rows.prep(scope.changed_rows(between)).await.map_err(at_source)?;
+    let prepared_earlier = match scope.before_images(between) {
         Some(sql) => Some(earlier.prep(sql).await.map_err(at_source)?),
         None => None,
     };
@@ -132,7 +132,7 @@ pub(super) async fn compare(
         } else if let Some(earlier) = &mut earlier_result {
             let then = earlier.next().await.map_err(at_source)?;
             let then = then.filter(|then| (0..identified_by).all(|i| then.as_ref(i) == wire.as_ref(2 + i)));
-            let then = then.ok_or_else(|| unpaired(scope, between))?;
+            let then = then.ok_or_else(|| unpaired_images_failure(scope, between))?;
             let before = read(&then, identified_by)?;
             DiffChange::Update { before, after }
         } else {
@@ -140,18 +140,18 @@ pub(super) async fn compare(
             DiffChange::Update { before, after }
         };
         if flowing {
-            emitter.give(change, moved).await?;
+            emitter.emit(change, moved).await?;
             continue;
         }
         held_bytes += change.size();
         held.push((change, moved));
         if held_bytes > HELD_BYTES {
             deleted = delete_gone(other, scope, between, &mut emitter).await?;
-            if let Some(moved) = scope.moved(between) {
+            if let Some(moved) = scope.moved_rows(between) {
                 delete(other, scope, moved, between, &mut emitter).await?;
             }
             for (change, moved) in std::mem::take(&mut held) {
-                emitter.give(change, moved).await?;
+                emitter.emit(change, moved).await?;
             }
             flowing = true;
         }
@@ -162,7 +162,7 @@ pub(super) async fn compare(
     if let Some(earlier) = &mut earlier_result
         && earlier.next().await.map_err(at_source)?.is_some()
     {
-        return Err(unpaired(scope, between).into());
+        return Err(unpaired_images_failure(scope, between).into());
     }
     drop(earlier_result);
     if let Some(prepared) = prepared_earlier {
@@ -176,7 +176,7 @@ pub(super) async fn compare(
         if after.is_none() || before.map(|n| n + inserted) != after {
             deleted = delete_gone(other, scope, between, &mut emitter).await?;
         }
-        emitter.give_all(held).await?;
+        emitter.emit_all(held).await?;
     }
     let Some(before) = before else {
         return Ok(None);
@@ -184,22 +184,22 @@ pub(super) async fn compare(
     let computed = (before + inserted).checked_sub(deleted);
     if computed.is_none() || after.is_some() && after != computed {
         let after = after.map_or_else(|| "an unknown number of".to_owned(), |n| n.to_string());
-        let words = format!(
+        let message = format!(
             "{}: {before} rows at SCN {}, {inserted} inserted, {deleted} deleted, {after} rows at SCN {}",
             scope.table.name, between.from, between.to
         );
-        return Err(Failure::new(codes::src::ROUND_INCONSISTENT, words).into());
+        return Err(Failure::new(codes::src::ROUND_INCONSISTENT, message).into());
     }
     Ok(computed)
 }
 
 /// The two statements that give the images of changed rows did not give the same rows.
-fn unpaired(scope: &DiffScope, between: ScnInterval) -> Failure {
-    let words = format!(
+fn unpaired_images_failure(scope: &DiffScope, between: ScnInterval) -> Failure {
+    let message = format!(
         "{}: the images of the rows that changed between SCN {} and SCN {} are not of the same rows",
         scope.table.name, between.from, between.to
     );
-    Failure::new(codes::src::ROUND_INCONSISTENT, words)
+    Failure::new(codes::src::ROUND_INCONSISTENT, message)
 }
 
 /// Gives the rows that are gone as deleted; how many.
@@ -209,7 +209,7 @@ async fn delete_gone(
     between: ScnInterval,
     emitter: &mut ChangeEmitter<'_, '_>,
 ) -> Result<u64, PollAbort> {
-    match scope.gone(between) {
+    match scope.deleted_rows(between) {
         Some(sql) => delete(conn, scope, sql, between, emitter).await,
         None => Ok(0),
     }
@@ -225,7 +225,7 @@ async fn delete(
 ) -> Result<u64, PollAbort> {
     let at_source = |e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        scn::explained(failed, between.from)
+        scn::explain_refusal(failed, between.from)
     };
     let mut builder = RowBuilder::new();
     let mut deleted = 0;
@@ -234,7 +234,7 @@ async fn delete(
     while let Some(wire) = result.next().await.map_err(at_source)? {
         let before: Row = image(&mut builder, &scope.table.columns, &wire, 0, Side::Source)
             .map_err(|e| e.context(&scope.table.name))?;
-        emitter.give(DiffChange::Delete(before), false).await?;
+        emitter.emit(DiffChange::Delete(before), false).await?;
         deleted += 1;
     }
     emitter.flush().await?;
@@ -246,7 +246,7 @@ async fn delete(
 async fn count(conn: &mut Conn, scope: &DiffScope, sql: String, scn: u64) -> Result<u64, Failure> {
     let counted: Option<u64> = conn.query_first(sql).await.map_err(|e| {
         let failed = failure(e, Side::Source).context(&scope.table.name);
-        scn::explained(failed, scn)
+        scn::explain_refusal(failed, scn)
     })?;
     counted.ok_or_else(|| Failure::new(codes::src::ROUND_INCONSISTENT, "a count without a row"))
 }

@@ -23,7 +23,7 @@ use super::{
     definition::DdlPayload,
     operations::{self, DdlOperation, DdlWatermark},
     own_writes::ReplicatedWrites,
-    past::{RetainedRows, past},
+    past::{RetainedRows, retained_rows},
     probe::{self, PolledScope},
     record_encoder::RecordEncoder,
     rewind::rewound,
@@ -31,18 +31,18 @@ use super::{
     scn,
     selection::{self, SelectionHistory},
     shape::{self, CapturedLayout, DictionaryColumns},
-    statement::{DiffMethod, ScnInterval, delta_probe, scopes, scopes_behind},
+    statement::{DiffMethod, ScnInterval, delta_probe, scopes, scopes_after_ddl},
 };
 
-/// With a delta scan rows are counted in the second round and in each that is so many rounds behind: on a table that was written
+/// With a delta scan rows are counted in the second polling cycle and then once in so many: on a table that was written
 /// to, counting costs more than the rest. Not in the first, which is the one that others wait for.
-const COUNTED: u64 = 64;
+const CYCLES_PER_COUNT: u64 = 64;
 
-/// What `@@version_comment` begins with where delta scans were tried. Nothing documents them, and an update that one leaves out
+/// The prefix of `@@version_comment` where delta scans were tried. Nothing documents them, and an update that one leaves out
 /// would be noticed by no count, so no other server is trusted with them: not a cluster with the same kernel either.
-const TRIED: &str = "OceanBase 4.3.5.3 seekdb";
+const TESTED_DELTA_SCAN_VERSION: &str = "OceanBase 4.3.5.3 seekdb";
 
-type Records = mpsc::Sender<Result<CapturedRecord, Failure>>;
+type RecordSender = mpsc::Sender<Result<CapturedRecord, Failure>>;
 
 /// Polls a source for changes, starting at a position.
 pub(super) struct SnapshotPoller<'s> {
@@ -52,18 +52,18 @@ pub(super) struct SnapshotPoller<'s> {
     added: BTreeSet<TableName>,
     /// The project, if what its family writes there is left out.
     own: Option<&'s ProjectId>,
-    records: &'s Records,
+    records: &'s RecordSender,
     connections: PollConnections,
     lower_case: bool,
-    /// Behind what was given last.
+    /// The position after the last emitted record.
     from: ScnPosition,
-    /// What the tables were like at that moment. `None`: only the source knows, and has others now.
+    /// The table layout at that position. `None`: only the source knows, and has others now.
     known: Option<(CapturedLayout, Vec<PolledScope>)>,
     reading: DiffMethod,
     rounds: u64,
-    /// Up to this moment all DDL statements are known.
+    /// Up to this SCN all DDL statements are known.
     seen: u64,
-    /// What the tables were like when they were looked at.
+    /// The table layout that was last read, with its watermark.
     looked: Option<(DdlWatermark, CapturedLayout)>,
 }
 
@@ -76,13 +76,13 @@ pub(super) enum PollOutcome {
 }
 
 impl<'s> SnapshotPoller<'s> {
-    /// Begins behind a position that was checked.
+    /// Begins after a position that was checked.
     pub(super) async fn open(
         endpoint: &Endpoint,
         (tables, own): (&'s CapturedTables, Option<&'s ProjectId>),
         history: &'s SelectionHistory,
         from: ScnPosition,
-        records: &'s Records,
+        records: &'s RecordSender,
     ) -> Result<Self, Failure> {
         let mut connections = PollConnections {
             rows: connect_for_images(endpoint, Side::Source).await?,
@@ -98,7 +98,7 @@ impl<'s> SnapshotPoller<'s> {
         let added = history
             .resume(&mut connections.other, tables, &shape, &from)
             .await?;
-        let reading = find_reading(&mut connections.other, shape.names().next()).await?;
+        let reading = detect_diff_method(&mut connections.other, shape.names().next()).await?;
         let mut rounds = Self {
             tables,
             history,
@@ -114,21 +114,21 @@ impl<'s> SnapshotPoller<'s> {
             looked: None,
             from,
         };
-        if (!tables.has_ddl() || shape.is_of(&rounds.from))
+        if (!tables.has_ddl() || shape.matches_position(&rounds.from))
             && let Some(schemas) = rounds.schemas(&shape).await?
-            // Both are of the same moment.
-            && rounds.look().await? == shape
+            // Both are of the same SCN.
+            && rounds.current_layout().await? == shape
         {
-            rounds.know(shape, &schemas)?;
+            rounds.set_layout(shape, &schemas)?;
         }
         Ok(rounds)
     }
 
     /// Looks at the tables, or remembers what they are like as long as nothing is defined.
-    async fn look(&mut self) -> Result<CapturedLayout, Failure> {
+    async fn current_layout(&mut self) -> Result<CapturedLayout, Failure> {
         let conn = &mut self.connections.other;
         if let Some((mark, shape)) = &self.looked
-            && mark.holds(conn).await?
+            && mark.is_current(conn).await?
         {
             return Ok(shape.clone());
         }
@@ -154,8 +154,8 @@ impl<'s> SnapshotPoller<'s> {
         }
     }
 
-    /// Goes on with tables that are like this.
-    fn know(&mut self, shape: CapturedLayout, schemas: &[Arc<TableSchema>]) -> Result<(), Failure> {
+    /// Continues with this table layout.
+    fn set_layout(&mut self, shape: CapturedLayout, schemas: &[Arc<TableSchema>]) -> Result<(), Failure> {
         let mut all = Vec::new();
         for schema in schemas {
             for scope in scopes(schema, &shape.partitions(&schema.name), self.reading)? {
@@ -176,42 +176,42 @@ impl<'s> SnapshotPoller<'s> {
         if to <= self.from.scn {
             return Ok(PollOutcome::Nothing);
         }
-        // What the tables are like is asked for behind the round's end and behind its last read: whatever was
+        // The table layout is read after the cycle's end and after its last read: whatever was
         // done to them before either shows.
-        let now = self.look().await?;
+        let now = self.current_layout().await?;
         if !self.tables.has_ddl() {
-            return self.round(to, &now).await;
+            return self.run_cycle(to, &now).await;
         }
         let all = operations::read(&mut self.connections.other, self.from.scn, self.lower_case).await?;
         if all.last().is_some_and(|last| last.at.scn > to) {
-            // The tables may be those of behind the round's end.
+            // The layout may be newer than the cycle's end.
             return Ok(PollOutcome::Nothing);
         }
         self.seen = to;
-        let Some(statements) = operations::lasting(&all, self.from.defined, to) else {
+        let Some(statements) = operations::lasting_statements(&all, self.from.defined, to) else {
             return Ok(PollOutcome::Nothing);
         };
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
         if same && statements.is_empty() && self.from.defined.is_none() {
-            self.round(to, &now).await
+            self.run_cycle(to, &now).await
         } else {
-            self.cross(to, now, &all, &statements).await
+            self.cross_ddl(to, now, &all, &statements).await
         }
     }
 
-    /// Whether the tables were redefined while a round read them. One that was renamed and has its old name again looks
-    /// as before: what it refused tells.
-    async fn was_defined(
+    /// Whether the tables were redefined while a polling cycle read them. One that was renamed and has its old name again looks
+    /// as before: only the refused read shows it.
+    async fn was_redefined(
         &mut self,
         before: &CapturedLayout,
         refused: Option<&Failure>,
     ) -> Result<bool, Failure> {
-        if self.look().await? != *before {
+        if self.current_layout().await? != *before {
             return Ok(true);
         }
         let Some(refused) = refused else { return Ok(false) };
         if refused.code() == codes::src::REDEFINED {
-            // A storage that is replaced already, by a statement that takes effect in a moment.
+            // A storage that is replaced already, by a statement that is about to take effect.
             tracing::warn!("tables are being redefined: {refused}");
             return Ok(true);
         }
@@ -220,8 +220,8 @@ impl<'s> SnapshotPoller<'s> {
         Ok(!since.is_empty())
     }
 
-    /// A round between moments at which the tables are the same.
-    async fn round(&mut self, to: u64, now: &CapturedLayout) -> Result<PollOutcome, PollAbort> {
+    /// Runs a polling cycle between two SCNs with the same table layout.
+    async fn run_cycle(&mut self, to: u64, now: &CapturedLayout) -> Result<PollOutcome, PollAbort> {
         let Some((known, mut compared)) = self.known.take() else {
             return Err(Failure::new(codes::src::REDEFINED, "the tables are not known").into());
         };
@@ -231,22 +231,22 @@ impl<'s> SnapshotPoller<'s> {
             from: self.from.scn,
             to,
         };
-        let counts = self.rounds % COUNTED == 1;
+        let counts = self.rounds % CYCLES_PER_COUNT == 1;
         let crossing = DdlCrossing::default();
         let done = self
             .compare_all(&mut compared, (between, &crossing), counts, &mut record_encoder)
             .await;
-        let failed = explicable(done)?;
-        // Rows of a table that is redefined meanwhile do not add up, or are refused: that is the reason to tell then.
+        let failed = explicable_failure(done)?;
+        // Rows of a table that is redefined meanwhile do not add up, or are refused: that is the reason to report then.
         if self.tables.has_ddl() {
-            if self.was_defined(&known, failed.as_ref()).await? {
-                record_encoder.void().await?;
+            if self.was_redefined(&known, failed.as_ref()).await? {
+                record_encoder.abort_cycle().await?;
                 let fresh = compared.into_iter().map(|polled| PolledScope::from(polled.scope));
                 self.known = Some((known, fresh.collect()));
                 return Ok(PollOutcome::Nothing);
             }
         } else {
-            self.look().await?.must_equal(&known)?;
+            self.current_layout().await?.must_equal(&known)?;
         }
         if let Some(failure) = &failed
             && self.reading == DiffMethod::Delta
@@ -265,7 +265,7 @@ impl<'s> SnapshotPoller<'s> {
         if let Some(failure) = failed {
             return Err(failure.into());
         }
-        if !known.is_of(&self.from) {
+        if !known.matches_position(&self.from) {
             // It may count rows of removed tables.
             self.from.proof = ContinuityProof::default();
         }
@@ -285,7 +285,7 @@ impl<'s> SnapshotPoller<'s> {
         self.added.clear();
     }
 
-    /// The proof after a round, but for its number of rows.
+    /// The proof after a polling cycle, but for its number of rows.
     async fn next_proof(
         &mut self,
         changes: &RecordEncoder<'_>,
@@ -304,7 +304,7 @@ impl<'s> SnapshotPoller<'s> {
             Some(proof) if proof.as_of == since && changes.is_empty() && self.own.is_none() => {
                 ScnProof { as_of: to, ..proof }
             }
-            Some(proof) if to.saturating_sub(proof.as_of) < continuity::RENEWAL => proof,
+            Some(proof) if to.saturating_sub(proof.as_of) < continuity::PROOF_RENEWAL_NS => proof,
             _ => {
                 let names: Vec<TableName> = shape.names().cloned().collect();
                 continuity::newest_row(&mut self.connections.other, &names, to).await?
@@ -324,7 +324,7 @@ impl<'s> SnapshotPoller<'s> {
             None => ReplicatedWrites::default(),
         };
         // The groups are fixed, so that the server keeps the plans of those in which nothing changes.
-        for group in all.chunks_mut(probe::GROUP) {
+        for group in all.chunks_mut(probe::SCOPES_PER_PROBE) {
             let probed: Vec<(usize, &PolledScope)> = group
                 .iter()
                 .enumerate()
@@ -363,7 +363,7 @@ impl<'s> SnapshotPoller<'s> {
         let name = &polled.scope.table.name;
         !polled.is_busy
             && polled.scope.can_be_probed()
-            && echoes.of(name).is_none()
+            && echoes.for_table(name).is_none()
             && !self.added.contains(name)
     }
 
@@ -376,9 +376,9 @@ impl<'s> SnapshotPoller<'s> {
 
     /// DDL statements, with the rows that they found and those that they left.
     ///
-    /// It ends in front of the first statement that demands something of the rows, if they can be given up to there; the next pass begins
+    /// It ends before the first statement that demands something of the rows, if they can be given up to there; the next pass begins
     /// with it.
-    async fn cross(
+    async fn cross_ddl(
         &mut self,
         to: u64,
         now: CapturedLayout,
@@ -388,13 +388,16 @@ impl<'s> SnapshotPoller<'s> {
         let Some(schemas) = self.schemas(&now).await? else {
             return Ok(PollOutcome::Nothing);
         };
-        // A server goes by a statement a moment after it took effect.
+        // A server applies a statement shortly after it took effect.
         let mut there = shape::columns(&mut self.connections.other, self.tables, to).await?;
         there.retain(|name, _| now.storage(name).is_some());
         if !is_up_to_date(&schemas, &there) {
             return Ok(PollOutcome::Nothing);
         }
-        let (to, tables) = match self.demanded(&now, &there, statements, &schemas).await? {
+        let (to, tables) = match self
+            .before_first_constraint(&now, &there, statements, &schemas)
+            .await?
+        {
             Some(found) => found,
             None => (to, schemas.clone()),
         };
@@ -407,7 +410,7 @@ impl<'s> SnapshotPoller<'s> {
             if let Some(storage) = now.storage(&schema.name)
                 && !self.added.contains(&schema.name)
             {
-                let past = past(&schema.name, then.get(&schema.name), storage, &since);
+                let past = retained_rows(&schema.name, then.get(&schema.name), storage, &since);
                 pasts.insert(schema.name.clone(), past);
             }
         }
@@ -424,7 +427,7 @@ impl<'s> SnapshotPoller<'s> {
             };
             self.define(&record_encoder, &definition, statement.at).await?;
         }
-        // Behind all others, and known by the last of them.
+        // After all others, and known by the last of them.
         let first = ScnStatement {
             scn: self.from.scn,
             place: 0,
@@ -450,15 +453,15 @@ impl<'s> SnapshotPoller<'s> {
         }
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
         if same && crossing.is_plain() && pasts.values().all(|past| *past == RetainedRows::Whole) {
-            return self.round(to, &now).await;
+            return self.run_cycle(to, &now).await;
         }
-        self.rows_behind(to, now, (&schemas, &tables), (&pasts, &crossing), record_encoder)
+        self.rows_after_ddl(to, now, (&schemas, &tables), (&pasts, &crossing), record_encoder)
             .await
     }
 
-    /// The moment in front of the first statement that demands something of the rows, and the tables as they were then. `None`: there is no
-    /// such statement, or rows of that moment cannot be read any more.
-    async fn demanded(
+    /// The SCN before the first statement that demands something of the rows, and the tables as they were then. `None`: there is no
+    /// such statement, or rows of that SCN cannot be read any more.
+    async fn before_first_constraint(
         &mut self,
         now: &CapturedLayout,
         present: &DictionaryColumns,
@@ -466,7 +469,7 @@ impl<'s> SnapshotPoller<'s> {
         schemas: &[Arc<TableSchema>],
     ) -> Result<Option<(u64, Vec<Arc<TableSchema>>)>, PollAbort> {
         let conn = &mut self.connections.other;
-        for statement in statements.iter().filter(|statement| statement.demands()) {
+        for statement in statements.iter().filter(|statement| statement.validates_rows()) {
             let before = statement.at.scn - 1;
             // Of one commit all statements are given, or none.
             if before <= self.from.scn || self.from.defined.is_some_and(|last| last.scn > before) {
@@ -503,9 +506,9 @@ impl<'s> SnapshotPoller<'s> {
         Ok(())
     }
 
-    /// Gives the rows behind the statements, compared with what those made of the earlier ones. The tables: as they are now, and as they are
-    /// at the end of the round.
-    async fn rows_behind(
+    /// Gives the rows after the statements, compared with what those made of the earlier ones. The tables: as they are now, and as they are
+    /// at the end of the polling cycle.
+    async fn rows_after_ddl(
         &mut self,
         to: u64,
         now: CapturedLayout,
@@ -516,7 +519,7 @@ impl<'s> SnapshotPoller<'s> {
         let mut compared = Vec::new();
         for schema in tables {
             let past = pasts.get(&schema.name).unwrap_or(&RetainedRows::Lost);
-            for scope in scopes_behind(schema, &now.partitions(&schema.name), past)? {
+            for scope in scopes_after_ddl(schema, &now.partitions(&schema.name), past)? {
                 compared.push(PolledScope::from(scope));
             }
         }
@@ -527,9 +530,9 @@ impl<'s> SnapshotPoller<'s> {
         let done = self
             .compare_all(&mut compared, (between, crossing), true, &mut record_encoder)
             .await;
-        let failed = explicable(done)?;
-        if self.was_defined(&now, failed.as_ref()).await? {
-            record_encoder.void().await?;
+        let failed = explicable_failure(done)?;
+        if self.was_redefined(&now, failed.as_ref()).await? {
+            record_encoder.abort_cycle().await?;
             return Ok(PollOutcome::Nothing);
         }
         if let Some(failure) = failed {
@@ -539,7 +542,7 @@ impl<'s> SnapshotPoller<'s> {
         self.from.proof = ContinuityProof::default();
         if schemas == tables {
             self.adopt(&now);
-            self.know(now, schemas)?;
+            self.set_layout(now, schemas)?;
         } else {
             // What they looked like then has no digest; the source is asked again.
             self.from.shape = match self.added.is_empty() {
@@ -567,8 +570,8 @@ fn is_up_to_date(schemas: &[Arc<TableSchema>], there: &DictionaryColumns) -> boo
         })
 }
 
-/// What another look at the source may explain; ends with anything else.
-fn explicable(done: Result<(), PollAbort>) -> Result<Option<Failure>, PollAbort> {
+/// Passes on the failures that a schema change may explain; aborts on any other.
+fn explicable_failure(done: Result<(), PollAbort>) -> Result<Option<Failure>, PollAbort> {
     match done {
         Ok(()) => Ok(None),
         Err(PollAbort::Failed(failure)) if !failure.is_transient() => Ok(Some(failure)),
@@ -581,11 +584,11 @@ fn is_refused(failure: &Failure) -> bool {
     [codes::src::STATEMENT_FAILED, codes::src::LOG_PURGED].contains(&failure.code())
 }
 
-/// Looks how the server can find changed rows, by one of the tables.
-async fn find_reading(conn: &mut Conn, table: Option<&TableName>) -> Result<DiffMethod, Failure> {
+/// Detects how the server can find changed rows, by trying one of the tables.
+async fn detect_diff_method(conn: &mut Conn, table: Option<&TableName>) -> Result<DiffMethod, Failure> {
     let at = |e| failure(e, Side::Source).context("how changed rows can be found");
     let kernel: Option<String> = conn.query_first("SELECT @@version_comment").await.map_err(at)?;
-    let was_tried = kernel.is_some_and(|k| k.starts_with(TRIED));
+    let was_tried = kernel.is_some_and(|k| k.starts_with(TESTED_DELTA_SCAN_VERSION));
     let Some(table) = table.filter(|_| was_tried) else {
         return Ok(DiffMethod::Difference);
     };

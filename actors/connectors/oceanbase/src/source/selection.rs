@@ -80,7 +80,7 @@ impl SelectionHistory {
 
     /// Finds the tables of a position, removed ones included. `now` is the layout of `tables`. `None`: one of them was
     /// redefined or dropped since.
-    pub(super) async fn covered(
+    pub(super) async fn layout_at(
         &self,
         conn: &mut Conn,
         tables: &CapturedTables,
@@ -95,13 +95,13 @@ impl SelectionHistory {
         if tables.has_ddl() {
             // Tables that were created since are not the position's.
             let then = shape::storage(conn, &wider, Some(at.scn)).await?;
-            all = all.only(|name| then.contains_key(name));
+            all = all.restricted_to(|name| then.contains_key(name));
         }
-        Ok(self.matching(&all, tables, at))
+        Ok(self.layout_matching(&all, tables, at))
     }
 
     /// Undoes the changes, newest first, until the selected tables of `all` have the position's digest.
-    fn matching(
+    fn layout_matching(
         &self,
         all: &CapturedLayout,
         tables: &CapturedTables,
@@ -110,13 +110,13 @@ impl SelectionHistory {
         let mut was_selected: BTreeMap<&TableName, bool> = BTreeMap::new();
         let mut changes = self.since(at).iter().rev();
         loop {
-            let layout = all.clone().only(|name| {
+            let layout = all.clone().restricted_to(|name| {
                 was_selected
                     .get(name)
                     .copied()
                     .unwrap_or_else(|| tables.has(name))
             });
-            if layout.is_of(at) {
+            if layout.matches_position(at) {
                 return Some(layout);
             }
             let change = changes.next()?;
@@ -137,10 +137,10 @@ impl SelectionHistory {
         at: &ScnPosition,
     ) -> Result<BTreeSet<TableName>, Failure> {
         let mut added = self.added_since(at);
-        if now.is_of(at) || tables.has_ddl() && added.is_empty() {
+        if now.matches_position(at) || tables.has_ddl() && added.is_empty() {
             return Ok(BTreeSet::new());
         }
-        match self.covered(conn, tables, now, at).await? {
+        match self.layout_at(conn, tables, now, at).await? {
             Some(covered) => added.retain(|name| covered.storage(name).is_none()),
             None if tables.has_ddl() => {}
             None => self.check_remaining(conn, tables, now, at).await?,
@@ -159,7 +159,7 @@ impl SelectionHistory {
         now: &CapturedLayout,
         at: &ScnPosition,
     ) -> Result<(), Failure> {
-        match self.covered(conn, tables, now, at).await? {
+        match self.layout_at(conn, tables, now, at).await? {
             Some(_) => Ok(()),
             None => self.check_remaining(conn, tables, now, at).await,
         }
@@ -222,13 +222,13 @@ async fn redefined_after(
 }
 
 /// A table's storage, and its columns in the order of their names.
-type Definition = (shape::TableStorage, Vec<shape::DictionaryColumn>);
+type StoredDefinition = (shape::TableStorage, Vec<shape::DictionaryColumn>);
 
 async fn definitions(
     conn: &mut Conn,
     tables: &CapturedTables,
     scn: u64,
-) -> Result<BTreeMap<TableName, Definition>, Failure> {
+) -> Result<BTreeMap<TableName, StoredDefinition>, Failure> {
     let stored = shape::storage(conn, tables, Some(scn)).await?;
     let mut all_columns = shape::columns(conn, tables, scn).await?;
     let mut found = BTreeMap::new();
@@ -282,8 +282,8 @@ mod tests {
         assert_eq!(SelectionHistory::default().shape("abc"), "abc");
         assert_eq!(history(&[(true, "b"), (false, "a")]).shape("abc"), "abc@2");
         let (plain, numbered) = (position("a", None), position("a", Some(2)));
-        assert!(layout("a").is_of(&plain) && layout("a").is_of(&numbered));
-        assert!(!layout("a b").is_of(&numbered));
+        assert!(layout("a").matches_position(&plain) && layout("a").matches_position(&numbered));
+        assert!(!layout("a b").matches_position(&numbered));
         assert_eq!(without_digest(&plain), "");
         assert_eq!(without_digest(&numbered), "@2");
     }
@@ -303,7 +303,8 @@ mod tests {
     fn former_lists_are_found_by_their_digests() {
         let history = history(&[(true, "c"), (false, "a"), (true, "d")]);
         let present = CapturedTables::these(names("b c d"));
-        let found = |existing: &str, at: &ScnPosition| history.matching(&layout(existing), &present, at);
+        let found =
+            |existing: &str, at: &ScnPosition| history.layout_matching(&layout(existing), &present, at);
         for (tables, change) in [
             ("a b", None),
             ("a b c", Some(1)),
@@ -325,7 +326,7 @@ mod tests {
     fn a_predicate_is_undone_like_a_list() {
         let history = history(&[(true, "b")]);
         let present = CapturedTables::selected(["d".to_owned()], Arc::new(|_: &TableName| true));
-        let found = history.matching(&layout("a b"), &present, &position("a", None));
+        let found = history.layout_matching(&layout("a b"), &present, &position("a", None));
         assert_eq!(found, Some(layout("a")));
     }
 

@@ -13,11 +13,11 @@ use super::{scn, selection};
 
 /// Storage of tables and of their partitions. A table that is truncated, rebuilt or made again under its name, and a
 /// partition that comes, goes or is truncated, has other numbers here.
-const STORAGE: &str = "SELECT OWNER, OBJECT_NAME, IFNULL(SUBOBJECT_NAME, ''), OBJECT_TYPE, \
+const STORAGE_QUERY: &str = "SELECT OWNER, OBJECT_NAME, IFNULL(SUBOBJECT_NAME, ''), OBJECT_TYPE, \
     CONCAT(OBJECT_ID, '/', IFNULL(DATA_OBJECT_ID, 0)) FROM oceanbase.DBA_OBJECTS";
 const STORAGE_OF: &str =
     " WHERE OBJECT_TYPE IN ('TABLE', 'TABLE PARTITION', 'TABLE SUBPARTITION') AND OWNER ";
-const COLUMNS: &str = "SELECT table_schema, table_name, column_name, column_type, is_nullable, \
+const COLUMNS_QUERY: &str = "SELECT table_schema, table_name, column_name, column_type, is_nullable, \
     IFNULL(collation_name, ''), IFNULL(extra, '') FROM information_schema.columns WHERE table_schema ";
 const COLUMNS_IN_ORDER: &str = " ORDER BY table_schema, table_name, ordinal_position";
 
@@ -49,7 +49,7 @@ pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<Cap
     }
     if let Some(list) = databases(tables) {
         let columns: Vec<(String, String, String, String, String, String, String)> = conn
-            .query(format!("{COLUMNS}{list}{COLUMNS_IN_ORDER}"))
+            .query(format!("{COLUMNS_QUERY}{list}{COLUMNS_IN_ORDER}"))
             .await
             .map_err(at_source)?;
         for (database, table, name, ty, nullable, collation, extra) in columns {
@@ -67,13 +67,13 @@ pub(super) async fn read(conn: &mut Conn, tables: &CapturedTables) -> Result<Cap
             return Err(Failure::new(codes::src::TABLE_MISSING, missing.join(", ")));
         }
     }
-    Ok(CapturedLayout::of(found))
+    Ok(CapturedLayout::from_tables(found))
 }
 
-/// What the followed tables are stored as, now or as of a moment.
+/// Reads the storage of the captured tables, now or as of an SCN.
 ///
 /// # Errors
-/// `OMS-SRC-0008` for a moment that is not kept any more.
+/// `OMS-SRC-0008` for an SCN that is not kept any more.
 pub(super) async fn storage(
     conn: &mut Conn,
     tables: &CapturedTables,
@@ -84,10 +84,10 @@ pub(super) async fn storage(
         return Ok(found);
     };
     let moment = as_of.map_or_else(String::new, |scn| format!(" AS OF SNAPSHOT {scn}"));
-    let query = format!("{STORAGE}{moment}{STORAGE_OF}{list}");
+    let query = format!("{STORAGE_QUERY}{moment}{STORAGE_OF}{list}");
     let all: Vec<(String, String, String, String, String)> =
         conn.query(query).await.map_err(|e| match as_of {
-            Some(scn) => scn::explained(at_source(e), scn),
+            Some(scn) => scn::explain_refusal(at_source(e), scn),
             None => at_source(e),
         })?;
     for (database, table, part, kind, numbers) in all {
@@ -111,10 +111,10 @@ pub(super) struct DictionaryColumn {
 /// The columns of tables, in no order.
 pub(super) type DictionaryColumns = BTreeMap<TableName, Vec<DictionaryColumn>>;
 
-/// The columns of the followed tables as of a moment, in no order; also those of indexes and views.
+/// The columns of the captured tables as of an SCN, in no order; also those of indexes and views.
 ///
 /// # Errors
-/// `OMS-SRC-0008` for a moment that is not kept any more.
+/// `OMS-SRC-0008` for an SCN that is not kept any more.
 pub(super) async fn columns(
     conn: &mut Conn,
     tables: &CapturedTables,
@@ -135,7 +135,7 @@ pub(super) async fn columns(
     let all: Vec<(String, String, String, i64, String)> = conn
         .query(query)
         .await
-        .map_err(|e| scn::explained(at_source(e), scn))?;
+        .map_err(|e| scn::explain_refusal(at_source(e), scn))?;
     for (database, table, name, nullable, ty) in all {
         let table = TableName::new(database, table);
         if tables.has(&table) {
@@ -169,8 +169,8 @@ fn databases(tables: &CapturedTables) -> Option<String> {
 }
 
 impl CapturedLayout {
-    fn of(tables: BTreeMap<TableName, TableShape>) -> Self {
-        let mut digest = Digest::default();
+    fn from_tables(tables: BTreeMap<TableName, TableShape>) -> Self {
+        let mut digest = Fnv128::default();
         for (name, shape) in &tables {
             digest.add(&name.database);
             digest.add(&name.table);
@@ -190,7 +190,7 @@ impl CapturedLayout {
     /// Of tables that differ only in their names.
     #[cfg(test)]
     pub(super) fn of_names(names: Vec<TableName>) -> Self {
-        Self::of(
+        Self::from_tables(
             names
                 .into_iter()
                 .map(|name| (name, TableShape::default()))
@@ -204,10 +204,10 @@ impl CapturedLayout {
     }
 
     /// Of some tables only.
-    pub(super) fn only(self, wanted: impl Fn(&TableName) -> bool) -> Self {
+    pub(super) fn restricted_to(self, wanted: impl Fn(&TableName) -> bool) -> Self {
         let mut tables = self.tables;
         tables.retain(|name, _| wanted(name));
-        Self::of(tables)
+        Self::from_tables(tables)
     }
 
     /// Their names.
@@ -215,7 +215,7 @@ impl CapturedLayout {
         self.tables.keys()
     }
 
-    /// What a table is stored as; `None`: it is not followed.
+    /// A table's storage; `None`: it is not captured.
     pub(super) fn storage(&self, table: &TableName) -> Option<&TableStorage> {
         self.tables.get(table).map(|shape| &shape.storage)
     }
@@ -226,18 +226,18 @@ impl CapturedLayout {
     }
 
     /// Whether a position was taken with exactly these tables and definitions.
-    pub(super) fn is_of(&self, then: &ScnPosition) -> bool {
+    pub(super) fn matches_position(&self, then: &ScnPosition) -> bool {
         self.digest == selection::digest_of(then)
     }
 
     /// The refusal of a position at which the tables were otherwise: `OMS-SRC-0019`.
     pub(super) fn redefined_since(&self, then: &ScnPosition) -> Failure {
         let names: Vec<String> = self.tables.keys().take(20).map(TableName::to_string).collect();
-        let words = format!(
+        let message = format!(
             "since {then} at least one of the captured tables was redefined: {}",
             names.join(", ")
         );
-        Failure::new(codes::src::REDEFINED, words)
+        Failure::new(codes::src::REDEFINED, message)
     }
 
     /// Refuses what lies between two looks at the tables unless nothing changed.
@@ -277,15 +277,15 @@ fn literal(text: &str) -> String {
 }
 
 /// FNV-1a of 128 bits: the same on every node and in every release, as positions are kept.
-struct Digest(u128);
+struct Fnv128(u128);
 
-impl Default for Digest {
+impl Default for Fnv128 {
     fn default() -> Self {
         Self(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d)
     }
 }
 
-impl Digest {
+impl Fnv128 {
     /// Adds a text and its end, which no text holds.
     fn add(&mut self, text: &str) {
         for byte in text.bytes().chain([0xff]) {
@@ -313,7 +313,7 @@ mod tests {
                 .map(|c| [*c, "int(11)", "NO", "", ""].map(str::to_owned))
                 .collect(),
         };
-        CapturedLayout::of([(TableName::new("d", "t"), one)].into())
+        CapturedLayout::from_tables([(TableName::new("d", "t"), one)].into())
     }
 
     #[test]
@@ -342,7 +342,7 @@ mod tests {
                 defined: None,
                 proof: oms_core::ContinuityProof::default(),
             };
-            assert!(same.is_of(&then) && !other.is_of(&then));
+            assert!(same.matches_position(&then) && !other.matches_position(&then));
             assert_eq!(other.redefined_since(&then).code(), codes::src::REDEFINED);
         }
     }
@@ -367,10 +367,10 @@ mod tests {
     #[test]
     fn the_digest_is_that_of_its_definition() {
         // Of no text at all: the offset basis; positions of earlier releases stay valid.
-        assert_eq!(Digest::default().text(), "6c62272e07bb014262b821756295c58d");
-        let mut one = Digest::default();
+        assert_eq!(Fnv128::default().text(), "6c62272e07bb014262b821756295c58d");
+        let mut one = Fnv128::default();
         one.add("ab");
-        let mut two = Digest::default();
+        let mut two = Fnv128::default();
         two.add("a");
         two.add("b");
         assert_ne!(one.text(), two.text());

@@ -7,38 +7,39 @@ use std::sync::Arc;
 
 use oms_core::{Column, ColumnType, Failure, Key, TableName, TableSchema, codes};
 use oms_mysql::snapshot::image_list;
+pub(crate) use oms_sql::quote_identifier as quoted;
 
 use super::past::RetainedRows;
 
-/// The tables themselves are read. By itself the server may take any index, and one that was made behind a moment is
-/// refused when it is asked for that moment, with the error of a table that was redefined.
-const WHOLE: &str = "/*+ FULL(n) FULL(o) */ ";
+/// The tables themselves are read. By itself the server may take any index, and one that was made after an SCN is
+/// refused when it is asked for that SCN, with the error of a table that was redefined.
+const FULL_SCAN_HINT: &str = "/*+ FULL(n) FULL(o) */ ";
 /// The key that OceanBase gives to rows of tables without one, and what shows it.
-pub(crate) const HIDDEN: &str = "__pk_increment";
-pub(crate) const WHOLE_WITH_HIDDEN: &str =
+pub(crate) const HIDDEN_KEY: &str = "__pk_increment";
+pub(crate) const FULL_SCAN_WITH_HIDDEN_KEY: &str =
     "/*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
 const WHOLE_BY_DELTA: &str = "/*+ FULL(d) FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ ";
-/// What makes a read of one moment with a condition on `ora_rowscn` a delta scan: only when it is selected does the kernel
+/// The column that makes a read at one SCN with a condition on `ora_rowscn` a delta scan: only when it is selected does the kernel
 /// read the changes alone, and rows that are gone with them. `N`: the row is there; `O`: it is gone.
-const FATE: &str = "d.OLD_NEW$$";
+const DELTA_SCAN_COLUMN: &str = "d.OLD_NEW$$";
 
 /// How changed rows are found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiffMethod {
-    /// By looking at the number of each row's last change, and at both moments for what is gone.
+    /// By the SCN of each row's last change, and by comparing both SCNs for deleted rows.
     Difference,
     /// By the kernel's delta scan, which reads the changes alone.
     Delta,
 }
 
-/// Asks for the changes of a table since a moment until that same moment: an answer means that the server has a delta scan.
+/// Asks for the changes of a table since an SCN until that same SCN: an answer means that the server has a delta scan.
 pub(super) fn delta_probe(table: &TableName, scn: u64) -> String {
     format!(
-        "SELECT {WHOLE_BY_DELTA}{FATE} FROM {table} AS OF SNAPSHOT {scn} d WHERE d.ora_rowscn > {scn} LIMIT 1"
+        "SELECT {WHOLE_BY_DELTA}{DELTA_SCAN_COLUMN} FROM {table} AS OF SNAPSHOT {scn} d WHERE d.ora_rowscn > {scn} LIMIT 1"
     )
 }
 
-/// What one query of a probe for changes tells about a scope.
+/// The fact about a scope that one query of a change probe returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProbeFact {
     /// Gives a row if one was written since the beginning; with a delta scan, also if one was deleted.
@@ -64,16 +65,16 @@ pub(super) struct DiffScope {
     /// Whether the two images of a row have to be asked for apart.
     apart: bool,
     reading: DiffMethod,
-    earlier: Earlier,
+    earlier: BaselineRows,
     /// Numbers of commits whose rows are left out, as a list of SQL; empty: none.
     left_out: String,
 }
 
-/// Which rows of the beginning are compared with those of the end.
+/// The rows at the first SCN that are compared with those at the second.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Earlier {
+enum BaselineRows {
     All,
-    /// Those of some partitions: the clause that selects them.
+    /// The rows of some partitions: the clause that selects them.
     Of(String),
     /// None: all rows of the end are new.
     None,
@@ -82,23 +83,19 @@ enum Earlier {
 /// The start and end SCNs of a polling cycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ScnInterval {
-    /// Everything committed at or before it was in earlier rounds.
+    /// Everything committed at or before it was in earlier polling cycles.
     pub(super) from: u64,
-    /// Everything committed at or before it, and nothing else, is in this round or an earlier one.
+    /// Everything committed at or before it, and nothing else, is in this cycle or an earlier one.
     pub(super) to: u64,
 }
 
-/// Whether values of this column may be stored beside their row. A statement that gives such a value of both moments
+/// Whether values of this column may be stored beside their row. A statement that gives such a value of both SCNs
 /// ends with error 4016 as soon as it was updated in between.
-fn is_beside(column: &Column) -> bool {
+fn may_be_out_of_row(column: &Column) -> bool {
     matches!(
         column.ty,
         ColumnType::Text { .. } | ColumnType::Blob { .. } | ColumnType::Json | ColumnType::Geometry { .. }
     )
-}
-
-pub(crate) fn quoted(name: &str) -> String {
-    format!("`{}`", name.replace('`', "``"))
 }
 
 /// The scopes of a table with these partitions.
@@ -113,7 +110,7 @@ pub(super) fn scopes(
     scopes_by(table.row_key(), table, partitions, reading)
 }
 
-/// The same, with rows identified by this key of the table, or by the hidden one.
+/// The scopes of a table, with rows identified by this key of the table, or by the hidden one.
 fn scopes_by(
     key: Option<&Key>,
     table: &Arc<TableSchema>,
@@ -123,8 +120,8 @@ fn scopes_by(
     let name = |index: usize| {
         let column = table.columns.get(index).map(|c| quoted(&c.name));
         column.ok_or_else(|| {
-            let words = format!("{}: a key has a column that the table lacks", table.name);
-            Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+            let message = format!("{}: a key has a column that the table lacks", table.name);
+            Failure::new(codes::schema::DEFINITION_DIFFERS, message)
         })
     };
     let mut identity = Vec::new();
@@ -139,11 +136,11 @@ fn scopes_by(
     for other in table.keys.iter().filter(|other| Some(*other) != key) {
         for part in &other.parts {
             moved.push(match part.column {
-                Some(column) if !table.columns.get(column).is_some_and(is_beside) => {
+                Some(column) if !table.columns.get(column).is_some_and(may_be_out_of_row) => {
                     let column = name(column)?;
                     format!("NOT (n.{column} <=> o.{column})")
                 }
-                // Of an expression it cannot be told without evaluating it, and of what is stored beside the row not in
+                // Of an expression it cannot be known without evaluating it, and of what is stored beside the row not in
                 // one statement: any change may move it.
                 _ => "TRUE".to_owned(),
             });
@@ -154,15 +151,15 @@ fn scopes_by(
         partition: String::new(),
         identity,
         moves: (!moved.is_empty()).then(|| moved.join(" OR ")),
-        apart: table.columns.iter().any(is_beside),
+        apart: table.columns.iter().any(may_be_out_of_row),
         reading,
-        earlier: Earlier::All,
+        earlier: BaselineRows::All,
         left_out: String::new(),
     };
     if key.is_some() {
         return Ok(vec![scope]);
     }
-    scope.identity = vec![quoted(HIDDEN)];
+    scope.identity = vec![quoted(HIDDEN_KEY)];
     if partitions.is_empty() {
         return Ok(vec![scope]);
     }
@@ -173,12 +170,12 @@ fn scopes_by(
     Ok(partitions.iter().map(of).collect())
 }
 
-/// The scopes of a table for the one round in which statements changed it: as [`scopes`], and by comparison. Another key than the
+/// The scopes of a table for the polling cycle in which DDL changed it: as [`scopes`], and by comparison. Another key than the
 /// primary one may be younger than the rows of the beginning.
 ///
 /// # Errors
 /// As [`scopes`].
-pub(super) fn scopes_behind(
+pub(super) fn scopes_after_ddl(
     table: &Arc<TableSchema>,
     partitions: &[String],
     past: &RetainedRows,
@@ -191,18 +188,18 @@ pub(super) fn scopes_behind(
     };
     for scope in &mut all {
         scope.earlier = match past {
-            RetainedRows::Whole => Earlier::All,
-            RetainedRows::Nothing | RetainedRows::Lost => Earlier::None,
-            RetainedRows::Partitions(kept) if scope.partition.is_empty() => Earlier::Of(clause(kept)),
+            RetainedRows::Whole => BaselineRows::All,
+            RetainedRows::Nothing | RetainedRows::Lost => BaselineRows::None,
+            RetainedRows::Partitions(kept) if scope.partition.is_empty() => BaselineRows::Of(clause(kept)),
             // One of the kept partitions, or a new one.
             RetainedRows::Partitions(kept)
                 if kept
                     .iter()
                     .any(|name| scope.partition == clause(std::slice::from_ref(name))) =>
             {
-                Earlier::All
+                BaselineRows::All
             }
-            RetainedRows::Partitions(_) => Earlier::None,
+            RetainedRows::Partitions(_) => BaselineRows::None,
         };
     }
     Ok(all)
@@ -211,12 +208,12 @@ pub(super) fn scopes_behind(
 impl DiffScope {
     /// Whether no row of the beginning is looked at: all that are there at the end are given as new.
     pub(super) fn is_new(&self) -> bool {
-        self.earlier == Earlier::None
+        self.earlier == BaselineRows::None
     }
 
     /// Whether the same partitions are read at both SCNs, as [`DiffScope::probe`] needs.
     pub(super) fn can_be_probed(&self) -> bool {
-        self.earlier == Earlier::All
+        self.earlier == BaselineRows::All
     }
 
     /// One operand of a `UNION ALL`. It gives at most one row: `number`, the fact, its value, and a column that only a
@@ -224,7 +221,7 @@ impl DiffScope {
     pub(super) fn probe(&self, number: usize, fact: ProbeFact, b: ScnInterval) -> String {
         let (hint, rest) = match (fact, self.reading) {
             (ProbeFact::Changed, DiffMethod::Difference) => (
-                WHOLE,
+                FULL_SCAN_HINT,
                 format!(
                     "1, '' FROM {} WHERE n.ora_rowscn > {} LIMIT 1",
                     self.at(b.to, "n"),
@@ -234,14 +231,23 @@ impl DiffScope {
             (ProbeFact::Changed, DiffMethod::Delta) => (
                 WHOLE_BY_DELTA,
                 format!(
-                    "1, {FATE} FROM {} WHERE d.ora_rowscn > {} LIMIT 1",
+                    "1, {DELTA_SCAN_COLUMN} FROM {} WHERE d.ora_rowscn > {} LIMIT 1",
                     self.at(b.to, "d"),
                     b.from
                 ),
             ),
-            (ProbeFact::RowsBefore, _) => (WHOLE, format!("COUNT(*), '' FROM {}", self.at(b.from, "o"))),
-            (ProbeFact::RowsAfter, _) => (WHOLE, format!("COUNT(*), '' FROM {}", self.at(b.to, "n"))),
-            (ProbeFact::Retained, _) => (WHOLE, format!("1, '' FROM {} LIMIT 1", self.at(b.from, "o"))),
+            (ProbeFact::RowsBefore, _) => (
+                FULL_SCAN_HINT,
+                format!("COUNT(*), '' FROM {}", self.at(b.from, "o")),
+            ),
+            (ProbeFact::RowsAfter, _) => (
+                FULL_SCAN_HINT,
+                format!("COUNT(*), '' FROM {}", self.at(b.to, "n")),
+            ),
+            (ProbeFact::Retained, _) => (
+                FULL_SCAN_HINT,
+                format!("1, '' FROM {} LIMIT 1", self.at(b.from, "o")),
+            ),
         };
         format!("(SELECT {hint}{number}, {}, {rest})", fact as u8)
     }
@@ -252,7 +258,7 @@ impl DiffScope {
     }
 
     /// How changed rows are found.
-    pub(super) fn reading(&self) -> DiffMethod {
+    pub(super) fn diff_method(&self) -> DiffMethod {
         self.reading
     }
 
@@ -261,8 +267,8 @@ impl DiffScope {
         commits.clone_into(&mut self.left_out);
     }
 
-    /// Which rows `n` are wanted, behind another condition.
-    fn by_others(&self) -> String {
+    /// The condition that selects the wanted rows `n`, to append to another.
+    fn foreign_write_filter(&self) -> String {
         match self.left_out.as_str() {
             "" => String::new(),
             commits => format!(" AND n.ora_rowscn NOT IN ({commits})"),
@@ -277,15 +283,15 @@ impl DiffScope {
         Some(format!(
             "SELECT {}COUNT(*) FROM {} LEFT JOIN {} ON {} WHERE n.ora_rowscn IN ({}) AND o.{} IS NULL",
             if self.is_hidden() {
-                WHOLE_WITH_HIDDEN
+                FULL_SCAN_WITH_HIDDEN_KEY
             } else {
-                WHOLE
+                FULL_SCAN_HINT
             },
             self.at(b.to, "n"),
             self.before(b.from),
-            self.same("n", "o"),
+            self.same_identity("n", "o"),
             self.left_out,
-            self.first()
+            self.first_identity_column()
         ))
     }
 
@@ -296,21 +302,21 @@ impl DiffScope {
 
     /// Whether rows are identified by the key that OceanBase gives them.
     fn is_hidden(&self) -> bool {
-        self.first() == quoted(HIDDEN)
+        self.first_identity_column() == quoted(HIDDEN_KEY)
     }
 
     fn hint(&self) -> &'static str {
         match self.reading {
             DiffMethod::Delta => WHOLE_BY_DELTA,
-            DiffMethod::Difference if self.is_hidden() => WHOLE_WITH_HIDDEN,
-            DiffMethod::Difference => WHOLE,
+            DiffMethod::Difference if self.is_hidden() => FULL_SCAN_WITH_HIDDEN_KEY,
+            DiffMethod::Difference => FULL_SCAN_HINT,
         }
     }
 
-    /// Behind what is selected: what makes it a delta scan.
-    fn fate(&self) -> String {
+    /// The addition to the select list that makes a query a delta scan.
+    fn delta_scan_column(&self) -> String {
         match self.reading {
-            DiffMethod::Delta => format!(", {FATE}"),
+            DiffMethod::Delta => format!(", {DELTA_SCAN_COLUMN}"),
             DiffMethod::Difference => String::new(),
         }
     }
@@ -318,22 +324,26 @@ impl DiffScope {
     /// Rows `n` that changed since the beginning and are there at the end, up to the condition; `join`: what of the beginning
     /// is wanted beside them.
     fn changes(&self, b: ScnInterval, join: &str) -> String {
-        let old = format!("{join} JOIN {} ON {}", self.before(b.from), self.same("n", "o"));
+        let old = format!(
+            "{join} JOIN {} ON {}",
+            self.before(b.from),
+            self.same_identity("n", "o")
+        );
         match self.reading {
             DiffMethod::Difference => format!(
                 "{} {old} WHERE n.ora_rowscn > {}{}",
                 self.at(b.to, "n"),
                 b.from,
-                self.by_others()
+                self.foreign_write_filter()
             ),
             // Long values cannot be selected from the scan itself as soon as a row is gone.
             DiffMethod::Delta => format!(
                 "{} INNER JOIN {} ON {} {old} WHERE d.ora_rowscn > {}{}",
                 self.at(b.to, "d"),
                 self.at(b.to, "n"),
-                self.same("d", "n"),
+                self.same_identity("d", "n"),
                 b.from,
-                self.by_others()
+                self.foreign_write_filter()
             ),
         }
     }
@@ -341,8 +351,8 @@ impl DiffScope {
     /// The rows `o` of the beginning.
     fn before(&self, scn: u64) -> String {
         match &self.earlier {
-            Earlier::Of(clause) => format!("{}{clause} AS OF SNAPSHOT {scn} o", self.table.name),
-            Earlier::All | Earlier::None => self.at(scn, "o"),
+            BaselineRows::Of(clause) => format!("{}{clause} AS OF SNAPSHOT {scn} o", self.table.name),
+            BaselineRows::All | BaselineRows::None => self.at(scn, "o"),
         }
     }
 
@@ -353,17 +363,17 @@ impl DiffScope {
         )
     }
 
-    fn same(&self, a: &str, b: &str) -> String {
+    fn same_identity(&self, a: &str, b: &str) -> String {
         let each = self.identity.iter().map(|c| format!("{a}.{c} = {b}.{c}"));
         each.collect::<Vec<_>>().join(" AND ")
     }
 
-    fn first(&self) -> &str {
-        self.identity.first().map_or(HIDDEN, String::as_str)
+    fn first_identity_column(&self) -> &str {
+        self.identity.first().map_or(HIDDEN_KEY, String::as_str)
     }
 
-    /// How many values, from the first on, identify a row in [`DiffScope::changed`] (behind its two conditions) and in
-    /// [`DiffScope::earlier`]; none where one statement gives both images.
+    /// How many values, from the first on, identify a row in [`DiffScope::changed_rows`] (after its two conditions) and in
+    /// [`DiffScope::before_images`]; none where one statement gives both images.
     pub(super) fn identified_by(&self) -> usize {
         if self.apart && !self.is_new() {
             self.identity.len()
@@ -372,16 +382,16 @@ impl DiffScope {
         }
     }
 
-    /// What identifies rows that are there at the end.
+    /// The expressions that identify the rows that exist at the end.
     fn identity(&self) -> String {
         let each = self.identity.iter().map(|c| format!("n.{c}"));
         each.collect::<Vec<_>>().join(", ")
     }
 
     /// Rows that are there at the end and changed since the beginning: whether they are new, whether they are moved,
-    /// their image at the end and the one at the beginning. Where [`DiffScope::earlier`] gives the latter: what
+    /// their image at the end and the one at the beginning. Where [`DiffScope::before_images`] gives the latter: what
     /// identifies them and their image at the end, in the order of what identifies them.
-    pub(super) fn changed(&self, b: ScnInterval) -> String {
+    pub(super) fn changed_rows(&self, b: ScnInterval) -> String {
         let new = image_list(&self.table.columns, "n");
         if self.is_new() {
             return format!(
@@ -400,60 +410,60 @@ impl DiffScope {
         format!(
             "SELECT {}o.{} IS NULL, {}, {images}{} FROM {}{order}",
             self.hint(),
-            self.first(),
+            self.first_identity_column(),
             self.moves.as_deref().unwrap_or("FALSE"),
-            self.fate(),
+            self.delta_scan_column(),
             self.changes(b, "LEFT"),
         )
     }
 
     /// Of the changed rows that are not new, what identifies them and their image at the beginning, in the order of
-    /// [`DiffScope::changed`]; none where that gives it.
-    pub(super) fn earlier(&self, b: ScnInterval) -> Option<String> {
+    /// [`DiffScope::changed_rows`]; none where that gives it.
+    pub(super) fn before_images(&self, b: ScnInterval) -> Option<String> {
         (self.apart && !self.is_new()).then(|| {
             let identity = self.identity();
             format!(
                 "SELECT {}{identity}, {}{} FROM {} ORDER BY {identity}",
                 self.hint(),
                 image_list(&self.table.columns, "o"),
-                self.fate(),
+                self.delta_scan_column(),
                 self.changes(b, "INNER"),
             )
         })
     }
 
     /// Of the rows that stay and are moved, the image at the beginning.
-    pub(super) fn moved(&self, b: ScnInterval) -> Option<String> {
+    pub(super) fn moved_rows(&self, b: ScnInterval) -> Option<String> {
         let moves = self.moves.as_deref().filter(|_| !self.is_new())?;
         Some(format!(
             "SELECT {}{}{} FROM {} AND ({moves})",
             self.hint(),
             image_list(&self.table.columns, "o"),
-            self.fate(),
+            self.delta_scan_column(),
             self.changes(b, "INNER"),
         ))
     }
 
     /// Rows that are gone: their image at the beginning. `None`: no row of the beginning is looked at.
-    pub(super) fn gone(&self, b: ScnInterval) -> Option<String> {
+    pub(super) fn deleted_rows(&self, b: ScnInterval) -> Option<String> {
         if self.is_new() {
             return None;
         }
         let old = image_list(&self.table.columns, "o");
-        let (hint, fate) = (self.hint(), self.fate());
+        let (hint, fate) = (self.hint(), self.delta_scan_column());
         Some(match self.reading {
             DiffMethod::Difference => format!(
                 "SELECT {hint}{old} FROM {} LEFT JOIN {} ON {} WHERE n.{} IS NULL",
                 self.before(b.from),
                 self.at(b.to, "n"),
-                self.same("n", "o"),
-                self.first()
+                self.same_identity("n", "o"),
+                self.first_identity_column()
             ),
             DiffMethod::Delta => format!(
-                "SELECT {hint}{old}{fate} FROM {} INNER JOIN {} ON {} WHERE d.ora_rowscn > {} AND {FATE} = 'O'",
+                "SELECT {hint}{old}{fate} FROM {} INNER JOIN {} ON {} WHERE d.ora_rowscn > {} AND {DELTA_SCAN_COLUMN} = 'O'",
                 self.at(b.to, "d"),
                 self.at(b.from, "o"),
-                self.same("d", "o"),
+                self.same_identity("d", "o"),
                 b.from
             ),
         })
@@ -461,9 +471,9 @@ impl DiffScope {
 
     fn count(&self, rows: &str) -> String {
         let hint = if self.is_hidden() {
-            WHOLE_WITH_HIDDEN
+            FULL_SCAN_WITH_HIDDEN_KEY
         } else {
-            WHOLE
+            FULL_SCAN_HINT
         };
         format!("SELECT {hint}COUNT(*) FROM {rows}")
     }

@@ -1,11 +1,11 @@
-//! Other ways to learn of changes, and why none is used: each costs the source's writers, refuses definitions, or is not there.
+//! Tests why the alternatives to polling are not used: each costs the source's writers, refuses definitions, or is not there.
 
 use super::{
-    Shown::{Refused, Rows},
+    FlashbackResult::{Refused, Rows},
     Table,
 };
 
-/// What cannot be done to a table as long as it has a log for materialized views.
+/// The statements that a table with a materialized view log refuses.
 const REFUSED_WITH_LOG: &[&str] = &[
     "ALTER TABLE t DROP COLUMN a",
     "ALTER TABLE t MODIFY v VARCHAR(20)",

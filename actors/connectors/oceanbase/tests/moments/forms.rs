@@ -1,11 +1,10 @@
-//! Tables of every form at earlier moments, and what the ways to name a moment are.
+//! Tests flashback queries on tables of every form, and the ways to specify an SCN.
 
 use oms_testbed::{Client, Server};
 
 use super::{
-    HIDDEN,
-    Shown::{Refused, Rows},
-    Table,
+    FlashbackResult::{Refused, Rows},
+    HIDDEN_COLUMN_HINT, Table,
 };
 
 /// How a table `t (id, a)` may be stored, and whether only the server with a delta scan has that.
@@ -25,7 +24,7 @@ const FORMS: &[(&str, bool)] = &[
     ("(id INT PRIMARY KEY, a INT) merge_engine = delete_insert", true),
 ];
 
-/// An earlier moment, and what changed since, are shown of each form.
+/// An earlier SCN, and what changed since, are shown of each form.
 pub(super) async fn forms(t: &mut Table) {
     for (form, only_with_delta) in FORMS {
         t.run(&["DROP DATABASE IF EXISTS f", "CREATE DATABASE f", "USE f"])
@@ -57,7 +56,7 @@ pub(super) async fn forms(t: &mut Table) {
     }
 }
 
-/// How a moment may be named, and which clocks it is compared with.
+/// How an SCN may be named, and which clocks it is compared with.
 pub(super) async fn names(t: &mut Table) {
     t.make().await;
     let now = t.now().await;
@@ -91,7 +90,7 @@ pub(super) async fn names(t: &mut Table) {
     for (query, answer) in all {
         assert_eq!(t.count(query).await, answer, "{query}");
     }
-    // A transaction of repeatable reads tells its moment as soon as it has read.
+    // A transaction of repeatable reads reports its SCN as soon as it has read.
     t.run(&["SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ", "BEGIN"])
         .await;
     let own = "SELECT IFNULL(snapshot_version, 0) FROM oceanbase.V$OB_TRANSACTION_SCHEDULERS WHERE session_id = connection_id()";
@@ -107,7 +106,7 @@ pub(super) async fn names(t: &mut Table) {
     .await;
 }
 
-/// What is kept, for how long, is a parameter, and a lower bound.
+/// The retention is a parameter, and a lower bound.
 pub(super) async fn kept(t: &mut Table) {
     t.make().await;
     let parameter = t
@@ -115,7 +114,7 @@ pub(super) async fn kept(t: &mut Table) {
         .query_strings("SHOW PARAMETERS LIKE 'undo_retention'")
         .await
         .unwrap();
-    // Name, type, value, behind columns that differ from release to release.
+    // Name, type, value, after columns that differ from release to release.
     let shown = parameter[0].iter().skip_while(|c| *c != "undo_retention").nth(2);
     assert_eq!(shown.map(String::as_str), Some("1800"));
     t.run(&["ALTER SYSTEM SET undo_retention = 1"]).await;
@@ -127,7 +126,7 @@ pub(super) async fn kept(t: &mut Table) {
     t.run(&["ALTER SYSTEM SET undo_retention = 1800"]).await;
 }
 
-/// Once a moment is forgotten it is refused, and never shown with fewer rows: neither by a scan of it nor by a delta scan since.
+/// Once an SCN has expired it is refused, and never shown with fewer rows: neither by a scan of it nor by a delta scan since.
 pub(super) async fn forgotten(t: &mut Table) {
     t.make().await;
     t.run(&["ALTER SYSTEM SET undo_retention = 1"]).await;
@@ -160,7 +159,7 @@ pub(super) async fn forgotten(t: &mut Table) {
     }
 }
 
-/// What a delta scan must be asked for, and what it leaves out without a word.
+/// Checks how a delta scan must be requested, and what it omits silently.
 pub(super) async fn delta_scans(t: &mut Table) {
     if !t.has_delta {
         return;
@@ -171,7 +170,9 @@ pub(super) async fn delta_scans(t: &mut Table) {
         .await;
     let now = t.now().await;
     let scan = |what: &str, condition: &str| {
-        format!("SELECT /*+ FULL(d) {HIDDEN} */ {what} FROM t AS OF SNAPSHOT {now} d WHERE {condition}")
+        format!(
+            "SELECT /*+ FULL(d) {HIDDEN_COLUMN_HINT} */ {what} FROM t AS OF SNAPSHOT {now} d WHERE {condition}"
+        )
     };
     // Only rows as they are now are looked at by further conditions.
     let filtered = scan(
@@ -184,7 +185,8 @@ pub(super) async fn delta_scans(t: &mut Table) {
     assert_eq!(t.count(&counted).await, Rows(1));
     let turned = scan("d.id, d.OLD_NEW$$", &format!("{then} < d.ora_rowscn"));
     assert_eq!(t.count(&turned).await, Refused(4016));
-    let without_moment = format!("SELECT /*+ {HIDDEN} */ id, OLD_NEW$$ FROM t WHERE ora_rowscn <= {now}");
+    let without_moment =
+        format!("SELECT /*+ {HIDDEN_COLUMN_HINT} */ id, OLD_NEW$$ FROM t WHERE ora_rowscn <= {now}");
     assert_eq!(t.count(&without_moment).await, Refused(4016));
     // Direct loads that add to a table are seen as any other change.
     let then = t.now().await;
@@ -193,7 +195,7 @@ pub(super) async fn delta_scans(t: &mut Table) {
     ])
     .await;
     assert_eq!(t.delta(then).await.as_deref(), Ok("12N"));
-    // Rows go with their partition, and with their table; only one that was made anew is refused.
+    // Rows go with their partition, and with their table; only one that was recreated is refused.
     for (statement, answer) in [
         ("ALTER TABLE t DROP PARTITION p1", Ok("1N")),
         ("ALTER TABLE t TRUNCATE PARTITION p0", Ok("11N")),

@@ -1,4 +1,4 @@
-//! What rounds rely on, asked of the servers themselves: which rows of an earlier moment they show, and what becomes of
+//! Tests the server behaviour that polling relies on: which rows a flashback query returns at an earlier SCN, and what becomes of
 //! that when a table is redefined. A server that behaves otherwise needs another argument.
 #![allow(clippy::print_stdout, reason = "tests")]
 
@@ -7,15 +7,15 @@ mod forms;
 
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
-const HIDDEN: &str = "opt_param('hidden_column_visible', 'true')";
+const HIDDEN_COLUMN_HINT: &str = "opt_param('hidden_column_visible', 'true')";
 
-/// What a server says of rows at an earlier moment.
+/// The result of a query at an earlier SCN.
 #[derive(Debug, PartialEq, Eq)]
-enum Shown {
+enum FlashbackResult {
     Rows(u64),
     Refused(u16),
 }
-use Shown::{Refused, Rows};
+use FlashbackResult::{Refused, Rows};
 
 struct Table {
     client: Client,
@@ -34,18 +34,18 @@ impl Table {
         self.client.query_count("SELECT current_scn()").await.unwrap()
     }
 
-    async fn count(&mut self, query: &str) -> Shown {
+    async fn count(&mut self, query: &str) -> FlashbackResult {
         match self.client.query_count(query).await {
             Ok(rows) => Rows(rows),
             Err(e) => Refused(e.server_code().unwrap_or_else(|| panic!("{query}: {e}"))),
         }
     }
 
-    /// Keys that a delta scan since a moment gives, each with its fate, in order.
+    /// Keys that a delta scan since an SCN gives, each with its fate, in order.
     async fn delta(&mut self, since: u64) -> Result<String, u16> {
         let now = self.now().await;
         let query = format!(
-            "SELECT /*+ FULL(d) {HIDDEN} */ d.id, d.OLD_NEW$$ FROM f.t AS OF SNAPSHOT {now} d WHERE d.ora_rowscn > {since}"
+            "SELECT /*+ FULL(d) {HIDDEN_COLUMN_HINT} */ d.id, d.OLD_NEW$$ FROM f.t AS OF SNAPSHOT {now} d WHERE d.ora_rowscn > {since}"
         );
         match self.client.query_strings(&query).await {
             Ok(rows) => {
@@ -78,8 +78,8 @@ impl Table {
     }
 }
 
-/// Statement; rows of before it that are shown behind it; whether the storage has other numbers.
-const DEFINITIONS: &[(&str, Shown, bool)] = &[
+/// Statement; rows of before it that are shown after it; whether the storage has other numbers.
+const DEFINITIONS: &[(&str, FlashbackResult, bool)] = &[
     ("ALTER TABLE t ADD c INT DEFAULT 5 FIRST", Rows(3), false),
     ("ALTER TABLE t DROP COLUMN v", Rows(3), false),
     ("ALTER TABLE t MODIFY v VARCHAR(20)", Rows(3), false),
@@ -96,7 +96,7 @@ const DEFINITIONS: &[(&str, Shown, bool)] = &[
         Refused(1412),
         true,
     ),
-    // No error: its rows are missing at both moments.
+    // No error: its rows are missing at both SCNs.
     ("ALTER TABLE t DROP PARTITION p1", Rows(2), true),
     ("ALTER TABLE t TRUNCATE PARTITION p0", Refused(1412), true),
     ("TRUNCATE TABLE t", Refused(1412), true),
@@ -176,7 +176,7 @@ async fn numbers(t: &mut Table) {
     }
 }
 
-/// What a delta scan says of each history that a row can have between two moments.
+/// Checks the result of a delta scan for each history that a row can have between two SCNs.
 async fn fates(t: &mut Table) {
     t.make().await;
     let then = t.now().await;
@@ -205,7 +205,7 @@ async fn fates(t: &mut Table) {
     assert_eq!(t.delta(then).await.unwrap(), "1N 3N");
 }
 
-/// What may be asked of a moment, and how.
+/// Checks which queries work at an earlier SCN.
 async fn questions(t: &mut Table) {
     t.make().await;
     t.run(&[
@@ -223,11 +223,11 @@ async fn questions(t: &mut Table) {
     .await;
     let now = t.now().await;
     let (delta, delta_of_long) = match t.has_delta {
-        // Without the column that tells a row's fate it is no delta scan, and deleted rows are missing without a word.
+        // Without the column that gives a row's fate it is no delta scan, and deleted rows are missing silently.
         true => (Refused(4016), Refused(4016)),
         false => (Refused(1054), Refused(1054)),
     };
-    let fate = format!("SELECT /*+ FULL(d) {HIDDEN} */ d.OLD_NEW$$");
+    let fate = format!("SELECT /*+ FULL(d) {HIDDEN_COLUMN_HINT} */ d.OLD_NEW$$");
     let all = [
         (
             format!("SELECT COUNT(*) FROM t AS OF SNAPSHOT {now} + 100000000000"),
@@ -244,12 +244,12 @@ async fn questions(t: &mut Table) {
         ),
         ("SELECT __pk_increment FROM nokey".to_owned(), Refused(1054)),
         (
-            format!("INSERT /*+ {HIDDEN} */ INTO nokey (__pk_increment, a) VALUES (9, 9)"),
+            format!("INSERT /*+ {HIDDEN_COLUMN_HINT} */ INTO nokey (__pk_increment, a) VALUES (9, 9)"),
             Refused(1054),
         ),
         // Unique within a partition only.
         (
-            format!("SELECT /*+ {HIDDEN} */ COUNT(DISTINCT __pk_increment) FROM nokey"),
+            format!("SELECT /*+ {HIDDEN_COLUMN_HINT} */ COUNT(DISTINCT __pk_increment) FROM nokey"),
             Rows(2),
         ),
         (
@@ -267,7 +267,7 @@ async fn questions(t: &mut Table) {
     for (query, answer) in all {
         assert_eq!(t.count(&query).await, answer, "{query}");
     }
-    // Where it is a direct load it makes the table anew.
+    // Where it is a direct load it recreates the table.
     t.run(&[
         "INSERT /*+ append enable_parallel_dml parallel(2) */ INTO long_values SELECT id + 100, 'c' FROM t",
     ])

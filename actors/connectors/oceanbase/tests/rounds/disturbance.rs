@@ -1,4 +1,4 @@
-//! What else happens at a server: freezes, and DDL statements.
+//! Disturbs the soak test with freezes and DDL statements.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,9 +7,9 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Definitions,
-    ledger::{Ledger, Step},
-    tables::{Line, Table},
+    DdlHandling,
+    ledger::{Ledger, RowStep},
+    tables::{RowValues, Table},
     writer::Writers,
 };
 
@@ -20,15 +20,15 @@ pub(crate) struct Disturbance {
     ledger: Arc<Ledger>,
     has_index: bool,
     has_column: bool,
-    definitions: Definitions,
+    definitions: DdlHandling,
     /// The shortest time between two of them; the longest is four times as long.
     pause: Duration,
-    done: Disturbed,
+    done: DisturbanceCounts,
 }
 
 /// How often what was done.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Disturbed {
+pub(crate) struct DisturbanceCounts {
     freezes: u32,
     harmless: u32,
     pub(crate) redefined: u32,
@@ -40,7 +40,7 @@ impl Disturbance {
         seed: u64,
         writers: Arc<Writers>,
         ledger: Arc<Ledger>,
-        definitions: Definitions,
+        definitions: DdlHandling,
         pause: Duration,
     ) -> Self {
         let mut client = server.client().await.unwrap();
@@ -57,11 +57,11 @@ impl Disturbance {
             has_column: false,
             definitions,
             pause,
-            done: Disturbed::default(),
+            done: DisturbanceCounts::default(),
         }
     }
 
-    pub(crate) async fn run(mut self, quiet: CancellationToken) -> Disturbed {
+    pub(crate) async fn run(mut self, quiet: CancellationToken) -> DisturbanceCounts {
         let mut turn = 0u32;
         loop {
             let pause = self.pause.mul_f64(self.rng.random_range(1.0..4.0));
@@ -72,7 +72,7 @@ impl Disturbance {
             turn += 1;
             match turn % 6 {
                 0 => self.redefine().await,
-                2 | 4 if self.definitions == Definitions::Follow => self.redefine().await,
+                2 | 4 if self.definitions == DdlHandling::Follow => self.redefine().await,
                 3 => self.harmless().await,
                 5 => self.freeze("MAJOR").await,
                 _ => self.freeze("MINOR").await,
@@ -104,16 +104,16 @@ impl Disturbance {
         self.done.harmless += 1;
     }
 
-    /// Rounds must stop at it, and give nothing that lies behind, or have its statements in their place.
+    /// Rounds must stop at it, and give nothing that follows it, or have its statements in their place.
     async fn redefine(&mut self) {
         let before = self.now().await;
         self.ledger.redefine(before);
         self.done.redefined += 1;
-        let one: fn(&Line) -> bool = |line| {
+        let one: fn(&RowValues) -> bool = |line| {
             let r: i64 = line[1].as_deref().unwrap().parse().unwrap();
             (100..200).contains(&r)
         };
-        let (table, statements, is_gone): (Table, &[&str], fn(&Line) -> bool) =
+        let (table, statements, is_gone): (Table, &[&str], fn(&RowValues) -> bool) =
             match self.rng.random_range(0..6) {
                 0 => (Table::Long, &["TRUNCATE TABLE soak.long_values"], |_| true),
                 1 => (Table::Loose, &["TRUNCATE TABLE soak.loose"], |_| true),
@@ -140,7 +140,7 @@ impl Disturbance {
                     |_| false,
                 ),
                 _ => {
-                    // While the writers go on.
+                    // While the writers continue.
                     let statement = if self.has_column {
                         "ALTER TABLE soak.keyed DROP COLUMN more"
                     } else {
@@ -163,7 +163,7 @@ impl Disturbance {
             own.lock().unwrap().retain(|(of, _), line| {
                 let gone = *of == table && is_gone(line);
                 if gone {
-                    steps.push(Step::Remove(table, line.clone()));
+                    steps.push(RowStep::Remove(table, line.clone()));
                 }
                 !gone
             });

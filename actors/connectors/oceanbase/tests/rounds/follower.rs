@@ -8,7 +8,7 @@ use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Definitions, definitions,
+    DdlHandling, definitions,
     ledger::Ledger,
     replica::{Replica, read},
     tables::Table,
@@ -16,16 +16,16 @@ use super::{
 
 pub(crate) struct Follower {
     source: OceanBaseSource,
-    definitions: Definitions,
+    definitions: DdlHandling,
     rng: StdRng,
     ledger: Arc<Ledger>,
-    report: Followed,
+    report: FollowerCounts,
     begun: CancellationToken,
 }
 
-/// What was compared.
+/// Counts of the compared cycles and changes.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Followed {
+pub(crate) struct FollowerCounts {
     pub(crate) rounds: u64,
     pub(crate) changes: u64,
     pub(crate) imports: u64,
@@ -43,7 +43,7 @@ fn scn(position: &Position) -> u64 {
 impl Follower {
     pub(crate) fn new(
         source: OceanBaseSource,
-        definitions: Definitions,
+        definitions: DdlHandling,
         seed: u64,
         ledger: Arc<Ledger>,
     ) -> Self {
@@ -52,7 +52,7 @@ impl Follower {
             definitions,
             rng: StdRng::seed_from_u64(seed.rotate_left(32)),
             ledger,
-            report: Followed::default(),
+            report: FollowerCounts::default(),
             begun: CancellationToken::new(),
         }
     }
@@ -62,8 +62,8 @@ impl Follower {
         self.begun.clone()
     }
 
-    /// Follows until it is over, and then up to that moment: rounds that wait to be taken are older.
-    pub(crate) async fn run(mut self, over: CancellationToken) -> Followed {
+    /// Follows until it is over, and then up to that SCN: rounds that wait to be taken are older.
+    pub(crate) async fn run(mut self, over: CancellationToken) -> FollowerCounts {
         loop {
             let redefinitions = self.ledger.settled().await;
             match self.follow(redefinitions, &over).await {
@@ -129,7 +129,7 @@ impl Follower {
             let mut capture = self.source.open_capture(&position).await?;
             let mut decoder = self.source.decoder(tables.clone(), &position)?;
             let mut round = Vec::new();
-            // Now and then it ends somewhere, also within a round, and goes on behind the last whole one.
+            // Now and then it ends somewhere, also within a round, and resumes after the last whole one.
             while self.rng.random_bool(0.99) {
                 if end.is_none() && over.is_cancelled() {
                     end = Some(scn(&self.source.current_position().await?));
@@ -151,7 +151,7 @@ impl Follower {
                             round.clear();
                             continue;
                         }
-                        LogEvent::Ddl(ddl) if self.definitions == Definitions::Follow => {
+                        LogEvent::Ddl(ddl) if self.definitions == DdlHandling::Follow => {
                             let LoggedDdl {
                                 statement,
                                 position: behind,
@@ -171,13 +171,13 @@ impl Follower {
                     assert!(position < reached, "{position} .. {reached}");
                     let (from, to) = (scn(&began), scn(&reached));
                     match self.definitions {
-                        Definitions::Stop => {
+                        DdlHandling::Stop => {
                             let passed = self.ledger.is_redefined_between(from, to);
                             assert!(!passed, "a round to {to} passed over a definition");
                             self.must_equal(to, &replica).await;
                         }
-                        Definitions::Follow if self.ledger.is_open(to).await => {}
-                        Definitions::Follow => self.must_equal(to, &replica).await,
+                        DdlHandling::Follow if self.ledger.is_open(to).await => {}
+                        DdlHandling::Follow => self.must_equal(to, &replica).await,
                     }
                     self.report.rounds += 1;
                     position = reached;

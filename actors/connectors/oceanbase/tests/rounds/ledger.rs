@@ -1,4 +1,4 @@
-//! What was written, by the writers' own account: the independent model.
+//! The soak test's independent model: the rows that the writers recorded as committed.
 
 use std::{
     collections::BTreeMap,
@@ -7,20 +7,20 @@ use std::{
 
 use tokio::sync::Notify;
 
-use super::tables::{Line, Table};
+use super::tables::{RowValues, Table};
 
 /// The rows of all tables, with how often each is there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct State(BTreeMap<(Table, Line), u32>);
+pub(crate) struct RowMultiset(BTreeMap<(Table, RowValues), u32>);
 
-impl State {
-    pub(crate) fn add(&mut self, table: Table, line: Line) {
+impl RowMultiset {
+    pub(crate) fn add(&mut self, table: Table, line: RowValues) {
         *self.0.entry((table, line)).or_default() += 1;
     }
 
     /// `false`: there is no such row.
     #[must_use]
-    pub(crate) fn remove(&mut self, table: Table, line: &Line) -> bool {
+    pub(crate) fn remove(&mut self, table: Table, line: &RowValues) -> bool {
         let key = (table, line.clone());
         match self.0.get_mut(&key) {
             None => return false,
@@ -33,7 +33,7 @@ impl State {
     }
 
     /// The rows of a table, each as often as it is there.
-    pub(crate) fn lines(&self, wanted: Table) -> Vec<Line> {
+    pub(crate) fn lines(&self, wanted: Table) -> Vec<RowValues> {
         let of = self.0.iter().filter(|((table, _), _)| *table == wanted);
         of.flat_map(|((_, line), count)| std::iter::repeat_n(line.clone(), *count as usize))
             .collect()
@@ -45,7 +45,7 @@ impl State {
             return None;
         }
         let only = |one: &Self, two: &Self| -> Vec<String> {
-            let differs = |(key, count): &(&(Table, Line), &u32)| two.0.get(*key) != Some(*count);
+            let differs = |(key, count): &(&(Table, RowValues), &u32)| two.0.get(*key) != Some(*count);
             let rows = one.0.iter().filter(differs).take(5);
             rows.map(|((table, line), count)| {
                 let cells = line
@@ -67,25 +67,25 @@ impl State {
     }
 }
 
-/// What a transaction did to a row.
+/// A transaction's change of one row.
 #[derive(Clone, Debug)]
-pub(crate) enum Step {
-    Add(Table, Line),
-    Remove(Table, Line),
+pub(crate) enum RowStep {
+    Add(Table, RowValues),
+    Remove(Table, RowValues),
 }
 
 /// Transactions by the number with which they were committed.
 pub(crate) struct Ledger {
-    entries: Mutex<Entries>,
+    entries: Mutex<LedgerEntries>,
     moved: Notify,
 }
 
-struct Entries {
-    state: State,
-    pending: BTreeMap<u64, Vec<Step>>,
+struct LedgerEntries {
+    state: RowMultiset,
+    pending: BTreeMap<u64, Vec<RowStep>>,
     /// By writer: everything that it committed with this number or a lesser one is here.
     complete: Vec<u64>,
-    /// Numbers given in front of each change of a definition that rounds must stop at or follow, also of one that is about to come.
+    /// Numbers given before each change of a definition that rounds must stop at or follow, also of one that is about to come.
     redefining: Vec<u64>,
     /// When such changes were over.
     redefined: Vec<u64>,
@@ -94,8 +94,8 @@ struct Entries {
 impl Ledger {
     pub(crate) fn new(writers: usize) -> Self {
         Self {
-            entries: Mutex::new(Entries {
-                state: State::default(),
+            entries: Mutex::new(LedgerEntries {
+                state: RowMultiset::default(),
                 pending: BTreeMap::new(),
                 complete: vec![0; writers],
                 redefining: Vec::new(),
@@ -105,12 +105,12 @@ impl Ledger {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Entries> {
+    fn lock(&self) -> MutexGuard<'_, LedgerEntries> {
         self.entries.lock().unwrap()
     }
 
     /// A writer's next transaction. Without steps: it writes nothing at or before this number any more.
-    pub(crate) fn note(&self, writer: usize, scn: u64, steps: Vec<Step>) {
+    pub(crate) fn note(&self, writer: usize, scn: u64, steps: Vec<RowStep>) {
         let mut entries = self.lock();
         assert!(
             entries.complete[writer] < scn,
@@ -124,13 +124,13 @@ impl Ledger {
         self.moved.notify_waiters();
     }
 
-    /// A definition is about to be changed, behind this number.
+    /// A definition is about to be changed, after this number.
     pub(crate) fn redefine(&self, scn: u64) {
         self.lock().redefining.push(scn);
     }
 
     /// It was changed before this number was given, with these rows.
-    pub(crate) fn redefined(&self, scn: u64, steps: Vec<Step>) {
+    pub(crate) fn redefined(&self, scn: u64, steps: Vec<RowStep>) {
         let mut entries = self.lock();
         entries.redefined.push(scn);
         entries.pending.entry(scn).or_default().extend(steps);
@@ -144,16 +144,16 @@ impl Ledger {
 
     /// Waits until no definition is being changed; how many were.
     pub(crate) async fn settled(&self) -> u64 {
-        let settled = |entries: &mut Entries| {
+        let settled = |entries: &mut LedgerEntries| {
             let all = entries.redefining.len();
             (all == entries.redefined.len()).then_some(all as u64)
         };
         self.when(settled).await
     }
 
-    /// Whether a definition was being changed at a number, so that nothing is known of that moment.
+    /// Whether a definition was being changed at a number, so that nothing is known of that SCN.
     pub(crate) async fn is_open(&self, scn: u64) -> bool {
-        let open = |entries: &mut Entries| {
+        let open = |entries: &mut LedgerEntries| {
             let mut changes = entries.redefining.iter().enumerate();
             let last = changes.rfind(|(_, began)| **began < scn);
             match last.map(|(i, _)| entries.redefined.get(i)) {
@@ -166,7 +166,7 @@ impl Ledger {
         self.when(open).await
     }
 
-    async fn when<T>(&self, mut seen: impl FnMut(&mut Entries) -> Option<T>) -> T {
+    async fn when<T>(&self, mut seen: impl FnMut(&mut LedgerEntries) -> Option<T>) -> T {
         loop {
             let moved = self.moved.notified();
             tokio::pin!(moved);
@@ -183,9 +183,9 @@ impl Ledger {
         self.lock().redefined.iter().any(|scn| (from..to).contains(scn))
     }
 
-    /// What differs from the state at a number. It must not be less than one that was asked for before.
-    pub(crate) async fn difference(&self, scn: u64, read: &State) -> Option<String> {
-        let compared = |entries: &mut Entries| {
+    /// Describes the difference from the state at a number. It must not be less than one that was asked for before.
+    pub(crate) async fn difference(&self, scn: u64, read: &RowMultiset) -> Option<String> {
+        let compared = |entries: &mut LedgerEntries| {
             let is_complete = entries.complete.iter().all(|complete| *complete >= scn);
             is_complete.then(|| {
                 entries.fold(scn);
@@ -195,23 +195,23 @@ impl Ledger {
         self.when(compared).await
     }
 
-    /// The state behind everything.
-    pub(crate) fn last(&self) -> State {
+    /// The state after everything.
+    pub(crate) fn last(&self) -> RowMultiset {
         let mut entries = self.lock();
         entries.fold(u64::MAX);
         entries.state.clone()
     }
 }
 
-impl Entries {
+impl LedgerEntries {
     fn fold(&mut self, scn: u64) {
         while let Some(first) = self.pending.first_entry()
             && *first.key() <= scn
         {
             for step in first.remove() {
                 match step {
-                    Step::Add(table, line) => self.state.add(table, line),
-                    Step::Remove(table, line) => assert!(
+                    RowStep::Add(table, line) => self.state.add(table, line),
+                    RowStep::Remove(table, line) => assert!(
                         self.state.remove(table, &line),
                         "the ledger removes a row that it lacks: {table:?} {line:?}"
                     ),

@@ -1,4 +1,4 @@
-//! A soak: what rounds give against what the writers know they wrote, under freezes and DDL statements.
+//! A soak test: compares the changes that polling captures with those that the writers recorded, under freezes and DDL statements.
 //!
 //! `ROUNDS_SECONDS` says for how long, `ROUNDS_SEED` repeats what writers and disturbances of an earlier run drew; how they
 //! meet in time differs from run to run. `ROUNDS_PAUSE`: seconds between two disturbances; a round that meets a redefinition is void, so more of them make fewer rounds.
@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 
 use disturbance::Disturbance;
 use follower::Follower;
-use ledger::{Ledger, State};
+use ledger::{Ledger, RowMultiset};
 use oms_core::{CapturedTables, Position, ScnPosition, Source, TableMap, TableName};
 use oms_mysql::connection::{Endpoint, Secret, TlsMode};
 use oms_oceanbase::OceanBaseSource;
@@ -30,7 +30,7 @@ fn asked<T: std::str::FromStr<Err: std::fmt::Debug>>(name: &str) -> Option<T> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
 }
 
-fn source(server: &Server, definitions: Definitions) -> OceanBaseSource {
+fn source(server: &Server, definitions: DdlHandling) -> OceanBaseSource {
     let endpoint = Endpoint {
         host: server.host().to_owned(),
         port: server.port(),
@@ -40,8 +40,8 @@ fn source(server: &Server, definitions: Definitions) -> OceanBaseSource {
         tls_ca_pem: String::new(),
     };
     let tables = match definitions {
-        Definitions::Stop => CapturedTables::these(names()),
-        Definitions::Follow => {
+        DdlHandling::Stop => CapturedTables::these(names()),
+        DdlHandling::Follow => {
             let selects = |table: &TableName| names().contains(table);
             CapturedTables::selected([DATABASE.to_owned()], Arc::new(selects))
         }
@@ -65,9 +65,9 @@ async fn definitions(source: &OceanBaseSource) -> Result<Arc<TableMap>, oms_core
 }
 
 /// The rows as they are now, without anything of ours in between.
-async fn present(server: &Server) -> State {
+async fn present(server: &Server) -> RowMultiset {
     let mut client = server.client().await.unwrap();
-    let mut state = State::default();
+    let mut state = RowMultiset::default();
     for table in Table::ALL {
         let query = format!("SELECT {} FROM {}", table.columns().join(", "), table.path());
         for row in client.query_rows(&query).await.unwrap() {
@@ -81,9 +81,9 @@ async fn present(server: &Server) -> State {
     state
 }
 
-/// What becomes of DDL statements.
+/// The way in which DDL statements are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Definitions {
+pub(crate) enum DdlHandling {
     Stop,
     Follow,
 }
@@ -91,23 +91,23 @@ pub(crate) enum Definitions {
 /// Rows are compared.
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_give_what_was_written() {
-    soak(ServerKind::SeekDb, Definitions::Stop).await;
+    soak(ServerKind::SeekDb, DdlHandling::Stop).await;
 }
 
 /// The kernel gives the changes.
 #[tokio::test(flavor = "multi_thread")]
 async fn delta_scans_give_what_was_written() {
-    soak(ServerKind::SeekDb12, Definitions::Stop).await;
+    soak(ServerKind::SeekDb12, DdlHandling::Stop).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rounds_go_on_behind_statements() {
-    soak(ServerKind::SeekDb, Definitions::Follow).await;
+    soak(ServerKind::SeekDb, DdlHandling::Follow).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delta_scans_go_on_behind_statements() {
-    soak(ServerKind::SeekDb12, Definitions::Follow).await;
+    soak(ServerKind::SeekDb12, DdlHandling::Follow).await;
 }
 
 /// A healthy server whose SCN is briefly below the position, as after a restart, passes both checks once it has reached it.
@@ -128,7 +128,7 @@ async fn an_earlier_scn_is_awaited(source: &dyn Source) {
     source.check_position(&ahead_of(now)).await.unwrap();
 }
 
-async fn soak(kind: ServerKind, definitions: Definitions) {
+async fn soak(kind: ServerKind, definitions: DdlHandling) {
     let seconds: u64 = asked("ROUNDS_SECONDS").unwrap_or(40);
     let seed: u64 = asked("ROUNDS_SEED").unwrap_or_else(rand::random);
     println!("ROUNDS_SEED={seed} ROUNDS_SECONDS={seconds}");
@@ -185,7 +185,7 @@ async fn soak(kind: ServerKind, definitions: Definitions) {
         panic!("the writers' own account is wrong: {difference}");
     }
     assert!(committed > 0 && followed.changes > 0, "nothing was tried");
-    if definitions == Definitions::Follow {
+    if definitions == DdlHandling::Follow {
         assert_eq!(followed.imports, 1, "it stopped at a statement");
         assert!(
             followed.statements >= u64::from(disturbed.redefined),

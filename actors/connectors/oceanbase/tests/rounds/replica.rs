@@ -1,23 +1,23 @@
-//! The destination, in memory.
+//! The soak test's in-memory destination.
 
 use std::{collections::HashSet, sync::Arc};
 
 use oms_core::{Column, ColumnType, Row, RowChange, TableMap, TableSchema, Value};
 
 use super::{
-    ledger::State,
-    tables::{Cell, Line, Table},
+    ledger::RowMultiset,
+    tables::{Cell, RowValues, Table},
 };
 
 /// Takes changes in their order only, as a database does, and statements as far as the disturbance sends them.
 #[derive(Clone, Default)]
 pub(crate) struct Replica {
-    pub(crate) state: State,
+    pub(crate) state: RowMultiset,
     taken: HashSet<(Table, &'static str, String)>,
 }
 
 impl Replica {
-    pub(crate) fn add(&mut self, table: Table, line: Line) {
+    pub(crate) fn add(&mut self, table: Table, line: RowValues) {
         for (key, value) in table.unique_values(&line) {
             assert!(
                 self.taken.insert((table, key, value.clone())),
@@ -27,7 +27,7 @@ impl Replica {
         self.state.add(table, line);
     }
 
-    pub(crate) fn remove(&mut self, table: Table, line: &Line) {
+    pub(crate) fn remove(&mut self, table: Table, line: &RowValues) {
         assert!(self.state.remove(table, line), "{table:?}: no such row: {line:?}");
         for (key, value) in table.unique_values(line) {
             self.taken.remove(&(table, key, value));
@@ -52,7 +52,7 @@ impl Replica {
         all
     }
 
-    fn empty(&mut self, table: Table, goes: impl Fn(&Line) -> bool) {
+    fn empty(&mut self, table: Table, goes: impl Fn(&RowValues) -> bool) {
         for line in self.state.lines(table) {
             if goes(&line) {
                 self.remove(table, &line);
@@ -63,7 +63,7 @@ impl Replica {
     /// Executes a statement; gives the tables as it leaves them.
     pub(crate) fn execute(&mut self, statement: &str, tables: &Arc<TableMap>) -> Arc<TableMap> {
         let text = statement.replace('`', "");
-        let of_parted = |line: &Line| -> i64 { line[1].as_deref().unwrap().parse().unwrap() };
+        let of_parted = |line: &RowValues| -> i64 { line[1].as_deref().unwrap().parse().unwrap() };
         match text.as_str() {
             "ALTER TABLE soak.parted TRUNCATE PARTITION p1" => {
                 self.empty(Table::Parted, |line| (100..200).contains(&of_parted(line)));
@@ -117,7 +117,7 @@ fn with_more(tables: &TableMap, more: bool) -> Arc<TableMap> {
     Arc::new(TableMap::new(tables.iter().map(changed).collect()))
 }
 
-pub(crate) fn read(tables: &TableMap, number: u32, row: &Row) -> Line {
+pub(crate) fn read(tables: &TableMap, number: u32, row: &Row) -> RowValues {
     let (table, schema) = (Table::ALL[number as usize], tables.get(number).unwrap());
     let cell = |name: &&str| -> Cell {
         let column = schema.column_index(name).unwrap();

@@ -1,4 +1,4 @@
-//! The tables of the soak: one for each way in which rounds read.
+//! The tables of the soak test: one for each way in which polling reads.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -8,7 +8,7 @@ pub(crate) const DATABASE: &str = "soak";
 /// A value as text; `None` is NULL.
 pub(crate) type Cell = Option<Arc<str>>;
 /// The values of a row, in the order of [`Table::columns`].
-pub(crate) type Line = Arc<[Cell]>;
+pub(crate) type RowValues = Arc<[Cell]>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Table {
@@ -20,7 +20,7 @@ pub(crate) enum Table {
     Long,
     /// Without a key, with equal rows.
     Loose,
-    /// Whose key is equal in capitals too, and whose rows lie in a heap beside it.
+    /// A table whose key ignores case, and whose rows lie in a heap beside it.
     Named,
 }
 
@@ -81,7 +81,7 @@ impl Table {
     }
 
     /// The values that no two rows may have, each with the name of its key.
-    pub(crate) fn unique_values(self, line: &Line) -> Vec<(&'static str, String)> {
+    pub(crate) fn unique_values(self, line: &RowValues) -> Vec<(&'static str, String)> {
         let text = |column: usize| line.get(column).cloned().flatten();
         let id = text(0).unwrap_or_default();
         match self {
@@ -97,7 +97,7 @@ impl Table {
     }
 
     /// The end of a statement that finds one row.
-    pub(crate) fn only(self, line: &Line) -> String {
+    pub(crate) fn only(self, line: &RowValues) -> String {
         let mut condition = String::from(" WHERE ");
         for (number, column) in self.identity().iter().enumerate() {
             let and = if number == 0 { "" } else { " AND " };

@@ -1,4 +1,4 @@
-//! Writers that know what they wrote, and when it was committed.
+//! The soak test's writers, which record each change and its commit SCN.
 
 use std::{
     collections::BTreeMap,
@@ -11,23 +11,23 @@ use tokio::sync::RwLock;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ledger::{Ledger, Step},
-    tables::{Cell, Line, Table, literal},
+    ledger::{Ledger, RowStep},
+    tables::{Cell, RowValues, Table, literal},
 };
 
 /// One row a writer, changed in each of its transactions: its number is that of the commit.
 pub(crate) const MARKS: &str = "CREATE TABLE soak.marks (w INT PRIMARY KEY, n BIGINT)";
 /// Rows that a writer may have in each table.
-const SLOTS: u32 = 60;
+const MAX_ROWS_PER_TABLE: u32 = 60;
 
 /// A writer's rows by table and place.
-pub(crate) type Own = BTreeMap<(Table, u32), Line>;
+pub(crate) type OwnRows = BTreeMap<(Table, u32), RowValues>;
 
-/// What the writers share with whoever disturbs them.
+/// The state that the writers share with the disturbance task.
 pub(crate) struct Writers {
     /// Held by each while a transaction is open.
     pub(crate) gate: RwLock<()>,
-    pub(crate) own: Vec<Mutex<Own>>,
+    pub(crate) own: Vec<Mutex<OwnRows>>,
 }
 
 impl Writers {
@@ -115,7 +115,7 @@ impl Writer {
         statements.push(end.to_owned());
         for statement in statements {
             if let Err(refused) = self.client.query_drop(&statement).await {
-                // A definition changed meanwhile, say. What became of the transaction is told by its mark.
+                // A definition changed meanwhile, say. The transaction's mark shows whether it committed.
                 println!("writer {}: {refused:#}", self.number);
                 self.client.query_drop("ROLLBACK").await.unwrap();
                 break;
@@ -132,12 +132,12 @@ impl Writer {
         let mut steps = Vec::new();
         for (place, line) in &before {
             if after.get(place) != Some(line) {
-                steps.push(Step::Remove(place.0, line.clone()));
+                steps.push(RowStep::Remove(place.0, line.clone()));
             }
         }
         for (place, line) in &after {
             if before.get(place) != Some(line) {
-                steps.push(Step::Add(place.0, line.clone()));
+                steps.push(RowStep::Add(place.0, line.clone()));
             }
         }
         *self.writers.own[self.number].lock().unwrap() = after;
@@ -146,9 +146,9 @@ impl Writer {
     }
 
     /// Adds one change.
-    fn draw(&mut self, own: &mut Own, statements: &mut Vec<String>) {
+    fn draw(&mut self, own: &mut OwnRows, statements: &mut Vec<String>) {
         let table = Table::ALL.into_iter().choose(&mut self.rng).unwrap();
-        let slot = self.rng.random_range(0..SLOTS);
+        let slot = self.rng.random_range(0..MAX_ROWS_PER_TABLE);
         let there = own.get(&(table, slot)).cloned();
         match (self.rng.random_range(0..20), there) {
             (0..3, Some(line)) => {
@@ -157,7 +157,7 @@ impl Writer {
             }
             (3..6, Some(line)) => {
                 // To another key, if that is free.
-                let other = self.rng.random_range(0..SLOTS);
+                let other = self.rng.random_range(0..MAX_ROWS_PER_TABLE);
                 if !own.contains_key(&(table, other)) {
                     let new = self.line(table, other, own);
                     statements.push(update(table, &line, &new));
@@ -184,7 +184,7 @@ impl Writer {
                         let stays = !table.identity().contains(&column) && self.rng.random_bool(0.5);
                         if stays { old.clone() } else { new.clone() }
                     });
-                let new: Line = mixed.collect();
+                let new: RowValues = mixed.collect();
                 statements.push(update(table, &old, &new));
                 own.insert((table, slot), new);
             }
@@ -197,17 +197,17 @@ impl Writer {
     }
 
     /// Two rows exchange a value that only one may have.
-    fn swap(&mut self, own: &mut Own, statements: &mut Vec<String>) {
+    fn swap(&mut self, own: &mut OwnRows, statements: &mut Vec<String>) {
         let with = own
             .iter()
             .filter(|((table, _), line)| *table == Table::Keyed && line[1].is_some());
-        let two: Vec<(u32, Line)> = with
+        let two: Vec<(u32, RowValues)> = with
             .map(|((_, slot), line)| (*slot, line.clone()))
             .choose_multiple(&mut self.rng, 2);
         let [(a, first), (b, second)] = two.as_slice() else {
             return;
         };
-        let having = |line: &Line, u: &Cell| -> Line {
+        let having = |line: &RowValues, u: &Cell| -> RowValues {
             let mut cells = line.to_vec();
             cells[1] = u.clone();
             cells.into()
@@ -222,9 +222,12 @@ impl Writer {
     }
 
     /// Many rows in one statement; now and then more bytes than a round holds.
-    fn many(&mut self, own: &mut Own, statements: &mut Vec<String>) {
+    fn many(&mut self, own: &mut OwnRows, statements: &mut Vec<String>) {
         let base = self.base();
-        let (first, last) = (self.rng.random_range(0..SLOTS), self.rng.random_range(0..SLOTS));
+        let (first, last) = (
+            self.rng.random_range(0..MAX_ROWS_PER_TABLE),
+            self.rng.random_range(0..MAX_ROWS_PER_TABLE),
+        );
         let within = |slot: u32| (first..=last).contains(&slot);
         let range = |column: &str| {
             let (first, last) = (base + u64::from(first), base + u64::from(last));
@@ -265,7 +268,7 @@ impl Writer {
     }
 
     /// A new row for a place: what only one row may have is free among one's own.
-    fn line(&mut self, table: Table, slot: u32, own: &Own) -> Line {
+    fn line(&mut self, table: Table, slot: u32, own: &OwnRows) -> RowValues {
         let id = cell(self.base() + u64::from(slot));
         let cells = match table {
             Table::Keyed => {
@@ -315,7 +318,7 @@ impl Writer {
     }
 }
 
-fn insert(verb: &str, table: Table, line: &Line) -> String {
+fn insert(verb: &str, table: Table, line: &RowValues) -> String {
     let values: Vec<String> = line.iter().map(literal).collect();
     let columns = table.columns().join(", ");
     format!(
@@ -325,7 +328,7 @@ fn insert(verb: &str, table: Table, line: &Line) -> String {
     )
 }
 
-fn update(table: Table, old: &Line, new: &Line) -> String {
+fn update(table: Table, old: &RowValues, new: &RowValues) -> String {
     let columns = table.columns().iter().zip(old.iter().zip(new.iter()));
     let mut set: Vec<String> = columns
         .filter(|(_, (old, new))| old != new)

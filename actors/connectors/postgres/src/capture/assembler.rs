@@ -21,7 +21,7 @@ pub(super) const EPOCH_US: i64 = 946_684_800_000_000;
 /// Maps a relation's OID to the table whose rows it holds, and to the relations that may hold that table's rows now.
 pub(super) type TableLookup<'t> = &'t dyn Fn(u32) -> Option<(TableName, Vec<u32>)>;
 
-struct Transaction {
+struct OpenTransaction {
     /// Where its commit record begins.
     lsn: u64,
     time_us: i64,
@@ -35,7 +35,7 @@ struct Transaction {
     is_begun: bool,
 }
 
-struct Described {
+struct RelationDescription {
     frame: Vec<u8>,
     /// The last part that has it.
     part: u64,
@@ -46,8 +46,8 @@ struct Described {
 pub(super) struct RecordAssembler {
     /// The last position that was given.
     last: LsnPosition,
-    transaction: Option<Transaction>,
-    relations: HashMap<u32, Described>,
+    transaction: Option<OpenTransaction>,
+    relations: HashMap<u32, RelationDescription>,
     /// Counts the parts of all transactions.
     part: u64,
     payload: BytesMut,
@@ -78,12 +78,12 @@ impl RecordAssembler {
     }
 
     /// The LSN of the commit of the transaction that is being received.
-    pub(super) fn receiving(&self) -> Option<u64> {
+    pub(super) fn pending_commit_lsn(&self) -> Option<u64> {
         self.transaction.as_ref().map(|transaction| transaction.lsn)
     }
 
     /// They go before the next change or heartbeat.
-    pub(super) fn tell(&mut self, redefinitions: Vec<Redefinition>) {
+    pub(super) fn queue_redefinitions(&mut self, redefinitions: Vec<Redefinition>) {
         self.redefinitions.extend(redefinitions);
     }
 
@@ -103,7 +103,7 @@ impl RecordAssembler {
             self.put_redefinitions();
             flags = RecordFlags::TXN_FIRST | RecordFlags::TXN_LAST;
         }
-        self.give(flags, time_us, Some(self.last));
+        self.emit(flags, time_us, Some(self.last));
     }
 
     pub(super) fn take(&mut self, message: &Bytes, table_of: TableLookup<'_>) -> Result<(), Failure> {
@@ -152,7 +152,7 @@ impl RecordAssembler {
             fields.u64()?,
             fields.u64()?.cast_signed().saturating_add(EPOCH_US),
         );
-        let transaction = Transaction {
+        let transaction = OpenTransaction {
             lsn,
             time_us,
             origin: None,
@@ -172,7 +172,7 @@ impl RecordAssembler {
 
     fn commit(&mut self, mut fields: FieldReader<'_>) -> Option<()> {
         let (_flags, lsn, end) = (fields.byte()?, fields.u64()?, fields.u64()?);
-        (self.receiving() == Some(lsn) && end > lsn).then_some(())?;
+        (self.pending_commit_lsn() == Some(lsn) && end > lsn).then_some(())?;
         self.end_part(LsnPosition {
             lsn: end,
             part: 0,
@@ -210,12 +210,12 @@ impl RecordAssembler {
             body,
         ]
         .concat();
-        self.relations.insert(oid, Described { frame, part: 0 });
+        self.relations.insert(oid, RelationDescription { frame, part: 0 });
         Ok(())
     }
 
-    /// The position behind so many further parts of the transaction.
-    fn behind(&self, parts: u32) -> Option<LsnPosition> {
+    /// The position after so many further parts of the transaction.
+    fn position_after(&self, parts: u32) -> Option<LsnPosition> {
         let transaction = self.transaction.as_ref()?;
         Some(LsnPosition {
             lsn: transaction.lsn,
@@ -226,7 +226,7 @@ impl RecordAssembler {
 
     fn change(&mut self, tag: u8, body: &[u8]) -> Option<()> {
         // A capture that begins within a transaction is sent all of it.
-        if self.behind(1)? <= self.last {
+        if self.position_after(1)? <= self.last {
             return Some(());
         }
         let transaction = self.transaction.as_mut()?;
@@ -243,7 +243,7 @@ impl RecordAssembler {
         if self.payload.len() >= RECORD_BYTES {
             let first = !std::mem::replace(&mut transaction.is_begun, true);
             let time_us = transaction.time_us;
-            self.give(
+            self.emit(
                 if first {
                     RecordFlags::TXN_FIRST
                 } else {
@@ -286,7 +286,7 @@ impl RecordAssembler {
             }
             .push(table);
         }
-        let (rows_end, end) = (self.behind(1)?, self.behind(2)?);
+        let (rows_end, end) = (self.position_after(1)?, self.position_after(2)?);
         self.end_part(rows_end);
         let transaction = self.transaction.as_mut()?;
         transaction.parts = end.part;
@@ -302,7 +302,7 @@ impl RecordAssembler {
                 frame::put(&mut self.payload, frame::LSN, &self.message_lsn.to_be_bytes());
             }
             frame::put_json(&mut self.payload, frame::TRUNCATE, &truncation);
-            self.give(RecordFlags::TXN_FIRST | RecordFlags::TXN_LAST, time_us, Some(end));
+            self.emit(RecordFlags::TXN_FIRST | RecordFlags::TXN_LAST, time_us, Some(end));
         }
         Some(())
     }
@@ -322,7 +322,7 @@ impl RecordAssembler {
         };
         (transaction.is_open, transaction.is_begun) = (false, false);
         let time_us = transaction.time_us;
-        self.give(first | RecordFlags::TXN_LAST, time_us, Some(end));
+        self.emit(first | RecordFlags::TXN_LAST, time_us, Some(end));
     }
 
     fn put_redefinitions(&mut self) {
@@ -331,7 +331,7 @@ impl RecordAssembler {
         }
     }
 
-    fn give(&mut self, flags: RecordFlags, source_time_us: i64, position: Option<LsnPosition>) {
+    fn emit(&mut self, flags: RecordFlags, source_time_us: i64, position: Option<LsnPosition>) {
         self.last = position.unwrap_or(self.last);
         self.records.push(CapturedRecord {
             flags,

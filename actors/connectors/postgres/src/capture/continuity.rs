@@ -90,11 +90,11 @@ impl OverlapCheck {
                 self.ends_if(lsn >= self.from.lsn)
             }
             [frame::INSERT | frame::UPDATE | frame::DELETE | b'T', ..] if self.receiving != expected => {
-                let words = format!(
+                let detail = format!(
                     "it now has a commit at {} that was not captured",
                     lsn_text(self.receiving.0)
                 );
-                Err(diverged(self.from, &words))
+                Err(diverged(self.from, &detail))
             }
             _ => Ok(false),
         }

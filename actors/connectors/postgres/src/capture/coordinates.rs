@@ -1,4 +1,4 @@
-//! The frames that name a transaction's id and the LSNs of its changes.
+//! Encodes and decodes the change-log frames that hold a transaction's id and the LSNs of its changes.
 
 use bytes::{BufMut as _, BytesMut};
 use oms_core::EventCoordinates;

@@ -27,13 +27,13 @@ use crate::{
 };
 
 /// Between two status updates while the end of the log has not been reached.
-const TICK: Duration = Duration::from_millis(250);
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 /// Between two looks at the end of the log and at the catalogue.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A look that takes longer means that the server is gone. Less than the default `wal_sender_timeout`.
-const ANSWER: Duration = Duration::from_secs(45);
+const POLL_TIMEOUT: Duration = Duration::from_secs(45);
 
-type Sender = mpsc::Sender<Result<Vec<CapturedRecord>, Failure>>;
+type RecordSender = mpsc::Sender<Result<Vec<CapturedRecord>, Failure>>;
 
 /// Reads the replication stream, sends its records on and reports progress to the server.
 pub(super) struct ReplicationWorker {
@@ -43,7 +43,7 @@ pub(super) struct ReplicationWorker {
     pub(super) assembler: RecordAssembler,
     generated: GeneratedValues,
     large_objects: LargeObjectReader,
-    /// What is left of the last buffer of messages.
+    /// The remaining messages of the last buffer.
     pending: VecDeque<WalMessage>,
     /// Until continuity is proven, no record is given and the slot does not advance.
     overlap: Option<OverlapCheck>,
@@ -97,16 +97,16 @@ impl ReplicationWorker {
     }
 
     /// Sends records until an error, which is sent last.
-    pub(super) async fn run(mut self, sender: Sender) {
+    pub(super) async fn run(mut self, sender: RecordSender) {
         let Err(failure) = self.follow(&sender).await;
-        // Nobody may be left to tell.
+        // The receiver may be gone.
         let _ = sender.send(Err(failure)).await;
     }
 
-    async fn follow(&mut self, sender: &Sender) -> Result<Infallible, Failure> {
-        let mut tick = interval(TICK);
+    async fn follow(&mut self, sender: &RecordSender) -> Result<Infallible, Failure> {
+        let mut tick = interval(STATUS_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        self.look().await?;
+        self.poll_schema().await?;
         loop {
             if self.pending.is_empty() {
                 self.pending = self.buffered().await?.into();
@@ -126,9 +126,9 @@ impl ReplicationWorker {
             permit.send(Ok(std::mem::take(&mut self.assembler.records)));
             }
             _ = tick.tick() => {
-            let looks = self.looked.elapsed() >= LOOK;
+            let looks = self.looked.elapsed() >= POLL_INTERVAL;
             if looks {
-            self.look().await?;
+            self.poll_schema().await?;
             }
             if looks || self.awaited.is_some() {
             self.report(!has_records).await?;
@@ -147,7 +147,7 @@ impl ReplicationWorker {
         if !messages.is_empty() {
             let completing = Box::pin(self.generated.complete(&self.session, &mut messages));
             let late = |_| Failure::new(codes::src::UNREACHABLE, "no answer about generated columns");
-            timeout(ANSWER, completing).await.map_err(late)??;
+            timeout(POLL_TIMEOUT, completing).await.map_err(late)??;
         }
         Ok(messages)
     }
@@ -177,14 +177,14 @@ impl ReplicationWorker {
         }
         match message {
             WalMessage::Data(data, lsn) => {
-                let commit = self.assembler.receiving().unwrap_or_default();
+                let commit = self.assembler.pending_commit_lsn().unwrap_or_default();
                 // The server describes a relation before its first change, and again after each DDL on it.
                 if let [b'R', a, b, c, d, ..] = *data {
                     if commit >= self.seen {
-                        self.look().await?;
+                        self.poll_schema().await?;
                     }
                     self.watch
-                        .changed(&self.session, u32::from_be_bytes([a, b, c, d]), commit)
+                        .note_change(&self.session, u32::from_be_bytes([a, b, c, d]), commit)
                         .await?;
                 }
                 let data = self.large_objects.fill(&self.session, data).await?;
@@ -199,8 +199,8 @@ impl ReplicationWorker {
             }
             WalMessage::Keepalive { sent, wants_reply } => {
                 self.received = self.received.max(sent);
-                if self.assembler.receiving().is_none() {
-                    self.beat(sent);
+                if self.assembler.pending_commit_lsn().is_none() {
+                    self.heartbeat_if_due(sent);
                 }
                 if wants_reply {
                     self.report(false).await?;
@@ -211,34 +211,36 @@ impl ReplicationWorker {
     }
 
     /// Gives a heartbeat when the awaited end is reached, and now and then on the way through WAL of other tables.
-    fn beat(&mut self, sent: u64) {
+    fn heartbeat_if_due(&mut self, sent: u64) {
         let reached = self.awaited.take_if(|end| end.position.lsn <= sent);
         if let Some(end) = reached {
             self.complete_us = self.complete_us.max(end.time_us);
         }
-        if reached.is_some() || (sent > self.beaten.0 && self.beaten.1.elapsed() >= 2 * LOOK) {
+        if reached.is_some() || (sent > self.beaten.0 && self.beaten.1.elapsed() >= 2 * POLL_INTERVAL) {
             self.assembler.heartbeat(sent, self.complete_us);
             self.beaten = (sent, Instant::now());
         }
     }
 
-    async fn look(&mut self) -> Result<(), Failure> {
+    async fn poll_schema(&mut self) -> Result<(), Failure> {
         let looking = async {
             let confirmed = self.confirmed.load(Ordering::Relaxed);
             self.standby_guard.advance(&self.session, confirmed).await?;
             Ok((
                 wal::reachable_end(&self.session).await?,
-                self.watch.look(&self.session).await?,
+                self.watch.poll_changes(&self.session).await?,
             ))
         };
         let late = |_| {
             Err(Failure::new(
                 codes::src::UNREACHABLE,
-                format!("no answer within {} s", ANSWER.as_secs()),
+                format!("no answer within {} s", POLL_TIMEOUT.as_secs()),
             ))
         };
-        let (end, redefinitions) = timeout(ANSWER, Box::pin(looking)).await.unwrap_or_else(late)?;
-        self.assembler.tell(redefinitions);
+        let (end, redefinitions) = timeout(POLL_TIMEOUT, Box::pin(looking))
+            .await
+            .unwrap_or_else(late)?;
+        self.assembler.queue_redefinitions(redefinitions);
         self.awaited.get_or_insert(end);
         (self.seen, self.looked) = (end.position.lsn, Instant::now());
         Ok(())

@@ -25,7 +25,7 @@ pub(crate) const TRANSACTION: u8 = b'X';
 /// The LSN of the change or TRUNCATE that follows. Only after a [`TRANSACTION`].
 pub(crate) const LSN: u8 = b'L';
 
-/// What one TRUNCATE has emptied.
+/// The tables that one TRUNCATE has emptied.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Truncation {
     pub(crate) tables: Vec<TableName>,
@@ -68,8 +68,8 @@ impl<'b> FieldReader<'b> {
         Some(u64::from_be_bytes(self.bytes(8)?.try_into().ok()?))
     }
 
-    /// Bytes behind their length.
-    pub(crate) fn counted(&mut self) -> Option<&'b [u8]> {
+    /// Reads length-prefixed bytes.
+    pub(crate) fn length_prefixed(&mut self) -> Option<&'b [u8]> {
         let length = self.u32()?;
         self.bytes(length as usize)
     }

@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The columns of a relation that has generated ones.
-const COLUMNS: &str = "SELECT a.attname::text, a.attnum, a.atttypid, a.atttypmod, format_type(a.atttypid, a.atttypmod), \
+const COLUMNS_QUERY: &str = "SELECT a.attname::text, a.attnum, a.atttypid, a.atttypmod, format_type(a.atttypid, a.atttypmod), \
  coalesce((SELECT ' COLLATE ' || quote_ident(n.nspname) || '.' || quote_ident(c.collname) FROM pg_collation c \
  JOIN pg_namespace n ON n.oid = c.collnamespace WHERE c.oid = a.attcollation), ''), pg_get_expr(d.adbin, d.adrelid), \
  ARRAY(SELECT m[1]::int2 FROM regexp_matches(d.adbin::text, ':varattno ([0-9]+)', 'g') m), a.attrelid::regclass::text \
@@ -58,14 +58,14 @@ struct GeneratedColumns {
 }
 
 /// A logged value: `None` if it was not sent, `Some(None)` for NULL.
-type Cell<'b> = Option<Option<&'b str>>;
+type LoggedValue<'b> = Option<Option<&'b str>>;
 
 struct Tuple<'b> {
     /// `N`, `O` or `K`.
     kind: u8,
     /// Its cells as they were sent.
     sent: &'b [u8],
-    cells: Vec<Cell<'b>>,
+    cells: Vec<LoggedValue<'b>>,
     generated: Option<Vec<Option<String>>>,
 }
 
@@ -130,7 +130,7 @@ impl GeneratedValues {
 
 /// The relation's quoted name and its columns; none if it has no generated ones.
 async fn catalog_columns(session: &Session, oid: u32) -> Result<(String, Vec<CatalogColumn>), Failure> {
-    let rows = session.rows(COLUMNS, &[&oid]).await?;
+    let rows = session.rows(COLUMNS_QUERY, &[&oid]).await?;
     let (mut table, mut columns) = (String::new(), Vec::new());
     for row in &rows {
         table = session.get(row, 8)?;
@@ -199,12 +199,12 @@ fn describe(message: &[u8], table: &str, columns: &[CatalogColumn]) -> Option<(B
 }
 
 /// A value as its type's output function prints it, which a cast to text does not always.
-fn printed(value: &str) -> String {
+fn output_text(value: &str) -> String {
     format!("CASE WHEN num_nulls({value}) = 0 THEN format('%s', {value}) END")
 }
 
 /// The parameters as the table `u`, with the columns `n`, `c0`, `c1`, ….
-fn unnested(count: usize) -> String {
+fn unnest_parameters(count: usize) -> String {
     let (mut arrays, mut names) = ("$1::int8[]".to_owned(), "n".to_owned());
     for at in 0..count {
         arrays.push_str(&format!(", ${}::text[]", at + 2));
@@ -217,7 +217,7 @@ impl ValueQuery {
     fn evaluation(generated: &[(&CatalogColumn, &str)], inputs: &[(usize, &CatalogColumn)]) -> Self {
         let values: Vec<String> = generated
             .iter()
-            .map(|(column, expression)| printed(&format!("({expression})::{}", column.declared)))
+            .map(|(column, expression)| output_text(&format!("({expression})::{}", column.declared)))
             .collect();
         // No column of a table can be named `ctid`.
         let mut row = "n AS ctid".to_owned();
@@ -233,7 +233,7 @@ impl ValueQuery {
             sql: format!(
                 "SELECT ctid, ARRAY[{}] FROM (SELECT {row} FROM {} OFFSET 0) t",
                 values.join(", "),
-                unnested(inputs.len())
+                unnest_parameters(inputs.len())
             ),
             cells: inputs.iter().map(|(at, _)| *at).collect(),
         }
@@ -242,7 +242,7 @@ impl ValueQuery {
     fn lookup(generated: &[(&CatalogColumn, &str)], table: &str, key: &[(usize, &CatalogColumn)]) -> Self {
         let values: Vec<String> = generated
             .iter()
-            .map(|(column, _)| printed(&format!("t.{}", sql::identifier(&column.name))))
+            .map(|(column, _)| output_text(&format!("t.{}", sql::identifier(&column.name))))
             .collect();
         let equal: Vec<String> = key
             .iter()
@@ -253,7 +253,7 @@ impl ValueQuery {
             sql: format!(
                 "SELECT u.n, ARRAY[{}] FROM {} JOIN ONLY {table} t ON {}",
                 values.join(", "),
-                unnested(key.len()),
+                unnest_parameters(key.len()),
                 equal.join(" AND ")
             ),
             cells: key.iter().map(|(at, _)| *at).collect(),
@@ -305,7 +305,7 @@ fn tuples_of(message: &[u8]) -> Option<Vec<Tuple<'_>>> {
         for at in 0..count {
             cells.push(match fields.byte()? {
                 b'n' => Some(None),
-                b't' => std::str::from_utf8(fields.counted()?).ok().map(Some),
+                b't' => std::str::from_utf8(fields.length_prefixed()?).ok().map(Some),
                 // A TOASTed value that has not changed. The old tuple may have it; its NULL may stand for "not sent".
                 b'u' => tuples
                     .first()
@@ -325,7 +325,7 @@ fn tuples_of(message: &[u8]) -> Option<Vec<Tuple<'_>>> {
 }
 
 /// A change with `count` more cells in each of its tuples.
-fn extended(message: &[u8], tuples: &[Tuple<'_>], count: usize) -> Bytes {
+fn with_extra_cells(message: &[u8], tuples: &[Tuple<'_>], count: usize) -> Bytes {
     let mut out = BytesMut::from(message.get(..5).unwrap_or_default());
     for tuple in tuples {
         out.put_u8(tuple.kind);
@@ -375,7 +375,7 @@ impl GeneratedColumns {
         for ((change, message), range) in changes.into_iter().zip(&messages).zip(ranges) {
             // The decoder reports a message that cannot be read.
             if let Some(tuples) = tuples.get(range).filter(|tuples| !tuples.is_empty()) {
-                *change = extended(message, tuples, self.count);
+                *change = with_extra_cells(message, tuples, self.count);
             }
         }
         Ok(())
@@ -437,6 +437,6 @@ mod tests {
         assert_eq!(tuples[1].cells, [Some(Some("x")), None]);
         tuples[1].generated = Some(vec![Some("y".to_owned()), None]);
         let wanted = b"U\0\0\0\x01K\0\x04t\0\0\0\x01xnuuN\0\x04uut\0\0\0\x01yn";
-        assert_eq!(&extended(message, &tuples, 2)[..], &wanted[..]);
+        assert_eq!(&with_extra_cells(message, &tuples, 2)[..], &wanted[..]);
     }
 }

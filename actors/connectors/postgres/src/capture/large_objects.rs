@@ -12,7 +12,7 @@ use super::{
 use crate::{connection::Session, sql, value_policy::ValuePolicy};
 
 /// The most bytes of the objects of one row. In hexadecimal they must fit a message, and the server's limit of 1 GiB for a text.
-const MOST_BYTES: usize = 500 << 20;
+const MAX_ROW_OBJECT_BYTES: usize = 500 << 20;
 
 /// Reads the contents as they are when a change is captured. That may be later than its commit; the row's last change corrects it.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub(super) struct LargeObjectReader {
 
 /// A part of a change.
 #[derive(Debug, PartialEq, Eq)]
-enum Piece<'m> {
+enum ChangePart<'m> {
     Kept(&'m [u8]),
     /// A reference in the old row, whose contents are unknown.
     Old,
@@ -46,7 +46,7 @@ fn columns(message: &[u8]) -> Option<(u32, Vec<&str>)> {
 }
 
 /// Cuts a change at the references in these places of its tuples.
-fn pieces<'m>(message: &'m [u8], places: &[usize]) -> Option<Vec<Piece<'m>>> {
+fn pieces<'m>(message: &'m [u8], places: &[usize]) -> Option<Vec<ChangePart<'m>>> {
     let (mut fields, mut pieces, mut done) = (FieldReader(message.get(5..)?), Vec::new(), 0);
     while let Some(tuple) = fields.byte() {
         for place in 0..usize::from(fields.u16()?) {
@@ -54,7 +54,7 @@ fn pieces<'m>(message: &'m [u8], places: &[usize]) -> Option<Vec<Piece<'m>>> {
             if fields.byte()? != b't' {
                 continue;
             }
-            let text = fields.counted()?;
+            let text = fields.length_prefixed()?;
             if !places.contains(&place) {
                 continue;
             }
@@ -62,16 +62,16 @@ fn pieces<'m>(message: &'m [u8], places: &[usize]) -> Option<Vec<Piece<'m>>> {
             let Some(oid) = std::str::from_utf8(text).ok().and_then(|t| t.parse::<u32>().ok()) else {
                 continue;
             };
-            pieces.push(Piece::Kept(message.get(done..start)?));
+            pieces.push(ChangePart::Kept(message.get(done..start)?));
             pieces.push(if tuple == b'N' {
-                Piece::New(oid)
+                ChangePart::New(oid)
             } else {
-                Piece::Old
+                ChangePart::Old
             });
             done = message.len() - fields.0.len();
         }
     }
-    pieces.push(Piece::Kept(message.get(done..)?));
+    pieces.push(ChangePart::Kept(message.get(done..)?));
     Some(pieces)
 }
 
@@ -120,9 +120,9 @@ impl LargeObjectReader {
         let mut out: Vec<u8> = Vec::with_capacity(message.len());
         for piece in pieces {
             match piece {
-                Piece::Kept(bytes) => out.put_slice(bytes),
-                Piece::Old => out.put_u8(b'u'),
-                Piece::New(oid) => {
+                ChangePart::Kept(bytes) => out.put_slice(bytes),
+                ChangePart::Old => out.put_u8(b'u'),
+                ChangePart::New(oid) => {
                     if let Some(transaction) = self.unseen.take() {
                         Box::pin(await_commits(session, &[transaction])).await?;
                     }
@@ -147,10 +147,10 @@ async fn append(session: &Session, oid: u32, out: &mut Vec<u8>) -> Result<(), Fa
         out.put_u8(b'n');
         return Ok(());
     };
-    if out.len() / 2 + contents.len() > MOST_BYTES {
+    if out.len() / 2 + contents.len() > MAX_ROW_OBJECT_BYTES {
         let detail = format!(
             "with large object {oid}, a row has more than {} MiB",
-            MOST_BYTES >> 20
+            MAX_ROW_OBJECT_BYTES >> 20
         );
         return Err(Failure::new(codes::src::VALUE_RULE_NOT_APPLICABLE, detail));
     }
@@ -174,11 +174,11 @@ mod tests {
         );
         let message = [&head[..], &old[..], &between[..], &b"t\0\0\0\x0242n"[..]].concat();
         let expected = vec![
-            Piece::Kept(head),
-            Piece::Old,
-            Piece::Kept(between),
-            Piece::New(42),
-            Piece::Kept(b"n"),
+            ChangePart::Kept(head),
+            ChangePart::Old,
+            ChangePart::Kept(between),
+            ChangePart::New(42),
+            ChangePart::Kept(b"n"),
         ];
         assert_eq!(pieces(&message, &[1, 2]), Some(expected));
         assert_eq!(pieces(message.split_last().unwrap().1, &[1]), None);

@@ -54,7 +54,7 @@ struct SlotCapture {
     _follower: AbortOnDropHandle<()>,
 }
 
-/// Begins to read behind a position.
+/// Begins to read after a position.
 pub(crate) async fn open(
     endpoint: &Endpoint,
     slot: Slot,
@@ -85,7 +85,10 @@ pub(crate) async fn open(
         // These releases cannot copy a slot. The Store waits meanwhile, and this reader confirms nothing.
         SlotUse::Copy if session.version < 120_000 => {
             replication
-                .query(&format!("SET application_name = '{}'", Slot::BORROWER))
+                .query(&format!(
+                    "SET application_name = '{}'",
+                    Slot::TEMPORARY_READER_NAME
+                ))
                 .await?;
             slot.take_over(&session).await?;
             slot.name().to_owned()
@@ -152,9 +155,9 @@ impl Capture for SlotCapture {
             if self.acknowledged < self.given {
                 return std::future::pending().await;
             }
-            let words =
+            let message =
                 "the WAL from before the project is read; capture goes on with the project's own publication";
-            return Err(Failure::new(codes::src::TRANSIENT, words));
+            return Err(Failure::new(codes::src::TRANSIENT, message));
         }
         loop {
             if let Some(record) = self.batch.next() {

@@ -1,4 +1,4 @@
-//! Reads what changes the behaviour of a table or view and has no counterpart in the MySQL family.
+//! Reads the features of tables and views that the MySQL family lacks, such as row-level security and rules.
 
 use oms_core::Failure;
 

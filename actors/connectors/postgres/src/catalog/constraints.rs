@@ -12,7 +12,7 @@ pub(crate) struct Constraint {
     pub(crate) name: String,
     /// `c`, `f` or `x`.
     pub(crate) kind: u8,
-    /// As behind ADD CONSTRAINT.
+    /// The text that follows ADD CONSTRAINT.
     pub(crate) definition: String,
     pub(crate) columns: Vec<i16>,
     /// Of a foreign key: the table and its columns, and the actions by their letters.
@@ -22,7 +22,7 @@ pub(crate) struct Constraint {
     pub(crate) on_delete: u8,
 }
 
-/// Those of these tables and domains, without the copies that partitioning makes.
+/// The constraints of these tables and domains, without the copies that partitioning makes.
 pub(crate) async fn constraints(
     session: &Session,
     tables: &[u32],

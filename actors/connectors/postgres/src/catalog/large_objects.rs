@@ -1,4 +1,4 @@
-//! Columns that can refer to large objects.
+//! Finds the columns that can refer to large objects.
 
 use std::fmt;
 
@@ -9,13 +9,13 @@ use super::load;
 use crate::{connection::Session, sql, value_policy::large_object_obstacle};
 
 /// `oid` and the types that contain it: domains such as `lo`, arrays and composite types, at any depth.
-const HOLDERS: &str = "WITH RECURSIVE parts(whole, part) AS ( \
+const OID_TYPES: &str = "WITH RECURSIVE parts(whole, part) AS ( \
     SELECT oid, typbasetype FROM pg_type WHERE typtype = 'd' \
     UNION ALL SELECT oid, typelem FROM pg_type WHERE typelem <> 0 \
     UNION ALL SELECT t.oid, f.atttypid FROM pg_type t JOIN pg_attribute f ON f.attrelid = t.typrelid WHERE f.attnum > 0), \
     holders(id) AS (SELECT 26::oid UNION SELECT p.whole FROM parts p JOIN holders h ON h.id = p.part) SELECT id FROM holders";
 /// Without recursive queries: `oid`, its array, and domains over these.
-const DIRECT_HOLDERS: &str = "SELECT oid FROM pg_type WHERE oid IN (26, 1028) OR typbasetype IN (26, 1028)";
+const DIRECT_OID_TYPES: &str = "SELECT oid FROM pg_type WHERE oid IN (26, 1028) OR typbasetype IN (26, 1028)";
 
 /// A column whose type is or contains `oid`.
 pub(crate) struct OidColumn {
@@ -38,7 +38,7 @@ pub(crate) async fn oid_columns(session: &Session) -> Result<Vec<OidColumn>, Fai
         "SELECT n.nspname, c.relname, a.attname FROM pg_attribute a JOIN pg_class c ON c.oid = a.attrelid \
          JOIN pg_namespace n ON n.oid = c.relnamespace WHERE a.attnum > 0 AND c.relkind IN ('r', 'p') \
          AND n.nspname <> 'pg_catalog' AND a.atttypid IN ({}) ORDER BY 1, 2, 3",
-        session.since(90_000, HOLDERS, DIRECT_HOLDERS)
+        session.since(90_000, OID_TYPES, DIRECT_OID_TYPES)
     );
     let mut columns = Vec::new();
     for row in &session.rows(&query, &[]).await? {

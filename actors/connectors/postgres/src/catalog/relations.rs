@@ -147,17 +147,17 @@ async fn query(
     Ok(found)
 }
 
-/// Those of these schemas.
+/// The relations of these schemas.
 pub(crate) async fn relations_in(session: &Session, schemas: &[String]) -> Result<Vec<Relation>, Failure> {
     query(session, "n.nspname::text = ANY ($1::text[])", &schemas).await
 }
 
-/// Those that exist.
+/// The existing relations among these OIDs.
 pub(crate) async fn relations_by_oid(session: &Session, oids: &[u32]) -> Result<Vec<Relation>, Failure> {
     query(session, "c.oid = ANY ($1::oid[])", &oids).await
 }
 
-/// Those that exist.
+/// The existing relations among these names.
 pub(crate) async fn relations_by_name(
     session: &Session,
     names: &[TableName],

@@ -1,4 +1,4 @@
-//! Tables with their columns and keys.
+//! Reads tables with their columns and keys from the catalogue.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ pub(crate) struct Attribute {
 }
 
 impl Attribute {
-    /// What rows got that were there when the column was added. `None`: it cannot be told.
+    /// The value in rows that existed when the column was added. `None`: it is unknown.
     pub(crate) fn in_older_rows(&self) -> Option<Option<&str>> {
         // The server keeps `DEFAULT NULL` if it needs a cast.
         let is_cast_null = |text: &str| text.starts_with("NULL::");
@@ -57,7 +57,7 @@ pub(crate) struct Table {
     pub(crate) relation: Relation,
     pub(crate) columns: Vec<Attribute>,
     pub(crate) indexes: Vec<Index>,
-    /// What holds its rows: its partitions, or itself.
+    /// The relations that hold its rows: its partitions, or itself.
     pub(crate) leaves: Vec<Relation>,
 }
 
@@ -67,7 +67,7 @@ impl Table {
     }
 
     /// The place of the column with this `attnum`.
-    pub(crate) fn place(&self, number: i16) -> Option<usize> {
+    pub(crate) fn column_index(&self, number: i16) -> Option<usize> {
         self.columns.iter().position(|column| column.number == number)
     }
 
@@ -85,7 +85,7 @@ impl Table {
         index
             .parts
             .iter()
-            .map(|(number, _)| self.place(*number).filter(usable))
+            .map(|(number, _)| self.column_index(*number).filter(usable))
             .collect()
     }
 
@@ -119,7 +119,7 @@ impl Table {
         }
     }
 
-    /// What it is to the rest of omsnode.
+    /// Converts the table to omsnode's [`TableSchema`].
     pub(crate) fn schema(&self) -> TableSchema {
         let column = |column: &Attribute| Column {
             name: column.name.clone(),
@@ -169,7 +169,7 @@ impl Table {
         }
     }
 
-    /// What follows FROM to read its own rows: those of tables that inherit from it are theirs.
+    /// The FROM target that reads its own rows, without those of inheriting tables.
     pub(crate) fn own_rows(&self) -> String {
         let only = if self.relation.kind == RelationKind::Partitioned {
             ""
@@ -221,7 +221,7 @@ pub(crate) async fn load_relations(
 }
 
 /// The value of the column `a` in rows that are older than it. Of a partitioned table, only its partitions have it.
-const MISSING: &str = "CASE WHEN a.atthasmissing THEN array_to_string(a.attmissingval, '') ELSE (\
+const MISSING_VALUE: &str = "CASE WHEN a.atthasmissing THEN array_to_string(a.attmissingval, '') ELSE (\
     SELECT array_to_string(m.attmissingval, '') FROM pg_inherits i JOIN pg_class p ON p.oid = i.inhparent AND p.relkind = 'p' \
     JOIN pg_attribute m ON m.attrelid = i.inhrelid AND m.attname = a.attname AND m.atthasmissing \
     WHERE i.inhparent = a.attrelid ORDER BY m.attrelid LIMIT 1) END";
@@ -234,7 +234,7 @@ async fn attributes(session: &Session, tables: &[u32]) -> Result<BTreeMap<u32, V
  WHERE a.attrelid = ANY ($1::oid[]) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY 1, 2",
 identity = session.since(100_000, "a.attidentity <> ''", "false"),
 generated = session.since(120_000, "a.attgenerated::text", "''::text"),
-missing = session.since(110_000, MISSING, "NULL::text"),
+missing = session.since(110_000, MISSING_VALUE, "NULL::text"),
 folds = session.since(120_000, "EXISTS (SELECT 1 FROM pg_collation c WHERE c.oid = a.attcollation AND NOT c.collisdeterministic)", "false"),
 );
     let rows = session.rows(&query, &[&tables]).await?;

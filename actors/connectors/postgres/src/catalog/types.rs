@@ -10,7 +10,7 @@ use crate::{
     types::{ArrayElementKind, TypeKind},
 };
 
-struct Entry {
+struct TypeEntry {
     schema: String,
     name: String,
     /// Of a domain: its base type, modifier, default and whether it refuses NULL.
@@ -53,7 +53,7 @@ impl ResolvedType {
 
 /// The requested types, and the types that they are built from.
 pub(super) struct TypeCatalog {
-    entries: BTreeMap<u32, Entry>,
+    entries: BTreeMap<u32, TypeEntry>,
     money_scale: u8,
 }
 
@@ -73,7 +73,7 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
         wanted.dedup();
         while !wanted.is_empty() {
             for row in &session.rows(&query, &[&std::mem::take(&mut wanted)]).await? {
-                let entry = Entry {
+                let entry = TypeEntry {
                     schema: session.get(row, 1)?,
                     name: session.get(row, 2)?,
                     base: session.get(row, 3)?,
@@ -136,7 +136,7 @@ session.since(80_300, "ARRAY(SELECT e.enumlabel::text FROM pg_enum e WHERE e.enu
     }
 
     /// Describes a type that is no domain.
-    fn native(&self, entry: &Entry, modifier: i32) -> Option<PostgresType> {
+    fn native(&self, entry: &TypeEntry, modifier: i32) -> Option<PostgresType> {
         if entry.element != 0 && entry.delimiter.cast_unsigned() == b',' {
             let element = self.resolve(entry.element, modifier)?.native;
             return Some(PostgresType {

@@ -8,7 +8,7 @@ use oms_core::{
 use super::Side;
 
 /// The code of this end.
-pub(super) fn at(side: Side, source: ErrorCode, destination: ErrorCode) -> ErrorCode {
+pub(super) fn code_for_side(side: Side, source: ErrorCode, destination: ErrorCode) -> ErrorCode {
     match side {
         Side::Source => source,
         Side::Destination => destination,
@@ -17,7 +17,7 @@ pub(super) fn at(side: Side, source: ErrorCode, destination: ErrorCode) -> Error
 
 /// A connection that could not be opened, or broke.
 pub(super) fn unreachable(side: Side, detail: impl Into<String>) -> Failure {
-    Failure::new(at(side, src::UNREACHABLE, dst::UNREACHABLE), detail)
+    Failure::new(code_for_side(side, src::UNREACHABLE, dst::UNREACHABLE), detail)
 }
 
 /// The failure of an error of the driver.
@@ -31,7 +31,7 @@ pub(crate) fn failure(error: tokio_postgres::Error, side: Side) -> Failure {
         return unreachable(side, "the connection broke").with_source(error);
     }
     Failure::new(
-        at(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
+        code_for_side(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
         "an unexpected answer",
     )
     .with_source(error)
@@ -43,28 +43,33 @@ pub(super) fn refused(state: &str, message: &str, side: Side) -> Failure {
         ("28000", _) if message.contains("no encryption") || message.contains("SSL off") => {
             let detail =
                 format!("{message}; allow the connection in pg_hba.conf, or set `tls` in the data source");
-            return Failure::new(at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED), detail)
-                .with_server_error(state, message);
+            return Failure::new(
+                code_for_side(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
+                detail,
+            )
+            .with_server_error(state, message);
         }
-        (_, "28") | ("3D000", _) => at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
-        ("42501", _) => at(side, src::PRIVILEGE_MISSING, dst::PRIVILEGE_MISSING),
-        ("42P01" | "3F000", _) => at(side, src::TABLE_MISSING, dst::TABLE_MISSING),
-        ("42703", _) => at(
+        (_, "28") | ("3D000", _) => code_for_side(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
+        ("42501", _) => code_for_side(side, src::PRIVILEGE_MISSING, dst::PRIVILEGE_MISSING),
+        ("42P01" | "3F000", _) => code_for_side(side, src::TABLE_MISSING, dst::TABLE_MISSING),
+        ("42703", _) => code_for_side(
             side,
             oms_core::codes::schema::DEFINITION_DIFFERS,
             dst::COLUMN_MISSING,
         ),
-        ("53400" | "55006", _) => at(side, src::SLOT_BUSY, dst::TRANSIENT),
-        ("53100", _) => at(side, src::TRANSIENT, dst::DISK_FULL),
-        ("55P03" | "57014" | "25P03", _) | (_, "40" | "53") => at(side, src::TRANSIENT, dst::TRANSIENT),
-        (_, "08" | "57") => at(side, src::UNREACHABLE, dst::UNREACHABLE),
+        ("53400" | "55006", _) => code_for_side(side, src::SLOT_BUSY, dst::TRANSIENT),
+        ("53100", _) => code_for_side(side, src::TRANSIENT, dst::DISK_FULL),
+        ("55P03" | "57014" | "25P03", _) | (_, "40" | "53") => {
+            code_for_side(side, src::TRANSIENT, dst::TRANSIENT)
+        }
+        (_, "08" | "57") => code_for_side(side, src::UNREACHABLE, dst::UNREACHABLE),
         // The texts of data exceptions quote the value; 22023 is about a setting or an argument.
         (_, "22") if state != "22023" => {
             let what = message.split(['"', ':']).next().unwrap_or_default().trim();
-            let code = at(side, src::STATEMENT_FAILED, dst::VALUE_NOT_REPRESENTABLE);
+            let code = code_for_side(side, src::STATEMENT_FAILED, dst::VALUE_NOT_REPRESENTABLE);
             return Failure::new(code, format!("SQLSTATE {state}: {what}")).with_server_error(state, what);
         }
-        _ => at(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
+        _ => code_for_side(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),
     };
     Failure::new(code, format!("SQLSTATE {state}: {message}")).with_server_error(state, message)
 }

@@ -27,7 +27,7 @@ pub(crate) struct Endpoint {
     pub(crate) tls: TlsMode,
     /// For [`TlsMode::Verify`]; empty: the built-in roots.
     pub(crate) tls_ca_pem: String,
-    /// That of the project which uses the database.
+    /// The value policy of the project which uses the database.
     pub(crate) values: Arc<ValuePolicy>,
 }
 

@@ -21,9 +21,9 @@ use super::{
 };
 
 /// Bytes that are read at once.
-const READ: usize = 256 << 10;
+const READ_BYTES: usize = 256 << 10;
 /// The server allocates no message that is longer.
-const LONGEST: usize = 1 << 30;
+const MAX_MESSAGE_BYTES: usize = 1 << 30;
 
 /// A message of a running replication.
 pub(crate) enum WalMessage {
@@ -184,8 +184,8 @@ impl ReplicationConnection {
 
     /// Waits for further bytes. Cancel safe.
     pub(crate) async fn fill(&mut self) -> Result<(), Failure> {
-        if self.read.capacity() - self.read.len() < READ / 16 {
-            self.read.reserve(READ);
+        if self.read.capacity() - self.read.len() < READ_BYTES / 16 {
+            self.read.reserve(READ_BYTES);
         }
         match self.stream.read_buf(&mut self.read).await.map_err(broken)? {
             0 => Err(broken(io::ErrorKind::UnexpectedEof.into())),
@@ -234,7 +234,7 @@ impl ReplicationConnection {
     fn take(&mut self) -> Result<Option<(u8, Bytes)>, Failure> {
         while let Some(&[tag, a, b, c, d]) = self.read.first_chunk() {
             let length = u32::from_be_bytes([a, b, c, d]) as usize;
-            if !(4..=LONGEST).contains(&length) {
+            if !(4..=MAX_MESSAGE_BYTES).contains(&length) {
                 return Err(unexpected(format_args!("a message of {length} bytes")));
             }
             if self.read.len() <= length {

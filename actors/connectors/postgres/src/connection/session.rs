@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     Endpoint, Side,
-    failure::{at, failure},
+    failure::{code_for_side, failure},
     stream,
 };
 use crate::value_policy::ValuePolicy;
@@ -58,11 +58,11 @@ pub(crate) struct Session {
     pub(crate) side: Side,
     /// `server_version_num`.
     pub(crate) version: u32,
-    /// What `version()` says.
+    /// The result of `version()`.
     pub(crate) banner: String,
     /// The time zone that applications get.
     pub(crate) time_zone: String,
-    /// Digits behind the point of `money` for applications.
+    /// Digits after the point of `money` for applications.
     pub(crate) money_scale: u8,
     /// Whether the catalogue has Greenplum's lists of partitions (releases 4 to 6), and of external tables.
     pub(crate) lists_partitions: bool,
@@ -95,7 +95,7 @@ impl Session {
                     stream::not_postgres(side)
                 }
                 None if error.as_db_error().is_none() && !error.is_closed() => Failure::new(
-                    at(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
+                    code_for_side(side, src::ACCESS_DENIED, dst::ACCESS_DENIED),
                     "logging in by password, md5 or SCRAM-SHA-256",
                 )
                 .with_source(error),

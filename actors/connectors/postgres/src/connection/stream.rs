@@ -17,7 +17,7 @@ use tokio_rustls::TlsConnector;
 
 use super::{
     Endpoint, Side, TlsMode,
-    failure::{at, unreachable},
+    failure::{code_for_side, unreachable},
 };
 
 /// For connecting and logging in.
@@ -64,7 +64,7 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
     let mut request = BytesMut::new();
     postgres_protocol::message::frontend::ssl_request(&mut request);
     tcp.write_all(&request).await.map_err(broken)?;
-    let no_tls = at(side, src::TLS_REQUIRED, dst::TLS_REQUIRED);
+    let no_tls = code_for_side(side, src::TLS_REQUIRED, dst::TLS_REQUIRED);
     // One byte only: whatever else was sent before the handshake must not count as encrypted.
     match tcp.read_u8().await.map_err(broken)? {
         b'S' => {}
@@ -80,7 +80,7 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
     }
     let name =
         ServerName::try_from(endpoint.host.clone()).map_err(|e| Failure::new(no_tls, e.to_string()))?;
-    let untrusted = at(side, src::CERTIFICATE_REFUSED, dst::CERTIFICATE_REFUSED);
+    let untrusted = code_for_side(side, src::CERTIFICATE_REFUSED, dst::CERTIFICATE_REFUSED);
     let configuration = tls_configuration(endpoint.tls, &endpoint.tls_ca_pem)
         .map_err(|e| Failure::new(untrusted, e.to_string()))?;
     match TlsConnector::from(Arc::new(configuration))
@@ -100,7 +100,7 @@ pub(super) async fn open(endpoint: &Endpoint, side: Side) -> Result<Box<dyn Byte
 
 pub(super) fn not_postgres(side: Side) -> Failure {
     Failure::new(
-        at(side, src::NOT_POSTGRES, dst::NOT_POSTGRES),
+        code_for_side(side, src::NOT_POSTGRES, dst::NOT_POSTGRES),
         "the first answer is no message of PostgreSQL",
     )
 }

@@ -30,7 +30,7 @@ pub(crate) const ORIGIN_PREFIX: &str = "omsnode:";
 
 /// The transaction that is being decoded.
 #[derive(Clone, Copy)]
-struct Open {
+struct OpenTransaction {
     /// Where its commit record begins.
     lsn: u64,
     /// The other direction of the link wrote it.
@@ -48,7 +48,7 @@ pub(crate) struct PgoutputDecoder {
     numbers: HashMap<TableName, u32>,
     relations: HashMap<u32, Relation>,
     loop_filter: Option<LoopFilter>,
-    open: Option<Open>,
+    open: Option<OpenTransaction>,
     /// Of the next change, if its transaction was captured with them.
     coordinates: Option<EventCoordinates>,
     builder: RowBuilder,
@@ -87,7 +87,7 @@ impl PgoutputDecoder {
     ) -> Result<bool, Failure> {
         match (tag, self.open) {
             (frame::BEGIN, None) => {
-                self.open = Some(Open {
+                self.open = Some(OpenTransaction {
                     lsn: FieldReader(body).u64().ok_or_else(corrupt)?,
                     is_echo: false,
                     has_rows: false,
@@ -160,7 +160,7 @@ impl PgoutputDecoder {
         &mut self,
         tag: u8,
         mut fields: FieldReader<'_>,
-        open: Open,
+        open: OpenTransaction,
         out: &mut Vec<LogEvent>,
     ) -> Result<(), Failure> {
         let relation = fields
@@ -171,7 +171,7 @@ impl PgoutputDecoder {
             RelationRole::Other => {}
             RelationRole::Marker => self.mark(relation::first_value(fields).unwrap_or_default())?,
             RelationRole::Table(layout) => {
-                self.open = Some(Open {
+                self.open = Some(OpenTransaction {
                     has_rows: true,
                     ..open
                 });
@@ -260,7 +260,7 @@ impl LogDecoder for PgoutputDecoder {
         let (mut frames, mut is_placed) = (FieldReader(&record.payload), false);
         while let Some(tag) = frames.byte() {
             let decoded = frames
-                .counted()
+                .length_prefixed()
                 .ok_or_else(corrupt)
                 .and_then(|body| self.frame(tag, body, record, out));
             is_placed |= decoded.map_err(|failure| match (self.open, &record.position) {

@@ -12,7 +12,7 @@ use crate::{
 
 /// A value of a tuple.
 #[derive(Clone, Copy)]
-enum Cell<'b> {
+enum TupleValue<'b> {
     Null,
     /// A TOAST value that the update has left alone, or a column outside the replica identity.
     NotSent,
@@ -20,7 +20,7 @@ enum Cell<'b> {
 }
 
 /// Where a column of the table comes from.
-enum Origin {
+enum ColumnOrigin {
     /// From this place of the tuple.
     Logged(usize),
     /// It was added after the change; rows of that time have this text.
@@ -31,14 +31,14 @@ enum Origin {
 pub(super) struct TupleLayout {
     number: u32,
     table: Arc<DecodedTable>,
-    origins: Vec<Origin>,
+    origins: Vec<ColumnOrigin>,
     /// For each logged column, whether it is part of the replica identity.
     identity: Vec<bool>,
 }
 
 pub(super) enum RelationRole {
     Table(TupleLayout),
-    /// One of omsnode's own tables, which tells who has written the transaction.
+    /// One of omsnode's own tables, which shows the origin of the transaction.
     Marker,
     Other,
 }
@@ -50,18 +50,18 @@ pub(super) struct Relation {
     pub(super) role: RelationRole,
 }
 
-struct Logged<'b> {
+struct LoggedColumn<'b> {
     is_identity: bool,
     name: &'b str,
     ty: (u32, i32),
 }
 
-fn logged(frame: &[u8]) -> Option<(&str, Vec<Logged<'_>>)> {
+fn parse_relation(frame: &[u8]) -> Option<(&str, Vec<LoggedColumn<'_>>)> {
     let mut fields = FieldReader(frame);
     let (schema, _table) = (fields.name()?, fields.name()?);
     let _relation = (fields.u32()?, fields.name()?, fields.name()?, fields.byte()?);
     let columns = (0..fields.u16()?).map(|_| {
-        Some(Logged {
+        Some(LoggedColumn {
             is_identity: fields.byte()? & 1 == 1,
             name: fields.name()?,
             ty: (fields.u32()?, fields.u32()?.cast_signed()),
@@ -80,7 +80,7 @@ impl Relation {
         table: Option<(u32, &Arc<DecodedTable>)>,
         lsn: u64,
     ) -> Result<Self, Failure> {
-        let (schema, logged) = logged(frame).ok_or_else(corrupt)?;
+        let (schema, logged) = parse_relation(frame).ok_or_else(corrupt)?;
         let Some((number, table)) = table else {
             let role = if schema == META_DATABASE {
                 RelationRole::Marker
@@ -123,16 +123,20 @@ impl Relation {
                 .find_map(|name| place(name))
                 .or_else(|| place(&column.name));
             match at.and_then(|at| Some((at, logged.get(at)?.ty))) {
-                Some((at, ty)) if ty == column.ty || types::widens(ty, column.ty) => Ok(Origin::Logged(at)),
-                Some((at, ty)) if is_former && types::can_read_as(ty, column.ty) => Ok(Origin::Logged(at)),
-                _ if is_former && !column.is_key => Ok(Origin::NotLogged),
+                Some((at, ty)) if ty == column.ty || types::widens(ty, column.ty) => {
+                    Ok(ColumnOrigin::Logged(at))
+                }
+                Some((at, ty)) if is_former && types::can_read_as(ty, column.ty) => {
+                    Ok(ColumnOrigin::Logged(at))
+                }
+                _ if is_former && !column.is_key => Ok(ColumnOrigin::NotLogged),
                 Some(_) => Err(stop("changed to another type")),
-                None if column.is_generated => Ok(Origin::NotLogged),
+                None if column.is_generated => Ok(ColumnOrigin::NotLogged),
                 None if is_former => Err(stop("added to its key")),
                 None => column
                     .in_older_rows
                     .clone()
-                    .map(Origin::Added)
+                    .map(ColumnOrigin::Added)
                     .ok_or_else(|| stop("added with a default whose values were not logged")),
             }
         });
@@ -154,14 +158,14 @@ impl Relation {
     }
 }
 
-fn tuple<'b>(fields: &mut FieldReader<'b>) -> Option<Vec<Cell<'b>>> {
+fn tuple<'b>(fields: &mut FieldReader<'b>) -> Option<Vec<TupleValue<'b>>> {
     let count = usize::from(fields.u16()?);
     let mut cells = Vec::with_capacity(count.min(fields.0.len()));
     for _ in 0..count {
         cells.push(match fields.byte()? {
-            b'n' => Cell::Null,
-            b'u' => Cell::NotSent,
-            b't' => Cell::Text(fields.counted()?),
+            b'n' => TupleValue::Null,
+            b'u' => TupleValue::NotSent,
+            b't' => TupleValue::Text(fields.length_prefixed()?),
             _ => return None,
         });
     }
@@ -172,13 +176,13 @@ fn tuple<'b>(fields: &mut FieldReader<'b>) -> Option<Vec<Cell<'b>>> {
 pub(super) fn first_value(mut fields: FieldReader<'_>) -> Option<&[u8]> {
     fields.byte()?;
     match tuple(&mut fields)?.first()? {
-        Cell::Text(text) => Some(text),
-        Cell::Null | Cell::NotSent => None,
+        TupleValue::Text(text) => Some(text),
+        TupleValue::Null | TupleValue::NotSent => None,
     }
 }
 
 impl TupleLayout {
-    /// Reads an insert, update or delete behind its relation.
+    /// Reads an insert, update or delete after its relation.
     pub(super) fn change(
         &self,
         tag: u8,
@@ -205,14 +209,14 @@ impl TupleLayout {
                 for (new, old) in new
                     .iter_mut()
                     .zip(old)
-                    .filter(|(new, _)| matches!(new, Cell::NotSent))
+                    .filter(|(new, _)| matches!(new, TupleValue::NotSent))
                 {
                     *new = *old;
                 }
             }
             _ => return None,
         }
-        let mut row = |cells: Option<Vec<Cell<'_>>>| match cells {
+        let mut row = |cells: Option<Vec<TupleValue<'_>>>| match cells {
             Some(cells) => self.row(&cells, builder, scratch).map(Some),
             None => Some(None),
         };
@@ -224,28 +228,28 @@ impl TupleLayout {
         })
     }
 
-    fn identity_of<'b>(&self, cells: &[Cell<'b>]) -> Vec<Cell<'b>> {
+    fn identity_of<'b>(&self, cells: &[TupleValue<'b>]) -> Vec<TupleValue<'b>> {
         cells
             .iter()
             .zip(&self.identity)
-            .map(|(cell, is_identity)| if *is_identity { *cell } else { Cell::NotSent })
+            .map(|(cell, is_identity)| if *is_identity { *cell } else { TupleValue::NotSent })
             .collect()
     }
 
-    fn row(&self, cells: &[Cell<'_>], builder: &mut RowBuilder, scratch: &mut Vec<u8>) -> Option<Row> {
+    fn row(&self, cells: &[TupleValue<'_>], builder: &mut RowBuilder, scratch: &mut Vec<u8>) -> Option<Row> {
         builder.begin(self.origins.len().try_into().ok()?);
         for (origin, column) in self.origins.iter().zip(&self.table.columns) {
             let cell = match origin {
-                Origin::Logged(at) => *cells.get(*at)?,
-                Origin::Added(text) => text
+                ColumnOrigin::Logged(at) => *cells.get(*at)?,
+                ColumnOrigin::Added(text) => text
                     .as_ref()
-                    .map_or(Cell::Null, |text| Cell::Text(text.as_bytes())),
-                Origin::NotLogged => Cell::NotSent,
+                    .map_or(TupleValue::Null, |text| TupleValue::Text(text.as_bytes())),
+                ColumnOrigin::NotLogged => TupleValue::NotSent,
             };
             match cell {
-                Cell::Null => builder.push(Value::Null),
-                Cell::NotSent => builder.push(Value::Absent),
-                Cell::Text(text) => column.substitution.push(builder, &column.kind, text, scratch),
+                TupleValue::Null => builder.push(Value::Null),
+                TupleValue::NotSent => builder.push(Value::Absent),
+                TupleValue::Text(text) => column.substitution.push(builder, &column.kind, text, scratch),
             }
         }
         builder.finish().ok()

@@ -18,7 +18,7 @@ pub(crate) struct DecodedTable {
     pub(super) columns: Vec<DecodedColumn>,
     /// The definition is that after all commits before this LSN.
     pub(super) read_at: u64,
-    /// Changes before this LSN may have other columns. They are decoded without the values that cannot be told.
+    /// Changes before this LSN may have other columns. They are decoded without the values that cannot be determined.
     #[serde(default)]
     pub(super) redefined_at: u64,
 }
@@ -53,7 +53,7 @@ fn present<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(field: D) -> R
 }
 
 impl DecodedTable {
-    pub(crate) fn of(table: &Table, read_at: u64, former: Option<&FormerDefinition>) -> Self {
+    pub(crate) fn from_table(table: &Table, read_at: u64, former: Option<&FormerDefinition>) -> Self {
         let (key, names) = (table.row_key(), || former.iter().flat_map(|former| &former.names));
         let columns = table.columns.iter().map(|column| DecodedColumn {
             name: column.name.clone(),

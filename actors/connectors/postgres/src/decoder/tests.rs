@@ -1,3 +1,5 @@
+//! Tests the decoding of pgoutput records.
+
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use bytes::{BufMut as _, BytesMut};

@@ -152,7 +152,7 @@ async fn privileges(session: &Session, endpoint: &Endpoint, tables: &[Table]) ->
     silence_triggers(session, endpoint, tables).await
 }
 
-/// Those that are enabled ALWAYS or for REPLICA fire whatever the session's role is.
+/// Triggers that are enabled ALWAYS or for REPLICA fire whatever the session's role is.
 async fn no_trigger_fires(session: &Session, tables: &[Table]) -> Result<(), Failure> {
     let oids: Vec<u32> = tables
         .iter()

@@ -29,7 +29,7 @@ pub(super) async fn item(
         else {
             continue;
         };
-        if !moves(plan, table, &column.name) {
+        if !is_projected(plan, table, &column.name) {
             continue;
         }
         if session.values.is_large_object(&column.table, &column.name) {
@@ -70,7 +70,7 @@ pub(super) async fn item(
 }
 
 /// Whether the project takes a column, under whatever name: it is marked, and looked for in the projection.
-fn moves(plan: &PrecheckPlan, table: &Table, name: &str) -> bool {
+fn is_projected(plan: &PrecheckPlan, table: &Table, name: &str) -> bool {
     let mut schema = table.schema();
     for column in &mut schema.columns {
         column.invisible = column.name == name;

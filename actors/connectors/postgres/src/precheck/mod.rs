@@ -19,7 +19,7 @@ pub(crate) use self::destination::{destination, loop_test};
 
 const SIDE: PrecheckSide = PrecheckSide::Source;
 /// The releases that the tests run against.
-const TESTED: std::ops::Range<u32> = 90_600..190_000;
+const TESTED_VERSIONS: std::ops::Range<u32> = 90_600..190_000;
 
 /// Whether the rows are written to tables or sent as messages.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ async fn check(
         .texts("SELECT current_setting('server_version'), current_setting('server_encoding')")
         .await?;
     checked.items.push(
-        match session.is_greenplum() || !TESTED.contains(&session.version) {
+        match session.is_greenplum() || !TESTED_VERSIONS.contains(&session.version) {
             true => warning(
                 "DB_VERSION",
                 format!("omsnode has not been run against {}", session.banner),

@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The project's own slot and connection, and one more for the snapshots of tables without a key.
-const SLOTS: i64 = 2;
+const REQUIRED_SLOTS: i64 = 2;
 
 pub(super) async fn check(
     session: &Session,
@@ -51,10 +51,10 @@ async fn slots(session: &Session) -> Result<PrecheckItem, Failure> {
         session.since(130_000, "current_setting('max_slot_wal_keep_size')", "'-1'")
     );
     let [free, kept] = session.texts(&query).await?;
-    Ok(if free.parse::<i64>().unwrap_or_default() < SLOTS {
+    Ok(if free.parse::<i64>().unwrap_or_default() < REQUIRED_SLOTS {
         let failure = Failure::new(
             codes::src::NO_LOGICAL_DECODING,
-            format!("{free} replication slots and WAL senders are free, and {SLOTS} are needed"),
+            format!("{free} replication slots and WAL senders are free, and {REQUIRED_SLOTS} are needed"),
         );
         PrecheckItem::failed(
             "DB_INCR_LOG",

@@ -3,7 +3,7 @@
 use oms_core::{RowBuilder, Value};
 use oms_schema::{ColumnDefinition, DataType, DefaultValue};
 
-use super::{Selected, column_types::usual, expression, notes::ConversionNotes, tokens};
+use super::{SelectedTables, column_types::default_type, expression, notes::ConversionNotes, tokens};
 use crate::{
     catalog::{Attribute, Table},
     types::{self, TypeKind},
@@ -29,7 +29,7 @@ pub(super) fn is_serial(column: &Attribute) -> bool {
 
 /// Without AUTO_INCREMENT and the expression of a generated column, which depend on the table.
 pub(super) fn translate(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     table: &Table,
     column: &Attribute,
     ty: &DataType,
@@ -80,7 +80,7 @@ pub(super) fn translate(
 }
 
 /// The collation of a `citext` column. `None`: the table's, which compares bytes.
-fn collation(selected: &Selected<'_>, table: &Table, column: &Attribute) -> Option<&'static str> {
+fn collation(selected: &SelectedTables<'_>, table: &Table, column: &Attribute) -> Option<&'static str> {
     if column.ty.name != "citext" || !selected.options.keeps_behaviour {
         return None;
     }
@@ -114,7 +114,7 @@ fn computed_default(kind: &TypeKind, text: &str) -> Option<DefaultValue> {
 fn note_type(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) {
     let (label, from, to) = (label(column), &column.declared, ty.to_string());
     let kind = &column.ty.kind;
-    if *ty != usual(kind) {
+    if *ty != default_type(kind) {
         match ty {
             DataType::Integer { .. } => notes.changed(
                 &label,
@@ -123,7 +123,7 @@ fn note_type(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) {
                 &to,
             ),
             DataType::Text(_) => notes.changed(&label, "type; the row would be too long", from, &to),
-            DataType::VarChar(length) if matches!(usual(kind), DataType::VarChar(usual) if usual < *length) => {
+            DataType::VarChar(length) if matches!(default_type(kind), DataType::VarChar(usual) if usual < *length) => {
                 notes.changed(
                     &label,
                     "type; both ends of a foreign key need the same",
@@ -203,7 +203,7 @@ fn note_type(column: &Attribute, ty: &DataType, notes: &mut ConversionNotes) {
     }
 }
 
-/// What rows got that were there when the column was added. `None`: that is not known, or has no literal.
+/// The value in rows that existed when the column was added. `None`: that is not known, or has no literal.
 pub(crate) fn in_older_rows(column: &Attribute) -> Option<DefaultValue> {
     match column.generated {
         Some(_) => None,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use oms_core::ColumnType;
 use oms_schema::{DataType, Flavor, IntegerKind};
 
-use super::Selected;
+use super::SelectedTables;
 use crate::{
     catalog::{Index, Table},
     types::TypeKind,
@@ -14,7 +14,7 @@ use crate::{
 /// Bytes of a key in InnoDB, and of a row's VARCHAR columns in MySQL less a margin.
 const KEY_BYTES: u32 = 3_072;
 const ROW_BYTES: u32 = 64_000;
-/// The same in OceanBase, less a margin.
+/// OceanBase's limit on key bytes, less a margin.
 const OCEANBASE_KEY_BYTES: u32 = 16_000;
 const OCEANBASE_ROW_BYTES: u32 = 1_000_000;
 /// No number or time has more bytes.
@@ -24,7 +24,7 @@ const FIXED_BYTES: u32 = 32;
 pub(super) struct ColumnTypes(BTreeMap<(u32, i16), DataType>);
 
 /// The type where no limit applies.
-pub(super) fn usual(kind: &TypeKind) -> DataType {
+pub(super) fn default_type(kind: &TypeKind) -> DataType {
     let integer = |kind, width, unsigned| DataType::Integer {
         kind,
         width,
@@ -77,12 +77,12 @@ pub(super) fn bytes(ty: &DataType) -> u32 {
     }
 }
 
-fn has_long_keys(selected: &Selected<'_>) -> bool {
+fn has_long_keys(selected: &SelectedTables<'_>) -> bool {
     selected.options.keeps_behaviour && selected.destination.flavor == Flavor::OceanBase
 }
 
 /// The most bytes of a key at the destination.
-pub(super) fn key_bytes(selected: &Selected<'_>) -> u32 {
+pub(super) fn key_bytes(selected: &SelectedTables<'_>) -> u32 {
     if has_long_keys(selected) {
         OCEANBASE_KEY_BYTES
     } else {
@@ -92,10 +92,10 @@ pub(super) fn key_bytes(selected: &Selected<'_>) -> u32 {
 
 /// Whether a key becomes one of MariaDB's unique keys by hash, which have no limit. A B-tree would leave a column less than its declared
 /// length, or a `text` less than 255 characters. Foreign keys and AUTO_INCREMENT need a B-tree.
-pub(super) fn is_hashed(selected: &Selected<'_>, table: &Table, index: &Index) -> bool {
+pub(super) fn is_hashed(selected: &SelectedTables<'_>, table: &Table, index: &Index) -> bool {
     let numbers = || index.parts.iter().map(|(number, _)| *number);
-    let columns = || numbers().filter_map(|number| table.columns.get(table.place(number)?));
-    let needed = columns().map(|column| match bytes(&usual(&column.ty.kind)) {
+    let columns = || numbers().filter_map(|number| table.columns.get(table.column_index(number)?));
+    let needed = columns().map(|column| match bytes(&default_type(&column.ty.kind)) {
         u32::MAX => 255 * 4,
         FIXED_BYTES => 8,
         declared => declared,
@@ -130,12 +130,12 @@ fn is_shorter(a: &DataType, b: &DataType) -> bool {
 }
 
 impl ColumnTypes {
-    pub(super) fn of(selected: &Selected<'_>) -> Self {
+    pub(super) fn choose(selected: &SelectedTables<'_>) -> Self {
         let columns = selected.tables.iter().flat_map(|(oid, table)| {
             table
                 .columns
                 .iter()
-                .map(|c| ((*oid, c.number), usual(&c.ty.kind)))
+                .map(|c| ((*oid, c.number), default_type(&c.ty.kind)))
         });
         let mut types = Self(columns.collect());
         types.match_foreign_keys(selected, is_narrower_integer);
@@ -194,7 +194,11 @@ impl ColumnTypes {
     }
 
     /// Gives one end of a foreign key the other's type wherever `yields` holds for the two.
-    fn match_foreign_keys(&mut self, selected: &Selected<'_>, yields: fn(&DataType, &DataType) -> bool) {
+    fn match_foreign_keys(
+        &mut self,
+        selected: &SelectedTables<'_>,
+        yields: fn(&DataType, &DataType) -> bool,
+    ) {
         let keys = selected
             .constraints
             .iter()

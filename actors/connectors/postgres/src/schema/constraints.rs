@@ -4,7 +4,7 @@ use oms_schema::{CheckDefinition, DataType, ForeignKeyDefinition, ReferenceActio
 use oms_sql::quote_identifier;
 
 use super::{
-    Selected,
+    SelectedTables,
     column_types::ColumnTypes,
     expression::{self, ExpressionColumns},
     notes::ConversionNotes,
@@ -13,7 +13,7 @@ use crate::catalog::{Constraint, Table};
 
 /// The table's checks and those of its columns' domains.
 pub(super) fn checks(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     table: &Table,
     readable: &ExpressionColumns,
     notes: &mut ConversionNotes,
@@ -35,7 +35,7 @@ pub(super) fn checks(
         .filter(|(constraint, _)| constraint.kind != b'f')
     {
         let label = format!("constraint {}", quote_identifier(&constraint.name));
-        // With NOT VALID behind it, which rows may violate, it is no expression.
+        // With NOT VALID after it, which rows may violate, it is no expression.
         let condition = constraint.definition.strip_prefix("CHECK ");
         match condition.and_then(|text| expression::condition(text, readable, column.map(String::as_str))) {
             // A domain's check may be on several columns, so the destination names it.
@@ -55,7 +55,7 @@ pub(super) fn checks(
 }
 
 pub(super) fn foreign_keys(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     types: &ColumnTypes,
     table: &Table,
     notes: &mut ConversionNotes,
@@ -89,7 +89,7 @@ pub(super) fn foreign_keys(
 }
 
 fn foreign_key(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     types: &ColumnTypes,
     table: &Table,
     key: &Constraint,

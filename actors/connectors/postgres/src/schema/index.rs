@@ -9,9 +9,9 @@ use super::{
 use crate::catalog::{Attribute, Index, Table};
 
 /// Characters or bytes of a TEXT or BLOB that an index takes.
-const PREFIX: u32 = 255;
+const PREFIX_LENGTH: u32 = 255;
 /// Columns of an index in MySQL.
-pub(super) const MOST_PARTS: usize = 16;
+pub(super) const MAX_KEY_PARTS: usize = 16;
 
 /// `None`: it is left out. `definition` has the columns.
 pub(super) fn translate(
@@ -28,7 +28,7 @@ pub(super) fn translate(
         .iter()
         .map(|(number, text)| part(table, (*number, text), definition))
         .collect();
-    let Some(parts) = parts.filter(|parts| is_key || (is_ordinary && parts.len() <= MOST_PARTS)) else {
+    let Some(parts) = parts.filter(|parts| is_key || (is_ordinary && parts.len() <= MAX_KEY_PARTS)) else {
         let what = if index.is_unique {
             "unique index that cannot be translated; nothing enforces it"
         } else {
@@ -74,11 +74,11 @@ pub(super) fn is_readable(attribute: &Attribute, definition: &TableDefinition) -
 pub(super) fn short_columns(table: &Table, definition: &TableDefinition) -> ExpressionColumns {
     let is_short = |name: &str| {
         definition.column(name).is_some_and(|column| match column.ty {
-            DataType::VarChar(length) => length <= PREFIX,
+            DataType::VarChar(length) => length <= PREFIX_LENGTH,
             _ => !column.ty.is_large(),
         })
     };
-    ExpressionColumns::of(
+    ExpressionColumns::from_attributes(
         table
             .columns
             .iter()
@@ -87,7 +87,7 @@ pub(super) fn short_columns(table: &Table, definition: &TableDefinition) -> Expr
 }
 
 fn part(table: &Table, (number, text): (i16, &str), definition: &TableDefinition) -> Option<IndexPart> {
-    let Some(attribute) = table.place(number).and_then(|at| table.columns.get(at)) else {
+    let Some(attribute) = table.column_index(number).and_then(|at| table.columns.get(at)) else {
         let columns = short_columns(table, definition);
         return Some(IndexPart {
             key: IndexPartKey::Expression(expression::scalar(text, &columns)?),
@@ -96,7 +96,7 @@ fn part(table: &Table, (number, text): (i16, &str), definition: &TableDefinition
     };
     let prefix = match definition.column(&attribute.name)?.ty {
         DataType::Json | DataType::Geometry(_) => return None,
-        DataType::Text(_) | DataType::Blob(_) => Some(PREFIX),
+        DataType::Text(_) | DataType::Blob(_) => Some(PREFIX_LENGTH),
         _ => None,
     };
     Some(IndexPart {

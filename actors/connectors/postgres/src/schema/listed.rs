@@ -39,7 +39,7 @@ pub(crate) async fn triggers(
     session: &Session,
     selection: &[SelectedObject],
 ) -> Result<Vec<SchemaObject>, Failure> {
-    const WHAT: &str = "triggers are not translated; what they write at the source arrives as rows";
+    const TRIGGER_NOTE: &str = "triggers are not translated; what they write at the source arrives as rows";
     let tables = selection
         .iter()
         .filter_map(|o| Some((table_name(o.source.as_ref()?), o.destination.as_ref()?)));
@@ -54,10 +54,10 @@ pub(crate) async fn triggers(
             Some(SchemaObject {
                 kind: v1::ObjectKind::Trigger as i32,
                 state: ObjectState::Skipped as i32,
-                notes: vec![WHAT.to_owned()],
+                notes: vec![TRIGGER_NOTE.to_owned()],
                 conversions: vec![v1::Conversion {
                     part: format!("trigger `{}`", trigger.name),
-                    what: WHAT.to_owned(),
+                    what: TRIGGER_NOTE.to_owned(),
                     from: trigger.definition.clone(),
                     to: String::new(),
                     severity: v1::ConversionSeverity::NotMoved as i32,

@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// The selected tables together: foreign keys make the types of one depend on another.
-struct Selected<'a> {
+struct SelectedTables<'a> {
     tables: BTreeMap<u32, Table>,
     views: BTreeMap<u32, Relation>,
     constraints: Vec<Constraint>,
@@ -41,7 +41,7 @@ struct Selected<'a> {
     options: &'a ConvertOptions,
 }
 
-impl Selected<'_> {
+impl SelectedTables<'_> {
     fn constraints_of(&self, owner: u32) -> impl Iterator<Item = &Constraint> {
         self.constraints
             .iter()
@@ -88,7 +88,7 @@ impl ForeignSource for PostgresDatabase {
             .flat_map(|table| &table.columns)
             .flat_map(|column| column.ty.domains.clone())
             .collect();
-        let selected = Selected {
+        let selected = SelectedTables {
             constraints: catalog::constraints(&session, &oids, &domains).await?,
             tables: oids.into_iter().zip(tables).collect(),
             views: relations
@@ -99,7 +99,7 @@ impl ForeignSource for PostgresDatabase {
             destination,
             options,
         };
-        let types = ColumnTypes::of(&selected);
+        let types = ColumnTypes::choose(&selected);
         let all: Vec<u32> = relations.values().map(|relation| relation.oid).collect();
         let behaviours = catalog::behaviours(&session, &all).await?;
         let mut objects = Vec::new();

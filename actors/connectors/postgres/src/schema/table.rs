@@ -3,7 +3,7 @@
 use oms_schema::{ConversionNote, GeneratedColumn, IndexKind, IndexPartKey, TableDefinition, TableOptions};
 
 use super::{
-    Selected, column,
+    SelectedTables, column,
     column_types::ColumnTypes,
     constraints,
     expression::{self, ExpressionColumns},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 pub(super) fn translate(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     types: &ColumnTypes,
     table: &Table,
 ) -> (TableDefinition, Vec<ConversionNote>) {
@@ -52,7 +52,7 @@ pub(super) fn translate(
                     .any(|action| b"cnd".contains(action))
         })
     };
-    let readable = ExpressionColumns::of(
+    let readable = ExpressionColumns::from_attributes(
         table
             .columns
             .iter()

@@ -8,8 +8,8 @@ use sqlparser::{
 };
 
 /// Limits the length of operator chains, which the parser's recursion limit does not count.
-const MOST_TOKENS: usize = 30_000;
-const DEEPEST: usize = 100;
+const MAX_TOKENS: usize = 30_000;
+const MAX_DEPTH: usize = 100;
 /// Enough for both limits; the stack of a runtime's worker is not.
 const STACK_BYTES: usize = 64 << 20;
 
@@ -29,7 +29,7 @@ const LOWER_CASE_KEYWORDS: [&str; 8] = [
 fn tokenize(text: &str) -> Result<Vec<Token>, ParserError> {
     let mut tokens = Tokenizer::new(&PostgreSqlDialect {}, text).tokenize()?;
     tokens.retain(|token| !matches!(token, Token::Whitespace(_) | Token::SemiColon));
-    if tokens.len() > MOST_TOKENS {
+    if tokens.len() > MAX_TOKENS {
         return Err(ParserError::RecursionLimitExceeded);
     }
     let mut is_type = false;
@@ -60,7 +60,7 @@ fn with_tree<Tree, T: Send>(
     let work = move || -> Result<T, String> {
         let dialect = PostgreSqlDialect {};
         let mut parser = Parser::new(&dialect)
-            .with_recursion_limit(DEEPEST)
+            .with_recursion_limit(MAX_DEPTH)
             .with_tokens(tokenize(text).map_err(refusal)?);
         let tree = parse(&mut parser).map_err(refusal)?;
         match parser.peek_token().token {
@@ -93,7 +93,7 @@ pub(super) fn with_query<T: Send>(
 }
 
 /// The expression without the parentheses around it.
-pub(super) fn bare(mut expr: &Expr) -> &Expr {
+pub(super) fn without_parentheses(mut expr: &Expr) -> &Expr {
     while let Expr::Nested(inner) = expr {
         expr = inner.as_ref();
     }
@@ -102,7 +102,7 @@ pub(super) fn bare(mut expr: &Expr) -> &Expr {
 
 /// The text of a string or number within its casts and parentheses.
 pub(super) fn literal(expr: &Expr) -> Option<String> {
-    match bare(expr) {
+    match without_parentheses(expr) {
         Expr::Cast { expr, .. } => literal(expr),
         Expr::UnaryOp {
             op: UnaryOperator::Minus,

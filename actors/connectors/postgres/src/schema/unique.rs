@@ -11,8 +11,8 @@ use oms_schema::{
 use oms_sql::quote_identifier;
 
 use super::{
-    Selected, column,
-    column_types::{self, usual},
+    SelectedTables, column,
+    column_types::{self, default_type},
     expression::{self, ExpressionColumns},
     index,
     notes::ConversionNotes,
@@ -28,7 +28,7 @@ const EXPRESSION_BYTES: u32 = 2_048;
 
 /// A part of the destination's key.
 #[derive(Debug, PartialEq, Eq)]
-enum Part {
+enum UniqueKeyPart {
     Column(String),
     Expression(String),
     /// The SHA-256 of an expression.
@@ -39,7 +39,7 @@ enum Part {
 
 /// The indexes that replace a unique one; their columns are added to `definition`. `None`: [`index::translate`] decides about it.
 pub(super) fn translate(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     table: &Table,
     index: &Index,
     definition: &mut TableDefinition,
@@ -84,7 +84,7 @@ pub(super) fn translate(
         // Foreign keys may refer to the ordinary key.
         indexes.extend(index::translate(table, index, definition, notes));
         name = suffixed(&name, "nulls");
-    } else if waits || parts.iter().any(|part| matches!(part, Part::Digest(_))) {
+    } else if waits || parts.iter().any(|part| matches!(part, UniqueKeyPart::Digest(_))) {
         indexes.extend(lookup(table, index, definition));
     }
     let flavor = selected.destination.flavor;
@@ -109,7 +109,7 @@ pub(super) fn translate(
 }
 
 fn attribute(table: &Table, number: i16) -> Option<&Attribute> {
-    table.columns.get(table.place(number)?)
+    table.columns.get(table.column_index(number)?)
 }
 
 /// Whether it is `citext` whose collation at the destination takes other values for equal.
@@ -138,26 +138,26 @@ fn clauses(definition: &str) -> (bool, Option<&str>) {
 
 /// `None`: some expression or type has no translation.
 fn parts(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     table: &Table,
     index: &Index,
     definition: &TableDefinition,
     equates_nulls: bool,
-) -> Option<Vec<Part>> {
+) -> Option<Vec<UniqueKeyPart>> {
     let is_readable = |a: &Attribute| index::is_readable(a, definition);
-    let readable = ExpressionColumns::of(table.columns.iter().filter(|a| is_readable(a)));
+    let readable = ExpressionColumns::from_attributes(table.columns.iter().filter(|a| is_readable(a)));
     let has_expressions = selected.destination.flavor != Flavor::MariaDb;
-    // The prefix tells NULL from every value.
+    // The prefix distinguishes NULL from every value.
     let digest = |value: String| match equates_nulls {
-        true => Part::Digest(format!("coalesce(concat('v', {value}), '')")),
-        false => Part::Digest(value),
+        true => UniqueKeyPart::Digest(format!("coalesce(concat('v', {value}), '')")),
+        false => UniqueKeyPart::Digest(value),
     };
-    let mut parts: Vec<(Part, u32)> = Vec::new();
+    let mut parts: Vec<(UniqueKeyPart, u32)> = Vec::new();
     for (number, text) in &index.parts {
         let Some(attribute) = attribute(table, *number) else {
             let short = expression::scalar(text, &index::short_columns(table, definition));
             parts.push(match short.filter(|_| has_expressions && !equates_nulls) {
-                Some(sql) => (Part::Expression(sql), EXPRESSION_BYTES),
+                Some(sql) => (UniqueKeyPart::Expression(sql), EXPRESSION_BYTES),
                 None => (digest(expression::scalar(text, &readable)?), DIGEST_BYTES),
             });
             continue;
@@ -172,7 +172,10 @@ fn parts(
             _ if is_digested && attribute.ty.name == "citext" => format!("lower({name})"),
             _ if is_digested => name,
             _ => {
-                parts.push((Part::Column(attribute.name.clone()), column_types::bytes(ty)));
+                parts.push((
+                    UniqueKeyPart::Column(attribute.name.clone()),
+                    column_types::bytes(ty),
+                ));
                 continue;
             }
         };
@@ -180,39 +183,41 @@ fn parts(
     }
     if let Some(text) = clauses(&index.definition).1 {
         let condition = expression::condition(text, &readable, None)?;
-        parts.push((Part::Predicate(condition), 8));
+        parts.push((UniqueKeyPart::Predicate(condition), 8));
     }
     // Without a primary key, a key of columns alone could become the row key of the way back, which the source does not have.
     let mut needs_expression = !definition.indexes.iter().any(|i| i.kind == IndexKind::Primary)
-        && parts.iter().all(|(part, _)| matches!(part, Part::Column(_)));
+        && parts
+            .iter()
+            .all(|(part, _)| matches!(part, UniqueKeyPart::Column(_)));
     let most = column_types::key_bytes(selected);
     while std::mem::take(&mut needs_expression) || parts.iter().map(|(_, bytes)| *bytes).sum::<u32>() > most {
         let digestible = parts
             .iter()
             .enumerate()
             .filter_map(|(at, (part, bytes))| match part {
-                Part::Column(name) => {
+                UniqueKeyPart::Column(name) => {
                     let attribute = table.columns.iter().find(|a| a.name == *name)?;
                     (is_readable(attribute) && !attribute.folds).then(|| (*bytes, at, quote_identifier(name)))
                 }
-                Part::Expression(sql) => Some((*bytes, at, sql.clone())),
-                Part::Digest(_) | Part::Predicate(_) => None,
+                UniqueKeyPart::Expression(sql) => Some((*bytes, at, sql.clone())),
+                UniqueKeyPart::Digest(_) | UniqueKeyPart::Predicate(_) => None,
             });
         let (_, at, value) = digestible.max()?;
         *parts.get_mut(at)? = (digest(value), DIGEST_BYTES);
     }
-    (parts.len() <= index::MOST_PARTS).then(|| parts.into_iter().map(|(part, _)| part).collect())
+    (parts.len() <= index::MAX_KEY_PARTS).then(|| parts.into_iter().map(|(part, _)| part).collect())
 }
 
-fn index_part(part: Part, flavor: Flavor, definition: &mut TableDefinition) -> IndexPart {
+fn index_part(part: UniqueKeyPart, flavor: Flavor, definition: &mut TableDefinition) -> IndexPart {
     let digest = |value: &str| (format!("unhex(sha2({value}, 256))"), DataType::VarBinary(32));
     let (mut sql, ty) = match part {
-        Part::Column(name) => return IndexPart::column(name),
-        Part::Expression(sql) if flavor != Flavor::MariaDb => return expression_part(sql),
-        Part::Expression(value) | Part::Digest(value) => digest(&value),
-        Part::Predicate(condition) => (
+        UniqueKeyPart::Column(name) => return IndexPart::column(name),
+        UniqueKeyPart::Expression(sql) if flavor != Flavor::MariaDb => return expression_part(sql),
+        UniqueKeyPart::Expression(value) | UniqueKeyPart::Digest(value) => digest(&value),
+        UniqueKeyPart::Predicate(condition) => (
             format!("case when {condition} then 1 end"),
-            usual(&TypeKind::Boolean),
+            default_type(&TypeKind::Boolean),
         ),
     };
     if flavor != Flavor::MariaDb {
@@ -304,7 +309,7 @@ mod tests {
     fn mariadb_gets_one_invisible_column_for_each_expression() {
         let mut table = TableDefinition::default();
         table.columns.push(ColumnDefinition::new("u", DataType::Char(36)));
-        let predicate = || Part::Predicate("(`u` IS NULL)".to_owned());
+        let predicate = || UniqueKeyPart::Predicate("(`u` IS NULL)".to_owned());
         let part = index_part(predicate(), Flavor::MariaDb, &mut table);
         assert_eq!(index_part(predicate(), Flavor::MariaDb, &mut table), part);
         assert_eq!(table.columns.len(), 2);

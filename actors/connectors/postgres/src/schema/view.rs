@@ -6,7 +6,7 @@ use oms_core::{Failure, TableName, codes};
 use oms_schema::{ConversionNote, ObjectError};
 
 use super::{
-    Selected,
+    SelectedTables,
     expression::{self, Caveat, ExpressionColumns, TranslatedView, ViewEnvironment},
     notes::ConversionNotes,
 };
@@ -16,7 +16,7 @@ use crate::{
     types::COLLATION,
 };
 
-/// What the catalogue has about a view.
+/// A view as the source's catalogue describes it.
 struct SourceView {
     text: String,
     /// The OIDs of the tables and views that it reads.
@@ -40,15 +40,15 @@ fn separator(body: &str) -> Option<String> {
 }
 
 async fn read(session: &Session, view: &Relation) -> Result<SourceView, Failure> {
-    const USES: &str = "pg_rewrite r JOIN pg_depend d ON d.objid = r.oid AND d.classid = 'pg_rewrite'::regclass AND r.ev_class = $1::oid";
+    const VIEW_DEPENDENCIES: &str = "pg_rewrite r JOIN pg_depend d ON d.objid = r.oid AND d.classid = 'pg_rewrite'::regclass AND r.ev_class = $1::oid";
     // 100, 950 and 951 are the collations default, C and POSIX.
     let other_collation = format!(
-        "EXISTS (SELECT 1 FROM {USES} JOIN pg_attribute a ON a.attrelid = d.refobjid AND a.attnum = d.refobjsubid \
+        "EXISTS (SELECT 1 FROM {VIEW_DEPENDENCIES} JOIN pg_attribute a ON a.attrelid = d.refobjid AND a.attnum = d.refobjsubid \
  WHERE d.refclassid = 'pg_class'::regclass AND a.attcollation NOT IN (0, 100, 950, 951))"
     );
     let query = format!(
         "SELECT pg_get_viewdef($1::oid), \
- ARRAY(SELECT DISTINCT d.refobjid FROM {USES} WHERE d.refclassid = 'pg_class'::regclass AND d.refobjid <> $1::oid), \
+ ARRAY(SELECT DISTINCT d.refobjid FROM {VIEW_DEPENDENCIES} WHERE d.refclassid = 'pg_class'::regclass AND d.refobjid <> $1::oid), \
  ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = $1::oid AND attnum > 0 ORDER BY attnum), \
  {locale} IN ('C', 'POSIX', 'C.UTF-8', 'C.utf8') AND {provider} AND pg_encoding_to_char(encoding) = 'UTF8' AND NOT {other} \
  FROM pg_database WHERE datname = current_database()",
@@ -61,7 +61,7 @@ async fn read(session: &Session, view: &Relation) -> Result<SourceView, Failure>
         .first()
         .ok_or_else(|| Failure::new(codes::src::TABLE_MISSING, view.name.to_string()))?;
     let query = format!(
-        "SELECT n.nspname, p.proname, t.prosrc FROM {USES} JOIN pg_proc p ON p.oid = d.refobjid \
+        "SELECT n.nspname, p.proname, t.prosrc FROM {VIEW_DEPENDENCIES} JOIN pg_proc p ON p.oid = d.refobjid \
  JOIN pg_namespace n ON n.oid = p.pronamespace JOIN pg_aggregate a ON a.aggfnoid::oid = p.oid JOIN pg_proc t ON t.oid = a.aggtransfn::oid \
  WHERE d.refclassid = 'pg_proc'::regclass AND p.pronargs = 1 AND a.aggfinalfn::oid = 0 AND a.agginitval IS NULL"
     );
@@ -89,7 +89,7 @@ async fn read(session: &Session, view: &Relation) -> Result<SourceView, Failure>
 }
 
 /// The columns of a table, if the destination has all its rows under the same names.
-fn table_columns(selected: &Selected<'_>, table: &Table) -> Option<ExpressionColumns> {
+fn table_columns(selected: &SelectedTables<'_>, table: &Table) -> Option<ExpressionColumns> {
     // At the destination a parent lacks its children's rows, and chosen columns have other names.
     let has_own_rows_only = table.relation.kind == RelationKind::Partitioned || !table.relation.has_children;
     let has_all_columns = selected
@@ -99,12 +99,12 @@ fn table_columns(selected: &Selected<'_>, table: &Table) -> Option<ExpressionCol
         .all(|(name, _)| name != table.name());
     let arrives = |column: &&Attribute| column.generated.is_none() || selected.options.keeps_behaviour;
     (has_own_rows_only && has_all_columns)
-        .then(|| ExpressionColumns::of(table.columns.iter().filter(arrives)))
+        .then(|| ExpressionColumns::from_attributes(table.columns.iter().filter(arrives)))
 }
 
 /// Translates a view after the selected views that it reads. An error names the construct that is refused.
 fn translate_query(
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     sources: &BTreeMap<u32, SourceView>,
     source: &SourceView,
     inner_views: &mut BTreeMap<u32, Option<ExpressionColumns>>,
@@ -140,15 +140,15 @@ fn translate_query(
 
 pub(super) async fn translate(
     session: &Session,
-    selected: &Selected<'_>,
+    selected: &SelectedTables<'_>,
     view: &Relation,
 ) -> Result<(Result<String, ObjectError>, Vec<ConversionNote>), Failure> {
     /// Bounds the recursion through views on views.
-    const MOST_INNER_VIEWS: usize = 200;
+    const MAX_INNER_VIEWS: usize = 200;
     let source = read(session, view).await?;
     let (mut sources, mut wanted) = (BTreeMap::<u32, SourceView>::new(), source.reads.clone());
     while let Some(oid) = wanted.pop() {
-        let is_new = !sources.contains_key(&oid) && sources.len() < MOST_INNER_VIEWS;
+        let is_new = !sources.contains_key(&oid) && sources.len() < MAX_INNER_VIEWS;
         if is_new && let Some(inner) = selected.views.get(&oid) {
             let inner = read(session, inner).await?;
             wanted.extend_from_slice(&inner.reads);

@@ -6,12 +6,13 @@ use async_trait::async_trait;
 use oms_core::{Applier, Failure, LaneId, LaneState, RowOp};
 
 use super::{
-    cascade, claim::ClaimContext, deferral::Deferral, impossible, lookup, statements::StatementBatch,
+    cascade, claim::ClaimContext, deferral::ConstraintDeferral, impossible, lookup,
+    statements::StatementBatch,
 };
 use crate::connection::Session;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum TransactionState {
     Idle,
     Open,
     /// A call failed or was dropped.
@@ -22,9 +23,9 @@ pub(super) struct PostgresApplier {
     session: Session,
     claimed: Arc<ClaimContext>,
     lane: LaneId,
-    stage: Stage,
+    stage: TransactionState,
     /// The tables whose constraints are deferred in the open transaction.
-    deferred: BTreeMap<u32, Arc<Deferral>>,
+    deferred: BTreeMap<u32, Arc<ConstraintDeferral>>,
 }
 
 impl PostgresApplier {
@@ -33,14 +34,14 @@ impl PostgresApplier {
             session,
             claimed,
             lane,
-            stage: Stage::Idle,
+            stage: TransactionState::Idle,
             deferred: BTreeMap::new(),
         }
     }
 
     /// It is void until the caller has succeeded. COMMIT of a failed transaction would roll back without an error.
-    fn leave(&mut self, wanted: Stage) -> Result<(), Failure> {
-        match std::mem::replace(&mut self.stage, Stage::Void) == wanted {
+    fn leave_state(&mut self, wanted: TransactionState) -> Result<(), Failure> {
+        match std::mem::replace(&mut self.stage, TransactionState::Void) == wanted {
             true => Ok(()),
             false => Err(impossible(
                 "the applier's calls came in the wrong order, or after an error",
@@ -54,7 +55,7 @@ impl PostgresApplier {
             if op.cascades {
                 statements.send(&self.session).await?;
                 self.restore_deferred().await?;
-                cascade::act(&self.session, &self.claimed, op).await?;
+                cascade::execute_action(&self.session, &self.claimed, op).await?;
                 continue;
             }
             let plan = self.claimed.plan(op.table)?;
@@ -103,15 +104,15 @@ impl PostgresApplier {
 #[async_trait]
 impl Applier for PostgresApplier {
     async fn begin(&mut self) -> Result<(), Failure> {
-        self.leave(Stage::Idle)?;
+        self.leave_state(TransactionState::Idle)?;
         self.deferred.clear();
         self.claimed.holder.begin(&self.session).await?;
-        self.stage = Stage::Open;
+        self.stage = TransactionState::Open;
         Ok(())
     }
 
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         let may_defer = |op: &RowOp| {
             self.claimed
                 .plan(op.table)
@@ -123,7 +124,7 @@ impl Applier for PostgresApplier {
             let mut statements = StatementBatch::default();
             self.send(&mut statements, ops).await?;
         }
-        self.stage = Stage::Open;
+        self.stage = TransactionState::Open;
         Ok(())
     }
 
@@ -132,9 +133,9 @@ impl Applier for PostgresApplier {
         ops: &[RowOp],
         is_refusal: fn(oms_core::ErrorCode) -> bool,
     ) -> Result<Option<Failure>, Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         self.session.execute("SAVEPOINT omsnode_try").await?;
-        self.stage = Stage::Open;
+        self.stage = TransactionState::Open;
         let deferred = self.deferred.clone();
         let refusal = match self.write(ops).await {
             Err(failure) if is_refusal(failure.code()) => {
@@ -144,27 +145,27 @@ impl Applier for PostgresApplier {
             }
             written => written.map(|()| None)?,
         };
-        self.stage = Stage::Void;
+        self.stage = TransactionState::Void;
         self.session.execute("RELEASE omsnode_try").await?;
-        self.stage = Stage::Open;
+        self.stage = TransactionState::Open;
         Ok(refusal)
     }
 
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         self.restore_deferred().await?;
         let holder = &self.claimed.holder;
         holder
-            .commit(&self.session, &holder.saving(self.lane.0.into(), state)?)
+            .commit(&self.session, &holder.save_statement(self.lane.0.into(), state)?)
             .await?;
-        self.stage = Stage::Idle;
+        self.stage = TransactionState::Idle;
         Ok(())
     }
 
     async fn rollback(&mut self) -> Result<(), Failure> {
-        self.leave(Stage::Open)?;
+        self.leave_state(TransactionState::Open)?;
         self.session.execute("ROLLBACK").await?;
-        self.stage = Stage::Idle;
+        self.stage = TransactionState::Idle;
         Ok(())
     }
 }

@@ -10,14 +10,14 @@ use super::{
 use crate::connection::Session;
 
 /// Texts by the place of their column in the source's rows; `None` is NULL.
-type Cells = Vec<(usize, Option<String>)>;
+type ColumnTexts = Vec<(usize, Option<String>)>;
 
 /// All rows of a table with some values are deleted, or get others.
-struct Action {
+struct ReferentialAction {
     table: u32,
-    having: Cells,
+    having: ColumnTexts,
     /// `None`: they are deleted.
-    setting: Option<Cells>,
+    setting: Option<ColumnTexts>,
 }
 
 fn column(plan: &TablePlan, source: usize) -> Result<&ColumnPlan, Failure> {
@@ -25,7 +25,7 @@ fn column(plan: &TablePlan, source: usize) -> Result<&ColumnPlan, Failure> {
     found.ok_or_else(|| impossible(format!("{}: a column of a foreign key is not written", plan.name)))
 }
 
-fn carried(plan: &TablePlan, row: &Row) -> Result<Cells, Failure> {
+fn present_columns(plan: &TablePlan, row: &Row) -> Result<ColumnTexts, Failure> {
     let present = plan
         .columns
         .iter()
@@ -36,15 +36,27 @@ fn carried(plan: &TablePlan, row: &Row) -> Result<Cells, Failure> {
 }
 
 /// Carries out an action and all that follow from it.
-pub(super) async fn act(session: &Session, claimed: &ClaimContext, op: &RowOp) -> Result<(), Failure> {
+pub(super) async fn execute_action(
+    session: &Session,
+    claimed: &ClaimContext,
+    op: &RowOp,
+) -> Result<(), Failure> {
     let plan = claimed.plan(op.table)?;
-    let having = op.before.as_ref().map(|row| carried(plan, row)).transpose()?;
-    let mut due = vec![Action {
+    let having = op
+        .before
+        .as_ref()
+        .map(|row| present_columns(plan, row))
+        .transpose()?;
+    let mut due = vec![ReferentialAction {
         table: op.table,
         having: having
             .filter(|cells| !cells.is_empty())
             .ok_or_else(|| impossible("an action without values"))?,
-        setting: op.after.as_ref().map(|row| carried(plan, row)).transpose()?,
+        setting: op
+            .after
+            .as_ref()
+            .map(|row| present_columns(plan, row))
+            .transpose()?,
     }];
     while let Some(action) = due.pop() {
         let plan = claimed.plan(action.table)?;
@@ -54,7 +66,7 @@ pub(super) async fn act(session: &Session, claimed: &ClaimContext, op: &RowOp) -
         });
         let condition = parts.collect::<Result<Vec<_>, Failure>>()?.join(" AND ");
         for edge in claimed.cascades.to(action.table) {
-            due.extend(following(session, (plan, &condition), &action, edge).await?);
+            due.extend(dependent_action(session, (plan, &condition), &action, edge).await?);
         }
         let statement = match &action.setting {
             None => format!("DELETE FROM {} WHERE {condition}", plan.target),
@@ -78,19 +90,19 @@ pub(super) async fn act(session: &Session, claimed: &ClaimContext, op: &RowOp) -
     Ok(())
 }
 
-/// What a key that refers to the rows of an action does about it. Asked before they change.
-async fn following(
+/// The action of a foreign key that refers to the rows of another action. Computed before they change.
+async fn dependent_action(
     session: &Session,
     (plan, condition): (&TablePlan, &str),
-    action: &Action,
+    action: &ReferentialAction,
     edge: &CascadeEdge,
-) -> Result<Vec<Action>, Failure> {
+) -> Result<Vec<ReferentialAction>, Failure> {
     // The child's columns that follow an update of the parent's, with their new values.
     let moved = action.setting.as_ref().map(|cells| {
         let pairs = edge.columns.iter().zip(&edge.parent_columns);
         let moved = pairs
             .filter_map(|(own, parent)| Some((*own, cells.iter().find(|(at, _)| at == parent)?.1.clone())));
-        moved.collect::<Cells>()
+        moved.collect::<ColumnTexts>()
     });
     let setting = match (
         if moved.is_some() {
@@ -121,12 +133,12 @@ async fn following(
             .iter()
             .enumerate()
             .map(|(place, at)| Ok((*at, session.get(row, place)?)));
-        let having: Cells = values.collect::<Result<_, Failure>>()?;
+        let having: ColumnTexts = values.collect::<Result<_, Failure>>()?;
         let stays = moved
             .as_ref()
             .is_some_and(|moved| moved.iter().all(|cell| having.contains(cell)));
         if !stays && having.iter().all(|(_, text)| text.is_some()) {
-            actions.push(Action {
+            actions.push(ReferentialAction {
                 table: edge.child,
                 having,
                 setting: setting.clone(),

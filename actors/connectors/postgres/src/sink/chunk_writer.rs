@@ -118,7 +118,7 @@ impl ChunkWriter for PostgresChunkWriter {
     }
 }
 
-/// FROM and WHERE for the receipts of a source table.
+/// FROM and WHERE for the chunk checkpoints of a source table.
 pub(super) fn of_table(holder: &ClaimHolder, table: &TableName) -> String {
     let (schema, name) = (sql::string(&table.database), sql::string(&table.table));
     format!(
@@ -131,9 +131,12 @@ pub(super) async fn receipts(
     session: &Session,
     holder: &ClaimHolder,
     table: &TableName,
+    first: u64,
+    limit: usize,
 ) -> Result<Vec<ChunkReceipt>, Failure> {
     let query = format!(
-        "SELECT number, after, through, row_count, byte_count, snapshot {} ORDER BY 1",
+        "SELECT number, after, through, row_count, byte_count, snapshot {} \
+         AND number >= {first} ORDER BY 1 LIMIT {limit}",
         of_table(holder, table)
     );
     let damaged = |why: String| impossible(format!("a receipt of {table} cannot be read: {why}"));

@@ -12,7 +12,7 @@ use super::{
     PostgresSink,
     applier::PostgresApplier,
     chunk_writer::{self, PostgresChunkWriter},
-    deferral::{self, Deferral},
+    deferral::{self, ConstraintDeferral},
     existing_tables,
     fence::{self, ClaimHolder, OWN_ROW},
     impossible, meta,
@@ -79,7 +79,8 @@ pub(super) async fn take(
         let mut plan = TablePlan::new(number, pair, table)?;
         let mut relations = table.leaves.iter().chain([&table.relation]);
         if sink.net_changes && !relations.any(|relation| triggering.contains(&relation.oid)) {
-            plan.deferral = Deferral::of((pair, &plan), table, excluding.contains(&table.relation.oid));
+            plan.deferral =
+                ConstraintDeferral::for_table((pair, &plan), table, excluding.contains(&table.relation.oid));
         }
         plans.push(plan);
     }
@@ -147,7 +148,9 @@ impl Claim for PostgresClaim {
                 holder.token.component
             )));
         }
-        holder.commit(&session, &holder.saving(OWN_ROW, state)?).await
+        holder
+            .commit(&session, &holder.save_statement(OWN_ROW, state)?)
+            .await
     }
 
     async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure> {
@@ -178,8 +181,14 @@ impl Claim for PostgresClaim {
         )))
     }
 
-    async fn receipts(&self, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
-        chunk_writer::receipts(&writing_session(&self.0.endpoint).await?, &self.0.holder, table).await
+    async fn receipts(
+        &self,
+        table: &TableName,
+        first: u64,
+        limit: usize,
+    ) -> Result<Vec<ChunkReceipt>, Failure> {
+        let session = writing_session(&self.0.endpoint).await?;
+        chunk_writer::receipts(&session, &self.0.holder, table, first, limit).await
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {

@@ -30,7 +30,7 @@ pub(super) async fn with_replica_triggers(session: &Session) -> Result<BTreeSet<
 }
 
 /// The statements that defer the constraints of one table.
-pub(super) struct Deferral {
+pub(super) struct ConstraintDeferral {
     /// The unique indexes that the source has, too. No order of changes explains a violation of these.
     ordered: BTreeSet<String>,
     /// The plan of the temporary table.
@@ -44,9 +44,9 @@ pub(super) struct Deferral {
     columns: String,
 }
 
-impl Deferral {
+impl ConstraintDeferral {
     /// `None`: the source has all of the table's constraints, so its order is valid.
-    pub(super) fn of(
+    pub(super) fn for_table(
         (pair, plan): (&TablePair, &TablePlan),
         table: &Table,
         has_exclusions: bool,
@@ -122,12 +122,12 @@ impl Deferral {
         plan: &TablePlan,
         op: &RowOp,
     ) -> Result<(), Failure> {
-        let changed = op.before.iter().map(|row| plan.finding(row, None));
+        let changed = op.before.iter().map(|row| plan.row_condition(row, None));
         let replacing = op
             .after
             .iter()
             .filter(|row| op.mode == ApplyMode::Safe && !row.is_partial());
-        for condition in changed.chain(replacing.map(|row| plan.colliding(row))) {
+        for condition in changed.chain(replacing.map(|row| plan.collision_condition(row))) {
             let (columns, condition) = (&self.columns, condition?);
             let statement = format!(
                 "WITH moved AS (DELETE FROM {} WHERE {condition} RETURNING {columns}) INSERT INTO {} ({columns}) SELECT * FROM moved",

@@ -26,7 +26,7 @@ pub(super) const OWN_ROW: i64 = -1;
 /// From this lane on, `claim` counts the commits of one server process under the latest claim.
 const FIRST_COUNTER: i64 = 1_000_000;
 /// Lock waits of a second each before a claim gives up for now.
-const ATTEMPTS: usize = 10;
+const MAX_LOCK_WAITS: usize = 10;
 
 /// The owner of a claim.
 #[derive(Clone, Debug)]
@@ -77,7 +77,9 @@ async fn exclusively(
     let mut attempt = 1;
     loop {
         match session.execute(&request).await {
-            Err(failure) if failure.code() == codes::dst::TRANSIENT && attempt < ATTEMPTS => attempt += 1,
+            Err(failure) if failure.code() == codes::dst::TRANSIENT && attempt < MAX_LOCK_WAITS => {
+                attempt += 1
+            }
             done => return done,
         }
         session.execute(&end_holders).await?;
@@ -139,7 +141,7 @@ pub(super) async fn epochs(session: &Session, project: &ProjectId) -> Result<Fen
     Ok(epochs)
 }
 
-/// What the lanes of a component have committed.
+/// Reads the checkpoint that a component's apply workers have committed.
 pub(super) async fn checkpoint(
     session: &Session,
     component: &ComponentId,
@@ -213,8 +215,8 @@ impl ClaimHolder {
         })
     }
 
-    /// The statement that saves what a lane has applied.
-    pub(super) fn saving(&self, lane: i64, state: &LaneState) -> Result<String, Failure> {
+    /// The statement that saves an apply worker's state.
+    pub(super) fn save_statement(&self, lane: i64, state: &LaneState) -> Result<String, Failure> {
         let state = serde_json::to_string(state).map_err(|e| impossible(e.to_string()))?;
         Ok(format!(
             "INSERT INTO {FENCE} (component, lane, state) VALUES ({}, {lane}, {}) \

@@ -1,4 +1,4 @@
-//! Finds the rows that many changes of a table without a key mean, by one query instead of one scan each.
+//! Locates the target rows of many changes to a table without a key, by one query instead of one scan each.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,7 +11,7 @@ use super::{
 use crate::connection::Session;
 
 /// The texts of a row's columns; `None` is NULL.
-type Texts = Vec<Option<String>>;
+type RowTexts = Vec<Option<String>>;
 
 /// For the changes by their place in `ops`, the condition for the place where a row with their old values is now.
 ///
@@ -21,12 +21,12 @@ pub(super) async fn locate(
     claimed: &ClaimContext,
     ops: &[RowOp],
 ) -> Result<HashMap<usize, String>, Failure> {
-    let mut tables: BTreeMap<u32, BTreeMap<Texts, Vec<usize>>> = BTreeMap::new();
+    let mut tables: BTreeMap<u32, BTreeMap<RowTexts, Vec<usize>>> = BTreeMap::new();
     for (place, op) in ops.iter().enumerate() {
         let plan = claimed.plan(op.table)?;
         if let Some(before) = op.before.as_ref().filter(|_| plan.key.is_none() && !op.cascades) {
             let texts = plan.columns.iter().map(|column| plan.text(column, before));
-            let texts = texts.collect::<Result<Texts, Failure>>()?;
+            let texts = texts.collect::<Result<RowTexts, Failure>>()?;
             let rows = tables.entry(op.table).or_default();
             rows.entry(texts).or_default().push(place);
         }
@@ -62,7 +62,7 @@ fn comparable(column: &ColumnPlan, value: &str) -> String {
 }
 
 /// Selects the number of a wanted row with `tableoid` and `ctid`, at most as often as it is wanted.
-fn query(plan: &TablePlan, rows: &BTreeMap<Texts, Vec<usize>>) -> String {
+fn query(plan: &TablePlan, rows: &BTreeMap<RowTexts, Vec<usize>>) -> String {
     let typed = |column: &ColumnPlan, text: &Option<String>| {
         format!("{}::{}", literal(text.as_deref()), column.to.ty.cast())
     };

@@ -44,7 +44,7 @@ pub(super) async fn create(session: &Session) -> Result<(), Failure> {
 }
 
 /// The publications of the project's family that lack the marker.
-async fn unmarked(session: &Session, project: &ProjectId) -> Result<Vec<String>, Failure> {
+async fn unmarked_publications(session: &Session, project: &ProjectId) -> Result<Vec<String>, Failure> {
     let query = "SELECT p.pubname::text FROM pg_publication p WHERE left(p.pubname, length($1::text)) = $1::text \
         AND NOT EXISTS (SELECT 1 FROM pg_publication_rel r WHERE r.prpubid = p.oid AND r.prrelid = 'omsnode_meta.marker'::regclass)";
     let rows = session.rows(query, &[&Slot::family_prefix(project)]).await?;
@@ -53,7 +53,7 @@ async fn unmarked(session: &Session, project: &ProjectId) -> Result<Vec<String>,
 
 /// Whether every capture of the project's family is sent the marker.
 pub(crate) async fn has_marker(session: &Session, project: &ProjectId) -> Result<bool, Failure> {
-    Ok(exists(session).await? && unmarked(session, project).await?.is_empty())
+    Ok(exists(session).await? && unmarked_publications(session, project).await?.is_empty())
 }
 
 /// Adds the marker, if there is one, to the publications of the project's family.
@@ -63,14 +63,16 @@ pub(crate) async fn publish_marker(session: &Session, project: &ProjectId) -> Re
     if !exists(session).await? {
         return Ok(());
     }
-    for publication in unmarked(session, project).await? {
+    for publication in unmarked_publications(session, project).await? {
         let statement = format!(
             "SET TRANSACTION READ WRITE; {SETUP}; ALTER PUBLICATION {} ADD TABLE {MARKER}",
             sql::identifier(&publication)
         );
         // Another component may have added it meanwhile.
         if let Err(failure) = session.execute(&statement).await
-            && unmarked(session, project).await?.contains(&publication)
+            && unmarked_publications(session, project)
+                .await?
+                .contains(&publication)
         {
             return Err(failure.context("publishing the marker that prevents loops"));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use oms_core::{ColumnType, Failure, Key, KeyPart, Row, TableName, TablePair, TableSchema, codes};
 
-use super::{deferral::Deferral, impossible, value::exact_text};
+use super::{deferral::ConstraintDeferral, impossible, value::exact_text};
 use crate::{
     catalog::{Attribute, Index, RelationKind, Table},
     sql,
@@ -74,7 +74,7 @@ pub(super) struct TablePlan {
     pub(super) number: u32,
     pub(super) source: TableName,
     pub(super) name: TableName,
-    /// What follows UPDATE and DELETE FROM.
+    /// The table as UPDATE and DELETE FROM name it.
     pub(super) target: String,
     /// An INSERT up to its first row.
     pub(super) insert: String,
@@ -85,7 +85,7 @@ pub(super) struct TablePlan {
     source_columns: usize,
     is_partitioned: bool,
     /// Set if changes may come in an order that the table refuses.
-    pub(super) deferral: Option<Arc<Deferral>>,
+    pub(super) deferral: Option<Arc<ConstraintDeferral>>,
 }
 
 impl ColumnPlan {
@@ -257,7 +257,7 @@ impl TablePlan {
     }
 
     /// The expression that an INSERT or UPDATE assigns to a column.
-    pub(super) fn written(&self, column: &ColumnPlan, row: &Row) -> Result<String, Failure> {
+    pub(super) fn assigned_expression(&self, column: &ColumnPlan, row: &Row) -> Result<String, Failure> {
         let text = self.text(column, row)?;
         let value = literal(text.as_deref());
         if text.is_none() || column.to.ty.kind != TypeKind::LargeObject {
@@ -274,7 +274,10 @@ impl TablePlan {
 
     /// A row of an INSERT.
     pub(super) fn values(&self, row: &Row) -> Result<String, Failure> {
-        let values = self.columns.iter().map(|column| self.written(column, row));
+        let values = self
+            .columns
+            .iter()
+            .map(|column| self.assigned_expression(column, row));
         Ok(format!(
             "({})",
             values.collect::<Result<Vec<_>, Failure>>()?.join(", ")
@@ -295,7 +298,7 @@ impl TablePlan {
 
     /// The condition for the one row that a change means: by its key, or any one that is equal in all columns.
     /// `hint` is a condition for the place to try first.
-    pub(super) fn finding(&self, row: &Row, hint: Option<&str>) -> Result<String, Failure> {
+    pub(super) fn row_condition(&self, row: &Row, hint: Option<&str>) -> Result<String, Failure> {
         if let Some(key) = &self.key {
             return Ok(self.by_key(key, row)?.unwrap_or_else(|| "false".to_owned()));
         }
@@ -311,7 +314,7 @@ impl TablePlan {
     }
 
     /// The condition for all rows that are in the way of this one.
-    pub(super) fn colliding(&self, row: &Row) -> Result<String, Failure> {
+    pub(super) fn collision_condition(&self, row: &Row) -> Result<String, Failure> {
         let mut keys = vec!["false".to_owned()];
         for key in &self.unique {
             keys.extend(self.by_key(key, row)?);
@@ -324,7 +327,7 @@ impl TablePlan {
         self.first_rows(&[condition], rows)
     }
 
-    /// The same for several conditions. One is evaluated only if those before it give too few rows.
+    /// Like [`Self::some_rows`], for several conditions. One is evaluated only if those before it give too few rows.
     fn first_rows(&self, conditions: &[&str], rows: u64) -> String {
         let place = if self.is_partitioned {
             "tableoid, ctid"

@@ -19,15 +19,15 @@ use crate::{
 };
 
 /// Records that one transaction removes at most.
-const REMOVED: u64 = 1_000;
+const MAX_REMOVED_RECORDS: u64 = 1_000;
 
 /// A connection that is kept between calls. One that a call does not give back, because it failed or was dropped, is closed.
-struct Kept {
+struct CachedSession {
     endpoint: Endpoint,
     session: Mutex<Option<Session>>,
 }
 
-impl Kept {
+impl CachedSession {
     fn new(endpoint: Endpoint) -> Self {
         Self {
             endpoint,
@@ -47,7 +47,7 @@ impl Kept {
     }
 }
 
-impl fmt::Debug for Kept {
+impl fmt::Debug for CachedSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.endpoint.fmt(f)
     }
@@ -55,14 +55,14 @@ impl fmt::Debug for Kept {
 
 #[derive(Debug)]
 pub(super) struct PostgresRecordReader {
-    connection: Kept,
+    connection: CachedSession,
     component: ComponentId,
 }
 
 impl PostgresRecordReader {
     pub(super) fn new(endpoint: Endpoint, component: ComponentId) -> Self {
         Self {
-            connection: Kept::new(endpoint),
+            connection: CachedSession::new(endpoint),
             component,
         }
     }
@@ -108,14 +108,14 @@ impl RecordReader for PostgresRecordReader {
 
 #[derive(Debug)]
 pub(super) struct PostgresRecordWriter {
-    connection: Kept,
+    connection: CachedSession,
     holder: ClaimHolder,
 }
 
 impl PostgresRecordWriter {
     pub(super) fn new(endpoint: Endpoint, holder: ClaimHolder) -> Self {
         Self {
-            connection: Kept::new(endpoint),
+            connection: CachedSession::new(endpoint),
             holder,
         }
     }
@@ -134,9 +134,9 @@ impl PostgresRecordWriter {
         let component = self.holder.component();
         let delete = format!(
             "DELETE FROM {RECORD} WHERE ctid = ANY (ARRAY(SELECT ctid FROM {RECORD} WHERE component = {component} AND {condition} \
-             ORDER BY list, number LIMIT {REMOVED}))"
+             ORDER BY list, number LIMIT {MAX_REMOVED_RECORDS}))"
         );
-        while self.transaction(&delete).await? == REMOVED {}
+        while self.transaction(&delete).await? == MAX_REMOVED_RECORDS {}
         Ok(())
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn counts(session: &Session, request: &str) -> Result<Vec<u64>,
         .map_err(|error| failure(error, session.side))
 }
 
-struct Expected<'p> {
+struct ExpectedRowCount<'p> {
     plan: &'p TablePlan,
     what: &'static str,
     /// `None`: any number.
@@ -50,8 +50,8 @@ struct Expected<'p> {
 #[derive(Default)]
 pub(super) struct StatementBatch<'p> {
     sql: String,
-    expected: Vec<Expected<'p>>,
-    /// After a failure that a [`super::deferral::Deferral`] may avoid: the number of its table.
+    expected: Vec<ExpectedRowCount<'p>>,
+    /// After a failure that a [`super::deferral::ConstraintDeferral`] may avoid: the number of its table.
     pub(super) deferrable: Option<u32>,
 }
 
@@ -65,14 +65,14 @@ impl<'p> StatementBatch<'p> {
     ) {
         self.sql.push(';');
         self.sql.push_str(statement);
-        self.expected.push(Expected { plan, what, rows });
+        self.expected.push(ExpectedRowCount { plan, what, rows });
     }
 
     /// Neighbours of one table share a statement.
     pub(super) fn insert(&mut self, plan: &'p TablePlan, row: &Row) -> Result<(), Failure> {
         let values = plan.values(row)?;
         match self.expected.last_mut() {
-            Some(Expected {
+            Some(ExpectedRowCount {
                 plan: last,
                 what: "insert",
                 rows: Some(rows),
@@ -92,7 +92,11 @@ impl<'p> StatementBatch<'p> {
             plan,
             "delete",
             None,
-            &format!("DELETE FROM {} WHERE {}", plan.target, plan.colliding(row)?),
+            &format!(
+                "DELETE FROM {} WHERE {}",
+                plan.target,
+                plan.collision_condition(row)?
+            ),
         );
         self.insert(plan, row)
     }
@@ -108,7 +112,11 @@ impl<'p> StatementBatch<'p> {
             plan,
             "delete",
             rows,
-            &format!("DELETE FROM {} WHERE {}", plan.target, plan.finding(row, hint)?),
+            &format!(
+                "DELETE FROM {} WHERE {}",
+                plan.target,
+                plan.row_condition(row, hint)?
+            ),
         );
         Ok(())
     }
@@ -131,10 +139,10 @@ impl<'p> StatementBatch<'p> {
         }
         let set = changed
             .iter()
-            .map(|c| Ok(format!("{} = {}", c.name, plan.written(c, after)?)));
+            .map(|c| Ok(format!("{} = {}", c.name, plan.assigned_expression(c, after)?)));
         let (set, condition) = (
             set.collect::<Result<Vec<_>, Failure>>()?,
-            plan.finding(before, hint)?,
+            plan.row_condition(before, hint)?,
         );
         let statement = match set.is_empty() {
             true => format!("SELECT 1 FROM {} WHERE {condition}", plan.target),
@@ -144,7 +152,7 @@ impl<'p> StatementBatch<'p> {
         Ok(())
     }
 
-    /// Adds a change of one row. `hint` is that of [`TablePlan::finding`].
+    /// Adds a change of one row. `hint` is that of [`TablePlan::row_condition`].
     pub(super) fn change(
         &mut self,
         plan: &'p TablePlan,
@@ -188,7 +196,7 @@ impl<'p> StatementBatch<'p> {
             return Ok(());
         }
         let (found, ended) = execute(session, &sql).await;
-        for (found, Expected { plan, what, rows }) in found.iter().zip(&expected) {
+        for (found, ExpectedRowCount { plan, what, rows }) in found.iter().zip(&expected) {
             if let Some(rows) = rows.filter(|rows| rows != found) {
                 let detail = format!(
                     "{}: {what}: {found} rows found where {rows} were expected",

@@ -44,7 +44,7 @@ pub(super) fn exact_text(
         Value::Text(bytes) if *to == TypeKind::Bytes => Value::Bytes(bytes),
         value => value,
     };
-    if !is_kept(to, value) {
+    if !is_stored_exactly(to, value) {
         return Err("the column would round or shorten it");
     }
     let text = to_text(to, value)?;
@@ -58,7 +58,7 @@ pub(super) fn exact_text(
     }
 }
 
-fn is_kept(to: &TypeKind, value: Value<'_>) -> bool {
+fn is_stored_exactly(to: &TypeKind, value: Value<'_>) -> bool {
     let has_digits =
         |micros: u64, digits: u8| micros.is_multiple_of(10u64.pow(6u32.saturating_sub(digits.into())));
     let fraction = |digits: &str| digits.split_once('.').map_or(0, |(_, fraction)| fraction.len());

@@ -34,8 +34,8 @@ pub(crate) struct Adoption {
     pub(crate) other_relations: BTreeSet<u32>,
 }
 
-fn invalid(words: impl Into<String>) -> Failure {
-    Failure::new(codes::api::INVALID_ARGUMENT, words).context("start_position")
+fn invalid(message: impl Into<String>) -> Failure {
+    Failure::new(codes::api::INVALID_ARGUMENT, message).context("start_position")
 }
 
 impl ExistingSlot {
@@ -194,7 +194,7 @@ impl Slot {
             until: wal::inserted(session).await?.position.lsn,
             other_relations,
         });
-        session.execute(&record.saving(self)).await?;
+        session.execute(&record.save_statements(self)).await?;
         Ok(start)
     }
 

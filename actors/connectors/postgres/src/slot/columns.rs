@@ -32,7 +32,7 @@ pub(crate) struct AlteredTable {
     pub(crate) widened: Vec<(String, u64)>,
 }
 
-/// What is known of a table before its last redefinition.
+/// A table's definition before its last redefinition, as far as it is known.
 pub(crate) struct FormerDefinition {
     /// Changes before this LSN may be of it.
     pub(crate) until: u64,
@@ -261,7 +261,7 @@ pub(super) fn compare(record: &mut PublishedTable, table: &Table, widens: bool) 
     let dropped = record
         .columns
         .keys()
-        .filter(|number| table.place(**number).is_none());
+        .filter(|number| table.column_index(**number).is_none());
     record.dropped_columns = dropped.copied().collect();
     None
 }

@@ -50,7 +50,7 @@ pub(crate) async fn selected_tables(
 }
 
 /// Why the changes of a table cannot be published, with the remedy.
-pub(super) fn obstacle(table: &Table) -> Option<String> {
+pub(super) fn unpublishable_reason(table: &Table) -> Option<String> {
     let name = sql::table(table.name());
     if table
         .leaves
@@ -93,7 +93,7 @@ enum TableChange {
     Replaced(String),
 }
 
-/// What happened to a table. Records all that its rows can follow. Messages need no `signature`.
+/// Determines a table's schema change. Records all that its rows can follow. Messages need no `signature`.
 async fn redefinition(
     session: &Session,
     (record, table): (&mut PublishedTable, &Table),
@@ -186,7 +186,7 @@ pub(super) async fn update(
     let (mut signatures, views) = match record.is_for_messages {
         true => Default::default(),
         false => (
-            DefinitionSignature::of(session, &tables).await?,
+            DefinitionSignature::load(session, &tables).await?,
             views::definitions(session, selected).await?,
         ),
     };
@@ -203,8 +203,8 @@ pub(super) async fn update(
         replaced_at: Some(at),
         how,
         signature,
-        obstacle: obstacle(table),
-        ..PublishedTable::of(session, table)
+        obstacle: unpublishable_reason(table),
+        ..PublishedTable::from_table(session, table)
     };
     for known in record.tables.iter_mut().filter(|t| !t.is_gone) {
         let table = present.remove(&known.oid);
@@ -218,7 +218,7 @@ pub(super) async fn update(
             new.extend(table.map(|t| restart(t, format!("was renamed from {}", known.name), signature)));
             continue;
         };
-        let how = match obstacle(table) {
+        let how = match unpublishable_reason(table) {
             obstacle @ Some(_) if obstacle == known.obstacle => None,
             Some(_) => Some(TableChange::Replaced("cannot be published".to_owned())),
             None => redefinition(session, (known, table), signature.clone(), (published, at)).await?,
@@ -254,16 +254,20 @@ async fn membership(
     tables: &[Table],
     published: &BTreeSet<u32>,
 ) -> Result<Vec<String>, Failure> {
-    let wanted = || tables.iter().filter(|table| obstacle(table).is_none());
+    let wanted = || {
+        tables
+            .iter()
+            .filter(|table| unpublishable_reason(table).is_none())
+    };
     let members: BTreeSet<u32> = wanted()
         .flat_map(|table| members(session, table))
         .map(|m| m.oid)
         .collect();
     let mut dropped = catalog::relations_by_oid(session, &Vec::from_iter(published - &members)).await?;
     dropped.retain(|relation| relation.name.database != oms_core::META_DATABASE);
-    let dropping = slot.unpublishing(&dropped);
+    let dropping = slot.unpublish_statement(&dropped);
     Ok(dropping
         .into_iter()
-        .chain(slot.publishing(session, wanted(), published))
+        .chain(slot.publish_statements(session, wanted(), published))
         .collect())
 }

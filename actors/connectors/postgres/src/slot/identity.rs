@@ -16,12 +16,12 @@ use crate::{
     sql, wal,
 };
 
-/// What the names of the records' publications begin with. Those of slots have a project's id after the first underscore.
+/// The name prefix of the records' publications. Those of slots have a project's id after the first underscore.
 const PREFIX: &str = "omsnode__identity_";
 /// The application's queries of a table queue behind a waiting ALTER TABLE. Autovacuum gives way after one second.
 const BEGIN_ALTER: &str = "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '2s'";
 /// Tries to lock a table, and the pause between two.
-const TRIES: (u32, Duration) = (3, Duration::from_secs(3));
+const RETRY_SCHEDULE: (u32, Duration) = (3, Duration::from_secs(3));
 
 /// The contents of the comment. The format is persistent: add fields with defaults, and change none.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -63,11 +63,11 @@ impl IdentityRecord {
             let name: String = session.get(row, 0)?;
             let comment = session.get::<Option<&str>>(row, 1)?.unwrap_or_default();
             let record = serde_json::from_str(comment).map_err(|_| {
-                let words = format!(
+                let message = format!(
                     "the comment of the publication {name} was changed; check the tables' replica identities, and run DROP PUBLICATION {};",
                     sql::identifier(&name)
                 );
-                Failure::new(codes::src::STATEMENT_FAILED, words)
+                Failure::new(codes::src::STATEMENT_FAILED, message)
             })?;
             records.push((name, record));
         }
@@ -83,7 +83,7 @@ impl IdentityRecord {
     }
 
     /// The statement that stores it.
-    fn saving(&self, name: &str) -> String {
+    fn save_statement(&self, name: &str) -> String {
         let comment = serde_json::to_string(self).unwrap_or_default();
         format!(
             "COMMENT ON PUBLICATION {} IS {}",
@@ -117,7 +117,7 @@ impl IdentityRecord {
                 };
                 self.tables.retain(|known| known.oid != leaf.oid);
                 self.tables.push(altered);
-                let statements = format!("{} {}", identity_statement(leaf), self.saving(name));
+                let statements = format!("{} {}", identity_statement(leaf), self.save_statement(name));
                 alter(session, leaf, &statements).await?;
                 has_altered = true;
             }
@@ -151,13 +151,13 @@ impl IdentityRecord {
             let table = sql::table(&leaf.name);
             let statements = format!(
                 "ALTER TABLE {table} REPLICA IDENTITY {identity}; {}",
-                self.saving(name)
+                self.save_statement(name)
             );
             alter(session, leaf, &statements).await?;
         }
         let last = match self.tables.is_empty() {
             true => format!("DROP PUBLICATION IF EXISTS {}", sql::identifier(name)),
-            false => self.saving(name),
+            false => self.save_statement(name),
         };
         session
             .execute(&format!("SET TRANSACTION READ WRITE; {last}"))
@@ -166,7 +166,7 @@ impl IdentityRecord {
 }
 
 impl FormerIdentity {
-    /// What follows REPLICA IDENTITY. `None`: the table no longer has such an index.
+    /// The clause after REPLICA IDENTITY. `None`: the table no longer has such an index.
     async fn clause(&self, session: &Session, table: u32) -> Result<Option<String>, Failure> {
         let index = match self {
             Self::Default => return Ok(Some("DEFAULT".to_owned())),
@@ -208,14 +208,14 @@ async fn alter(session: &Session, leaf: &Relation, statements: &str) -> Result<(
     let mut tries = 1;
     loop {
         match session.execute(&format!("{BEGIN_ALTER}; {statements}")).await {
-            Err(failure) if failure.code() == codes::src::TRANSIENT && tries == TRIES.0 => {
-                let words = format!("{}: {}", leaf.name, failure.detail());
-                return Err(Failure::new(codes::src::TABLE_BUSY, words));
+            Err(failure) if failure.code() == codes::src::TRANSIENT && tries == RETRY_SCHEDULE.0 => {
+                let message = format!("{}: {}", leaf.name, failure.detail());
+                return Err(Failure::new(codes::src::TABLE_BUSY, message));
             }
             Err(failure) if failure.code() == codes::src::TRANSIENT => tries += 1,
             ended => return ended,
         }
-        tokio::time::sleep(TRIES.1).await;
+        tokio::time::sleep(RETRY_SCHEDULE.1).await;
     }
 }
 
@@ -245,7 +245,10 @@ impl Slot {
             is_closed: false,
             ..known
         };
-        let statements = format!("SET TRANSACTION READ WRITE; {create} {}", record.saving(&name));
+        let statements = format!(
+            "SET TRANSACTION READ WRITE; {create} {}",
+            record.save_statement(&name)
+        );
         session.execute(&statements).await?;
         let relations = match tables {
             CapturedTables::These(names) => {
@@ -264,7 +267,7 @@ impl Slot {
         match IdentityRecord::read(session, &name).await? {
             Some(mut record) if !record.is_closed => {
                 record.is_closed = true;
-                let statements = format!("SET TRANSACTION READ WRITE; {}", record.saving(&name));
+                let statements = format!("SET TRANSACTION READ WRITE; {}", record.save_statement(&name));
                 session.execute(&statements).await
             }
             _ => Ok(()),

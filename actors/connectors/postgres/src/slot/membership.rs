@@ -48,7 +48,7 @@ impl Slot {
     }
 
     /// The statements that publish what is lacking of these tables.
-    pub(super) fn publishing<'t>(
+    pub(super) fn publish_statements<'t>(
         &self,
         session: &Session,
         tables: impl IntoIterator<Item = &'t Table>,
@@ -73,7 +73,7 @@ impl Slot {
     }
 
     /// The statement that drops these relations, if there are any.
-    pub(super) fn unpublishing<'r>(
+    pub(super) fn unpublish_statement<'r>(
         &self,
         relations: impl IntoIterator<Item = &'r Relation>,
     ) -> Option<String> {
@@ -108,7 +108,8 @@ impl Slot {
         }
         let added = new.flat_map(|change| &change.tables);
         let added = added.filter(|name| options.tables.has(name) && !options.tables.has_ddl());
-        self.take_in(session, record, &added.cloned().collect()).await
+        self.record_and_publish(session, record, &added.cloned().collect())
+            .await
     }
 
     /// As [`oms_connector::ColumnChanges::accept`].
@@ -121,13 +122,13 @@ impl Slot {
             .await?
             .ok_or_else(|| self.publication_lost())?
         {
-            record if record.compared.is_none() => self.take_in(session, record, tables).await,
+            record if record.compared.is_none() => self.record_and_publish(session, record, tables).await,
             _ => Ok(()),
         }
     }
 
     /// Saves the record with the present definitions of these tables, and publishes them.
-    async fn take_in(
+    async fn record_and_publish(
         &self,
         session: &Session,
         mut record: PublicationRecord,
@@ -139,12 +140,18 @@ impl Slot {
             names.contains(&known.name) || tables.iter().any(|t| t.relation.oid == known.oid)
         };
         record.tables.retain(|known| !is_replaced(known));
-        record
-            .tables
-            .extend(tables.iter().map(|table| PublishedTable::of(session, table)));
+        record.tables.extend(
+            tables
+                .iter()
+                .map(|table| PublishedTable::from_table(session, table)),
+        );
         let mut statements = vec![BEGIN_CHANGE.to_owned()];
-        statements.extend(self.publishing(session, &tables, &self.published_relations(session).await?));
-        statements.push(record.saving(self));
+        statements.extend(self.publish_statements(
+            session,
+            &tables,
+            &self.published_relations(session).await?,
+        ));
+        statements.push(record.save_statements(self));
         session.execute(&statements.join("; ")).await
     }
 

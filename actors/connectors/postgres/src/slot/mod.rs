@@ -53,10 +53,10 @@ fn lost(what: String) -> Failure {
 }
 
 impl Slot {
-    /// The `application_name` of a reader that has the slot for a moment.
-    pub(crate) const BORROWER: &str = "omsnode switchover";
+    /// The `application_name` of a reader that holds the slot briefly.
+    pub(crate) const TEMPORARY_READER_NAME: &str = "omsnode switchover";
 
-    pub(crate) fn of(project: &ProjectId) -> Self {
+    pub(crate) fn for_project(project: &ProjectId) -> Self {
         let plain = |c: char| {
             if c.is_ascii_alphanumeric() {
                 c.to_ascii_lowercase()
@@ -73,10 +73,10 @@ impl Slot {
         }
     }
 
-    /// What the names of all slots of the project's family begin with.
+    /// The name prefix of all slots in the project's replication topology.
     pub(crate) fn family_prefix(project: &ProjectId) -> String {
         let own = project.as_str().len() - project.family().len();
-        let mut name = Self::of(project).name;
+        let mut name = Self::for_project(project).name;
         name.truncate(name.len().saturating_sub(own));
         name
     }
@@ -132,7 +132,7 @@ impl Slot {
     }
 
     /// Creates the publication and then the slot, each unless it was created before. What is gone since is not created again: it
-    /// would lack changes, and keep WAL for a project that cannot go on.
+    /// would lack changes, and keep WAL for a project that cannot continue.
     pub(crate) async fn create(&self, session: &Session, options: &SourceOptions) -> Result<(), Failure> {
         let tables = &options.tables;
         match &options.alters_tables_for {
@@ -153,14 +153,14 @@ impl Slot {
                         let selected = follow::selected_tables(session, tables).await?;
                         let mut tables = catalog::load_relations(session, selected).await?;
                         // The precheck has passed the project's tables; the watch records these as new.
-                        tables.retain(|table| follow::obstacle(table).is_none());
+                        tables.retain(|table| follow::unpublishable_reason(table).is_none());
                         tables
                     }
                 };
                 let mut record = PublicationRecord::create(session, self, &tables).await?;
                 // The watch may begin much later, such as after a pause.
                 if options.tables.has_ddl() && !options.for_messages {
-                    let mut signatures = signature::DefinitionSignature::of(session, &tables).await?;
+                    let mut signatures = signature::DefinitionSignature::load(session, &tables).await?;
                     for table in &mut record.tables {
                         table.signature = signatures.remove(&table.oid);
                     }
@@ -180,7 +180,7 @@ impl Slot {
         }
         (published.has_slot, published.is_for_messages) = (true, options.for_messages);
         published.last_change = options.selection_changes.last().map_or(0, |change| change.number);
-        session.execute(&published.saving(self)).await
+        session.execute(&published.save_statements(self)).await
     }
 
     /// Drops both, if they are there, and restores the replica identities that were set for them.
@@ -204,12 +204,12 @@ impl Slot {
     }
 
     /// # Errors
-    /// `OMS-SRC-0028` while a [`Slot::BORROWER`] has it. One that is frozen loses it by `wal_sender_timeout`.
+    /// `OMS-SRC-0028` while a [`Slot::TEMPORARY_READER_NAME`] has it. One that is frozen loses it by `wal_sender_timeout`.
     pub(crate) async fn refuse_borrowed(&self, session: &Session) -> Result<(), Failure> {
         let query = "SELECT 1 FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid \
             WHERE s.slot_name::text = $1 AND a.application_name = $2";
         match session
-            .rows(query, &[&self.name, &Self::BORROWER])
+            .rows(query, &[&self.name, &Self::TEMPORARY_READER_NAME])
             .await?
             .is_empty()
         {

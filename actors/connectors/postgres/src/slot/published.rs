@@ -125,7 +125,7 @@ pub(super) fn members<'t>(
 
 impl PublishedTable {
     /// The table as it is now.
-    pub(super) fn of(session: &Session, table: &Table) -> Self {
+    pub(super) fn from_table(session: &Session, table: &Table) -> Self {
         Self {
             oid: table.relation.oid,
             name: table.name().clone(),
@@ -231,7 +231,7 @@ impl PublicationRecord {
         let published = Self {
             tables: tables
                 .iter()
-                .map(|table| PublishedTable::of(session, table))
+                .map(|table| PublishedTable::from_table(session, table))
                 .collect(),
             ..Self::default()
         };
@@ -246,7 +246,7 @@ impl PublicationRecord {
         let create = format!(
             "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'; CREATE PUBLICATION {} {members} {options}; {}",
             slot.name,
-            published.saving(slot)
+            published.save_statements(slot)
         );
         session
             .execute(&create)
@@ -256,7 +256,7 @@ impl PublicationRecord {
     }
 
     /// The statements that store it.
-    pub(super) fn saving(&self, slot: &Slot) -> String {
+    pub(super) fn save_statements(&self, slot: &Slot) -> String {
         let comment = serde_json::to_string(self).unwrap_or_default();
         format!(
             "SET TRANSACTION READ WRITE; COMMENT ON PUBLICATION {} IS {}",

@@ -49,7 +49,7 @@ pub(crate) fn unidentified(table: &Table, needs_old_rows: bool) -> impl Iterator
     })
 }
 
-/// What gives any table a sufficient replica identity.
+/// The statement that gives any table a sufficient replica identity.
 pub(crate) fn identity_statement(leaf: &Relation) -> String {
     format!("ALTER TABLE {} REPLICA IDENTITY FULL;", sql::table(&leaf.name))
 }

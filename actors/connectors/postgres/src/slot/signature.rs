@@ -1,4 +1,4 @@
-//! Checksums of what a table's definition has besides the names and types of its columns.
+//! Checksums of a table's definition apart from its column names and types, for detecting schema changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,15 +13,15 @@ use crate::{
 };
 
 /// A checksum, with the `attnum` of its column or 0.
-type Part = (i16, u32);
+type ColumnChecksum = (i16, u32);
 
 /// Persistent, in the publication's comment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DefinitionSignature {
-    /// What makes the destination refuse rows: enum labels, NOT NULL, unique indexes and checks.
-    rules: BTreeSet<Part>,
+    /// The rules that make the destination refuse rows: enum labels, NOT NULL, unique indexes and checks.
+    rules: BTreeSet<ColumnChecksum>,
     /// Defaults, other indexes and foreign keys.
-    extras: BTreeSet<Part>,
+    extras: BTreeSet<ColumnChecksum>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) enum SignatureChange {
 
 impl DefinitionSignature {
     /// By the table's OID.
-    pub(super) async fn of(session: &Session, tables: &[Table]) -> Result<BTreeMap<u32, Self>, Failure> {
+    pub(super) async fn load(session: &Session, tables: &[Table]) -> Result<BTreeMap<u32, Self>, Failure> {
         let oids: Vec<u32> = tables.iter().map(|table| table.relation.oid).collect();
         let mut constraints: BTreeMap<u32, Vec<Constraint>> = BTreeMap::new();
         for constraint in catalog::constraints(session, &oids, &[]).await? {
@@ -90,7 +90,7 @@ impl DefinitionSignature {
     /// How a later signature differs, apart from columns that only one of the two has.
     pub(super) fn change_to(&self, later: &Self) -> Option<SignatureChange> {
         let has = |signature: &Self, column: i16| signature.rules.iter().any(|(number, _)| *number == column);
-        let counts = |(column, _): &Part| *column == 0 || has(self, *column) && has(later, *column);
+        let counts = |(column, _): &ColumnChecksum| *column == 0 || has(self, *column) && has(later, *column);
         if self.rules.difference(&later.rules).any(counts) {
             return Some(SignatureChange::Relaxed);
         }
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn only_a_lost_rule_of_a_remaining_column_lets_in_new_rows() {
-        let signature = |rules: &[Part], extras: &[Part]| DefinitionSignature {
+        let signature = |rules: &[ColumnChecksum], extras: &[ColumnChecksum]| DefinitionSignature {
             rules: rules.iter().copied().collect(),
             extras: extras.iter().copied().collect(),
         };

@@ -117,7 +117,7 @@ impl SchemaWatcher {
     }
 
     /// Notes that the commit with this LSN changes a relation.
-    pub(crate) async fn changed(
+    pub(crate) async fn note_change(
         &mut self,
         session: &Session,
         relation: u32,
@@ -134,14 +134,14 @@ impl SchemaWatcher {
         if self.is_read_only() {
             return Ok(());
         }
-        session.execute(&self.published.saving(&self.slot)).await
+        session.execute(&self.published.save_statements(&self.slot)).await
     }
 
     /// The redefinitions that this watch has not given yet. Cheap while nothing changes.
     ///
     /// # Errors
     /// `OMS-SRC-0008` when the publication is gone or altered.
-    pub(crate) async fn look(&mut self, session: &Session) -> Result<Vec<Redefinition>, Failure> {
+    pub(crate) async fn poll_changes(&mut self, session: &Session) -> Result<Vec<Redefinition>, Failure> {
         let fingerprint = fingerprint(session, &self.published).await?;
         if fingerprint != self.fingerprint || self.is_read_only() {
             self.compare(session, &fingerprint).await?;
@@ -217,7 +217,7 @@ impl SchemaWatcher {
         let updating = async {
             let mut statements = vec![BEGIN_CHANGE.to_owned()];
             statements.extend(follow::update(session, (&self.slot, tables), &mut record, members).await?);
-            statements.push(record.saving(&self.slot));
+            statements.push(record.save_statements(&self.slot));
             session.execute(&statements.join("; ")).await
         };
         match updating.await {
@@ -277,7 +277,7 @@ impl SchemaWatcher {
             }
         }
         if published != recorded {
-            session.execute(&published.saving(&self.slot)).await?;
+            session.execute(&published.save_statements(&self.slot)).await?;
         }
         Ok(published)
     }
@@ -294,7 +294,7 @@ impl SchemaWatcher {
             .iter()
             .chain([&table.relation])
             .filter(|member| members.contains(&member.oid));
-        match self.slot.unpublishing(all) {
+        match self.slot.unpublish_statement(all) {
             Some(statement) => session.execute(&format!("{BEGIN_CHANGE}; {statement}")).await,
             None => Ok(()),
         }
@@ -343,7 +343,7 @@ pub(super) async fn partitions(
 /// Whether a partition was attached by the transaction that created it, and that has left no rows in it.
 ///
 /// Rows of its subtransactions have other transaction ids, and are known by a command id between the two statements. ATTACH rewrites
-/// every column's catalogue row, which tells it from CREATE TABLE … PARTITION OF.
+/// every column's catalogue row, which distinguishes it from CREATE TABLE … PARTITION OF.
 async fn began_empty(session: &Session, leaf: &Relation) -> Result<bool, Failure> {
     if !leaf.is_readable {
         return Ok(false);

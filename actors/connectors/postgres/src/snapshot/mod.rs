@@ -1,5 +1,6 @@
-//! Reads rows by COPY.
+//! PostgreSQL's snapshot reader: reads rows by COPY.
 
+mod page_ranges;
 mod query;
 mod rows;
 
@@ -7,8 +8,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
-    ChunkRange, Failure, KeyOrder, LsnPosition, Position, Row, RowBatch, RowCondition, SnapshotReader,
-    TableName, TableRead, TableSchema, codes,
+    ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, LsnPosition, Position, RangeReader, Row,
+    RowBatch, RowCondition, SnapshotReader, TableName, TableRead, TableSchema, codes,
 };
 
 use self::{query::TableQuery, rows::CopyRows};
@@ -235,5 +236,21 @@ impl SnapshotReader for PostgresSnapshotReader {
                 format!("{} has no count", table.name),
             )
         })
+    }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        None
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        None
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        // Earlier releases scan the whole table for a range of `ctid`.
+        if self.session.version < 140_000 {
+            return None;
+        }
+        Some(self)
     }
 }

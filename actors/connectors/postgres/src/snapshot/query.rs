@@ -26,7 +26,7 @@ pub(super) struct TableQuery {
     key: Vec<Attribute>,
     /// By `attnum`.
     substitutions: BTreeMap<i16, Substitution>,
-    /// Schemas with the operators of the key's types, each behind a comma. Without them `>` on `citext` would compare as `text`
+    /// Schemas with the operators of the key's types, each after a comma. Without them `>` on `citext` would compare as `text`
     /// while ORDER BY does not, and chunks would miss rows.
     pub(super) search_path: String,
 }
@@ -231,7 +231,7 @@ impl TableQuery {
         self.select(&self.columns, &(clause(conditions) + &order))
     }
 
-    /// The key that follows `skip` others behind `after`.
+    /// The key that follows `skip` others after `after`.
     pub(super) fn key_at(
         &self,
         after: Option<&Row>,

@@ -1,4 +1,4 @@
-//! The rows of a COPY in text format.
+//! Parses the rows of a COPY in text format.
 
 use std::pin::Pin;
 

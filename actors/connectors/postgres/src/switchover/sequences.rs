@@ -19,7 +19,7 @@ impl Sequence {
     }
 }
 
-/// Those that are in the schemas, or that a table in them uses.
+/// The sequences that are in the schemas, or that a table in them uses.
 pub(super) async fn sequences(session: &Session, schemas: &[String]) -> Result<Vec<Sequence>, Failure> {
     let query = "SELECT sn.nspname::text, s.relname::text, q.seqincrement, n.nspname::text, c.relname::text, a.attname::text \
         FROM pg_sequence q JOIN pg_class s ON s.oid = q.seqrelid JOIN pg_namespace sn ON sn.oid = s.relnamespace LEFT JOIN ( \

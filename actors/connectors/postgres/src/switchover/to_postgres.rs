@@ -89,7 +89,7 @@ impl ToPostgresObjects {
                         .map(|(_, next)| format!("{next} - 1")),
                 );
             }
-            let statement = advancing(&sequence, &given);
+            let statement = advance_statement(&sequence, &given);
             match session.rows(&statement, &[]).await {
                 Ok(rows) => advanced += rows.len(),
                 Err(failure) if failure.is_transient() => return Err(failure),
@@ -106,7 +106,7 @@ impl ToPostgresObjects {
 }
 
 /// The statement that sets a sequence to the highest of some numbers, unless that would set it back.
-fn advancing(sequence: &Sequence, given: &[String]) -> String {
+fn advance_statement(sequence: &Sequence, given: &[String]) -> String {
     let name = sql::string(&sql::table(&sequence.name));
     format!(
         "SELECT setval({name}, n::int8) FROM (SELECT greatest({})::numeric) AS given (n) WHERE n >= {}",

@@ -1,4 +1,4 @@
-//! Arrays as JSON.
+//! Converts arrays from and to JSON.
 //!
 //! `{{1,2},{3,NULL}}` is `[[1, 2], [3, null]]`. JSON has no lower bounds, so an array that does not begin at 1 is a JSON string
 //! that holds PostgreSQL's text of it.

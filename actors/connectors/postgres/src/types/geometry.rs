@@ -1,6 +1,6 @@
-//! Points and PostGIS geometries as an SRID with WKB.
+//! Converts points and PostGIS geometries from and to an SRID with WKB.
 
-/// The flag of extended WKB for an SRID behind the type.
+/// The flag of extended WKB for an SRID after the type.
 const HAS_SRID: u32 = 0x2000_0000;
 /// No SRID, little endian, a point.
 const POINT: [u8; 9] = [0, 0, 0, 0, 1, 1, 0, 0, 0];

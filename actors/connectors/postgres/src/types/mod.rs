@@ -21,9 +21,9 @@ pub(crate) const CHARSET: &str = "utf8mb4";
 /// Equality by bytes, trailing spaces included, as in every deterministic collation of PostgreSQL.
 pub(crate) const COLLATION: &str = "utf8mb4_0900_bin";
 /// The longest VARCHAR of utf8mb4.
-const LONGEST_VARCHAR: u32 = 16_383;
-/// Most digits of a DECIMAL, and most behind its point.
-const DECIMAL: (u32, u32) = (65, 30);
+const MAX_VARCHAR_CHARS: u32 = 16_383;
+/// Most digits of a DECIMAL, and most after its point.
+const DECIMAL_LIMITS: (u32, u32) = (65, 30);
 
 /// How the values of a type are read. Domains have the kind of their base type.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,20 +128,20 @@ impl TypeKind {
             bounded,
         };
         let Some(modifier) = modifier else {
-            return fitting(DECIMAL.0, DECIMAL.1, false);
+            return fitting(DECIMAL_LIMITS.0, DECIMAL_LIMITS.1, false);
         };
         // From version 15 on the scale has a sign, in eleven bits, and may exceed the precision.
         let (precision, signed) = (modifier >> 16, ((modifier & 0x7ff) ^ 0x400).cast_signed() - 0x400);
         let scale = signed.max(0).unsigned_abs();
         let precision = (precision + signed.min(0).unsigned_abs()).max(scale);
-        match precision <= DECIMAL.0 && scale <= DECIMAL.1 {
+        match precision <= DECIMAL_LIMITS.0 && scale <= DECIMAL_LIMITS.1 {
             true => fitting(precision, scale, true),
             // With a sign, a zero and the point.
             false => Self::Text(Some(precision + 3)),
         }
     }
 
-    /// What it is to the rest of omsnode.
+    /// The corresponding omsnode type.
     pub(crate) fn column_type(&self) -> ColumnType {
         let (charset, collation) = (CHARSET.to_owned(), COLLATION.to_owned());
         let decimal = |precision, scale| ColumnType::Decimal {
@@ -184,7 +184,7 @@ impl TypeKind {
                 charset,
                 collation,
             },
-            Self::Padded(length @ ..=LONGEST_VARCHAR) | Self::Text(Some(length @ ..=LONGEST_VARCHAR)) => {
+            Self::Padded(length @ ..=MAX_VARCHAR_CHARS) | Self::Text(Some(length @ ..=MAX_VARCHAR_CHARS)) => {
                 ColumnType::VarChar {
                     length,
                     charset,

@@ -84,11 +84,11 @@ fn digits(text: &[u8]) -> Option<u32> {
     })
 }
 
-fn two(tens: u8, ones: u8) -> Option<u8> {
+fn two_digits(tens: u8, ones: u8) -> Option<u8> {
     digits(&[tens, ones])?.try_into().ok()
 }
 
-/// With exactly `scale` digits behind the point.
+/// With exactly `scale` digits after the point.
 fn decimal<'v>(text: &[u8], precision: u8, scale: u8, out: &'v mut Vec<u8>) -> Option<Value<'v>> {
     let (whole, fraction) = text.split_at(text.iter().position(|b| *b == b'.').unwrap_or(text.len()));
     let (unsigned, fraction) = (
@@ -137,8 +137,8 @@ fn date(text: &[u8]) -> Option<CivilDate> {
     };
     Some(CivilDate {
         year: digits(&[a, b, c, d])?.try_into().ok()?,
-        month: two(e, f)?,
-        day: two(g, h)?,
+        month: two_digits(e, f)?,
+        day: two_digits(g, h)?,
     })
 }
 
@@ -153,7 +153,7 @@ fn time(text: &[u8]) -> Option<(u8, u8, u8, u32)> {
         }
         _ => return None,
     };
-    Some((two(a, b)?, two(c, d)?, two(e, f)?, micros))
+    Some((two_digits(a, b)?, two_digits(c, d)?, two_digits(e, f)?, micros))
 }
 
 fn date_time(text: &[u8]) -> Option<Value<'static>> {

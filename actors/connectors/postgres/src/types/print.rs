@@ -86,7 +86,7 @@ fn real(number: f64) -> String {
     }
 }
 
-/// The stored integer with the two digits behind the point that the locale C has.
+/// The stored integer with the two digits after the point that the locale C has.
 fn money(digits: &str) -> Option<String> {
     let units: i64 = digits.replace('.', "").parse().ok()?;
     let (sign, units) = (if units < 0 { "-" } else { "" }, units.unsigned_abs());

@@ -6,7 +6,7 @@ use oms_charset::Decoder;
 use oms_core::{RowBuilder, Value, json};
 use oms_proto::v1::UnfitValueAction;
 
-use super::{DECIMAL, TypeKind, parse};
+use super::{DECIMAL_LIMITS, TypeKind, parse};
 
 /// The rule of one column. The default replaces nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -104,7 +104,7 @@ fn clamped(kind: &TypeKind, text: &str) -> Option<String> {
 
 /// The nearest DECIMAL, or beyond those the nearest double.
 fn json_number(text: &str) -> String {
-    let (precision, scale) = (DECIMAL.0 as usize, DECIMAL.1 as usize);
+    let (precision, scale) = (DECIMAL_LIMITS.0 as usize, DECIMAL_LIMITS.1 as usize);
     let whole = text
         .trim_start_matches('-')
         .bytes()
@@ -120,7 +120,7 @@ fn json_number(text: &str) -> String {
     }
 }
 
-/// Rounds half away from zero, as the server does, and saturates. The result has no trailing zeros behind its point.
+/// Rounds half away from zero, as the server does, and saturates. The result has no trailing zeros after its point.
 fn rounded(text: &str, precision: usize, scale: usize) -> String {
     let unsigned = text.trim_start_matches('-');
     let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));

@@ -1,3 +1,5 @@
+//! Tests the conversion of values from and to the server's text format.
+
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use oms_core::{Row, RowBuilder, Value};

@@ -24,20 +24,20 @@ use super::{Request, Response};
 use crate::Account;
 
 /// How long opening one may take.
-const CONNECT_BOUND: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// After how long without a sign of the other side the system gives a connection up. What was written is not delivered
 /// later than that, when somebody else may own the component already.
-const SILENCE_BOUND: Duration = Duration::from_secs(2);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// An answer of more is no answer.
-const LONGEST_FRAME: usize = 64 << 20;
+const MAX_FRAME_BYTES: usize = 64 << 20;
 /// Requests that wait to be written.
-const WAITING: usize = 64;
+const MAX_QUEUED_REQUESTS: usize = 64;
 
-/// Who waits for which answer; else why the connection is over.
-type Pending = Arc<Mutex<Result<HashMap<i32, oneshot::Sender<Response>>, (ErrorCode, String)>>>;
+/// The callers that await a response, by request number; or why the connection ended.
+type PendingResponses = Arc<Mutex<Result<HashMap<i32, oneshot::Sender<Response>>, (ErrorCode, String)>>>;
 
 /// Ends a connection for all who wait, for the first reason that was given.
-fn end(pending: &Pending, code: ErrorCode, why: &str) {
+fn end(pending: &PendingResponses, code: ErrorCode, why: &str) {
     let mut pending = pending.lock();
     if pending.is_ok() {
         *pending = Err((code, why.to_owned()));
@@ -49,7 +49,7 @@ fn end(pending: &Pending, code: ErrorCode, why: &str) {
 pub(super) struct Connection {
     address: String,
     next: AtomicI32,
-    pending: Pending,
+    pending: PendingResponses,
     out: mpsc::Sender<Bytes>,
     _tasks: JoinSet<()>,
 }
@@ -58,23 +58,23 @@ impl Connection {
     /// Connects.
     pub(super) async fn open(address: &str) -> Result<Self, Failure> {
         let unreachable = |what: String| Failure::new(codes::dst::UNREACHABLE, what);
-        let stream = tokio::time::timeout(CONNECT_BOUND, TcpStream::connect(address))
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address))
             .await
             .map_err(|_| unreachable(format!("connecting to {address}: no answer in time")))?
             .map_err(|e| unreachable(format!("connecting to {address}")).with_source(e))?;
         let set = || {
             stream.set_nodelay(true)?;
             #[cfg(target_os = "linux")]
-            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_BOUND))?;
+            socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(SILENCE_TIMEOUT))?;
             Ok::<_, std::io::Error>(())
         };
         set().map_err(|e| unreachable(format!("setting up the connection to {address}")).with_source(e))?;
         let codec = LengthDelimitedCodec::builder()
-            .max_frame_length(LONGEST_FRAME)
+            .max_frame_length(MAX_FRAME_BYTES)
             .new_codec();
         let (mut write, mut read) = Framed::new(stream, codec).split();
-        let pending: Pending = Arc::new(Mutex::new(Ok(HashMap::new())));
-        let (out, mut waiting) = mpsc::channel::<Bytes>(WAITING);
+        let pending: PendingResponses = Arc::new(Mutex::new(Ok(HashMap::new())));
+        let (out, mut waiting) = mpsc::channel::<Bytes>(MAX_QUEUED_REQUESTS);
         let mut tasks = JoinSet::new();
         let (answers, ended) = (pending.clone(), pending.clone());
         tasks.spawn(async move {

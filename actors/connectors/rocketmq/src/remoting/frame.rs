@@ -41,9 +41,9 @@ pub(crate) mod code {
 }
 
 /// The header's encoding: JSON is number 0, in the highest byte.
-const ENCODING: u32 = 0xff00_0000;
+const ENCODING_MASK: u32 = 0xff00_0000;
 /// The bit of `flag` that says that this is an answer.
-const ANSWER: i32 = 1;
+const RESPONSE_FLAG: i32 = 1;
 
 /// A request to a name server or broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,7 +105,7 @@ impl Request {
         self
     }
 
-    /// The frame behind its length, signed if somebody is named. `opaque` comes back with the answer.
+    /// Encodes the length-prefixed frame, signed if an account is given. `opaque` comes back with the answer.
     pub(crate) fn encode(
         mut self,
         opaque: i32,
@@ -124,7 +124,7 @@ impl Request {
         })?;
         let mut frame = BytesMut::with_capacity(4 + header.len() + self.body.len());
         // A header has at most some kilobytes, so that the highest byte stays free.
-        frame.put_u32(u32::try_from(header.len()).unwrap_or(u32::MAX) & !ENCODING);
+        frame.put_u32(u32::try_from(header.len()).unwrap_or(u32::MAX) & !ENCODING_MASK);
         frame.put_slice(&header);
         frame.put_slice(&self.body);
         Ok(frame.freeze())
@@ -138,7 +138,7 @@ impl Response {
     /// In words what is wrong with it.
     pub(crate) fn decode(mut frame: Bytes) -> Result<Option<(i32, Self)>, String> {
         let first = frame.try_get_u32().map_err(|_| "a frame without a header")?;
-        if first & ENCODING != 0 {
+        if first & ENCODING_MASK != 0 {
             return Err(format!(
                 "the header's encoding is number {}, not JSON: start the server without `rocketmq.serialize.type`",
                 first >> 24
@@ -150,7 +150,7 @@ impl Response {
         }
         let header: ResponseHeader = serde_json::from_slice(&frame.split_to(length))
             .map_err(|e| format!("a header that cannot be read at column {}", e.column()))?;
-        if header.flag & ANSWER == 0 {
+        if header.flag & RESPONSE_FLAG == 0 {
             return Ok(None);
         }
         let response = Self {

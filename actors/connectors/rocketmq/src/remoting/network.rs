@@ -49,7 +49,7 @@ impl ConnectionPool {
         connection.call(request, self.account.as_ref(), bound).await
     }
 
-    /// Asks the first name server that answers. All of them know the same, but for a moment.
+    /// Asks the first name server that answers. All have the same routes, apart from a short delay.
     pub(crate) async fn ask_name_server(
         &self,
         request: Request,

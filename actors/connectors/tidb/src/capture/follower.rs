@@ -9,7 +9,7 @@ use oms_core::{CapturedRecord, CapturedTables, Failure, TableName, codes};
 use oms_kafka::{TopicMessage, TopicReader};
 use tokio::{runtime::Handle, sync::mpsc::Sender};
 
-use super::{lookup::RowLookup, sorter::Sorter};
+use super::{lookup::RowLookup, sorter::EventSorter};
 use crate::{
     changefeed::Changefeed,
     continuity::proof_of,
@@ -17,13 +17,13 @@ use crate::{
     message::{self, Event, EventBody},
 };
 
-const POLL: Duration = Duration::from_millis(50);
+const POLL_TIMEOUT: Duration = Duration::from_millis(50);
 /// Between two releases while messages keep coming. Each costs a question to the brokers.
-const RELEASE: Duration = Duration::from_millis(200);
-const HEARTBEAT: Duration = Duration::from_secs(1);
+const RELEASE_INTERVAL: Duration = Duration::from_millis(200);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the partition with the lowest mark may be waited for. TiCDC sends a mark every second, unless its
 /// checkpoint stands still.
-const SILENCE: Duration = Duration::from_secs(15);
+const RESOLVED_MARK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The read state of one partition.
 #[derive(Clone, Copy, Debug, Default)]
@@ -38,7 +38,7 @@ pub(super) struct ChangefeedConsumer {
     pub(super) changefeed: Changefeed,
     pub(super) reader: TopicReader,
     pub(super) partitions: Vec<PartitionReadState>,
-    pub(super) sorter: Sorter,
+    pub(super) sorter: EventSorter,
     pub(super) lookup: RowLookup,
     /// The captured tables, in lower case; `None`: all.
     pub(super) tables: Option<HashSet<TableName>>,
@@ -55,7 +55,7 @@ pub(super) fn folded(tables: &CapturedTables) -> Option<HashSet<TableName>> {
 }
 
 impl ChangefeedConsumer {
-    /// Returns when the capture was dropped, or has been told a failure.
+    /// Returns when the capture was dropped, or has been sent a failure.
     pub(super) fn run(mut self) {
         if let Err(failure) = self.follow() {
             // Nobody may be listening any more.
@@ -65,22 +65,22 @@ impl ChangefeedConsumer {
 
     fn follow(&mut self) -> Result<(), Failure> {
         let records = self.records.clone();
-        let mut emit = |record| records.blocking_send(Ok(record)).map_err(|_| dropped());
+        let mut emit = |record| records.blocking_send(Ok(record)).map_err(|_| capture_ended());
         let (mut looked, mut told) = (Instant::now(), Instant::now());
         while !records.is_closed() {
             let is_idle = !self.read_one()?;
-            if !is_idle && looked.elapsed() < RELEASE {
+            if !is_idle && looked.elapsed() < RELEASE_INTERVAL {
                 continue;
             }
             if self.sorter.can_release() {
                 self.expect_same_partitions()?;
                 self.sorter.release(&mut emit)?;
                 told = Instant::now();
-            } else if told.elapsed() >= HEARTBEAT {
+            } else if told.elapsed() >= HEARTBEAT_INTERVAL {
                 emit(self.sorter.heartbeat())?;
                 told = Instant::now();
             }
-            self.pace()?;
+            self.throttle_partitions()?;
             looked = Instant::now();
         }
         Ok(())
@@ -91,9 +91,9 @@ impl ChangefeedConsumer {
         let (zone, tables) = (&self.changefeed.zone, self.tables.as_ref());
         let wanted = |table: &TableName| captures(tables, table);
         let read = |m: TopicMessage<'_>| (proof_of(m), message::events_of(m.key, m.value, zone, &wanted));
-        let Some((proof, events)) = self.reader.poll(POLL, read)? else {
+        let Some((proof, events)) = self.reader.poll(POLL_TIMEOUT, read)? else {
             let waiting = self.partitions.iter_mut().filter(|reading| !reading.paused);
-            waiting.for_each(|reading| reading.waited += POLL);
+            waiting.for_each(|reading| reading.waited += POLL_TIMEOUT);
             return Ok(false);
         };
         let (partition, offset) = (proof.partition, proof.offset);
@@ -128,7 +128,12 @@ impl ChangefeedConsumer {
                 self.sorter.resolve(partition, tso);
                 return Ok(());
             }
-            _ if !self.sorter.wants(tso, matches!(body, EventBody::Ddl { .. })) => return Ok(()),
+            _ if !self
+                .sorter
+                .is_after_position(tso, matches!(body, EventBody::Ddl { .. })) =>
+            {
+                return Ok(());
+            }
             EventBody::Ddl { table, statement } => vec![entry::of_ddl(&table, &statement)],
             EventBody::Row(row) if !captures(self.tables.as_ref(), &row.table) => {
                 vec![entry::of_foreign_table()]
@@ -138,7 +143,7 @@ impl ChangefeedConsumer {
                     self.runtime.block_on(async {
                         tokio::select! {
                             completed = Box::pin(self.lookup.complete(&mut row, tso)) => completed,
-                            () = self.records.closed() => Err(dropped()),
+                            () = self.records.closed() => Err(capture_ended()),
                         }
                     })?;
                 }
@@ -156,22 +161,22 @@ impl ChangefeedConsumer {
             return Ok(());
         }
         let topic = self.changefeed.topic.name();
-        let words = format!("topic `{topic}` has {count} partitions now; reading begins again with all");
-        Err(Failure::new(codes::src::TRANSIENT, words))
+        let message = format!("topic `{topic}` has {count} partitions now; reading begins again with all");
+        Err(Failure::new(codes::src::TRANSIENT, message))
     }
 
     /// Pauses partitions that are far ahead until the others have caught up, and gives up on one that stays silent.
-    fn pace(&mut self) -> Result<(), Failure> {
+    fn throttle_partitions(&mut self) -> Result<(), Failure> {
         for (partition, reading) in self.partitions.iter_mut().enumerate() {
             let is_lowest = self.sorter.is_lowest(partition);
-            if is_lowest && reading.waited >= SILENCE {
-                let words = format!(
+            if is_lowest && reading.waited >= RESOLVED_MARK_TIMEOUT {
+                let message = format!(
                     "partition {partition} of topic `{}` has had no message for {} s; changes are captured up to {}",
                     self.changefeed.topic.name(),
-                    SILENCE.as_secs(),
+                    RESOLVED_MARK_TIMEOUT.as_secs(),
                     self.sorter.position()
                 );
-                return Err(Failure::new(codes::tidb::CHANGEFEED_SILENT, words));
+                return Err(Failure::new(codes::tidb::CHANGEFEED_SILENT, message));
             }
             let pauses = !is_lowest && (reading.paused || self.sorter.is_far_ahead(partition));
             if pauses != reading.paused {
@@ -187,6 +192,6 @@ fn captures(tables: Option<&HashSet<TableName>>, table: &TableName) -> bool {
     tables.is_none_or(|tables| tables.contains(&crate::decoder::folded(table)))
 }
 
-fn dropped() -> Failure {
+fn capture_ended() -> Failure {
     Failure::new(codes::src::TRANSIENT, "the capture has ended")
 }

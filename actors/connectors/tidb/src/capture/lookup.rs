@@ -10,7 +10,7 @@ use oms_mysql::{
 };
 
 use crate::{
-    message::{Image, RowEvent},
+    message::{RowEvent, RowImage},
     tso, value,
 };
 
@@ -40,14 +40,15 @@ impl RowLookup {
         for (image, at) in [(&mut row.before, tso.saturating_sub(1)), (&mut row.after, tso)] {
             if let Some(image) = image {
                 let read = self.read(&row.table, image, at).await;
-                *image = read.map_err(|failed| tso::explained(failed, at).context(&row.table))?;
+                *image = read.map_err(|failed| tso::explain_failure(failed, at).context(&row.table))?;
             }
         }
         Ok(())
     }
 
-    async fn read(&mut self, name: &TableName, known: &Image, tso: u64) -> Result<Image, Failure> {
-        let missing = |words: &str| Failure::new(codes::tidb::ROW_NOT_FOUND, format!("TSO {tso}: {words}"));
+    async fn read(&mut self, name: &TableName, known: &RowImage, tso: u64) -> Result<RowImage, Failure> {
+        let missing =
+            |message: &str| Failure::new(codes::tidb::ROW_NOT_FOUND, format!("TSO {tso}: {message}"));
         let reader = match &mut self.reader {
             Some(reader) => reader,
             none => none.insert(MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?),
@@ -85,7 +86,7 @@ impl RowLookup {
 }
 
 /// A unique key of which the image holds every column, as a primary key of whole columns.
-fn known_key(table: &TableSchema, known: &Image) -> Option<Key> {
+fn known_key(table: &TableSchema, known: &RowImage) -> Option<Key> {
     let is_known = |part: &KeyPart| {
         let column = part.column.and_then(|i| table.columns.get(i));
         column.is_some_and(|c| !c.nullable && known.contains_key(&c.name))

@@ -12,8 +12,8 @@ use follower::{ChangefeedConsumer, PartitionReadState};
 use lookup::RowLookup;
 use oms_core::{Capture, CapturedRecord, CapturedTables, Failure, Position, TsoPosition, codes};
 use oms_mysql::connection::Endpoint;
-use sorter::Sorter;
-use spool::Spool;
+use sorter::EventSorter;
+use spool::SortedSpool;
 use tokio::{runtime::Handle, sync::mpsc};
 
 use crate::changefeed::Changefeed;
@@ -29,10 +29,10 @@ pub(crate) struct TopicCapture {
 }
 
 impl TopicCapture {
-    /// Begins behind a position.
+    /// Begins after a position.
     ///
     /// # Errors
-    /// As [`Changefeed::offsets_behind`].
+    /// As [`Changefeed::offsets_after`].
     pub(crate) async fn start(
         changefeed: &Changefeed,
         endpoint: Endpoint,
@@ -40,7 +40,7 @@ impl TopicCapture {
         spill_dir: PathBuf,
         from: TsoPosition,
     ) -> Result<Self, Failure> {
-        let offsets = changefeed.offsets_behind(&from).await?;
+        let offsets = changefeed.offsets_after(&from).await?;
         let (sender, records) = mpsc::channel(QUEUED_RECORDS);
         let (changefeed, tables) = (changefeed.clone(), follower::folded(tables));
         let runtime = Handle::current();
@@ -50,9 +50,9 @@ impl TopicCapture {
                 Ok(reader) => reader,
                 Err(failure) => return drop(sender.blocking_send(Err(failure))),
             };
-            let spool = Spool::new(HELD_BYTES, spill_dir);
+            let spool = SortedSpool::new(HELD_BYTES, spill_dir);
             let follower = ChangefeedConsumer {
-                sorter: Sorter::new(from, changefeed.topic.name(), &offsets, spool),
+                sorter: EventSorter::new(from, changefeed.topic.name(), &offsets, spool),
                 partitions: vec![PartitionReadState::default(); offsets.len()],
                 lookup: RowLookup::new(endpoint),
                 records: sender,

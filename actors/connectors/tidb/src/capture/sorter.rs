@@ -5,7 +5,7 @@ use std::{collections::VecDeque, io};
 use bytes::Bytes;
 use oms_core::{CapturedRecord, ContinuityProof, Failure, MessageProof, RecordFlags, TsoPosition, codes};
 
-use super::spool::Spool;
+use super::spool::SortedSpool;
 use crate::{
     entry::{self, EntryKind},
     tso,
@@ -14,7 +14,7 @@ use crate::{
 /// Bytes at which a record takes no further entry.
 const RECORD_BYTES: usize = 256 << 10;
 /// Offsets that are remembered of one partition. Beyond them a restart reads more messages again.
-const MOST_OFFSETS: usize = 1_024;
+const MAX_OFFSETS: usize = 1_024;
 /// By how many microseconds a partition's mark may be ahead of the lowest before it is paused.
 const AHEAD_US: i64 = 10_000_000;
 
@@ -22,11 +22,11 @@ const AHEAD_US: i64 = 10_000_000;
 pub(super) type EmitRecord<'a> = &'a mut dyn FnMut(CapturedRecord) -> Result<(), Failure>;
 
 #[derive(Debug, Default)]
-struct Partition {
+struct PartitionState {
     /// The offset of the next message.
     next: i64,
     mark: Option<u64>,
-    /// Offsets of held events with their commit times. Both rise: an event behind a later one needs no entry.
+    /// Offsets of held events with their commit times. Both rise: an event after a later one needs no entry.
     held: VecDeque<(i64, u64)>,
 }
 
@@ -34,11 +34,11 @@ struct Partition {
 ///
 /// What it releases depends only on the set of events: not on partitions, replays, or where marks fall.
 #[derive(Debug)]
-pub(super) struct Sorter {
+pub(super) struct EventSorter {
     topic: String,
-    partitions: Vec<Partition>,
-    spool: Spool,
-    /// Behind what was released.
+    partitions: Vec<PartitionState>,
+    spool: SortedSpool,
+    /// The position after the released events.
     position: TsoPosition,
     /// The earliest time that was seen, as long as nothing shows that the changefeed began in time.
     unproven: Option<u64>,
@@ -46,12 +46,12 @@ pub(super) struct Sorter {
     pub(super) last_message: Option<MessageProof>,
 }
 
-impl Sorter {
-    /// One that goes on behind a position, with each partition at its offset.
-    pub(super) fn new(from: TsoPosition, topic: &str, offsets: &[i64], spool: Spool) -> Self {
-        let partition = |next: &i64| Partition {
+impl EventSorter {
+    /// Creates a sorter that resumes after a position, with each partition at its offset.
+    pub(super) fn new(from: TsoPosition, topic: &str, offsets: &[i64], spool: SortedSpool) -> Self {
+        let partition = |next: &i64| PartitionState {
             next: *next,
-            ..Partition::default()
+            ..PartitionState::default()
         };
         Self {
             topic: topic.to_owned(),
@@ -85,21 +85,21 @@ impl Sorter {
         }
     }
 
-    /// Whether an event of this time lies behind the position. Any other is a replay.
-    pub(super) fn wants(&mut self, tso: u64, is_ddl: bool) -> bool {
-        self.saw(tso);
+    /// Whether an event of this time lies after the position. Any other is a replay.
+    pub(super) fn is_after_position(&mut self, tso: u64, is_ddl: bool) -> bool {
+        self.note_tso(tso);
         let at = &self.position;
         tso > at.tso || tso == at.tso && is_ddl && at.ddl_follows
     }
 
-    fn saw(&mut self, tso: u64) {
+    fn note_tso(&mut self, tso: u64) {
         self.unproven = self.unproven.map(|earliest| earliest.min(tso));
     }
 
     /// Holds back an entry of the partition's last message.
     pub(super) fn hold(&mut self, partition: usize, tso: u64, entry: Vec<u8>) -> Result<(), Failure> {
         if let Some(at) = self.partitions.get_mut(partition) {
-            let is_full = at.held.len() >= MOST_OFFSETS;
+            let is_full = at.held.len() >= MAX_OFFSETS;
             match at.held.back_mut() {
                 Some((_, latest)) if *latest >= tso || is_full => *latest = tso.max(*latest),
                 _ => at.held.push_back((at.next - 1, tso)),
@@ -110,7 +110,7 @@ impl Sorter {
 
     /// Takes a resolved mark. One that goes backwards changes nothing.
     pub(super) fn resolve(&mut self, partition: usize, tso: u64) {
-        self.saw(tso);
+        self.note_tso(tso);
         if let Some(at) = self.partitions.get_mut(partition) {
             at.mark = at.mark.max(Some(tso));
         }
@@ -133,7 +133,7 @@ impl Sorter {
         self.spool.is_filling() && mark.is_some_and(|mark| tso::micros(mark) - tso::micros(lowest) > AHEAD_US)
     }
 
-    /// The time up to which everything has come, if that is behind the position. Events of the mark's own time may still follow it.
+    /// The time up to which everything has come, if that is after the position. Events of the mark's own time may still follow it.
     fn complete(&self) -> Option<u64> {
         let complete = self.lowest_mark()?.checked_sub(1)?;
         let at = &self.position;
@@ -147,17 +147,17 @@ impl Sorter {
     /// Gives the transactions and statements below the lowest mark, then a heartbeat.
     ///
     /// # Errors
-    /// `OMS-TIDB-0003` when the topic begins behind the position; those of the disk and of `emit`.
+    /// `OMS-TIDB-0003` when the topic begins after the position; those of the disk and of `emit`.
     pub(super) fn release(&mut self, emit: EmitRecord<'_>) -> Result<(), Failure> {
         let Some(complete) = self.complete() else {
             return Ok(());
         };
         if let Some(earliest) = self.unproven.filter(|earliest| *earliest > self.position.tso) {
-            let words = format!(
+            let message = format!(
                 "topic `{}` begins at TSO {earliest}, and the changes after {} are needed",
                 self.topic, self.position
             );
-            return Err(Failure::new(codes::tidb::CHANGEFEED_LATE, words));
+            return Err(Failure::new(codes::tidb::CHANGEFEED_LATE, message));
         }
         self.unproven = None;
         while let Some((tso, is_ddl)) = self.next_group().filter(|(tso, _)| *tso <= complete) {
@@ -175,7 +175,7 @@ impl Sorter {
     /// The time of the least entry, and whether it is a statement.
     fn next_group(&self) -> Option<(u64, bool)> {
         let (tso, entry) = self.spool.peek()?;
-        Some((*tso, EntryKind::of(entry) == Some(EntryKind::Ddl)))
+        Some((*tso, EntryKind::from_entry(entry) == Some(EntryKind::Ddl)))
     }
 
     /// Gives the rows of one commit time as a transaction, or its statements as one record.
@@ -195,7 +195,7 @@ impl Sorter {
     }
 
     fn move_to(&mut self, tso: u64, ddl_follows: bool) {
-        let offset = |at: &mut Partition| {
+        let offset = |at: &mut PartitionState| {
             let is_released = |(_, held): &(i64, u64)| *held < tso || *held == tso && !ddl_follows;
             while at.held.front().is_some_and(is_released) {
                 at.held.pop_front();

@@ -8,9 +8,9 @@ use std::{
 };
 
 /// Files at which the smaller half of them is merged into one.
-const MOST_RUNS: usize = 32;
-/// What an item takes in memory besides its bytes.
-const OVERHEAD: usize = 64;
+const MAX_RUNS: usize = 32;
+/// The memory that an item takes besides its bytes.
+const ITEM_OVERHEAD_BYTES: usize = 64;
 
 /// A commit time and an entry.
 pub(super) type SpoolItem = (u64, Vec<u8>);
@@ -18,16 +18,16 @@ pub(super) type SpoolItem = (u64, Vec<u8>);
 /// Yields items in order, without duplicates. Its files are unnamed, so a crash leaves none behind. Calls block. It
 /// must not be used after an error.
 #[derive(Debug)]
-pub(super) struct Spool {
+pub(super) struct SortedSpool {
     memory: BTreeSet<SpoolItem>,
     bytes: usize,
     budget: usize,
     folder: PathBuf,
-    runs: Vec<Run>,
+    runs: Vec<SortedRun>,
 }
 
-impl Spool {
-    /// One that keeps `budget` bytes in memory, and one item of each file.
+impl SortedSpool {
+    /// Creates a spool that keeps `budget` bytes in memory, and one item of each file.
     pub(super) fn new(budget: usize, folder: PathBuf) -> Self {
         Self {
             memory: BTreeSet::new(),
@@ -45,7 +45,7 @@ impl Spool {
 
     pub(super) fn insert(&mut self, mut item: SpoolItem) -> io::Result<()> {
         item.1.shrink_to_fit();
-        let size = item.1.len() + OVERHEAD;
+        let size = item.1.len() + ITEM_OVERHEAD_BYTES;
         if self.memory.insert(item) {
             self.bytes += size;
         }
@@ -55,10 +55,10 @@ impl Spool {
         let memory = std::mem::take(&mut self.memory);
         self.bytes = 0;
         self.write_run(memory.into_iter().map(Ok))?;
-        if self.runs.len() >= MOST_RUNS {
+        if self.runs.len() >= MAX_RUNS {
             self.runs.sort_by_key(|run| std::cmp::Reverse(run.left));
             let mut smaller = Self::new(0, PathBuf::new());
-            smaller.runs = self.runs.split_off(MOST_RUNS / 2);
+            smaller.runs = self.runs.split_off(MAX_RUNS / 2);
             self.write_run(std::iter::from_fn(|| smaller.pop().transpose()))?;
         }
         Ok(())
@@ -75,7 +75,7 @@ impl Spool {
         let on_disk = self.runs.iter().filter_map(|run| run.head.as_ref()).min();
         let least = match (self.memory.first(), on_disk) {
             (Some(first), _) if on_disk.is_none_or(|head| first <= head) => {
-                self.bytes -= first.1.len() + OVERHEAD;
+                self.bytes -= first.1.len() + ITEM_OVERHEAD_BYTES;
                 self.memory.pop_first()
             }
             (_, head) => head.cloned(),
@@ -99,7 +99,7 @@ impl Spool {
         let mut file = file.into_inner()?;
         let left = file.stream_position()?;
         file.rewind()?;
-        let mut run = Run {
+        let mut run = SortedRun {
             file: BufReader::new(file),
             head: None,
             left,
@@ -112,15 +112,15 @@ impl Spool {
 
 /// A file of sorted items.
 #[derive(Debug)]
-struct Run {
+struct SortedRun {
     file: BufReader<File>,
     /// The first that was not taken.
     head: Option<SpoolItem>,
-    /// Bytes behind it.
+    /// The unread bytes of the file.
     left: u64,
 }
 
-impl Run {
+impl SortedRun {
     fn advance(&mut self) -> io::Result<()> {
         if self.left == 0 {
             self.head = None;
@@ -156,7 +156,7 @@ mod tests {
             budget in 0usize..400,
         ) {
             let folder = tempfile::tempdir().unwrap();
-            let (mut spool, mut model) = (Spool::new(budget, folder.path().into()), BTreeSet::new());
+            let (mut spool, mut model) = (SortedSpool::new(budget, folder.path().into()), BTreeSet::new());
             for step in steps {
                 match step {
                     Some((tso, n)) => {
@@ -166,7 +166,7 @@ mod tests {
                     None => prop_assert_eq!(spool.pop().unwrap(), model.pop_first()),
                 }
                 prop_assert_eq!(spool.peek(), model.first());
-                prop_assert!(spool.bytes <= budget && spool.runs.len() < MOST_RUNS);
+                prop_assert!(spool.bytes <= budget && spool.runs.len() < MAX_RUNS);
             }
             let rest: Vec<SpoolItem> = std::iter::from_fn(|| spool.pop().unwrap()).collect();
             prop_assert_eq!(rest, Vec::from_iter(model));

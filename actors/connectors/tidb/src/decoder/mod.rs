@@ -25,7 +25,7 @@ pub(crate) fn folded(name: &TableName) -> TableName {
 }
 
 /// A table of the project.
-struct Table {
+struct CapturedTable {
     number: u32,
     schema: Arc<TableSchema>,
     /// By their names as the definition writes them.
@@ -35,7 +35,7 @@ struct Table {
 
 pub(crate) struct EntryDecoder {
     /// By their names in lower case.
-    tables: HashMap<TableName, Table>,
+    tables: HashMap<TableName, CapturedTable>,
     builder: RowBuilder,
     /// DDL of other tables is given, too.
     all_ddl: bool,
@@ -47,7 +47,7 @@ impl EntryDecoder {
     pub(crate) fn new(tables: &TableMap) -> Self {
         let table = |(number, schema): (u32, &Arc<TableSchema>)| {
             let names = schema.columns.iter().map(|column| column.name.clone());
-            let table = Table {
+            let table = CapturedTable {
                 number,
                 schema: schema.clone(),
                 columns: names.zip(0..).collect(),
@@ -181,15 +181,15 @@ fn position(record: &CapturedRecord) -> Result<Position, Failure> {
 
 /// The kind of an entry, and its fields.
 pub(crate) fn split(entry: &[u8]) -> Result<(EntryKind, FieldReader<'_>), Failure> {
-    let kind = EntryKind::of(entry).ok_or_else(damaged)?;
+    let kind = EntryKind::from_entry(entry).ok_or_else(damaged)?;
     Ok((kind, FieldReader(entry.get(1..).unwrap_or_default())))
 }
 
-fn differs(words: impl Into<String>) -> Failure {
-    Failure::new(codes::schema::DEFINITION_DIFFERS, words)
+fn differs(message: impl Into<String>) -> Failure {
+    Failure::new(codes::schema::DEFINITION_DIFFERS, message)
 }
 
-impl Table {
+impl CapturedTable {
     /// `None`: the other half of the update says all.
     fn change(
         &self,

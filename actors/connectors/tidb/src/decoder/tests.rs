@@ -1,3 +1,5 @@
+//! Tests the decoding of captured TiCDC records.
+
 use oms_core::{CivilDate, CivilDateTime, Duration};
 use proptest::prelude::*;
 
@@ -141,7 +143,7 @@ fn a_statement_about_the_table_is_given_and_another_is_passed() {
 #[test]
 fn what_does_not_fit_stops_without_its_values() {
     let (foreign, differs) = (codes::tidb::FOREIGN_MESSAGE, codes::schema::DEFINITION_DIFFERS);
-    for (message, code, words) in [
+    for (message, code, phrase) in [
         ("secret".to_owned(), foreign, "neither"),
         (r#"{"payload":{"op":"secret"}}"#.to_owned(), foreign, "neither"),
         (OPEN.replace(r#"{"u""#, "\u{4}\"Msecret"), foreign, "compression"),
@@ -156,7 +158,7 @@ fn what_does_not_fit_stops_without_its_values() {
         let failure = decode(&message).unwrap_err();
         let text = failure.to_string();
         assert!(
-            failure.code() == code && text.contains(words) && !text.contains("secret"),
+            failure.code() == code && text.contains(phrase) && !text.contains("secret"),
             "{text}"
         );
     }

@@ -1,4 +1,4 @@
-//! canal-json with the TiDB extension: one event in each message.
+//! Parses TiCDC's canal-json messages with the TiDB extension: one event in each message.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,9 @@ use jiff::tz::TimeZone;
 use oms_core::TableName;
 use serde::Deserialize;
 
-use super::{Event, EventBody, Image, RowEvent, TableFilter, Unreadable, completed, text_default, time_zone};
+use super::{
+    Event, EventBody, ParseError, RowEvent, RowImage, TableFilter, full_before_image, text_default, time_zone,
+};
 
 type Values = BTreeMap<String, Option<String>>;
 
@@ -41,8 +43,8 @@ struct Extension {
     claim_check_location: String,
 }
 
-pub(super) fn event(value: &[u8], zone: &TimeZone, wanted: TableFilter<'_>) -> Result<Event, Unreadable> {
-    const NO_TIME: Unreadable = "a message of canal-json has no commit time";
+pub(super) fn event(value: &[u8], zone: &TimeZone, wanted: TableFilter<'_>) -> Result<Event, ParseError> {
+    const NO_TIME: ParseError = "a message of canal-json has no commit time";
     let mut message: Message = serde_json::from_slice(value).map_err(|_| {
         "the message is neither of the open protocol nor of canal-json, or large-message-handle-compression has packed it"
     })?;
@@ -69,7 +71,7 @@ pub(super) fn event(value: &[u8], zone: &TimeZone, wanted: TableFilter<'_>) -> R
     Ok(Event { tso, body })
 }
 
-fn row(message: Message, key_only: bool, zone: &TimeZone) -> Result<RowEvent, Unreadable> {
+fn row(message: Message, key_only: bool, zone: &TimeZone) -> Result<RowEvent, ParseError> {
     let types = message.mysql_type.unwrap_or_default();
     let mut is_incomplete = key_only;
     let mut read = |rows: Option<Vec<Values>>| {
@@ -81,7 +83,7 @@ fn row(message: Message, key_only: bool, zone: &TimeZone) -> Result<RowEvent, Un
     let (before, after) = match message.kind.as_str() {
         "INSERT" => (None, Some(data)),
         "DELETE" => (Some(data), None),
-        "UPDATE" => (Some(completed(read(message.old)?, &data)), Some(data)),
+        "UPDATE" => (Some(full_before_image(read(message.old)?, &data)), Some(data)),
         _ => return Err("a message of canal-json is of an unknown type"),
     };
     let may_move = match (&before, &after, message.pk_names.filter(|key| !key.is_empty())) {
@@ -104,8 +106,8 @@ fn image(
     types: &BTreeMap<String, String>,
     zone: &TimeZone,
     is_incomplete: &mut bool,
-) -> Result<Image, Unreadable> {
-    let mut image = Image::new();
+) -> Result<RowImage, ParseError> {
+    let mut image = RowImage::new();
     for (name, value) in values {
         let ty = types.get(&name).ok_or("a column of canal-json has no type")?;
         // With content-compatible, lengths and members follow the name.

@@ -1,4 +1,4 @@
-//! The escapes of Go's string literals, in which the open protocol writes binary strings.
+//! Decodes the escapes of Go's string literals, in which TiCDC's open protocol writes binary strings.
 
 /// The bytes that a literal without its quotes stands for. `None`: an escape is not known or not complete.
 pub(super) fn unescape(text: &str) -> Option<Vec<u8>> {

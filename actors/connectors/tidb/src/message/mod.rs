@@ -18,7 +18,7 @@ pub(crate) use time_zone::parse_zone;
 
 /// The values of a row by column name: numbers, dates and times as text, TIMESTAMP in UTC, ENUM, SET and BIT as numbers, text as
 /// UTF-8, binary strings as they are. `None` is NULL. ENUM and SET may also be labels after [`LABEL`].
-pub(crate) type Image = BTreeMap<String, Option<Vec<u8>>>;
+pub(crate) type RowImage = BTreeMap<String, Option<Vec<u8>>>;
 
 /// An event parsed from a message, with its commit time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,8 +45,8 @@ pub(crate) enum EventBody {
 pub(crate) struct RowEvent {
     pub(crate) table: TableName,
     /// Of a delete it may hold the key alone. Without old values an update has none.
-    pub(crate) before: Option<Image>,
-    pub(crate) after: Option<Image>,
+    pub(crate) before: Option<RowImage>,
+    pub(crate) after: Option<RowImage>,
     /// An update that may have changed the row's key.
     pub(crate) may_move: bool,
     /// The images lack values, which TiDB must be asked for.
@@ -66,7 +66,7 @@ impl RowEvent {
     }
 }
 
-/// Tells whether the rows of a table are needed.
+/// Decides whether the rows of a table are needed.
 pub(crate) type TableFilter<'f> = &'f dyn Fn(&TableName) -> bool;
 
 /// The protocols that can be read.
@@ -78,7 +78,7 @@ pub(crate) enum Protocol {
 
 impl Protocol {
     /// The only one that a message with this key can be of.
-    pub(crate) fn of(key: &[u8]) -> Self {
+    pub(crate) fn from_key(key: &[u8]) -> Self {
         match key.starts_with(&open::VERSION) {
             true => Self::Open,
             false => Self::CanalJson,
@@ -101,18 +101,18 @@ pub(crate) fn events_of(
     zone: &TimeZone,
     wanted: TableFilter<'_>,
 ) -> Result<Vec<Event>, Failure> {
-    let read = match Protocol::of(key) {
+    let read = match Protocol::from_key(key) {
         Protocol::Open => open::events(key, value, zone, wanted),
         Protocol::CanalJson => canal::event(value, zone, wanted).map(|event| vec![event]),
     };
-    read.map_err(|words| Failure::new(codes::tidb::FOREIGN_MESSAGE, words))
+    read.map_err(|message| Failure::new(codes::tidb::FOREIGN_MESSAGE, message))
 }
 
 /// Why a message cannot be read.
-type Unreadable = &'static str;
+type ParseError = &'static str;
 
 /// The image before an update, of which the message may hold only the columns that changed.
-fn completed(changed: Image, after: &Image) -> Image {
+fn full_before_image(changed: RowImage, after: &RowImage) -> RowImage {
     let mut before = after.clone();
     before.extend(changed);
     before

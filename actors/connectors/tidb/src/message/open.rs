@@ -9,17 +9,18 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::{
-    Event, EventBody, Image, RowEvent, TableFilter, Unreadable, completed, go_string, text_default, time_zone,
+    Event, EventBody, ParseError, RowEvent, RowImage, TableFilter, full_before_image, go_string,
+    text_default, time_zone,
 };
 
-/// What every key begins with.
+/// The prefix of every key.
 pub(super) const VERSION: [u8; 8] = 1u64.to_be_bytes();
 
-const BINARY: u64 = 1;
+const BINARY_FLAG: u64 = 1;
 /// The flags of the chosen key, the primary key and unique keys.
-const KEYS: u64 = 2 | 8 | 16;
+const KEY_FLAGS: u64 = 2 | 8 | 16;
 
-const NOT_JSON: Unreadable = "the value of an event of the open protocol is not its JSON; a changefeed with \
+const NOT_JSON: ParseError = "the value of an event of the open protocol is not its JSON; a changefeed with \
                               large-message-handle-compression cannot be read";
 
 #[derive(Debug, Deserialize)]
@@ -72,7 +73,7 @@ pub(super) fn events(
     value: &[u8],
     zone: &TimeZone,
     wanted: TableFilter<'_>,
-) -> Result<Vec<Event>, Unreadable> {
+) -> Result<Vec<Event>, ParseError> {
     let event = |(key, value): (Key, &[u8])| {
         let table = TableName::new(key.database, key.table);
         let body = match key.kind {
@@ -94,16 +95,16 @@ pub(super) fn events(
 }
 
 /// The keys of a batch, each with its value.
-pub(super) fn batch<'m>(key: &[u8], mut value: &'m [u8]) -> Result<Vec<(Key, &'m [u8])>, Unreadable> {
-    const BROKEN: Unreadable = "the keys and values of a batch of the open protocol do not match";
-    let mut keys = key.strip_prefix(&VERSION).ok_or(BROKEN)?;
+pub(super) fn batch<'m>(key: &[u8], mut value: &'m [u8]) -> Result<Vec<(Key, &'m [u8])>, ParseError> {
+    const MISMATCHED_BATCH: ParseError = "the keys and values of a batch of the open protocol do not match";
+    let mut keys = key.strip_prefix(&VERSION).ok_or(MISMATCHED_BATCH)?;
     let mut all = Vec::new();
     while !keys.is_empty() {
-        let key = serde_json::from_slice(frame(&mut keys).ok_or(BROKEN)?);
+        let key = serde_json::from_slice(frame(&mut keys).ok_or(MISMATCHED_BATCH)?);
         let key = key.map_err(|_| "the key of an event of the open protocol is not its JSON")?;
-        all.push((key, frame(&mut value).ok_or(BROKEN)?));
+        all.push((key, frame(&mut value).ok_or(MISMATCHED_BATCH)?));
     }
-    value.is_empty().then_some(all).ok_or(BROKEN)
+    value.is_empty().then_some(all).ok_or(MISMATCHED_BATCH)
 }
 
 fn frame<'m>(rest: &mut &'m [u8]) -> Option<&'m [u8]> {
@@ -118,7 +119,7 @@ pub(super) fn row(
     value: &[u8],
     key_only: bool,
     zone: &TimeZone,
-) -> Result<RowEvent, Unreadable> {
+) -> Result<RowEvent, ParseError> {
     let RowValue { new, old, deleted } = serde_json::from_slice(value).map_err(|_| NOT_JSON)?;
     let mut is_incomplete = key_only;
     let mut read = |columns: &Columns<'_>| image(columns, zone, &mut is_incomplete);
@@ -127,8 +128,10 @@ pub(super) fn row(
         (Some(new), None, None) => (None, Some(read(&new)?), false),
         (Some(new), Some(old), None) => {
             let after = read(&new)?;
-            let before = completed(read(&old)?, &after);
-            let mut keys = new.iter().filter(|(_, c)| c.flags.is_some_and(|f| f & KEYS != 0));
+            let before = full_before_image(read(&old)?, &after);
+            let mut keys = new
+                .iter()
+                .filter(|(_, c)| c.flags.is_some_and(|f| f & KEY_FLAGS != 0));
             let may_move = keys.any(|(name, _)| before.get(name) != after.get(name));
             (Some(before), Some(after), may_move)
         }
@@ -143,15 +146,15 @@ pub(super) fn row(
     })
 }
 
-fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Result<Image, Unreadable> {
-    const WRONG: Unreadable = "a value of the open protocol is not of its column's type";
-    let mut image = Image::new();
+fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Result<RowImage, ParseError> {
+    const WRONG_TYPE: ParseError = "a value of the open protocol is not of its column's type";
+    let mut image = RowImage::new();
     for (name, column) in columns {
         let flags = column
             .flags
             .ok_or("a row has no column flags, as from TiCDC before 4.0.5: upgrade TiCDC")?;
         let raw = column.value.get();
-        let text = || serde_json::from_str::<String>(raw).map_err(|_| WRONG);
+        let text = || serde_json::from_str::<String>(raw).map_err(|_| WRONG_TYPE);
         let value = match column.code {
             _ if raw == "null" => None,
             // Integers, FLOAT, DOUBLE, YEAR, BIT, ENUM and SET.
@@ -163,7 +166,7 @@ fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Re
                 Some(
                     text_default::is_number(&quoted)
                         .then(|| quoted.into_bytes())
-                        .ok_or(WRONG)?,
+                        .ok_or(WRONG_TYPE)?,
                 )
             }
             247 | 248 => Some(text_default::label(&text()?)),
@@ -181,10 +184,12 @@ fn image(columns: &Columns<'_>, zone: &TimeZone, is_incomplete: &mut bool) -> Re
                     continue;
                 }
             },
-            15 | 253 | 254 if flags & BINARY != 0 => Some(go_string::unescape(&text()?).ok_or(WRONG)?),
+            15 | 253 | 254 if flags & BINARY_FLAG != 0 => {
+                Some(go_string::unescape(&text()?).ok_or(WRONG_TYPE)?)
+            }
             // Dates, times, characters, VECTOR, JSON and DECIMAL.
             10..=12 | 14 | 15 | 253 | 254 | 225 | 245 | 246 => Some(text()?.into_bytes()),
-            249..=252 => Some(STANDARD.decode(text()?).map_err(|_| WRONG)?),
+            249..=252 => Some(STANDARD.decode(text()?).map_err(|_| WRONG_TYPE)?),
             _ => return Err("a column of the open protocol is of an unknown type"),
         };
         image.insert(name.clone(), value);

@@ -1,4 +1,4 @@
-//! Against messages that others wrote. They are not part of the repository: `OMSNODE_TICDC_SAMPLES` names their directory, by
+//! Tests parsing against messages that others wrote. They are not part of the repository: `OMSNODE_TICDC_SAMPLES` names their directory, by
 //! default `../shared/samples` beside it. Without them these tests fail, and `deploy/test` reports them as skipped.
 
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ fn samples() -> PathBuf {
     samples
 }
 
-fn text<'i>(image: &'i Option<Image>, column: &str) -> Option<&'i [u8]> {
+fn text<'i>(image: &'i Option<RowImage>, column: &str) -> Option<&'i [u8]> {
     image.as_ref().unwrap()[column].as_deref()
 }
 
@@ -123,7 +123,7 @@ fn samples_of_canal_json_need_the_extension_and_are_read_with_it() {
             panic!("{name}")
         };
         let value =
-            |image: Option<Image>| image.map(|i| String::from_utf8(i["value"].clone().unwrap()).unwrap());
+            |image: Option<RowImage>| image.map(|i| String::from_utf8(i["value"].clone().unwrap()).unwrap());
         assert_eq!(
             (&row.table, row.may_move),
             (&TableName::new("demo", "readings"), false)

@@ -1,11 +1,11 @@
-//! TIMESTAMP values, which TiCDC prints in its own time zone.
+//! Converts TIMESTAMP values, which TiCDC prints in its own time zone, to UTC.
 
 use jiff::{
     civil::DateTime,
     tz::{Offset, TimeZone},
 };
 
-use super::Unreadable;
+use super::ParseError;
 
 /// A zone by its IANA name, or by an offset such as `+08:00`.
 pub(crate) fn parse_zone(name: &str) -> Option<TimeZone> {
@@ -23,8 +23,8 @@ pub(crate) fn parse_zone(name: &str) -> Option<TimeZone> {
     offset.ok().map(TimeZone::fixed)
 }
 
-/// The same time in UTC. `None`: the zone's clocks show it twice, or never.
-pub(super) fn to_utc(local: &str, zone: &TimeZone) -> Result<Option<String>, Unreadable> {
+/// Converts a local time to UTC. `None`: the zone's clocks show it twice, or never.
+pub(super) fn to_utc(local: &str, zone: &TimeZone) -> Result<Option<String>, ParseError> {
     if local.starts_with("0000-00-00") {
         return Ok(Some(local.to_owned()));
     }

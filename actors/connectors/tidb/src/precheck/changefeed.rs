@@ -14,14 +14,14 @@ use crate::{
 
 const KEY: &str = "DB_CHANGEFEED";
 /// Messages at the end of each partition that are read.
-const TAIL: i64 = 16;
+const TAIL_MESSAGES: i64 = 16;
 /// How long marks are waited for. TiCDC sends one every second.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Seconds by which the marks may be behind.
-const MOST_LAG: i64 = 60;
+const RESOLVED_MARK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Seconds by which the resolved marks may lag.
+const MAX_LAG_SECONDS: i64 = 60;
 
-/// What the end of the topic shows.
-struct Seen {
+/// The resolved marks and the protocol at the end of the topic.
+struct TopicTail {
     /// The highest mark of each partition.
     marks: Vec<Option<u64>>,
     protocol: Option<Protocol>,
@@ -30,14 +30,14 @@ struct Seen {
 pub(super) async fn item(changefeed: Option<&Changefeed>, plan: &PrecheckPlan, now: u64) -> PrecheckItem {
     let failed = |e: Failure| PrecheckItem::failed(KEY, SIDE, &e, e.code().action());
     let Some(changefeed) = changefeed else {
-        let missing = changefeed::missing();
+        let missing = changefeed::not_configured();
         let action = format!(
             "{} To copy and verify only, leave out the incremental step: `omsnode migrate --no-incremental`.",
             missing.code().action()
         );
         return PrecheckItem::failed(KEY, SIDE, &missing, &action);
     };
-    let Seen { marks, protocol } = match look(changefeed).await {
+    let TopicTail { marks, protocol } = match read_tail(changefeed).await {
         Ok(seen) => seen,
         Err(e) if e.code() == codes::tidb::FOREIGN_MESSAGE => {
             let action = "Create the changefeed on a topic of its own, with protocol=open-protocol, or with protocol=canal-json \
@@ -47,7 +47,7 @@ pub(super) async fn item(changefeed: Option<&Changefeed>, plan: &PrecheckPlan, n
         Err(e) => return failed(e),
     };
     let topic = changefeed.topic.name();
-    let silent = |words| failed(Failure::new(codes::tidb::CHANGEFEED_SILENT, words)).skippable();
+    let silent = |detail| failed(Failure::new(codes::tidb::CHANGEFEED_SILENT, detail)).skippable();
     if let Some(partition) = marks.iter().position(Option::is_none) {
         return silent(format!(
             "partition {partition} of topic `{topic}` has no resolved mark"
@@ -55,7 +55,7 @@ pub(super) async fn item(changefeed: Option<&Changefeed>, plan: &PrecheckPlan, n
     }
     let lowest = marks.iter().flatten().min().copied().unwrap_or_default();
     let lag = (tso::micros(now) - tso::micros(lowest)) / 1_000_000;
-    if lag > MOST_LAG {
+    if lag > MAX_LAG_SECONDS {
         return silent(format!(
             "the resolved marks of topic `{topic}` are {lag} s behind"
         ));
@@ -81,21 +81,21 @@ pub(super) async fn item(changefeed: Option<&Changefeed>, plan: &PrecheckPlan, n
     }
 }
 
-async fn look(changefeed: &Changefeed) -> Result<Seen, Failure> {
+async fn read_tail(changefeed: &Changefeed) -> Result<TopicTail, Failure> {
     let watermarks = changefeed.watermarks().await?;
     let (topic, zone) = (changefeed.topic.clone(), changefeed.zone.clone());
     blocking(move || {
         let mut next: Vec<i64> = watermarks
             .iter()
-            .map(|(low, high)| *low.max(&(high - TAIL)))
+            .map(|(low, high)| *low.max(&(high - TAIL_MESSAGES)))
             .collect();
-        let mut seen = Seen {
+        let mut seen = TopicTail {
             marks: vec![None; next.len()],
             protocol: None,
         };
         let reader = topic.reader()?;
         reader.start(&next)?;
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + RESOLVED_MARK_TIMEOUT;
         while Instant::now() < end {
             let is_read = next.iter().zip(&watermarks).all(|(next, (_, high))| next >= high);
             if is_read && seen.marks.iter().all(Option::is_some) {
@@ -119,7 +119,7 @@ async fn look(changefeed: &Changefeed) -> Result<Seen, Failure> {
                 {
                     (*mark, *next) = (marks.max().max(*mark), m.offset + 1);
                 }
-                seen.protocol = Some(Protocol::of(m.key));
+                seen.protocol = Some(Protocol::from_key(m.key));
                 Ok::<_, Failure>(())
             };
             reader.poll(Duration::from_millis(100), take)?.transpose()?;

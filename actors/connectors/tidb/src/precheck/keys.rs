@@ -5,16 +5,16 @@ use oms_core::{Failure, PrecheckItem, TableSchema, codes, listed};
 
 use super::{SIDE, setting, warning};
 
-/// TiCDC leaves out tables without a key; where it is forced to send them, replays cannot be told from equal rows.
-pub(super) fn missing(tables: &[TableSchema]) -> Option<PrecheckItem> {
+/// TiCDC leaves out tables without a key; where it is forced to send them, replays cannot be distinguished from equal rows.
+pub(super) fn check_usable_keys(tables: &[TableSchema]) -> Option<PrecheckItem> {
     let keyless = tables.iter().filter(|table| table.row_key().is_none());
     let names: Vec<String> = keyless.map(|table| table.name.to_string()).collect();
-    let words = format!(
+    let message = format!(
         "the changes of tables without a primary or NOT NULL unique key cannot be captured: {}",
         listed(&names)
     );
     let action = "Give them a key, or leave them out and copy them with a project without incremental synchronization.";
-    let failure = Failure::new(codes::import::KEY_NOT_USABLE, words);
+    let failure = Failure::new(codes::import::KEY_NOT_USABLE, message);
     (!names.is_empty()).then(|| PrecheckItem::failed("DB_UK_INDEX", SIDE, &failure, action))
 }
 

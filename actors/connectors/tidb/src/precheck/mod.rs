@@ -50,7 +50,7 @@ async fn own_items(
     let mut items = vec![gc::item(&mut conn, plan, &tables).await?];
     items.extend(keys::collations(&mut conn, &tables).await?);
     if plan.steps.incr {
-        items.extend(keys::missing(&tables));
+        items.extend(keys::check_usable_keys(&tables));
         items.push(changefeed::item(changefeed, plan, tso::current(&mut conn).await?).await);
     }
     Ok(items)

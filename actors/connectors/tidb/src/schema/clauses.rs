@@ -69,7 +69,7 @@ fn random_bits(argument: &str, is_unsigned: bool) -> Option<(u32, u32)> {
     (shard < range && range <= 64).then(|| (shard, range - u32::from(!is_unsigned)))
 }
 
-/// What a line of a definition defines, as notes name it.
+/// The part that a line of a definition defines, as notes name it.
 fn part_of(line: &str, whole: &str) -> String {
     let line = line.trim_start_matches([' ', '(']);
     let kinds = [
@@ -104,7 +104,7 @@ fn comment(text: &str) -> Option<(&str, usize)> {
     let body = match body.strip_prefix("T!") {
         Some(rest) if rest.starts_with('[') => rest.split_once(']')?.1,
         Some(rest) => rest.trim_start_matches(|c: char| c.is_ascii_digit()),
-        // Before `T!`, TiDB hid its clauses behind a version that MySQL did not have.
+        // Before `T!`, TiDB put its clauses in comments for a version that MySQL did not have.
         None if body.starts_with('!') => body.strip_prefix("!90000")?,
         None => body,
     };

@@ -1,9 +1,9 @@
 //! Parses the clauses of ALTER TABLE.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{AlterClause, TableElement};
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     pub(super) fn alter_clauses(&mut self, clauses: &mut Vec<AlterClause>) -> Result<()> {
         loop {
             if self.c.is_end() || self.c.is_symbol(0, ";") {

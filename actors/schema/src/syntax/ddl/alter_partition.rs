@@ -1,11 +1,11 @@
 //! Parses the partition clauses of ALTER TABLE.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     AlterClause, MaintenanceVerb, PartitionDefinition, PartitionNames, Partitioning, syntax::partition,
 };
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     /// PARTITION BY and REMOVE PARTITIONING.
     pub(super) fn partition_by(&mut self) -> Result<AlterClause> {
         if self.c.accept("REMOVE PARTITIONING") {
@@ -15,7 +15,8 @@ impl Reader<'_> {
         self.partitions().map(AlterClause::PartitionBy)
     }
 
-    /// What follows PARTITION BY in a statement. Partitions that the server would make by itself are refused.
+    /// Parses the rest of a PARTITION BY clause in a statement. Partitions that the server would make by itself are
+    /// refused.
     pub(super) fn partitions(&mut self) -> Result<Partitioning> {
         match partition::partitioning(&mut self.c)? {
             Some(partitioning) => Ok(partitioning),

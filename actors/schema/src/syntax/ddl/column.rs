@@ -2,21 +2,21 @@
 
 use oms_core::GeneratedKind;
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     CheckDefinition, ColumnKey, ColumnPosition, ColumnSpec, DataType, DefaultValue, Flavor, GeneratedColumn,
     RowPeriod,
 };
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     /// A name, a type and attributes.
     pub(super) fn column(&mut self) -> Result<ColumnSpec> {
         let name = self.c.name()?;
-        self.column_behind_name(name)
+        self.column_after_name(name)
     }
 
     /// A type and attributes.
-    pub(super) fn column_behind_name(&mut self, name: String) -> Result<ColumnSpec> {
+    pub(super) fn column_after_name(&mut self, name: String) -> Result<ColumnSpec> {
         let mut spec = self.column_type(name)?;
         while !self.is_column_end() {
             self.column_attribute(&mut spec)?;
@@ -29,7 +29,7 @@ impl Reader<'_> {
         self.c.is_end()
             || [",", ")", ";"].iter().any(|s| self.c.is_symbol(0, s))
             || ["FIRST", "AFTER"].iter().any(|w| self.c.is_word(0, w))
-            // ALTER TABLE may go on with partitions without a comma.
+            // ALTER TABLE may continue with partitions without a comma.
             || (self.c.is_word(0, "PARTITION") && self.c.is_word(1, "BY"))
     }
 
@@ -106,11 +106,11 @@ impl Reader<'_> {
         } else if self.c.accept("WITHOUT SYSTEM VERSIONING") {
             column.system_versioning = Some(false);
         } else if self.c.accept("COMPRESSED") {
-            let mut words = "COMPRESSED".to_owned();
+            let mut attribute = "COMPRESSED".to_owned();
             if self.c.accept_symbol("=") {
-                words = format!("COMPRESSED={}", self.plain_word()?);
+                attribute = format!("COMPRESSED={}", self.plain_word()?);
             }
-            column.storage.push(words);
+            column.storage.push(attribute);
         } else if self.c.accept("COLUMN_FORMAT") {
             column
                 .storage

@@ -1,9 +1,9 @@
 //! Parses CREATE TABLE.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{CreateTable, CreateTableLike, DdlStatement, PeriodDefinition, TableElement};
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     pub(super) fn create_table(&mut self, or_replace: bool, temporary: bool) -> Result<DdlStatement> {
         let if_not_exists = self.if_not_exists();
         let table = self.table_name()?;

@@ -1,12 +1,12 @@
 //! Parses data types, including their synonyms.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     ColumnDefinition, ColumnKey, ColumnSpec, DataType, DefaultValue, Flavor, IntegerKind, SqlMode, syntax,
 };
 
 /// Types without anything after them but a length.
-const INTEGERS: &[(&str, IntegerKind)] = &[
+const INTEGER_TYPES: &[(&str, IntegerKind)] = &[
     ("TINYINT", IntegerKind::TinyInt),
     ("INT1", IntegerKind::TinyInt),
     ("SMALLINT", IntegerKind::SmallInt),
@@ -21,9 +21,9 @@ const INTEGERS: &[(&str, IntegerKind)] = &[
     ("INT8", IntegerKind::BigInt),
 ];
 
-const CHARACTERS: &[&str] = &["CHARACTER VARYING", "CHAR VARYING", "VARCHARACTER", "VARCHAR"];
+const CHARACTER_TYPES: &[&str] = &["CHARACTER VARYING", "CHAR VARYING", "VARCHARACTER", "VARCHAR"];
 
-const NATIONAL: &[(&str, bool)] = &[
+const NATIONAL_TYPES: &[(&str, bool)] = &[
     ("NATIONAL CHARACTER VARYING", true),
     ("NATIONAL CHAR VARYING", true),
     ("NATIONAL VARCHARACTER", true),
@@ -37,7 +37,7 @@ const NATIONAL: &[(&str, bool)] = &[
     ("NCHAR", false),
 ];
 
-const LARGE: &[(&str, DataType)] = &[
+const LARGE_TYPES: &[(&str, DataType)] = &[
     ("TINYTEXT", DataType::Text(1)),
     ("MEDIUMTEXT", DataType::Text(3)),
     ("LONGTEXT", DataType::Text(4)),
@@ -53,7 +53,7 @@ const LARGE: &[(&str, DataType)] = &[
     ("DATE", DataType::Date),
 ];
 
-const GEOMETRIES: &[&str] = &[
+const GEOMETRY_TYPES: &[&str] = &[
     "geometry",
     "point",
     "linestring",
@@ -65,12 +65,12 @@ const GEOMETRIES: &[&str] = &[
     "geomcollection",
 ];
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     /// The type of a column and what is part of it: sign, character set, collation.
     pub(super) fn column_type(&mut self, name: String) -> Result<ColumnSpec> {
         let mut spec = ColumnSpec::new(ColumnDefinition::new(name, DataType::Date));
         if !self.type_of_mode(&mut spec)? {
-            self.type_itself(&mut spec)?;
+            self.base_type(&mut spec)?;
         }
         self.type_attributes(&mut spec)?;
         Ok(spec)
@@ -113,8 +113,8 @@ impl Reader<'_> {
         Ok(true)
     }
 
-    fn type_itself(&mut self, spec: &mut ColumnSpec) -> Result<()> {
-        if let Some((_, kind)) = INTEGERS.iter().find(|(word, _)| self.c.accept(word)) {
+    fn base_type(&mut self, spec: &mut ColumnSpec) -> Result<()> {
+        if let Some((_, kind)) = INTEGER_TYPES.iter().find(|(word, _)| self.c.accept(word)) {
             let width = self.length()?;
             spec.column.ty = DataType::Integer {
                 kind: *kind,
@@ -124,23 +124,23 @@ impl Reader<'_> {
             };
             return Ok(());
         }
-        if let Some((_, varying)) = NATIONAL.iter().find(|(words, _)| self.c.accept(words)) {
+        if let Some((_, varying)) = NATIONAL_TYPES.iter().find(|(words, _)| self.c.accept(words)) {
             spec.column.charset = Some("utf8".to_owned());
             spec.column.ty = self.characters(*varying)?;
             return Ok(());
         }
-        if CHARACTERS.iter().any(|words| self.c.accept(words)) {
+        if CHARACTER_TYPES.iter().any(|words| self.c.accept(words)) {
             spec.column.ty = self.characters(true)?;
             return Ok(());
         }
-        if let Some((_, ty)) = LARGE.iter().find(|(words, _)| self.c.accept(words)) {
+        if let Some((_, ty)) = LARGE_TYPES.iter().find(|(words, _)| self.c.accept(words)) {
             spec.column.ty = ty.clone();
             return Ok(());
         }
         if self.number(spec)? || self.bytes_and_times(spec)? {
             return Ok(());
         }
-        if let Some(word) = GEOMETRIES.iter().find(|word| self.c.accept(word)) {
+        if let Some(word) = GEOMETRY_TYPES.iter().find(|word| self.c.accept(word)) {
             let word = word.replace("geomcollection", "geometrycollection");
             spec.column.ty = DataType::Geometry(word);
             return Ok(());

@@ -1,12 +1,12 @@
 //! Parses a column's DEFAULT clause.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     DefaultValue, SqlMode,
     syntax::{text, token::TokenKind},
 };
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     pub(super) fn default_value(&mut self) -> Result<DefaultValue> {
         if self.c.accept("NULL") {
             return Ok(DefaultValue::Null);

@@ -1,6 +1,6 @@
 //! Parses keys and constraints.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     ForeignKeyDefinition, ForeignKeySpec, IndexAlgorithm, IndexDefinition, IndexKind, IndexPart,
     IndexPartKey, ReferenceAction, TableElement,
@@ -27,7 +27,7 @@ pub(super) struct ParsedConstraint {
     pub(super) if_not_exists: bool,
 }
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     /// A key or constraint, if one begins here.
     pub(super) fn constraint(&mut self) -> Result<Option<ParsedConstraint>> {
         let mut if_not_exists = false;
@@ -100,7 +100,7 @@ impl Reader<'_> {
         (self.c.accept("KEY") || self.c.accept("INDEX")).then_some(IndexKind::Plain)
     }
 
-    /// From REFERENCES on, with the parent's name as the server keeps it.
+    /// Parses a REFERENCES clause, and normalizes the parent's name as the server does.
     pub(super) fn references(&mut self, name: String, columns: Vec<String>) -> Result<ForeignKeyDefinition> {
         let mut key = references(&mut self.c, name, columns)?;
         if self.context.lower_case_names {
@@ -225,7 +225,7 @@ fn key_part(c: &mut Cursor<'_>) -> Result<IndexPart> {
     Ok(part)
 }
 
-/// From REFERENCES on.
+/// Parses a REFERENCES clause.
 fn references(c: &mut Cursor<'_>, name: String, columns: Vec<String>) -> Result<ForeignKeyDefinition> {
     c.expect("REFERENCES")?;
     let mut database = None;

@@ -35,12 +35,12 @@ pub(crate) fn parse_ddl(source: &str, context: &StatementContext) -> Result<DdlS
         ..Dialect::CLIENT.with_modes(context.ansi_quotes, context.no_backslash_escapes)
     };
     let (c, error) = Cursor::of_dialect(source, dialect);
-    let mut reader = Reader {
+    let mut reader = DdlParser {
         c,
         context,
         printed: false,
     };
-    // What only its first words tell may go on with anything.
+    // A statement that is classified by its first words may continue with anything.
     if let Some(other) = reader.other() {
         return Ok(DdlStatement::Other(other));
     }
@@ -56,14 +56,14 @@ pub(crate) fn parse_ddl(source: &str, context: &StatementContext) -> Result<DdlS
 }
 
 /// The tokens of a statement and what it was run under.
-struct Reader<'a> {
+struct DdlParser<'a> {
     c: Cursor<'a>,
     context: &'a StatementContext,
     /// The text is output of `SHOW CREATE`: it says what the server keeps, so nothing is normalized.
     printed: bool,
 }
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     /// Names of databases and tables.
     fn object_name(&mut self) -> Result<String> {
         let name = self.c.name()?;

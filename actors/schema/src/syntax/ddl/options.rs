@@ -1,6 +1,6 @@
 //! Parses table options.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     Flavor, TableOption,
     syntax::{
@@ -10,7 +10,7 @@ use crate::{
     },
 };
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     /// An option of a table, if one begins here.
     pub(super) fn table_option(&mut self) -> Result<Option<TableOption>> {
         if self.c.accept("WITH SYSTEM VERSIONING") {
@@ -60,7 +60,9 @@ impl Reader<'_> {
             return Ok(Some(TableOption::Storage("UNION".to_owned(), value)));
         }
         if self.context.flavor == Flavor::OceanBase {
-            let mut own = options::OCEANBASE.iter().chain(options::OCEANBASE_CHOSEN);
+            let mut own = options::OCEANBASE_STORAGE_OPTIONS
+                .iter()
+                .chain(options::OCEANBASE_USER_OPTIONS);
             if let Some(name) = own.find(|name| self.c.accept(name)) {
                 self.c.accept_symbol("=");
                 let value = match self.c.is_symbol(0, "(") {
@@ -70,7 +72,10 @@ impl Reader<'_> {
                 return Ok(Some(TableOption::Storage((*name).to_owned(), value)));
             }
         }
-        for name in options::STORAGE.iter().chain(options::STORAGE_WRITTEN) {
+        for name in options::STORAGE_OPTIONS
+            .iter()
+            .chain(options::UNPRINTED_STORAGE_OPTIONS)
+        {
             if self.c.accept(name) {
                 return self.storage((*name).to_owned()).map(Some);
             }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::Reader;
+use super::DdlParser;
 use crate::{OtherStatement, OtherStatementKind, TriggerSummary, syntax::token::TokenKind};
 
 /// First words and what the statement is about. `*` stands for any word.
-const KINDS: &[(&str, OtherStatementKind)] = &[
+const STATEMENT_PREFIXES: &[(&str, OtherStatementKind)] = &[
     ("GRANT", OtherStatementKind::Account),
     ("REVOKE", OtherStatementKind::Account),
     ("CREATE USER", OtherStatementKind::Account),
@@ -97,8 +97,8 @@ const KINDS: &[(&str, OtherStatementKind)] = &[
     ("HELP", OtherStatementKind::Query),
 ];
 
-/// What may stand after CREATE or ALTER with its attributes.
-const DEFINED: &[(&str, OtherStatementKind)] = &[
+/// The kinds of objects that may follow CREATE or ALTER and its attributes.
+const OBJECT_KEYWORDS: &[(&str, OtherStatementKind)] = &[
     ("AGGREGATE FUNCTION", OtherStatementKind::Routine),
     ("FUNCTION", OtherStatementKind::Routine),
     ("PROCEDURE", OtherStatementKind::Routine),
@@ -112,8 +112,8 @@ const DEFINED: &[(&str, OtherStatementKind)] = &[
     ("SPATIAL REFERENCE SYSTEM", OtherStatementKind::Server),
 ];
 
-impl Reader<'_> {
-    /// The statement, if only its kind matters. The place is behind a `SET STATEMENT … FOR`.
+impl DdlParser<'_> {
+    /// The statement, if only its kind matters. The cursor is after a `SET STATEMENT … FOR`.
     pub(super) fn other(&mut self) -> Option<OtherStatement> {
         if self.c.is_word(0, "SET") && self.c.is_word(1, "STATEMENT") {
             self.set_statement();
@@ -136,14 +136,16 @@ impl Reader<'_> {
             let (words, trigger) = (words.to_owned(), None);
             Some(OtherStatement { kind, words, trigger })
         };
-        for (words, kind) in KINDS {
+        for (words, kind) in STATEMENT_PREFIXES {
             if begins(self, 0, words) {
                 return said(*kind, words);
             }
         }
         let verb = ["CREATE", "ALTER"].into_iter().find(|v| self.c.is_word(0, v))?;
-        let at = self.behind_attributes(1);
-        let (words, kind) = DEFINED.iter().find(|(words, _)| begins(self, at, words))?;
+        let at = self.skip_attributes(1);
+        let (words, kind) = OBJECT_KEYWORDS
+            .iter()
+            .find(|(words, _)| begins(self, at, words))?;
         let mut other = said(*kind, &format!("{verb} {words}"))?;
         if *kind == OtherStatementKind::Trigger {
             other.trigger = self.trigger();
@@ -151,8 +153,8 @@ impl Reader<'_> {
         Some(other)
     }
 
-    /// What is known of the trigger that is created: its table stands after the first ON. Its name cannot be ON
-    /// without quotes.
+    /// Summarizes the trigger that is created: its table stands after the first ON. Its name cannot be ON without
+    /// quotes.
     fn trigger(&mut self) -> Option<TriggerSummary> {
         let mark = self.c.mark();
         while !self.c.is_end() && !self.c.is_word(0, "ON") {
@@ -190,7 +192,7 @@ impl Reader<'_> {
     }
 
     /// The token after OR REPLACE and DEFINER.
-    fn behind_attributes(&self, mut at: usize) -> usize {
+    fn skip_attributes(&self, mut at: usize) -> usize {
         if self.c.is_word(at, "OR") && self.c.is_word(at + 1, "REPLACE") {
             at += 2;
         }

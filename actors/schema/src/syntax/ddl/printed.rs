@@ -1,11 +1,14 @@
 //! Parses the output of `SHOW CREATE TABLE`.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     Flavor, StatementContext, TableDefinition, TableElement, TableOption,
     syntax::{
         cursor::Cursor,
-        options::{OCEANBASE, OCEANBASE_CHOSEN, OCEANBASE_COMPRESSIONS, STORAGE_WRITTEN, option_value},
+        options::{
+            OCEANBASE_COMPRESSIONS, OCEANBASE_STORAGE_OPTIONS, OCEANBASE_USER_OPTIONS,
+            UNPRINTED_STORAGE_OPTIONS, option_value,
+        },
         partition::partitioning,
     },
 };
@@ -19,7 +22,7 @@ impl TableDefinition {
     pub fn parse(source: &str) -> Result<Self> {
         // Servers print types by their canonical names, which mean the same everywhere.
         let context = StatementContext::new(Flavor::MySql, 0);
-        let mut reader = Reader {
+        let mut reader = DdlParser {
             c: Cursor::new(source)?,
             context: &context,
             printed: true,
@@ -28,7 +31,7 @@ impl TableDefinition {
     }
 }
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     fn printed_table(&mut self) -> Result<TableDefinition> {
         self.c.expect("CREATE")?;
         self.c.expect("TABLE")?;
@@ -99,7 +102,7 @@ impl Reader<'_> {
         }
         let mark = self.c.mark();
         // Where a server prints one of these, the rows are not the table's own.
-        let is_foreign = |name: &str| name == "UNION" || STORAGE_WRITTEN.contains(&name);
+        let is_foreign = |name: &str| name == "UNION" || UNPRINTED_STORAGE_OPTIONS.contains(&name);
         match self.table_option()? {
             Some(TableOption::Engine(engine)) => options.engine = Some(engine),
             Some(TableOption::AutoIncrement(next)) => options.auto_increment = Some(next),
@@ -124,10 +127,10 @@ impl Reader<'_> {
     /// Reads an option that only OceanBase has, if one begins here.
     fn oceanbase_option(&mut self, storage: &mut Vec<(String, String)>) -> Result<bool> {
         let c = &mut self.c;
-        if OCEANBASE.iter().any(|name| c.accept(name)) {
+        if OCEANBASE_STORAGE_OPTIONS.iter().any(|name| c.accept(name)) {
             c.accept_symbol("=");
             option_value(c)?;
-        } else if let Some(name) = OCEANBASE_CHOSEN.iter().find(|name| c.accept(name)) {
+        } else if let Some(name) = OCEANBASE_USER_OPTIONS.iter().find(|name| c.accept(name)) {
             c.accept_symbol("=");
             let value = match c.is_symbol(0, "(") {
                 true => format!("({})", c.parenthesized()?),

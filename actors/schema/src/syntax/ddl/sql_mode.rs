@@ -1,6 +1,6 @@
 //! Expressions that were written under an SQL mode, rewritten to mean the same without it.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{
     SqlMode, StatementContext,
     syntax::{
@@ -32,14 +32,14 @@ const ORACLE_FUNCTIONS: &[(&str, &str)] = &[
 ];
 
 /// A token, or several that are one operand.
-struct Piece {
+struct ExpressionFragment {
     text: String,
     is_operand: bool,
     /// White space precedes it.
     spaced: bool,
 }
 
-impl Piece {
+impl ExpressionFragment {
     fn is(&self, words: &[&str]) -> bool {
         words.iter().any(|word| self.text.eq_ignore_ascii_case(word))
     }
@@ -49,7 +49,7 @@ impl Piece {
     }
 }
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     /// An expression in parentheses, without them.
     pub(super) fn expression(&mut self) -> Result<String> {
         let text = unwrap_parentheses(&self.c.parenthesized()?);
@@ -67,7 +67,7 @@ impl Reader<'_> {
     }
 }
 
-/// An expression or query as a session with the default SQL mode has to write it, if that can be told.
+/// Rewrites an expression or query for the default SQL mode, if that is possible.
 pub(crate) fn without_modes(text: &str, context: &StatementContext) -> Option<String> {
     let modes = [
         SqlMode::PipesAsConcat,
@@ -84,11 +84,11 @@ pub(crate) fn without_modes(text: &str, context: &StatementContext) -> Option<St
 
 fn rewrite(expression: &str, context: &StatementContext) -> Option<String> {
     // What is open around the current place: `(` or CASE, and the pieces before it.
-    let mut outer: Vec<(Piece, Vec<Piece>)> = Vec::new();
-    let mut pieces: Vec<Piece> = Vec::new();
+    let mut outer: Vec<(ExpressionFragment, Vec<ExpressionFragment>)> = Vec::new();
+    let mut pieces: Vec<ExpressionFragment> = Vec::new();
     let mut end = 0;
     for token in tokenize(expression).ok()? {
-        let mut piece = Piece {
+        let mut piece = ExpressionFragment {
             text: expression.get(token.start..token.end)?.to_owned(),
             is_operand: !matches!(token.kind, TokenKind::Symbol(_)),
             spaced: token.start > end,
@@ -104,7 +104,7 @@ fn rewrite(expression: &str, context: &StatementContext) -> Option<String> {
             let (open, before) = outer.pop()?;
             let inner = concatenations(std::mem::replace(&mut pieces, before), context)?;
             let group = if in_case {
-                Piece {
+                ExpressionFragment {
                     text: format!("{} {} {}", open.text, joined(&inner), piece.text),
                     is_operand: true,
                     ..open
@@ -131,7 +131,7 @@ fn rewrite(expression: &str, context: &StatementContext) -> Option<String> {
 }
 
 /// Appends a piece, to the operand before it if it is a part of that.
-fn push(pieces: &mut Vec<Piece>, piece: Piece) {
+fn push(pieces: &mut Vec<ExpressionFragment>, piece: ExpressionFragment) {
     let parts = match pieces.as_slice() {
         [.., first, joint] if first.is_operand && joint.is(&[".", "->", "->>", "collate"]) => 2,
         [.., first] if piece.text.starts_with('\'') && begins_literal(first) => 1,
@@ -141,21 +141,26 @@ fn push(pieces: &mut Vec<Piece>, piece: Piece) {
     let spaced = all.first().unwrap_or(&piece).spaced;
     let is_operand = parts > 0 || piece.is_operand;
     all.push(piece);
-    pieces.push(Piece {
+    pieces.push(ExpressionFragment {
         text: joined(&all),
         is_operand,
         spaced,
     });
 }
 
-fn begins_literal(piece: &Piece) -> bool {
+fn begins_literal(piece: &ExpressionFragment) -> bool {
     piece.is(&["n", "date", "time", "timestamp"])
         || piece.text.starts_with('\'')
         || piece.text.starts_with('_') && piece.is_word()
 }
 
-/// What is in parentheses, with the name of its function if `before` ends with one.
-fn parenthesized(before: &mut Vec<Piece>, open: Piece, inner: &[Piece], context: &StatementContext) -> Piece {
+/// Joins a parenthesized group into one operand, with the name of its function if `before` ends with one.
+fn parenthesized(
+    before: &mut Vec<ExpressionFragment>,
+    open: ExpressionFragment,
+    inner: &[ExpressionFragment],
+    context: &StatementContext,
+) -> ExpressionFragment {
     let is_operator_mod = matches!(before.as_slice(), [.., left, _] if left.is_operand);
     let function =
         before.pop_if(|name| name.is_word() && (name.is_operand || name.is(&["mod"]) && !is_operator_mod));
@@ -173,7 +178,7 @@ fn parenthesized(before: &mut Vec<Piece>, open: Piece, inner: &[Piece], context:
         }
         None => format!("({})", joined(inner)),
     };
-    Piece {
+    ExpressionFragment {
         text,
         is_operand: true,
         spaced: function.unwrap_or(open).spaced,
@@ -181,7 +186,10 @@ fn parenthesized(before: &mut Vec<Piece>, open: Piece, inner: &[Piece], context:
 }
 
 /// With `a || b` as one operand. `None` where an operator beside it would have to be part of it.
-fn concatenations(pieces: Vec<Piece>, context: &StatementContext) -> Option<Vec<Piece>> {
+fn concatenations(
+    pieces: Vec<ExpressionFragment>,
+    context: &StatementContext,
+) -> Option<Vec<ExpressionFragment>> {
     if !context.has(SqlMode::PipesAsConcat) {
         return Some(pieces);
     }
@@ -191,7 +199,7 @@ fn concatenations(pieces: Vec<Piece>, context: &StatementContext) -> Option<Vec<
     } else {
         &[]
     };
-    let mut out: Vec<Piece> = Vec::new();
+    let mut out: Vec<ExpressionFragment> = Vec::new();
     let mut rest = pieces.into_iter().peekable();
     while let Some(mut piece) = rest.next() {
         let mut operands = Vec::new();
@@ -218,15 +226,15 @@ fn concatenations(pieces: Vec<Piece>, context: &StatementContext) -> Option<Vec<
 /// In ORACLE mode NULL counts as an empty text, unless all arguments are NULL.
 fn concat(arguments: &str, context: &StatementContext) -> String {
     /// Writing the arguments twice doubles the text with each level of nesting.
-    const LONGEST: usize = 4096;
+    const MAX_REWRITTEN_LENGTH: usize = 4096;
     match context.has(SqlMode::Oracle) {
         false => format!("concat({arguments})"),
-        true if arguments.len() > LONGEST => format!("concat_operator_oracle({arguments})"),
+        true if arguments.len() > MAX_REWRITTEN_LENGTH => format!("concat_operator_oracle({arguments})"),
         true => format!("if(coalesce({arguments}) is null, null, concat_ws('', {arguments}))"),
     }
 }
 
-fn joined(pieces: &[Piece]) -> String {
+fn joined(pieces: &[ExpressionFragment]) -> String {
     let mut text = String::new();
     for piece in pieces {
         // `a||b` becomes a call, which must not join the word before it.

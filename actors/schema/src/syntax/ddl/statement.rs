@@ -1,9 +1,9 @@
 //! Dispatches on the kind of statement, and parses the short statements.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{AlterClause, AlterTable, DatabaseOptions, DdlStatement, IndexKind};
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     pub(super) fn statement(&mut self) -> Result<DdlStatement> {
         if self.c.accept("CREATE") {
             return self.create();

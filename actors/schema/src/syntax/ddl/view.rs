@@ -1,9 +1,9 @@
 //! Parses CREATE VIEW and ALTER VIEW.
 
-use super::{Reader, Result};
+use super::{DdlParser, Result};
 use crate::{CreateView, DdlStatement, ViewDefinition, syntax::view::split_check};
 
-impl Reader<'_> {
+impl DdlParser<'_> {
     pub(super) fn view(&mut self, or_replace: bool, alter: bool) -> Result<DdlStatement> {
         let (mut algorithm, mut definer, mut invoker) = (None, None, false);
         loop {
@@ -77,7 +77,7 @@ impl Reader<'_> {
             Err(_) => {
                 let mark = self.c.mark();
                 self.c.name()?;
-                // An unquoted host goes on with dots.
+                // An unquoted host may contain dots.
                 while self.c.accept_symbol(".") {
                     self.c.name()?;
                 }

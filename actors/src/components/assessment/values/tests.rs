@@ -1,11 +1,15 @@
+//! Tests the scan for values that the destination would refuse.
+
 use async_trait::async_trait;
 use oms_apply::testing::MemorySource;
-use oms_core::{Position, RowBatch, TableRead, testing::TableShape};
+use oms_core::{
+    ChunkDigester, KeyEstimator, Position, RangeReader, RowBatch, TableRead, testing::TableShape,
+};
 use parking_lot::Mutex;
 
 use super::*;
 
-/// What each read of [`SlowReader`] takes.
+/// The duration of each read of [`SlowReader`].
 const READ: Duration = Duration::from_secs(1);
 
 /// Reads a table without an end, and records when each chunk is asked for.
@@ -56,12 +60,24 @@ impl SnapshotReader for SlowReader {
     async fn count(&mut self, _: &TableSchema) -> Result<u64, Failure> {
         unreachable!()
     }
+
+    fn key_estimator(&mut self) -> Option<&mut dyn KeyEstimator> {
+        None
+    }
+
+    fn digester(&mut self) -> Option<&mut dyn ChunkDigester> {
+        None
+    }
+
+    fn range_reader(&mut self) -> Option<&mut dyn RangeReader> {
+        None
+    }
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_scan_pauses_as_long_as_it_reads_and_ends_in_time() {
     let asked = Arc::new(Mutex::new(Vec::new()));
-    let mut scanner = Scanner {
+    let mut scanner = ValueScanner {
         source: Arc::new(MemorySource::new([])),
         reader: Some(Box::new(SlowReader(asked.clone()))),
         collator: None,

@@ -39,12 +39,12 @@ impl DdlReplicator {
     ) -> Result<(), Failure> {
         let outcome = "sent; its tables are rebuilt or parked";
         entry.outcome = refusal.map_or_else(|| outcome.to_owned(), |why| format!("{outcome}: {why}"));
-        (entry.steps, entry.done) = (vec![EntryStep::told(&entry.statement)], 0);
+        (entry.steps, entry.done) = (vec![EntryStep::verbatim(&entry.statement)], 0);
         entry.error_code.clear();
         self.announce(entry).await
     }
 
-    /// The same for a statement from before the definitions were first read. Its entry gives it the number by which it is sent once.
+    /// Announces a statement from before the definitions were first read. Its entry gives it the number by which it is sent once.
     pub(super) async fn announce_early(
         &self,
         ddl: &LoggedDdl,

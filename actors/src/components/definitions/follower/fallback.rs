@@ -16,7 +16,7 @@ use crate::components::{
         parsed_ddl::ParsedDdl,
         verdict::shortened,
     },
-    table_sync::Refusal,
+    table_sync::SchemaChangeRefusal,
 };
 
 impl DdlReplicator {
@@ -33,7 +33,7 @@ impl DdlReplicator {
         entry: &DdlEntry,
         code: ErrorCode,
         reason: &str,
-    ) -> Option<(SchemaChange, Refusal)> {
+    ) -> Option<(SchemaChange, SchemaChangeRefusal)> {
         let parsed = ParsedDdl::in_context(logged(entry), entry.context.clone());
         let state = self.state.lock().clone();
         if entry.decided_at_ms != 0 || !self.judge.colliding(&state, entry).is_empty() {
@@ -70,17 +70,17 @@ impl DdlReplicator {
         };
         let objects: BTreeSet<TableName> = objects.into_iter().filter(|name| !is_tools(name)).collect();
         let obstacle = (needs_user || unhelped.contains(&code)).then_some("that would not help");
-        let obstacle = obstacle.or(Refusal::of(&parsed).obstacle);
+        let obstacle = obstacle.or(SchemaChangeRefusal::from_ddl(&parsed).obstacle);
         let description = format!("{}: {reason}", shortened(&entry.statement));
         (!(objects.is_empty() || are_views && has_tables)).then(|| {
             (
                 parsed.schema_change(objects, are_views, description),
-                Refusal { code, obstacle },
+                SchemaChangeRefusal { code, obstacle },
             )
         })
     }
 
-    /// Has the statement's tables rebuilt or parked, and closes it. Otherwise stops the project in front of it.
+    /// Has the statement's tables rebuilt or parked, and closes it. Otherwise stops the project before it.
     pub(super) async fn refuse(
         &self,
         mut entry: DdlEntry,

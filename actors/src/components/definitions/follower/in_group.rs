@@ -17,7 +17,7 @@ use crate::components::definitions::{
 };
 
 /// The pause between two checks of a waiting link.
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The origin of a statement that a link does not replicate.
 pub(super) enum StatementOrigin {
@@ -146,7 +146,7 @@ impl DdlReplicator {
                 EntryState::Passed
             }
             StatementOrigin::OtherSite(ddl_site) => {
-                // Servers log a view in their own words, so a link's cannot be told from a user's. It has no rows.
+                // Servers rewrite a view's DDL in the log, so a link's looks like a user's. A view has no rows.
                 let is_view = matches!(
                     DdlStatement::parse(without_phase(&entry.statement), &entry.context),
                     Ok(DdlStatement::CreateView(_) | DdlStatement::DropView { .. })
@@ -180,14 +180,14 @@ impl DdlReplicator {
         entry.state = EntryState::Waiting;
         code.as_str().clone_into(&mut entry.error_code);
         entry.outcome = format!("the group's DDL site is {ddl_site}");
-        let words = format!(
+        let message = format!(
             "statement {} of the source, ending at {}: {}: {}",
             entry.number,
             entry.position,
             shortened(&entry.statement),
             entry.outcome
         );
-        let failure = Failure::new(code, words).at_position(&entry.position);
+        let failure = Failure::new(code, message).at_position(&entry.position);
         match (self.keep(&entry).await, tables.first()) {
             (Err(other), _) => other,
             (Ok(()), Some(table)) if tables.len() == 1 => failure.about_table(table),
@@ -212,20 +212,20 @@ impl DdlReplicator {
         let Some(link) = &self.parts.group else {
             return Ok(());
         };
-        let deadline = Instant::now() + link.patience;
+        let deadline = Instant::now() + link.statement_timeout;
         while let Some((component, name)) = link.sites.link_from(&mark.site)? {
             let applied = self.parts.sink.applied(&component).await?;
             if applied.is_some_and(|checkpoint| mark.is_passed_at(&checkpoint.watermark.position)) {
                 break;
             }
             if Instant::now() >= deadline {
-                let words = format!(
+                let message = format!(
                     "the link {name} has not executed: {}",
                     shortened(&entry.statement)
                 );
-                return Err(Failure::new(codes::apply::DDL_AWAITED, words));
+                return Err(Failure::new(codes::apply::DDL_AWAITED, message));
             }
-            sleep(PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -284,7 +284,7 @@ impl DdlReplicator {
             let seen = (self.parts.seen)(TableSchema::clone(shape))?;
             tables.push(Lineage::new(seen, state.left_out(name)));
         }
-        let deadline = Instant::now() + link.patience;
+        let deadline = Instant::now() + link.statement_timeout;
         // The log is read only after a misfit, so that captured changes apply while the source is down.
         let mut paired = self.pair_after(link, &tables, &[]).await?;
         let mut pause = Duration::ZERO;
@@ -295,7 +295,7 @@ impl DdlReplicator {
                     let failure = Failure::new(codes::apply::DDL_AWAITED, misfit.detail());
                     return Err(failure.with_fields_of(&misfit));
                 }
-                Err(_) => sleep(std::mem::replace(&mut pause, PAUSE)).await,
+                Err(_) => sleep(std::mem::replace(&mut pause, POLL_INTERVAL)).await,
             }
             let mut lookahead = link.lookahead.lock().clone();
             let concerns = |ddl: &LoggedDdl| self.judge.concerns(state.tracker(), ddl);

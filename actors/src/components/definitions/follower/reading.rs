@@ -1,4 +1,4 @@
-//! Reads from the source the definitions that DDL replication lacks.
+//! Loads the table schemas that DDL replication lacks from the source's catalog.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use crate::components::definitions::{
     selection::TakenNames,
     verdict::DdlPlanner,
 };
-use crate::components::table_sync::Refusal;
+use crate::components::table_sync::SchemaChangeRefusal;
 
 /// The statements about selected objects before the first definitions were read. It is not known under which definition
 /// full import read each chunk, so their tables must be rebuilt.
@@ -88,7 +88,7 @@ impl EarlyDdl {
         let (dropped, tables): (BTreeSet<_>, BTreeSet<_>) =
             tables.into_iter().partition(|name| self.dropped.contains(name));
         for (objects, are_views, obstacle) in [
-            (dropped, false, Some(Refusal::DROPPED_DATABASE)),
+            (dropped, false, Some(SchemaChangeRefusal::DROPPED_DATABASE)),
             (tables, false, None),
             (views, true, None),
         ] {
@@ -104,7 +104,7 @@ impl EarlyDdl {
                 position: None,
                 description: format!("DDL ran during the import, {}", stop.detail()),
             };
-            let refusal = Refusal {
+            let refusal = SchemaChangeRefusal {
                 code: stop.code(),
                 obstacle,
             };
@@ -112,8 +112,8 @@ impl EarlyDdl {
                 continue;
             }
             if let Some(obstacle) = states.take_over(&change, refusal).await? {
-                let words = format!("{}; it is not rebuilt: {obstacle}", stop.detail());
-                return Err(Failure::new(stop.code(), words).with_fields_of(&stop));
+                let message = format!("{}; it is not rebuilt: {obstacle}", stop.detail());
+                return Err(Failure::new(stop.code(), message).with_fields_of(&stop));
             }
         }
         Ok(self.named)
@@ -221,8 +221,8 @@ pub(super) async fn complete(
         .read_source(&databases_of(&lacking), Some(&lacking))
         .await?;
     if let Some((name, reason)) = read.unreadable.first() {
-        let words = format!("{name}: {reason}; remove it from the project");
-        return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, words));
+        let message = format!("{name}: {reason}; remove it from the project");
+        return Err(Failure::new(codes::schema::STATEMENT_NOT_UNDERSTOOD, message));
     }
     let lacking = Vec::from_iter(lacking);
     let backlog = DdlBacklog::read(state, log, (from, &read.read_at), &lacking).await?;

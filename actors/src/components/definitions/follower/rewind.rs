@@ -9,7 +9,7 @@ use oms_schema::{AlterClause, DdlStatement, IndexDefinition, SchemaTracker, Tabl
 use crate::components::definitions::{baseline::for_each_ddl, parsed_ddl::ParsedDdl, verdict::DdlPlanner};
 
 /// Statements that are kept of one table. With more, its earlier definition counts as unknown.
-const KEPT: usize = 64;
+const MAX_STATEMENTS_PER_TABLE: usize = 64;
 
 /// A table before the statements about it.
 #[derive(Debug, PartialEq)]
@@ -31,7 +31,7 @@ pub(super) async fn earlier_tables(
         let ddl = ParsedDdl::new(ddl, Some(&judge.facts));
         for table in judge.selection.named.keys().filter(|table| ddl.may_change(table)) {
             let statements = found.entry(table.clone()).or_default();
-            if statements.len() <= KEPT {
+            if statements.len() <= MAX_STATEMENTS_PER_TABLE {
                 statements.push(ddl.clone());
             }
         }
@@ -51,7 +51,7 @@ fn earlier(present: &SchemaTracker, name: &TableName, statements: &[ParsedDdl]) 
             .as_ref()
             .is_some_and(|statement| statement.objects() == [name])
     };
-    if statements.len() > KEPT || !statements.iter().all(is_alone) {
+    if statements.len() > MAX_STATEMENTS_PER_TABLE || !statements.iter().all(is_alone) {
         return None;
     }
     if matches!(statements.first()?.created(), Some((_, false))) {
@@ -80,7 +80,7 @@ fn earlier(present: &SchemaTracker, name: &TableName, statements: &[ParsedDdl]) 
     (names(&replayed)? == names(present)?).then(|| EarlierTable::Defined(Box::new(table)))
 }
 
-/// `None` if the statement does not tell what was there before. That includes a changed default, which messages carry.
+/// `None` if the statement does not determine the earlier definition. That includes a changed default, which messages carry.
 fn undo(table: &mut TableDefinition, ddl: &ParsedDdl) -> Option<()> {
     let clauses = match ddl.statement.as_ref()? {
         DdlStatement::TruncateTable { .. } => return Some(()),

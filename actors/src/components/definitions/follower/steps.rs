@@ -45,7 +45,7 @@ impl DdlReplicator {
         self.parts.sink.drop_lookup_indexes(&tables).await.map(drop)
     }
 
-    /// Tells of the steps that are left and closes the entry.
+    /// Announces the remaining steps and closes the entry.
     pub(super) async fn announce(&self, mut entry: DdlEntry) -> Result<(), Failure> {
         let claim = self.claim.lock().clone();
         let mut tables = self.concerned(&entry);
@@ -78,7 +78,7 @@ impl DdlReplicator {
     /// Executes the steps that are left and closes the entry.
     pub(super) async fn execute(&self, mut entry: DdlEntry) -> Result<(), Failure> {
         if self.judge.announces {
-            // That a statement is under way is not noted: whether it was told is known to the destination.
+            // A statement in progress is not recorded: the destination knows whether it was published.
             return self.announce(entry).await;
         }
         self.drop_lookup_indexes(&entry).await?;
@@ -93,7 +93,7 @@ impl DdlReplicator {
         {
             return self.refused(entry, definer, "an interrupted step", failure).await;
         }
-        // What the user set for the statements behind it, in a session that is gone.
+        // Restores the user's session settings for the later statements; the earlier session is gone.
         let set = entry.steps.iter().take(entry.done).map(|step| &step.sql);
         for sql in set.filter(|sql| EntryStep::is_setting(sql)) {
             definer.execute(sql).await?;

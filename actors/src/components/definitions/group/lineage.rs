@@ -1,4 +1,4 @@
-//! Pairs tables with a destination that has later DDL. Pure.
+//! Pairs source tables with destination tables on which later DDL has already run. Pure.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -169,8 +169,8 @@ fn pairs(tables: &[Lineage], catalog: &DestinationCatalog) -> Result<Vec<TablePa
             continue;
         };
         let Some(Some(destination)) = catalog.get(name) else {
-            let words = format!("the destination has no table {name}");
-            return Err(Failure::new(codes::dst::TABLE_MISSING, words).about_table(name));
+            let message = format!("the destination has no table {name}");
+            return Err(Failure::new(codes::dst::TABLE_MISSING, message).about_table(name));
         };
         pairs.push(table.pair(destination)?);
     }

@@ -12,7 +12,7 @@ use crate::components::definitions::{
 };
 
 /// Statements that are kept. With more, the log is read again after the link has passed some.
-const KEPT: usize = 10_000;
+const MAX_STATEMENTS: usize = 10_000;
 
 /// The statements in a range of the log that can redefine a table. A waiting link reads each part of the log once.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +50,7 @@ impl Lookahead {
                 && first <= from
                 && from <= last
                 && last <= to
-                && (self.statements.len() < KEPT || first == from)
+                && (self.statements.len() < MAX_STATEMENTS || first == from)
         };
         let start = match self.range.take().filter(is_usable) {
             Some((_, last)) => last,
@@ -64,7 +64,7 @@ impl Lookahead {
             !is_before(&logged.position, logged.context.in_transaction, from).unwrap_or(false)
         });
         for_each_ddl(log, (&start, to), |ddl| {
-            if self.statements.len() < KEPT && concerns(&ddl) {
+            if self.statements.len() < MAX_STATEMENTS && concerns(&ddl) {
                 let ddl = ParsedDdl::new(ddl, Some(facts));
                 if !matches!(ddl.statement, None | Some(DdlStatement::TruncateTable { .. })) {
                     self.statements.push(ddl);

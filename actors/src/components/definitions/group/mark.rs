@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "omsnode_group ";
 
-/// The comment that a table gets just before a link drops it. Servers log DROP TABLE in their own words, without the mark.
+/// The comment that a table gets just before a link drops it. Servers rewrite DROP TABLE in the log, without the mark.
 pub(crate) const DROP_NOTICE: &str = "omsnode drops this table";
 
 /// The origin of a statement that a link executes.

@@ -51,7 +51,7 @@ pub(crate) struct GroupLink {
     pub(super) site: String,
     pub(super) sites: Box<dyn GroupSites>,
     /// How long it waits for a statement before it reports `OMS-APPLY-0023`.
-    pub(super) patience: Duration,
+    pub(super) statement_timeout: Duration,
     pub(super) lookahead: Mutex<Lookahead>,
     /// The tables with which the present run was paired.
     pub(super) paired: Mutex<DestinationCatalog>,
@@ -60,14 +60,14 @@ pub(crate) struct GroupLink {
 
 impl GroupLink {
     /// Below the time after which a run counts as healthy, so that a long wait stays visible.
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const STATEMENT_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
     pub(crate) fn new(group: String, site: String, sites: Box<dyn GroupSites>) -> Self {
         Self {
             group,
             site,
             sites,
-            patience: Self::PATIENCE,
+            statement_timeout: Self::STATEMENT_WAIT_TIMEOUT,
             lookahead: Mutex::default(),
             paired: Mutex::default(),
             cursors: Mutex::default(),

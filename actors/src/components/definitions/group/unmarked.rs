@@ -11,7 +11,7 @@ use crate::components::definitions::{DdlEntry, EntryStep, SchemaHistoryReader};
 /// How far the clocks of a node and a site may differ.
 const CLOCK_SKEW_MS: i64 = 300_000;
 /// Entries that are read together.
-const PAGE: usize = 100;
+const PAGE_ENTRIES: usize = 100;
 
 /// By site: the first entry of its link's history that a later statement can still come from.
 pub(crate) type HistoryCursors = BTreeMap<String, u64>;
@@ -43,7 +43,7 @@ impl GroupLink {
             let mut next = self.cursors.lock().get(&site).copied().unwrap_or(1);
             let mut is_past = true;
             loop {
-                let entries = history.entries(next, PAGE).await?;
+                let entries = history.entries(next, PAGE_ENTRIES).await?;
                 for entry in &entries {
                     next = entry.number + 1;
                     let is_over = entry.ended_at_ms != 0 && entry.ended_at_ms + CLOCK_SKEW_MS < logged_ms;
@@ -62,7 +62,7 @@ impl GroupLink {
                         });
                     }
                 }
-                if entries.len() < PAGE {
+                if entries.len() < PAGE_ENTRIES {
                     break;
                 }
             }

@@ -123,7 +123,10 @@ impl ManualHistory {
         DdlEntry {
             forgotten: forgotten.cloned().collect(),
             manual: Some(ManualEntry {
-                confirmations: self.parts.stops.confirmations(&DdlPosition::of(&ddl.logged)),
+                confirmations: self
+                    .parts
+                    .stops
+                    .confirmations(&DdlPosition::from_ddl(&ddl.logged)),
                 tracked,
                 redefined: redefined.map(|(name, _)| name.clone()).collect(),
             }),
@@ -202,7 +205,7 @@ impl DdlHandler for ManualHistory {
     }
 
     async fn on_ddl(&self, logged: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
-        let at = DdlPosition::of(logged);
+        let at = DdlPosition::from_ddl(logged);
         let (ddl, is_confirmed) = {
             let state = self.state.lock();
             if state.has_closed(&at.position, at.in_transaction) {
@@ -245,14 +248,14 @@ impl DdlHandler for ManualHistory {
         let damage = self.import_damage(&entry);
         let affected = self.affected(&self.state.lock(), &ddl);
         let table = affected.first().filter(|_| affected.len() == 1);
-        // Messages cannot be copied again, so there the user is told and decides.
+        // Messages cannot be copied again, so there the user is notified and decides.
         if let Some(damage) = damage.as_ref().filter(|_| !self.parts.sink.announces()) {
-            let words = format!(
+            let message = format!(
                 "{damage}; ending at {}: {}",
                 logged.position,
                 shortened(&logged.statement)
             );
-            let failure = Failure::new(codes::apply::DDL_TOO_EARLY, words).at_position(&logged.position);
+            let failure = Failure::new(codes::apply::DDL_TOO_EARLY, message).at_position(&logged.position);
             return Err(table.into_iter().fold(failure, Failure::about_table));
         }
         self.keep(entry).await?;

@@ -1,4 +1,4 @@
-//! A link executes the DDL site's statements, and the links from its destination only track them.
+//! Tests DDL in a replication group: a link executes the DDL site's statements, and the links from its destination only track them.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ struct FakeSites {
     is_ddl_site: bool,
     has_journal: bool,
     /// The link that writes to this link's source, which logs no comments.
-    incoming: Option<Arc<World>>,
+    incoming: Option<Arc<FakeDatabases>>,
 }
 
 impl GroupSites for FakeSites {
@@ -28,7 +28,7 @@ impl GroupSites for FakeSites {
     }
 
     fn histories_at_source(&self) -> Result<Vec<LinkHistory>, Failure> {
-        let records = |world: &Arc<World>| ("east".to_owned(), world.records.reader(&component()));
+        let records = |world: &Arc<FakeDatabases>| ("east".to_owned(), world.records.reader(&component()));
         Ok(self.incoming.iter().map(records).collect())
     }
 
@@ -37,7 +37,7 @@ impl GroupSites for FakeSites {
     }
 }
 
-fn link(log: Vec<(u64, &'static str)>, is_ddl_site: bool) -> Arc<World> {
+fn link(log: Vec<(u64, &'static str)>, is_ddl_site: bool) -> Arc<FakeDatabases> {
     let sites = FakeSites {
         is_ddl_site,
         has_journal: false,
@@ -46,10 +46,10 @@ fn link(log: Vec<(u64, &'static str)>, is_ddl_site: bool) -> Arc<World> {
     link_among(log, sites)
 }
 
-fn link_among(log: Vec<(u64, &'static str)>, sites: FakeSites) -> Arc<World> {
+fn link_among(log: Vec<(u64, &'static str)>, sites: FakeSites) -> Arc<FakeDatabases> {
     let mut link = GroupLink::new("g".into(), "site".into(), Box::new(sites));
-    link.patience = Duration::ZERO;
-    let world = World::new(log);
+    link.statement_timeout = Duration::ZERO;
+    let world = FakeDatabases::new(log);
     *world.group.lock() = Some(Arc::new(link));
     world
 }
@@ -82,7 +82,7 @@ fn checkpoint(offset: u64) -> Option<ApplyCheckpoint> {
     })
 }
 
-async fn pairs(world: &Arc<World>) -> Result<Arc<Vec<TablePair>>, Failure> {
+async fn pairs(world: &Arc<FakeDatabases>) -> Result<Arc<Vec<TablePair>>, Failure> {
     let follower = Box::pin(world.open()).await?;
     Box::pin(follower.pairs_at(&FakeLog(world.clone()), &at(0))).await
 }

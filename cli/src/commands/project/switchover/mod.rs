@@ -1,4 +1,4 @@
-//! `omsnode project switchover`: making the destination the database that applications use.
+//! `omsnode project switchover`: starts and controls the move of applications from the source to the destination.
 
 pub(super) mod view;
 pub(super) mod watch;
@@ -11,7 +11,7 @@ use oms_proto::v1::{DecideSwitchoverRequest, StartSwitchoverRequest, SwitchStepK
 
 pub(super) use self::view::show;
 use self::{
-    view::{print_plan, words},
+    view::{print_plan, status_line},
     watch::{SwitchoverGoal, follow},
 };
 use super::{emergency, lifecycle::name_of};
@@ -148,7 +148,7 @@ const SUB_STEPS: [&str; 8] = [
 ];
 
 /// A sub-step's name on the command line.
-fn shown(kind: SwitchStepKind) -> String {
+fn step_label(kind: SwitchStepKind) -> String {
     kind.name().replace('_', "-")
 }
 
@@ -214,7 +214,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
             let what = format!(
                 "The sub-step {} of the switchover of project {name} will be skipped: what it would have proven stays \
                  unproven, and changes can be lost by that",
-                shown(step)
+                step_label(step)
             );
             confirm(context, &what, &name).await?;
             DecideSwitchoverRequest {
@@ -262,7 +262,7 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
         .await
         .map_err(context.failed())?
         .into_inner();
-    let words = project
+    let message = project
         .switchovers
         .last()
         .map(|s| match clears {
@@ -270,10 +270,10 @@ pub(super) async fn run(context: &Context, command: SwitchoverCommand) -> Result
                 "the alert about the old database of project {} is cleared",
                 name_of(&project)
             ),
-            false => words(name_of(&project), s),
+            false => status_line(name_of(&project), s),
         })
         .unwrap_or_default();
-    context.out.done(&project.switchovers.last(), &words)?;
+    context.out.done(&project.switchovers.last(), &message)?;
     Ok(Exit::Ok)
 }
 
@@ -297,7 +297,7 @@ pub(super) async fn start(
     } else if dry_run {
         print_plan(context, &plan)?;
     } else if let Some(switchover) = &plan.switchover {
-        context.out.line(&words(&name, switchover))?;
+        context.out.line(&status_line(&name, switchover))?;
     }
     Ok(if dry_run && !plan.missing.is_empty() {
         Exit::Failure
@@ -314,7 +314,7 @@ mod tests {
     fn every_sub_step_has_a_name() {
         let mut names: Vec<String> = SwitchStepKind::NAMES
             .iter()
-            .map(|n| shown(SwitchStepKind::from_name(n).unwrap_or_default()))
+            .map(|n| step_label(SwitchStepKind::from_name(n).unwrap_or_default()))
             .collect();
         let mut listed = SUB_STEPS;
         names.sort();

@@ -5,7 +5,7 @@ use oms_proto::v1::{
     SwitchStepState, Switchover, SwitchoverPlan, SwitchoverState,
 };
 
-use super::shown;
+use super::step_label;
 use crate::{
     client::Context,
     commands::project::{emergency, lifecycle::name_of},
@@ -21,7 +21,7 @@ pub(crate) fn print_plan(context: &Context, plan: &SwitchoverPlan) -> Result<(),
         let estimate = plan.estimates.iter().find(|e| e.step == step.kind);
         let ms = estimate.map(|e| e.ms).filter(|ms| *ms > 0);
         table.row([
-            shown(step.kind()),
+            step_label(step.kind()),
             if matches!(step.kind(), SwitchStepKind::Precheck | SwitchStepKind::Prepared) {
                 "allowed".to_owned()
             } else {
@@ -92,13 +92,13 @@ fn print_untracked(context: &Context, known: Option<&ChangeVerification>) -> Res
     Ok(())
 }
 
-pub(crate) fn present(switchover: &Switchover) -> Option<&SwitchStep> {
+pub(crate) fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
     let over = |s: &&SwitchStep| matches!(s.state(), SwitchStepState::Done | SwitchStepState::Skipped);
     switchover.steps.iter().find(|s| !over(s))
 }
 
-/// Where it stands and what it waits for, in one line.
-pub(super) fn words(name: &str, switchover: &Switchover) -> String {
+/// The switchover's state and what it waits for, in one line.
+pub(super) fn status_line(name: &str, switchover: &Switchover) -> String {
     let head = format!("switchover {} of project {name}", switchover.number);
     match switchover.state() {
         SwitchoverState::Done if switchover.emergency => format!(
@@ -115,20 +115,20 @@ pub(super) fn words(name: &str, switchover: &Switchover) -> String {
         ),
         SwitchoverState::Canceled => format!("{head} was cancelled"),
         SwitchoverState::Cancelling => format!("{head} is being undone at the source"),
-        SwitchoverState::Running | SwitchoverState::Unspecified => match present(switchover) {
+        SwitchoverState::Running | SwitchoverState::Unspecified => match current_step(switchover) {
             Some(step) => format!(
                 "{head} is at {} ({}){}",
-                shown(step.kind()),
+                step_label(step.kind()),
                 step.state().name(),
-                wants(name, switchover, step)
+                user_instructions(name, switchover, step)
             ),
             None => format!("{head} ends"),
         },
     }
 }
 
-/// What the user is to do.
-fn wants(name: &str, switchover: &Switchover, step: &SwitchStep) -> String {
+/// The instructions for the user.
+fn user_instructions(name: &str, switchover: &Switchover, step: &SwitchStep) -> String {
     // Reverse projects have a space and parentheses in their names.
     let name = match name.chars().all(|c| c.is_alphanumeric() || "._-".contains(c)) {
         true => name.to_owned(),
@@ -240,11 +240,11 @@ pub(super) fn note_open_items(context: &Context, switchover: &Switchover) -> Res
 
 fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), CliError> {
     let human = TimeFormatter::now();
-    context.out.line(&words(name, switchover))?;
+    context.out.line(&status_line(name, switchover))?;
     let mut table = Table::new(&["SUB-STEP", "STATE", "BEGUN", "TOOK", "REMARKS"]);
     for step in &switchover.steps {
         table.row([
-            shown(step.kind()),
+            step_label(step.kind()),
             step.state().name().to_owned(),
             human.ago(step.started_at_ms),
             human.span(step.started_at_ms, step.finished_at_ms),
@@ -304,7 +304,7 @@ fn print(context: &Context, name: &str, switchover: &Switchover) -> Result<(), C
         context.out.line(&format!(
             "skipped by name at {}: {}: {}",
             timestamp(skip.at_ms),
-            shown(skip.step()),
+            step_label(skip.step()),
             skip.reason
         ))?;
     }

@@ -3,12 +3,12 @@
 use oms_proto::v1::{Project, ProjectRequest, ProjectState, SwitchStepState, Switchover, SwitchoverState};
 use tokio_stream::StreamExt as _;
 
-use super::view::{note_failures, note_open_items, present, step_error, words};
+use super::view::{current_step, note_failures, note_open_items, status_line, step_error};
 use crate::{
     client::Context, commands::project::lifecycle::name_of, error::CliError, exit::Exit, output::timestamp,
 };
 
-/// The state in which alone a watch succeeds.
+/// The switchover state that a watch must reach to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum SwitchoverGoal {
     /// The applications may use the destination
@@ -40,7 +40,7 @@ pub(crate) async fn follow(
                 name_of(&project)
             )));
         };
-        // Lines of one moment come in order, and the oldest may be forgotten.
+        // Lines with one timestamp come in order, and the oldest may be dropped.
         let new = switchover.log.iter().filter(|l| l.at_ms > logged);
         let same = switchover.log.iter().filter(|l| l.at_ms == logged).skip(at_that);
         for line in same.chain(new) {
@@ -54,10 +54,10 @@ pub(crate) async fn follow(
         }
         logged = switchover.log.iter().map(|l| l.at_ms).max().unwrap_or(logged);
         at_that = switchover.log.iter().filter(|l| l.at_ms == logged).count();
-        if let Some(exit) = ended(&project, switchover, goal) {
+        if let Some(exit) = exit_if_ended(&project, switchover, goal) {
             context
                 .out
-                .done(switchover, &words(name_of(&project), switchover))?;
+                .done(switchover, &status_line(name_of(&project), switchover))?;
             note_failures(context, &project)?;
             note_open_items(context, switchover)?;
             return Ok(exit);
@@ -66,8 +66,8 @@ pub(crate) async fn follow(
     Err(CliError::Usage("the project is gone".to_owned()))
 }
 
-/// How following ends, if it does now.
-fn ended(project: &Project, switchover: &Switchover, goal: Option<SwitchoverGoal>) -> Option<Exit> {
+/// The exit code of the watch, if it ends now.
+fn exit_if_ended(project: &Project, switchover: &Switchover, goal: Option<SwitchoverGoal>) -> Option<Exit> {
     if project.state() == ProjectState::Failed && switchover.state() != SwitchoverState::Cancelling {
         return Some(Exit::Failure);
     }
@@ -75,7 +75,7 @@ fn ended(project: &Project, switchover: &Switchover, goal: Option<SwitchoverGoal
         SwitchoverState::Canceled if goal.is_some() => Some(Exit::Failure),
         SwitchoverState::Done | SwitchoverState::Canceled => Some(Exit::Ok),
         SwitchoverState::Cancelling => step_error(project).map(|_| Exit::Failure),
-        SwitchoverState::Running | SwitchoverState::Unspecified => match present(switchover)?.state() {
+        SwitchoverState::Running | SwitchoverState::Unspecified => match current_step(switchover)?.state() {
             SwitchStepState::Failed => Some(Exit::Failure),
             SwitchStepState::NeedsUser => Some(goal.map_or(Exit::Ok, |_| Exit::NeedsUser)),
             _ => None,
@@ -107,7 +107,7 @@ mod tests {
                 }],
                 ..Default::default()
             };
-            let exit = |goal| ended(&Project::default(), &switchover, goal);
+            let exit = |goal| exit_if_ended(&Project::default(), &switchover, goal);
             assert_eq!(
                 (exit(None), exit(Some(SwitchoverGoal::Done))),
                 (watched, until_done),

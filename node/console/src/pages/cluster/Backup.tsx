@@ -1,3 +1,4 @@
+/** Downloads a backup of the cluster's metadata. */
 import type { ReactNode } from "react";
 import { admin } from "../../api/clients";
 import { collect } from "../../api/queries";

@@ -1,3 +1,4 @@
+/** The cluster page: the leader, the nodes and their components. */
 import type { ReactNode } from "react";
 import { components, nodes } from "../../api/clients";
 import { useMay } from "../../api/identity";

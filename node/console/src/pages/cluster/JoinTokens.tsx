@@ -1,3 +1,4 @@
+/** Lists, creates and revokes the tokens with which nodes join the cluster. */
 import type { ReactNode } from "react";
 import { tokens } from "../../api/clients";
 import { usePolled } from "../../api/queries";

@@ -1,3 +1,4 @@
+/** The card of one node: its status, its components, and actions such as cordon, drain and move. */
 import { NodeHealth, NodeRole, NodeState, type Node } from "@api/cluster_pb";
 import { ComponentState, type Component } from "@api/component_pb";
 import type { ReactNode } from "react";

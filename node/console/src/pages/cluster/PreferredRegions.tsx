@@ -1,3 +1,4 @@
+/** The form that sets the leader's preferred regions. */
 import type { ReactNode } from "react";
 import { nodes } from "../../api/clients";
 import { items } from "../../text/format";

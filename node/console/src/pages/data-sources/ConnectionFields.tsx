@@ -1,3 +1,4 @@
+/** The form fields of a data source's connection settings, and the connection test. */
 import { TestDataSourceRequestSchema, type Connection, type TestDataSourceResponse } from "@api/datasource_pb";
 import { SettingChoiceSchema, SettingType, type SettingDescriptor } from "@api/settings_pb";
 import { create } from "@bufbuild/protobuf";

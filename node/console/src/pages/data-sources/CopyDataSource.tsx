@@ -1,3 +1,4 @@
+/** The form that copies a data source under a new name. */
 import type { DataSource } from "@api/datasource_pb";
 import type { ReactNode } from "react";
 import { dataSources } from "../../api/clients";

@@ -1,3 +1,4 @@
+/** The page that lists, creates, tests, edits and deletes data sources. */
 import { CaptureMethod, CreateDataSourceRequestSchema, DataSourceKind } from "@api/datasource_pb";
 import type { ReactNode } from "react";
 import { dataSources } from "../../api/clients";

@@ -1,3 +1,4 @@
+/** The form that creates a data source from a tenant of OceanBase Cloud Platform (OCP). */
 import type { OcpCluster } from "@api/ocp_pb";
 import { useState, type ReactNode } from "react";
 import { ocps } from "../../api/clients";

@@ -1,3 +1,4 @@
+/** Shows the GRANT statements that a database account needs. */
 import { DataSourceKind } from "@api/datasource_pb";
 import { Side } from "@api/project_pb";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** Lists and edits associations with OceanBase Cloud Platform (OCP). */
 import type { Ocp } from "@api/ocp_pb";
 import type { ReactNode } from "react";
 import { ocps } from "../../api/clients";

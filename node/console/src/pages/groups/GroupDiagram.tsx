@@ -1,3 +1,4 @@
+/** Draws the sites of a replication group and the links between them. */
 import { SiteState, type Group, type GroupLink } from "@api/group_pb";
 import { HealthState } from "@api/health_pb";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** The YAML editor of a replication group's spec, with dry run and apply. */
 import type { ApplyGroupResponse } from "@api/group_pb";
 import { PrecheckStatus } from "@api/project_pb";
 import { useState, type ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** The page of one replication group: its sites, links and actions. */
 import type { Group } from "@api/group_pb";
 import { HealthState } from "@api/health_pb";
 import { ProjectSchema } from "@api/project_pb";

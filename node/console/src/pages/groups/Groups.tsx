@@ -1,3 +1,4 @@
+/** The page that lists replication groups. */
 import { HealthState } from "@api/health_pb";
 import type { ReactNode } from "react";
 import { Link } from "wouter";

@@ -1,3 +1,4 @@
+/** The project wizard's first step: name, source and destination. */
 import { DataSourceKind, type DataSource } from "@api/datasource_pb";
 import { HbaseOptionsSchema, KafkaOptionsSchema, RocketmqOptionsSchema, StepsSchema } from "@api/spec_pb";
 import { create } from "@bufbuild/protobuf";

@@ -1,3 +1,4 @@
+/** The project wizard's options for an HBase source. */
 import type { HbaseOptions as Options } from "@api/spec_pb";
 import type { ReactNode } from "react";
 import { t } from "../../text/translate";

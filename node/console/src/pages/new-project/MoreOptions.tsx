@@ -1,3 +1,4 @@
+/** The project wizard's generic form for spec keys that have no dedicated field. */
 import { ProjectSpecSchema, type ProjectSpec } from "@api/spec_pb";
 import { toJsonString } from "@bufbuild/protobuf";
 import { keepPreviousData, useQuery } from "@tanstack/react-query";

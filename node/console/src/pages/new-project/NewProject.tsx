@@ -1,3 +1,4 @@
+/** The project wizard: its steps and the navigation between them. */
 import type { ReactNode } from "react";
 import { Link } from "wouter";
 import { t } from "../../text/translate";

@@ -1,3 +1,4 @@
+/** The tree of the source's databases, tables and views, for selecting, renaming and filtering them. */
 import type { CatalogEntry } from "@api/datasource_pb";
 import type { TableSelection } from "@api/spec_pb";
 import { useQueries } from "@tanstack/react-query";

@@ -1,3 +1,4 @@
+/** The project wizard's step for migration and message options. */
 import {
   AlertLevel,
   Concurrency,

@@ -1,3 +1,4 @@
+/** Shows the objects and topics that a spec would create, lossy conversions first. */
 import { ObjectKind, type PreviewItem } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { count, objectName } from "../../text/format";

@@ -1,3 +1,4 @@
+/** The project wizard's last step: runs the precheck and the preview, then creates and starts the project. */
 import { PrecheckStatus } from "@api/project_pb";
 import { PrecheckOptionsSchema } from "@api/spec_pb";
 import { create } from "@bufbuild/protobuf";

@@ -1,4 +1,4 @@
-/** The spec that is being written. It survives a reload of the tab. */
+/** The project wizard's draft spec. It survives a reload of the tab. */
 import {
   DdlSynchronization,
   IncrementalOptionsSchema,

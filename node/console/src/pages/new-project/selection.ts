@@ -1,4 +1,4 @@
-/** Changes of what a spec selects. A database without `tables` means all of its tables, so one with none left is taken out. */
+/** Edits a spec's object selection. A database without `tables` selects all its tables, so an emptied one is removed. */
 import {
   DatabaseSelectionSchema,
   TableSelectionSchema,

@@ -1,3 +1,4 @@
+/** Batch operations on the selected projects, and their results. */
 import { BatchOperation, type Project } from "@api/project_pb";
 import { useEffect, useRef, type ReactNode } from "react";
 import { Button } from "react-aria-components";

@@ -1,3 +1,4 @@
+/** The filters of the project list: health, search text and label. */
 import { HealthState } from "@api/health_pb";
 import type { Project } from "@api/project_pb";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** The overview page's summary of open alerts. */
 import { AlertLevel } from "@api/spec_pb";
 import type { ReactNode } from "react";
 import { Link } from "wouter";

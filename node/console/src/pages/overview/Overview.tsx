@@ -1,3 +1,4 @@
+/** The start page: cluster status, open alerts and the project list. */
 import { NodeHealth } from "@api/cluster_pb";
 import type { ProjectSnapshots } from "@api/project_pb";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** The overview page's table of projects. */
 import { HealthState } from "@api/health_pb";
 import type { Project } from "@api/project_pb";
 import { useState, type ReactNode } from "react";

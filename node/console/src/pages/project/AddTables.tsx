@@ -1,3 +1,4 @@
+/** Adds source tables to an existing project. */
 import type { ChangedObject, ObjectName, Project } from "@api/project_pb";
 import { ProjectSpecSchema, type ProjectSpec } from "@api/spec_pb";
 import { clone, create } from "@bufbuild/protobuf";

@@ -1,3 +1,4 @@
+/** Runs a migration assessment and shows its findings. */
 import { FindingSeverity, type Assessment as Report, type Finding } from "@api/assessment_pb";
 import type { ProjectSpec } from "@api/spec_pb";
 import { useMutation } from "@tanstack/react-query";

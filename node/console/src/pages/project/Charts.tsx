@@ -1,3 +1,4 @@
+/** Charts of a project's lag and throughput over time. */
 import type { History } from "@api/monitoring_pb";
 import type { Project, ProjectSnapshot } from "@api/project_pb";
 import { useState, type ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** Lists the write conflicts of bidirectional replication, and restores losing rows. */
 import { ConflictCause, type ColumnValue, type RowConflict } from "@api/project_pb";
 import { ConflictWinner } from "@api/spec_pb";
 import { useState, type ReactNode } from "react";

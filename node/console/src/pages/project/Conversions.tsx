@@ -1,3 +1,4 @@
+/** Shows how schema conversion changes each object, and the totals by severity. */
 import { ConversionSeverity, type ConversionSummary, type SchemaObject } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { count } from "../../text/format";

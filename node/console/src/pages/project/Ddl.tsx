@@ -1,3 +1,4 @@
+/** Lists the source's DDL statements and takes the user's decisions about them. */
 import { DdlDecision, DdlState, ProjectState, type DdlStatement, type Project } from "@api/project_pb";
 import { DdlSynchronization } from "@api/spec_pb";
 import type { ReactNode } from "react";

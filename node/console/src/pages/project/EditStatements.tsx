@@ -1,3 +1,4 @@
+/** The editor of a list of SQL statements. */
 import { useState, type ReactNode } from "react";
 import { Button } from "react-aria-components";
 import { t } from "../../text/translate";

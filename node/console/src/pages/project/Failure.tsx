@@ -1,3 +1,4 @@
+/** Shows a project's error and the actions that resolve it. */
 import { HealthState, Verdict, type Health, type ProjectAction } from "@api/health_pb";
 import { StepKind, StepState, SwitchoverState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";

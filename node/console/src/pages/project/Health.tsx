@@ -1,4 +1,4 @@
-/** Displays `Project.health`. The node judges; nothing is derived here. */
+/** Displays a project's health, as computed by the node: badge, current step and write-stop banner. */
 import { HealthState } from "@api/health_pb";
 import { ProjectState, StepKind, StepState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** The form that adds and removes a project's labels. */
 import type { Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";

@@ -1,3 +1,4 @@
+/** The buttons that start, pause, resume, release and delete a project. */
 import { ProjectState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { useLocation } from "wouter";

@@ -1,3 +1,4 @@
+/** Shows the log lines of a project's components. */
 import type { LogLine } from "@api/component_pb";
 import type { Project } from "@api/project_pb";
 import { useCallback, type ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** Lists a project's additions and removals of tables, and retries or cancels them. */
 import {
   JoinPhase,
   ObjectChangeDecision,

@@ -1,3 +1,4 @@
+/** Lists the objects of a schema migration, and retries, skips, edits or removes them. */
 import { ObjectDecision, ObjectKind, ObjectState, type Project, type SchemaObject } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";

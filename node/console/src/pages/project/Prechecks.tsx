@@ -1,3 +1,4 @@
+/** Shows a project's precheck results. */
 import { PrecheckStatus, Side, type PrecheckItem, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";

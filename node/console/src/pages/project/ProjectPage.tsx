@@ -1,3 +1,4 @@
+/** The page of one project: watches its status and routes to its tabs. */
 import { StepKind, type Project, type ProjectSnapshot } from "@api/project_pb";
 import { useCallback, type ReactNode } from "react";
 import { Link } from "wouter";

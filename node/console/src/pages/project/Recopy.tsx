@@ -1,3 +1,4 @@
+/** The action that repairs, rebuilds or recopies tables. */
 import { RecopyMode, type ObjectName, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";

@@ -1,3 +1,4 @@
+/** Copies a project, or saves it as a template. */
 import { ProjectState, type Project } from "@api/project_pb";
 import { useState, type ReactNode } from "react";
 import { useLocation } from "wouter";

@@ -1,3 +1,4 @@
+/** Shows and edits a project's options, and lists its repairs and skips. */
 import { InterventionKind, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";

@@ -1,3 +1,4 @@
+/** Lists the row changes that a project has skipped. */
 import { RowChange, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../api/clients";

@@ -1,3 +1,4 @@
+/** A project's summary tab: steps, progress and bottleneck diagnosis. */
 import { HealthState } from "@api/health_pb";
 import { Bottleneck } from "@api/monitoring_pb";
 import { StepKind, StepState, type Project, type ProjectSnapshot, type Step, type StepProgress } from "@api/project_pb";

@@ -1,3 +1,4 @@
+/** Lists the tables that are not streaming, with the actions that recover them. */
 import { RecopyMode, TableState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { count, objectName, time } from "../../text/format";

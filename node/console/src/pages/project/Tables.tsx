@@ -1,3 +1,4 @@
+/** Lists a project's tables with their progress, and removes tables. */
 import { ComponentState } from "@api/component_pb";
 import type { TableCounts } from "@api/monitoring_pb";
 import {

@@ -1,3 +1,4 @@
+/** Shows a verification's verdict: whether source and destination are equal. */
 import { Verdict as Verdicts } from "@api/health_pb";
 import { StepKind, StepState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";

@@ -1,3 +1,4 @@
+/** Runs or skips a verification, and shows its results and row differences. */
 import { DifferenceKind, RecopyMode, StepKind, StepState, type Difference, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { Link, useSearchParams } from "wouter";

@@ -1,4 +1,4 @@
-//! Creates a group from a spec, or makes an existing one like it.
+//! Creates a replication group from a spec, or updates an existing group to match it.
 
 use oms_actors::{precheck_items, refuse_cycles};
 use oms_core::{Capabilities, ErrorCode, Failure, codes};
@@ -30,8 +30,8 @@ use crate::{
     },
 };
 
-/// How often a spec is checked while the group's own moves overtake it.
-const ATTEMPTS: u32 = 5;
+/// How often a spec is checked again when the group changes concurrently.
+const MAX_ATTEMPTS: u32 = 5;
 
 /// A spec that has passed all checks but the prechecks.
 struct GroupPlan {
@@ -93,7 +93,7 @@ impl GroupApi {
             let proposed = Box::pin(self.0.metadata.propose(MetaCommand::PutGroup(plan.command))).await;
             match proposed {
                 Ok(_) => break,
-                Err(failure) if failure.code() == codes::api::CONFLICT && attempt < ATTEMPTS => {
+                Err(failure) if failure.code() == codes::api::CONFLICT && attempt < MAX_ATTEMPTS => {
                     plan = Box::pin(self.plan(&asked, request.force)).await.map_err(status)?;
                 }
                 Err(failure) => return Err(status(failure)),
@@ -106,7 +106,7 @@ impl GroupApi {
     async fn plan(&self, asked: &GroupSpec, force: bool) -> Result<Box<GroupPlan>, Failure> {
         let visible = self.0.visible().await?;
         let old = visible.groups().find(|group| group_name(group) == asked.name);
-        let wanted = self.wanted(&visible, asked, old)?;
+        let wanted = self.desired_record(&visible, asked, old)?;
         let (id, spec) = (group_id(&wanted).to_owned(), spec_in(&wanted));
         let mut command = PutGroup {
             links: link_specs(&visible, &wanted),
@@ -115,7 +115,7 @@ impl GroupApi {
             force,
         };
         // With the projects and groups that the caller does not see.
-        let after = tried(&*self.0.metadata.state()?, &command)?;
+        let after = state_after(&*self.0.metadata.state()?, &command)?;
         let group = find_group(&after, &id)?;
         let mut added = sites_in(group, SiteState::Joining);
         added.retain(|site| state_in(old, site).is_none());
@@ -123,7 +123,7 @@ impl GroupApi {
         let mut links = self.all_links(&visible, group, (&donor, &added))?;
         if let Some(copy) = links.iter().find(|link| is_copy(link)) {
             let source = self.0.data_source(&visible, &donor)?;
-            let selection = Box::pin(ResolvedSelection::of(&spec_of(copy), &source))
+            let selection = Box::pin(ResolvedSelection::resolve(&spec_of(copy), &source))
                 .await?
                 .resolved
                 .selected;
@@ -166,7 +166,7 @@ impl GroupApi {
     }
 
     /// The record that a spec asks for, checked without a database.
-    fn wanted(
+    fn desired_record(
         &self,
         state: &MetaState,
         asked: &GroupSpec,
@@ -262,8 +262,8 @@ impl GroupApi {
                     format!("{name:?} is the name of a link, and is taken"),
                 ));
             }
-            if let Some((code, words)) = state.overlap(link) {
-                return Err(Failure::new(code, words));
+            if let Some((code, message)) = state.overlap(link) {
+                return Err(Failure::new(code, message));
             }
         }
         let links: Vec<&ProjectRecord> = links.iter().collect();
@@ -302,7 +302,7 @@ fn is_copy(link: &ProjectRecord) -> bool {
 }
 
 /// The state after a command, or its refusal.
-fn tried(state: &MetaState, command: &PutGroup) -> Result<MetaState, Failure> {
+fn state_after(state: &MetaState, command: &PutGroup) -> Result<MetaState, Failure> {
     let mut state = state.clone();
     let reply = state.apply(&Command {
         version: VERSION,
@@ -350,7 +350,7 @@ fn wanted_ddl_site(group: &GroupRecord) -> &str {
     }
 }
 
-/// What is done, for people.
+/// Describes the planned changes, one per line.
 fn changes(old: Option<&GroupRecord>, new: &GroupRecord, force: bool) -> Vec<String> {
     let mut lines = Vec::new();
     let donor = donor_of(new).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The leader's loop that makes the moves of groups. It keeps nothing that a new leader would need.
+//! The leader's loop that advances replication groups through joins and leaves. It keeps nothing that a new leader
+//! would need.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,18 +14,18 @@ use oms_proto::{
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::{CHECK, find_group, link_suffix, wait};
+use super::{POLL_INTERVAL, find_group, link_suffix, wait};
 use crate::{
     access::Principal,
     api::{Backend, project::create::capabilities},
 };
 
-/// How often a node looks while it leads no group.
-const IDLE: Duration = Duration::from_millis(500);
+/// The polling interval of a node that leads no group.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a move that failed.
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// How long the handover of a join may delay the other sites' changes at the donor.
-const LONGEST_HOLD: Duration = Duration::from_secs(120);
+const MAX_HOLD: Duration = Duration::from_secs(120);
 
 /// A group's id, its version, and the move that is due.
 type DueMove = (String, u64, GroupMove);
@@ -36,10 +37,10 @@ pub(crate) async fn advance_groups(backend: Backend, cancel: CancellationToken) 
     loop {
         while tasks.try_join_next().is_some() {}
         let leads = backend.metadata.leader() == Some(backend.metadata.node_id());
-        let (mut due, mut pause) = (Vec::<DueMove>::new(), IDLE);
+        let (mut due, mut pause) = (Vec::<DueMove>::new(), IDLE_INTERVAL);
         if let (true, Ok(state)) = (leads, backend.metadata.state()) {
             for group in state.groups() {
-                pause = CHECK;
+                pause = POLL_INTERVAL;
                 due.extend(
                     state
                         .group_move(group)
@@ -78,7 +79,7 @@ async fn attempt(backend: Backend, (group, expected_version, next): DueMove) {
         step: next.step as i32,
         ..AdvanceGroup::default()
     };
-    let failure = match Box::pin(make(&backend, command.clone(), &next)).await {
+    let failure = match Box::pin(make_move(&backend, command.clone(), &next)).await {
         Ok(()) => {
             tracing::info!("group {}: {:?}", command.group, next.step);
             return;
@@ -111,17 +112,17 @@ async fn attempt(backend: Backend, (group, expected_version, next): DueMove) {
             tracing::debug!("the error is not recorded: {refused}");
         }
     }
-    tokio::time::sleep(RETRY).await;
+    tokio::time::sleep(RETRY_DELAY).await;
 }
 
 /// Returns when the joining sites have all that the group has written at the donor, and it writes nothing more there.
-async fn relayed(backend: &Backend, group: &str, copies: &[String]) -> Result<(), Failure> {
+async fn wait_until_relayed(backend: &Backend, group: &str, copies: &[String]) -> Result<(), Failure> {
     loop {
         let state = backend.metadata.state()?;
         if state.is_donor_held(find_group(&state, group)?) {
             break;
         }
-        tokio::time::sleep(CHECK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     for link in copies {
         Box::pin(wait::applied(backend, link)).await?;
@@ -129,12 +130,12 @@ async fn relayed(backend: &Backend, group: &str, copies: &[String]) -> Result<()
     Ok(())
 }
 
-async fn make(backend: &Backend, mut command: AdvanceGroup, next: &GroupMove) -> Result<(), Failure> {
+async fn make_move(backend: &Backend, mut command: AdvanceGroup, next: &GroupMove) -> Result<(), Failure> {
     if next.step == GroupStep::HandOver {
-        let waiting = Box::pin(relayed(backend, &command.group, &next.awaited));
-        tokio::time::timeout(LONGEST_HOLD, waiting).await.map_err(|_| {
-            let words = format!("the links did not settle within {} s", LONGEST_HOLD.as_secs());
-            Failure::new(codes::api::HANDOVER_TIMED_OUT, words)
+        let waiting = Box::pin(wait_until_relayed(backend, &command.group, &next.awaited));
+        tokio::time::timeout(MAX_HOLD, waiting).await.map_err(|_| {
+            let message = format!("the links did not settle within {} s", MAX_HOLD.as_secs());
+            Failure::new(codes::api::HANDOVER_TIMED_OUT, message)
         })??;
     } else {
         for link in &next.awaited {

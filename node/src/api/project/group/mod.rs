@@ -24,10 +24,10 @@ use crate::{
     health,
 };
 
-/// How often a wait looks at the state.
-const CHECK: Duration = Duration::from_millis(100);
+/// The polling interval of a wait.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a deletion waits for the links to be released.
-const RELEASE: Duration = Duration::from_secs(30);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The group service.
 #[derive(Clone)]
@@ -107,14 +107,14 @@ impl GroupApi {
 
     async fn delete(&self, name: &str) -> Result<DeleteGroupResponse, Failure> {
         let id = self.change(name, GroupChange::Delete).await?;
-        let deadline = tokio::time::Instant::now() + RELEASE;
+        let deadline = tokio::time::Instant::now() + RELEASE_TIMEOUT;
         while self.0.metadata.state()?.group(&id).is_some() {
             if tokio::time::Instant::now() >= deadline {
-                let words = "replication is ending, but not all links are released yet; the group is removed when they are. If a site \
+                let message = "replication is ending, but not all links are released yet; the group is removed when they are. If a site \
                              is gone for good, run `omsnode group delete` again to give up what is left there";
-                return Err(Failure::new(codes::api::WRONG_STATE, words));
+                return Err(Failure::new(codes::api::WRONG_STATE, message));
             }
-            tokio::time::sleep(CHECK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(DeleteGroupResponse {})
     }

@@ -1,4 +1,4 @@
-//! Finds the parts of tables that only a switchover creates, and that a joining site would therefore never get.
+//! Prechecks for the parts of a table's schema that are deferred until a switchover, which a site that joins a group would never get.
 
 use oms_connector::DataSource;
 use oms_core::{Failure, listed};

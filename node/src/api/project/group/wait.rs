@@ -1,4 +1,4 @@
-//! Waits for the links of a group.
+//! Waits until the links of a group have caught up, drained or converged.
 
 use futures::{StreamExt as _, future::try_join_all};
 use oms_core::{Disposition, ErrorCode, Failure, Position, codes};
@@ -9,7 +9,7 @@ use oms_proto::{
 };
 use tonic::Status;
 
-use super::{CHECK, find_group};
+use super::{POLL_INTERVAL, find_group};
 use crate::api::{
     Backend,
     project::{ProjectApi, convergence, find},
@@ -42,7 +42,7 @@ pub(super) async fn applied(backend: &Backend, link: &str) -> Result<(), Failure
                 return Ok(());
             }
         }
-        tokio::time::sleep(CHECK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -79,7 +79,7 @@ pub(super) async fn converged(backend: &Backend, name: &str) -> Result<(), Statu
         if sites_in(group, SiteState::Joining).is_empty() && sites_in(group, SiteState::Leaving).is_empty() {
             break;
         }
-        tokio::time::sleep(CHECK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         state = backend.metadata.state().map_err(status)?;
     }
     let links: Vec<String> = state
@@ -89,9 +89,9 @@ pub(super) async fn converged(backend: &Backend, name: &str) -> Result<(), Statu
     drained(backend, &links).await
 }
 
-/// Refuses to wait for a group that does not go on by itself.
+/// Refuses to wait for a group that does not advance by itself.
 fn ensure_advancing(state: &MetaState, group: &GroupRecord) -> Result<(), Failure> {
-    let wrong = |words: String| Err(Failure::new(codes::api::WRONG_STATE, words));
+    let wrong = |message: String| Err(Failure::new(codes::api::WRONG_STATE, message));
     if group.deleted {
         return wrong("the group is being deleted".to_owned());
     }

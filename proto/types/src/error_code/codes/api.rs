@@ -1,4 +1,4 @@
-//! Requests to the API.
+//! Error codes of API requests.
 
 area! {
     INVALID_ARGUMENT = "OMS-API-0001", StopAndAsk, "invalid argument",

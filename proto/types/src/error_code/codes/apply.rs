@@ -1,4 +1,4 @@
-//! Applying changes to the destination.
+//! Error codes of applying changes to the destination.
 
 area! {
     ROW_MISSING = "OMS-APPLY-0001", StopAndAsk, "the row to change is not at the destination",

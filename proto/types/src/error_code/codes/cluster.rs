@@ -1,4 +1,4 @@
-//! Nodes and metadata.
+//! Error codes of nodes and cluster metadata.
 
 area! {
     NO_LEADER = "OMS-CLUSTER-0001", Retry, "the cluster has no leader",
@@ -88,4 +88,7 @@ area! {
     TASK_FAILED = "OMS-CLUSTER-0052", Bug, "a background task of the node has failed",
         "The task that the message names panicked or ended unexpectedly. The node restarts it, or stops if it cannot work without it.",
         "Start the node again if it has stopped; its projects continue from their checkpoints. Report it with the daemon's log.";
+    SHARD_UNAVAILABLE = "OMS-CLUSTER-0053", Retry, "a shard on another node is unavailable",
+        "The node was lost, or its shard could not process a chunk. The component's own node processes the chunk instead.",
+        "No action is needed. If it repeats, check that the node reaches both databases and the component's node.";
 }

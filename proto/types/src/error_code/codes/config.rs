@@ -1,4 +1,4 @@
-//! The node's configuration.
+//! Error codes of the node's configuration.
 
 area! {
     UNREADABLE = "OMS-CONFIG-0001", StopAndAsk, "the configuration cannot be read",

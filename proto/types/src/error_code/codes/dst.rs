@@ -1,4 +1,4 @@
-//! Destinations.
+//! Error codes of destinations.
 
 area! {
     UNREACHABLE = "OMS-DST-0001", Retry, "the destination cannot be reached",

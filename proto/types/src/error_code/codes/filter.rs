@@ -1,4 +1,4 @@
-//! Filters of rows and columns.
+//! Error codes of row and column filters.
 
 area! {
     NOT_USABLE = "OMS-FILTER-0001", StopAndAsk, "a filter or mapping does not fit the table",

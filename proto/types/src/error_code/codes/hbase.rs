@@ -1,4 +1,4 @@
-//! HBase as a source.
+//! Error codes of HBase as a source.
 
 area! {
     NO_CLUSTER = "OMS-HBASE-0001", StopAndAsk, "ZooKeeper knows no HBase cluster under this path",

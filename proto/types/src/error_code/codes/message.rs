@@ -1,4 +1,4 @@
-//! Messages to queues.
+//! Error codes of publishing to message queues.
 
 area! {
     VALUE = "OMS-MESSAGE-0001", StopAndAsk, "a value cannot be written into a message",

@@ -1,4 +1,4 @@
-//! OceanBase Cloud Platform (OCP).
+//! Error codes of OceanBase Cloud Platform (OCP).
 
 area! {
     UNREACHABLE = "OMS-OCP-0001", StopAndAsk, "OCP cannot be reached",

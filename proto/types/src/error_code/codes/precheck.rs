@@ -1,4 +1,4 @@
-//! Prechecks.
+//! Error codes of prechecks.
 
 area! {
     FAILED = "OMS-PRECHECK-0001", StopAndAsk, "a precheck failed",
@@ -22,4 +22,7 @@ area! {
     TRIGGER_MISSING = "OMS-PRECHECK-0008", StopAndAsk, "a joining site lacks a trigger",
         "The site refuses a trigger of the group, or lacks something that the trigger uses.",
         "Create what is missing, or a trigger of that name, at the joining site, then resume.";
+    LONG_SNAPSHOT = "OMS-PRECHECK-0010", StopAndAsk, "a large table is copied in one snapshot",
+        "The source keeps old row versions meanwhile, and an interruption begins the copy again.",
+        "Add a primary key, or a unique key on NOT NULL columns, to each table that has none. Otherwise let the source keep a transaction open for that long, and do not pause the import or restart its node.";
 }

@@ -1,4 +1,4 @@
-//! Schema migration.
+//! Error codes of schema migration.
 
 area! {
     OBJECT_FAILED = "OMS-SCHEMA-0001", StopAndAsk, "objects could not be created",

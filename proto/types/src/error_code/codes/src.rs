@@ -1,4 +1,4 @@
-//! Sources.
+//! Error codes of sources.
 
 area! {
     UNREACHABLE = "OMS-SRC-0001", Retry, "the source cannot be reached",

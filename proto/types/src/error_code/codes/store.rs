@@ -1,4 +1,4 @@
-//! The Store and its change log.
+//! Error codes of the Store and its change log.
 
 area! {
     DISK_FULL = "OMS-STORE-0001", Retry, "the disk of the change log is full",

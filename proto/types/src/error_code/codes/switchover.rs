@@ -1,4 +1,4 @@
-//! Switchovers.
+//! Error codes of switchovers.
 
 /// The name of [`NO_REVERSE`] in release 5e7202d.
 pub const NO_WAY_BACK: crate::ErrorCode = NO_REVERSE;

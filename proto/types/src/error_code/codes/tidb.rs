@@ -1,4 +1,4 @@
-//! TiDB and TiCDC as a source.
+//! Error codes of TiDB and TiCDC as a source.
 
 area! {
     FOREIGN_MESSAGE = "OMS-TIDB-0001", StopAndAsk, "a message of the changefeed's topic cannot be read",

@@ -1,4 +1,4 @@
-//! Full verification.
+//! Error codes of full verification.
 
 area! {
     DIFFERENCES = "OMS-VERIFY-0001", StopAndAsk, "both sides differ",
@@ -43,4 +43,7 @@ area! {
     NULL_SENT_AS_DEFAULT = "OMS-VERIFY-0015", StopAndAsk, "the topic has defaults where the source has NULL",
         "Like Debezium, the dialect `debezium_3` sends a column's default in place of NULL. All other values were compared.",
         "If consumers need these NULLs, set `kafka.debezium.keep_nulls` with `omsnode project set`, and run `omsnode project repair PROJECT --until verified`.";
+    SHARD_DIFFERS = "OMS-VERIFY-0016", Retry, "a shard on another node sees the table differently",
+        "The table's definition, its selection or a data source has changed since the verification began. The component's own node compares the chunks instead.",
+        "No action is needed. The next run uses all nodes for the table again.";
 }

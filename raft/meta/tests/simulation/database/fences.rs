@@ -1,18 +1,18 @@
-//! The fence rows of a component: one of its own, and one for each lane that it ever had.
+//! Models a component's fence rows: one of its own, and one for each lane that it ever had.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::simulation::breach::Breach;
+use crate::simulation::breach::DisabledRule;
 
 #[derive(Clone, Debug, Default)]
 struct Fence {
     epoch: u64,
     claim: u64,
-    /// What the lane knew to be applied without a gap, and what it named above that.
+    /// The lane's gapless watermark, and the applied transactions above it.
     state: Option<(u64, BTreeSet<u64>)>,
 }
 
-/// See the module.
+/// The fence rows of one component.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fences {
     own: Fence,
@@ -26,7 +26,7 @@ impl Fences {
         epoch: u64,
         lanes: u64,
         guarded: bool,
-        breach: Option<Breach>,
+        breach: Option<DisabledRule>,
     ) -> Option<u64> {
         if guarded && self.own.epoch > epoch {
             return None;
@@ -35,7 +35,7 @@ impl Fences {
             self.lanes.entry(lane).or_default();
         }
         let claim = self.own.claim + 1;
-        let all = breach != Some(Breach::OldLanes);
+        let all = breach != Some(DisabledRule::OldLanes);
         let used = self.lanes.iter_mut().filter(|(lane, _)| all || **lane < lanes);
         for row in used.map(|(_, row)| row).chain([&mut self.own]) {
             row.epoch = epoch;
@@ -55,12 +55,12 @@ impl Fences {
         self.lanes.entry(lane).or_default().state = Some((watermark, above));
     }
 
-    /// What all rows together say: the highest watermark, and everything that any row names above it.
-    pub(crate) fn checkpoint(&self, breach: Option<Breach>) -> Option<(u64, BTreeSet<u64>)> {
+    /// The combined checkpoint: the highest watermark, and everything that any row names above it.
+    pub(crate) fn checkpoint(&self, breach: Option<DisabledRule>) -> Option<(u64, BTreeSet<u64>)> {
         let states = || self.lanes.values().filter_map(|row| row.state.as_ref());
         let watermark = states().map(|(w, _)| *w).max()?;
         let mut above = BTreeSet::new();
-        if breach != Some(Breach::WatermarkAlone) {
+        if breach != Some(DisabledRule::WatermarkAlone) {
             above.extend(states().flat_map(|(_, a)| a).filter(|n| **n > watermark));
         }
         Some((watermark, above))

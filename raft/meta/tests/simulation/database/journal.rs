@@ -1,8 +1,8 @@
-//! The records of a run of verification.
+//! Models the journal of a verification run.
 
 use std::collections::BTreeSet;
 
-/// What is written into a journal, one in a transaction.
+/// A journal entry; each is written in its own transaction.
 #[derive(Clone, Debug)]
 pub(crate) enum Note {
     /// Keys whose rows differed when they were read.
@@ -17,7 +17,7 @@ pub(crate) enum Note {
     Result(BTreeSet<u64>),
 }
 
-/// What a run has noted.
+/// The journal of one verification run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
     pub(crate) chunks: BTreeSet<u64>,

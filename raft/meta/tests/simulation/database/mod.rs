@@ -1,5 +1,5 @@
-//! A source that is written to, and a destination that keeps fences, positions, receipts and the records of
-//! verification.
+//! Models the databases: a source that takes writes, and a destination that stores fences, positions, chunk checkpoints
+//! and verification journals.
 //!
 //! Transaction `n` of the source sets row `n mod KEYS` of a table with a key to `n`; every third also adds a row `n` to a
 //! table without one. Rows from `KEYS` on never change. The destination checks with every commit what must hold: it
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_types::ComponentKind;
 
-use crate::simulation::breach::Breach;
+use crate::simulation::breach::DisabledRule;
 
 use fences::Fences;
 pub(crate) use journal::{Journal, Note};
@@ -28,17 +28,17 @@ pub(crate) const CHUNKS: u64 = 4;
 /// Every such transaction adds a row to the table without a key.
 pub(crate) const KEYLESS: u64 = 3;
 
-/// What must never happen, in words.
+/// The description of a violated invariant.
 pub(crate) type Violation = String;
 
-/// The rows of a source: the number of its last transaction says everything.
+/// A model source, whose rows follow from the number of its last transaction.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Source {
     pub(crate) end: u64,
 }
 
 impl Source {
-    /// The value of a row with a key behind transaction `n`: the last one up to `n` that set it; 0: none.
+    /// The value of a keyed row after transaction `n`: the last transaction up to `n` that set it; 0: none.
     pub(crate) fn value(key: u64, n: u64) -> u64 {
         if key >= KEYS {
             return 1_000_000 + key;
@@ -58,7 +58,7 @@ impl Source {
     }
 }
 
-/// What a transaction of a component does.
+/// The effect of a component's transaction at the destination.
 #[derive(Clone, Debug)]
 pub(crate) enum Effect {
     /// Rows that were read, and the receipt. The last chunk holds the rows without a key up to `snapshot`.
@@ -72,7 +72,7 @@ pub(crate) enum Effect {
         numbers: Vec<u64>,
         safe_until: u64,
         snapshot: u64,
-        /// What the lane knows to be applied without a gap, and what it names above that.
+        /// The lane's gapless watermark, and the applied transactions above it.
         watermark: u64,
         above: BTreeSet<u64>,
     },
@@ -80,9 +80,9 @@ pub(crate) enum Effect {
     Note { run: u64, note: Note },
 }
 
-/// A request.
+/// A request to a destination.
 #[derive(Clone, Debug)]
-pub(crate) enum Op {
+pub(crate) enum DestinationRequest {
     /// For so many lanes.
     Claim {
         lanes: u64,
@@ -99,9 +99,9 @@ pub(crate) enum Op {
     },
 }
 
-/// Its answer.
+/// A destination's response.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum DestinationResponse {
     Claimed {
         claim: u64,
         checkpoint: Option<(u64, BTreeSet<u64>)>,
@@ -112,14 +112,14 @@ pub(crate) enum Answer {
     Fenced,
     Rows {
         rows: BTreeMap<u64, u64>,
-        /// What is applied without a gap.
+        /// The position up to which all transactions are applied.
         watermark: Option<u64>,
     },
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Destination {
-    breach: Option<Breach>,
+    breach: Option<DisabledRule>,
     fences: BTreeMap<ComponentKind, Fences>,
     /// The highest epoch that ever claimed, kept apart from the fences.
     claimed: BTreeMap<ComponentKind, u64>,
@@ -134,7 +134,7 @@ pub(crate) struct Destination {
 }
 
 impl Destination {
-    pub(crate) fn new(breach: Option<Breach>) -> Self {
+    pub(crate) fn new(breach: Option<DisabledRule>) -> Self {
         Self {
             breach,
             fences: BTreeMap::new(),
@@ -149,38 +149,43 @@ impl Destination {
     }
 
     /// Carries out a request in one transaction.
-    pub(crate) fn execute(&mut self, kind: ComponentKind, epoch: u64, op: Op) -> Result<Answer, Violation> {
-        let watched = self.breach != Some(Breach::FenceUnwatched);
-        let guarded = watched && self.breach != Some(Breach::Fence);
+    pub(crate) fn execute(
+        &mut self,
+        kind: ComponentKind,
+        epoch: u64,
+        op: DestinationRequest,
+    ) -> Result<DestinationResponse, Violation> {
+        let watched = self.breach != Some(DisabledRule::FenceUnwatched);
+        let guarded = watched && self.breach != Some(DisabledRule::Fence);
         let fences = self.fences.entry(kind).or_default();
         match op {
-            Op::Read { run, keys } => {
+            DestinationRequest::Read { run, keys } => {
                 self.latest = self.latest.max(Some(run));
                 let sync = self.fences.get(&ComponentKind::IncrSync);
-                Ok(Answer::Rows {
+                Ok(DestinationResponse::Rows {
                     rows: keys.into_iter().map(|key| (key, self.rows.keyed(key))).collect(),
                     watermark: sync.and_then(|f| f.checkpoint(self.breach)).map(|(w, _)| w),
                 })
             }
-            Op::Claim { lanes } => {
+            DestinationRequest::Claim { lanes } => {
                 let Some(claim) = fences.claim(epoch, lanes, guarded, self.breach) else {
                     self.refused += 1;
-                    return Ok(Answer::Fenced);
+                    return Ok(DestinationResponse::Fenced);
                 };
                 let checkpoint = fences.checkpoint(self.breach);
                 let highest = self.claimed.entry(kind).or_default();
                 *highest = epoch.max(*highest);
-                Ok(Answer::Claimed {
+                Ok(DestinationResponse::Claimed {
                     claim,
                     checkpoint,
                     receipts: self.receipts.clone(),
                     journals: self.journals.clone(),
                 })
             }
-            Op::Write { claim, lane, effect } => {
+            DestinationRequest::Write { claim, lane, effect } => {
                 if guarded && !fences.allow(lane, epoch, claim) {
                     self.refused += 1;
-                    return Ok(Answer::Fenced);
+                    return Ok(DestinationResponse::Fenced);
                 }
                 let highest = self.claimed.get(&kind).copied().unwrap_or_default();
                 if watched && epoch < highest {
@@ -189,7 +194,7 @@ impl Destination {
                     ));
                 }
                 self.commit(kind, lane, effect)?;
-                Ok(Answer::Written)
+                Ok(DestinationResponse::Written)
             }
         }
     }
@@ -266,12 +271,12 @@ impl Destination {
         self.compared.entry(run).or_default().insert(chunk);
     }
 
-    /// Whether a verification has begun and not told its result.
+    /// Whether a verification has begun and not reported its result.
     pub(crate) fn is_verifying(&self) -> bool {
         self.latest.is_some_and(|run| !self.has_result(run))
     }
 
-    /// Whether this run of verification has told its result.
+    /// Whether this verification run has reported its result.
     pub(crate) fn has_result(&self, run: u64) -> bool {
         self.journals.get(&run).is_some_and(|j| j.result.is_some())
     }

@@ -1,22 +1,22 @@
-//! The rows of a destination, and what must be true of them.
+//! Models the rows of a destination and checks their invariants.
 
 use std::collections::BTreeSet;
 
 use super::{KEYLESS, KEYS, ROWS, Source, Violation};
 
-/// See the module.
+/// The rows of a destination, and the transactions applied to them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rows {
     keyed: Vec<u64>,
     /// How often each row of the table without a key is there.
     keyless: Vec<u8>,
-    /// Behind which transaction the first owner began.
+    /// The transaction after which the first owner began.
     start: Option<u64>,
-    /// Which transactions behind that were applied.
+    /// Which later transactions were applied.
     applied: Vec<bool>,
     /// Everything up to this one was applied.
     low: u64,
-    /// Rows that somebody spoiled behind everybody's back.
+    /// Rows that were corrupted outside replication.
     damaged: BTreeSet<u64>,
 }
 
@@ -57,7 +57,7 @@ impl Rows {
         n <= self.low || self.applied.get(at(n)).copied().unwrap_or_default()
     }
 
-    /// What is applied without a gap, and the last that is applied.
+    /// The gapless watermark, and the last applied transaction.
     pub(crate) fn applied(&self) -> (u64, u64) {
         (
             self.low,

@@ -1,12 +1,12 @@
-//! A Store.
+//! Simulates the Store, which captures the source's log.
 
 use oms_proto::meta::ProjectRecord;
 use oms_types::ComponentKind;
 
-use super::{Surroundings, Worker, facts, number};
+use super::{Worker, WorkerContext, facts, number};
 
 impl Worker {
-    pub(super) fn capture(&mut self, record: &ProjectRecord, s: &mut Surroundings<'_>) {
+    pub(super) fn capture(&mut self, record: &ProjectRecord, s: &mut WorkerContext<'_>) {
         let Some(end) = s.source else {
             self.trouble_since.get_or_insert(s.now_us);
             return;
@@ -15,7 +15,7 @@ impl Worker {
         let recorded = facts(record, ComponentKind::Store).store_start;
         let applied = facts(record, ComponentKind::IncrSync).applied;
         let needed = number(&applied).or(number(&recorded));
-        // What an earlier run left here may begin behind what is needed: its start was never reported.
+        // An earlier run's log may begin after the needed position: its start was never reported.
         if let (Some((from, _)), Some(needed)) = (*s.disk, needed)
             && from > needed
         {

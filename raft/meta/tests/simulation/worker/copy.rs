@@ -1,15 +1,15 @@
-//! A full import.
+//! Simulates a full import.
 
 use oms_proto::{
     meta::{ComponentFacts, QualifiedName, SnapshotPosition},
     v1::ComponentState,
 };
 
-use super::{Phase, Surroundings, Worker};
+use super::{Phase, Worker, WorkerContext};
 use crate::simulation::database::{CHUNKS, Effect, Source};
 
 impl Worker {
-    pub(super) fn copy(&mut self, s: &mut Surroundings<'_>) -> Option<Effect> {
+    pub(super) fn copy(&mut self, s: &mut WorkerContext<'_>) -> Option<Effect> {
         let Some(end) = s.source else {
             self.trouble_since.get_or_insert(s.now_us);
             return None;

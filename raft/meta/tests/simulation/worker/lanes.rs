@@ -1,14 +1,14 @@
-//! An incremental synchronization on several lanes.
+//! Simulates incremental synchronization on several lanes.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use oms_proto::meta::ProjectRecord;
 use oms_types::ComponentKind;
 
-use super::{Surroundings, Worker, facts, number};
+use super::{Worker, WorkerContext, facts, number};
 use crate::simulation::{
-    breach::Breach,
-    database::{Effect, Op, Source, Violation},
+    breach::DisabledRule,
+    database::{DestinationRequest, Effect, Source, Violation},
 };
 
 /// Transactions that may be placed ahead of the watermark.
@@ -19,12 +19,12 @@ const BATCH: usize = 3;
 #[derive(Clone, Debug, Default)]
 struct Lane {
     outstanding: Option<(u64, i64)>,
-    /// What the outstanding request applies.
+    /// The transactions of the outstanding request.
     batch: Vec<u64>,
     /// The watermark that it writes with that.
     marks: u64,
     queue: VecDeque<u64>,
-    /// What its row names above the watermark.
+    /// The transactions that its row lists above the watermark.
     above: BTreeSet<u64>,
 }
 
@@ -37,7 +37,7 @@ impl Lane {
     }
 }
 
-/// See the module.
+/// The lanes of an incremental synchronization, with their shared watermark.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lanes {
     lanes: Vec<Lane>,
@@ -80,14 +80,14 @@ impl Lanes {
     }
 
     /// Nobody knows any more which lane applied what: each names all of it.
-    fn begin(&mut self, start: u64, breach: Option<Breach>) {
+    fn begin(&mut self, start: u64, breach: Option<DisabledRule>) {
         let (watermark, above) = self.found.take().unwrap_or((start, BTreeSet::new()));
         self.watermark = Some(watermark);
         self.durable = watermark;
         self.next = watermark + 1;
         self.active = 1;
         for (at, lane) in self.lanes.iter_mut().enumerate() {
-            if breach != Some(Breach::ForgetfulLane) || at == 0 {
+            if breach != Some(DisabledRule::ForgetfulLane) || at == 0 {
                 lane.above.clone_from(&above);
             }
         }
@@ -105,7 +105,7 @@ impl Lanes {
         self.settle();
     }
 
-    /// Moves the watermark over what is applied behind it, as far as the log was read again.
+    /// Advances the watermark over the transactions applied after it, as far as the log was read again.
     fn settle(&mut self) {
         if let Some(watermark) = self.watermark.as_mut() {
             while *watermark + 1 < self.next && self.above.remove(&(*watermark + 1)) {
@@ -120,7 +120,7 @@ impl Lanes {
     }
 
     /// Gives transactions to lanes in the order of the log, as long as it is clear to which.
-    fn place(&mut self, watermark: u64, upto: u64, s: &mut Surroundings<'_>) {
+    fn place(&mut self, watermark: u64, upto: u64, s: &mut WorkerContext<'_>) {
         while self.next <= upto.min(watermark + WINDOW) {
             let n = self.next;
             if !self.above.contains(&n) {
@@ -146,8 +146,8 @@ impl Worker {
         &mut self,
         claim: u64,
         record: &ProjectRecord,
-        s: &mut Surroundings<'_>,
-    ) -> Result<Vec<(u64, Op)>, Violation> {
+        s: &mut WorkerContext<'_>,
+    ) -> Result<Vec<(u64, DestinationRequest)>, Violation> {
         let import = facts(record, ComponentKind::FullImport);
         let start = number(&facts(record, ComponentKind::Store).store_start);
         let snapshot = import.snapshots.first().and_then(|p| number(&p.position));
@@ -176,9 +176,9 @@ impl Worker {
             }
             return Ok(Vec::new());
         }
-        // A Store that is begun anew begins here: not behind what the next claim finds.
+        // A recreated Store starts here: not after what the next claim finds.
         let told = match s.breach {
-            Some(Breach::HastyNote) => watermark,
+            Some(DisabledRule::HastyNote) => watermark,
             _ => self.lanes.durable,
         };
         self.report.1.applied = told.to_string();
@@ -215,7 +215,7 @@ impl Worker {
                 above: lane.above.clone(),
             };
             let lane = at as u64;
-            requests.push((self.sent, Op::Write { claim, lane, effect }));
+            requests.push((self.sent, DestinationRequest::Write { claim, lane, effect }));
         }
         Ok(requests)
     }

@@ -1,4 +1,4 @@
-//! A component as its owner runs it: asks, waits for the answer, gives up on a connection that says nothing.
+//! Simulates a running component: it sends a request, waits for the response, and times out on a silent connection.
 
 mod capture;
 mod copy;
@@ -15,33 +15,33 @@ use oms_proto::{
 use oms_types::{ComponentKind, codes};
 
 use crate::simulation::{
-    breach::Breach,
-    database::{Answer, Effect, Op, Violation},
+    breach::DisabledRule,
+    database::{DestinationRequest, DestinationResponse, Effect, Violation},
     random::Random,
 };
 
 use lanes::Lanes;
-use verify::Verifying;
+use verify::VerificationRun;
 
 /// A request without an answer for this long is lost, and the connection with it.
 const TIMEOUT_US: i64 = 1_500_000;
 /// Lanes that an owner may use.
-const MOST_LANES: u64 = 4;
+const MAX_LANES: u64 = 4;
 
-/// What a worker sees of the world while it is at work.
-pub(crate) struct Surroundings<'a> {
+/// The part of the simulation that a worker can access during a tick.
+pub(crate) struct WorkerContext<'a> {
     pub(crate) state: &'a MetaState,
     /// By the node's own clock.
     pub(crate) now_us: i64,
     /// The end of the source's log; `None`: it cannot be reached.
     pub(crate) source: Option<u64>,
-    /// What this node's Store has on disk: behind the first, up to the second.
+    /// The range of this node's Store on disk: after the first number, up to the second.
     pub(crate) disk: &'a mut Option<(u64, u64)>,
-    /// The same of the Store's owner; `None`: it cannot be reached.
+    /// The range on the node that owns the Store; `None`: it cannot be reached.
     pub(crate) store: Option<(u64, u64)>,
     /// Whether this epoch is the latest that is committed, which the node itself cannot know.
     pub(crate) current: bool,
-    pub(crate) breach: Option<Breach>,
+    pub(crate) breach: Option<DisabledRule>,
     pub(crate) random: &'a mut Random,
 }
 
@@ -53,7 +53,7 @@ enum Phase {
     Done,
 }
 
-/// See the module.
+/// One run of a component on a node, under one epoch.
 #[derive(Clone, Debug)]
 pub(crate) struct Worker {
     pub(crate) project: usize,
@@ -64,11 +64,11 @@ pub(crate) struct Worker {
     /// Number of the request that is no lane's, and when it was sent.
     outstanding: Option<(u64, i64)>,
     sent: u64,
-    /// What the outstanding request does, once it is known to have worked.
+    /// The effect of the outstanding request, once it is known to have succeeded.
     writing: Option<Effect>,
     receipts: BTreeMap<u64, u64>,
     lanes: Lanes,
-    verifying: Verifying,
+    verifying: VerificationRun,
     /// The run of verification that it was started for.
     run: Option<u64>,
     /// Since when nothing works.
@@ -104,7 +104,7 @@ impl Worker {
             writing: None,
             receipts: BTreeMap::new(),
             lanes: Lanes::default(),
-            verifying: Verifying::default(),
+            verifying: VerificationRun::default(),
             run: None,
             trouble_since: None,
             report: (ComponentState::Running, ComponentFacts::default()),
@@ -124,24 +124,27 @@ impl Worker {
         self.failed = true;
     }
 
-    /// It is to use another number of lanes: it claims anew.
+    /// Changes the number of lanes, which takes a new claim.
     pub(crate) fn resize(&mut self) {
         if matches!(self.phase, Phase::Claimed(_)) {
             self.reconnect();
         }
     }
 
-    /// Whether what was sent was carried out is not known. The claim will tell.
+    /// The outcome of the request is unknown until the next claim.
     fn reconnect(&mut self) {
         self.outstanding = None;
         self.writing = None;
         self.phase = Phase::Start;
         self.lanes = Lanes::default();
-        self.verifying = Verifying::default();
+        self.verifying = VerificationRun::default();
     }
 
     /// One step; the requests that it makes.
-    pub(crate) fn step(&mut self, s: &mut Surroundings<'_>) -> Result<Vec<(u64, Op)>, Violation> {
+    pub(crate) fn step(
+        &mut self,
+        s: &mut WorkerContext<'_>,
+    ) -> Result<Vec<(u64, DestinationRequest)>, Violation> {
         if self.failed || self.fenced.is_some() || matches!(self.phase, Phase::Done) {
             return Ok(Vec::new());
         }
@@ -177,11 +180,11 @@ impl Worker {
                 match self.phase {
                     Phase::Start => {
                         let lanes = match self.kind {
-                            ComponentKind::IncrSync => s.random.within(1, MOST_LANES),
+                            ComponentKind::IncrSync => s.random.within(1, MAX_LANES),
                             _ => 1,
                         };
                         self.lanes = Lanes::new(lanes);
-                        Ok(vec![self.ask(Op::Claim { lanes }, s.now_us)])
+                        Ok(vec![self.ask(DestinationRequest::Claim { lanes }, s.now_us)])
                     }
                     Phase::Claimed(claim) if self.kind == ComponentKind::IncrSync => {
                         self.apply(claim, record, s)
@@ -201,23 +204,23 @@ impl Worker {
         }
     }
 
-    fn ask(&mut self, op: Op, now_us: i64) -> (u64, Op) {
+    fn ask(&mut self, op: DestinationRequest, now_us: i64) -> (u64, DestinationRequest) {
         self.sent += 1;
         self.outstanding = Some((self.sent, now_us));
         (self.sent, op)
     }
 
-    fn write(&mut self, claim: u64, effect: Option<Effect>, now_us: i64) -> Vec<(u64, Op)> {
+    fn write(&mut self, claim: u64, effect: Option<Effect>, now_us: i64) -> Vec<(u64, DestinationRequest)> {
         let Some(effect) = effect else {
             return Vec::new();
         };
         self.writing = Some(effect.clone());
         let lane = 0;
-        vec![self.ask(Op::Write { claim, lane, effect }, now_us)]
+        vec![self.ask(DestinationRequest::Write { claim, lane, effect }, now_us)]
     }
 
     /// The answer to a request.
-    pub(crate) fn answered(&mut self, request: u64, answer: Answer, now_us: i64) {
+    pub(crate) fn answered(&mut self, request: u64, answer: DestinationResponse, now_us: i64) {
         let mine = self.outstanding.is_some_and(|(number, _)| number == request);
         if !mine && !self.lanes.waits_for(request) {
             return;
@@ -227,10 +230,10 @@ impl Worker {
         }
         self.trouble_since = None;
         match answer {
-            Answer::Fenced => {
+            DestinationResponse::Fenced => {
                 self.fenced = Some(now_us);
             }
-            Answer::Claimed {
+            DestinationResponse::Claimed {
                 claim,
                 checkpoint,
                 receipts,
@@ -241,11 +244,11 @@ impl Worker {
                 self.lanes.take_up(checkpoint);
                 self.verifying.take_up(journals);
             }
-            Answer::Rows { rows, watermark } => {
+            DestinationResponse::Rows { rows, watermark } => {
                 self.compared = self.verifying.read(rows, watermark);
             }
-            Answer::Written if !mine => self.lanes.written(request),
-            Answer::Written => match self.writing.take() {
+            DestinationResponse::Written if !mine => self.lanes.written(request),
+            DestinationResponse::Written => match self.writing.take() {
                 Some(Effect::Chunk { chunk, snapshot, .. }) => {
                     self.receipts.insert(chunk, snapshot);
                 }
@@ -255,7 +258,7 @@ impl Worker {
         }
     }
 
-    /// What the metadata do not say yet, if anything.
+    /// The report that the metadata still lacks, if any.
     pub(crate) fn news(&self, state: &MetaState) -> Option<ReportComponent> {
         if self.fenced.is_some() {
             return None;

@@ -1,13 +1,13 @@
-//! A full verification: chunks, candidates, rounds behind a barrier, and a journal of all that.
+//! Simulates a full verification: chunks, candidates, re-checks after a barrier, and their journal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_proto::{meta::ProjectRecord, v1::ComponentState};
 
-use super::{Phase, Surroundings, Worker};
+use super::{Phase, Worker, WorkerContext};
 use crate::simulation::{
-    breach::Breach,
-    database::{CHUNKS, Effect, Journal, Note, Op, ROWS, Source},
+    breach::DisabledRule,
+    database::{CHUNKS, DestinationRequest, Effect, Journal, Note, ROWS, Source},
 };
 
 /// Rounds in a row that must prove a difference.
@@ -32,9 +32,9 @@ enum Stage {
     Decide { end: u64, rows: BTreeMap<u64, u64> },
 }
 
-/// See the module.
+/// The state of a simulated verification.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Verifying {
+pub(super) struct VerificationRun {
     journals: BTreeMap<u64, Journal>,
     run: Option<u64>,
     journal: Journal,
@@ -44,15 +44,17 @@ pub(super) struct Verifying {
     proven: BTreeSet<u64>,
 }
 
-impl Verifying {
+impl VerificationRun {
     pub(super) fn take_up(&mut self, journals: BTreeMap<u64, Journal>) {
         self.journals = journals;
     }
 
-    fn begin(&mut self, run: u64, breach: Option<Breach>) {
+    fn begin(&mut self, run: u64, breach: Option<DisabledRule>) {
         if self.run != Some(run) {
             self.journal = match breach {
-                Some(Breach::FormerJournal) => self.journals.values().next().cloned().unwrap_or_default(),
+                Some(DisabledRule::FormerJournal) => {
+                    self.journals.values().next().cloned().unwrap_or_default()
+                }
                 _ => self.journals.get(&run).cloned().unwrap_or_default(),
             };
             self.run = Some(run);
@@ -109,29 +111,29 @@ impl Verifying {
         }
     }
 
-    /// What a chunk leaves behind: first its candidates, then that it was compared.
-    fn note_chunk(&mut self, chunk: u64, candidates: BTreeSet<u64>, breach: Option<Breach>) -> Note {
+    /// The next journal entry for a chunk: first its candidates, then that it was compared.
+    fn note_chunk(&mut self, chunk: u64, candidates: BTreeSet<u64>, breach: Option<DisabledRule>) -> Note {
         let done = Note::Chunk(chunk);
         if candidates.is_empty() {
             return done;
         }
         let candidates = Note::Candidates(candidates);
         let (first, then) = match breach {
-            Some(Breach::ChunkBeforeCandidates) => (done, candidates),
+            Some(DisabledRule::ChunkBeforeCandidates) => (done, candidates),
             _ => (candidates, done),
         };
         self.stage = Stage::Rest(then);
         first
     }
 
-    /// What a re-check leaves behind: first what it proved, then that no candidate is left.
-    fn note_end(&mut self, breach: Option<Breach>) -> Note {
+    /// The next journal entry for a re-check: first what it proved, then that no candidate is left.
+    fn note_end(&mut self, breach: Option<DisabledRule>) -> Note {
         let found = std::mem::take(&mut self.proven);
         if found.is_empty() {
             return Note::Drained;
         }
         let found = Note::Found(found);
-        if breach == Some(Breach::DrainBeforeFound) {
+        if breach == Some(DisabledRule::DrainBeforeFound) {
             self.stage = Stage::Rest(found);
             Note::Drained
         } else {
@@ -146,8 +148,8 @@ impl Worker {
         &mut self,
         claim: u64,
         record: &ProjectRecord,
-        s: &mut Surroundings<'_>,
-    ) -> Vec<(u64, Op)> {
+        s: &mut WorkerContext<'_>,
+    ) -> Vec<(u64, DestinationRequest)> {
         let run = *self.run.get_or_insert(record.verify_run.into());
         let Some(end) = s.source else {
             self.trouble_since.get_or_insert(s.now_us);
@@ -160,7 +162,7 @@ impl Worker {
                 Some(chunk) => {
                     v.stage = Stage::Scan { chunk, end };
                     let keys = Source::keys(chunk).collect();
-                    return vec![self.ask(Op::Read { run, keys }, s.now_us)];
+                    return vec![self.ask(DestinationRequest::Read { run, keys }, s.now_us)];
                 }
                 None if !v.journal.candidates.is_empty() => {
                     if v.left.is_empty() && v.proven.is_empty() {
@@ -192,7 +194,7 @@ impl Worker {
                     _ => (0..ROWS).filter(|key| v.left.contains_key(key)).collect(),
                 };
                 v.stage = waiting;
-                return vec![self.ask(Op::Read { run, keys }, s.now_us)];
+                return vec![self.ask(DestinationRequest::Read { run, keys }, s.now_us)];
             }
         };
         self.write(claim, Some(Effect::Note { run, note }), s.now_us)

@@ -1,4 +1,4 @@
-//! What a node does with what it knows: it runs what the metadata give it, as long as it has a lease.
+//! Simulates the node agent, which runs the assigned components while the node holds its lease.
 
 use std::collections::BTreeSet;
 
@@ -10,16 +10,16 @@ use oms_proto::{
 use oms_types::ComponentKind;
 
 use super::{
-    World,
+    Simulation,
     wire::{Caller, Message},
 };
 use crate::simulation::{
-    breach::Breach,
+    breach::DisabledRule,
     database::Violation,
-    worker::{Surroundings, Worker},
+    worker::{Worker, WorkerContext},
 };
 
-impl World {
+impl Simulation {
     pub(super) fn act(&mut self, n: usize) -> Result<(), Violation> {
         if self.was_removed(n) {
             return self.end_process(n);
@@ -63,11 +63,11 @@ impl World {
             .known(n)
             .node(node.id)
             .is_some_and(|r| r.state() == NodeState::Removed);
-        let votes = self.breach != Some(Breach::EarlyEnd) && self.may_vote(n, node.id);
+        let votes = self.breach != Some(DisabledRule::EarlyEnd) && self.may_vote(n, node.id);
         removed && !votes && node.leading.is_none()
     }
 
-    /// A process ends for good, and the others can go on without it.
+    /// Ends a process permanently; the other nodes can continue without it.
     fn end_process(&mut self, n: usize) -> Result<(), Violation> {
         let node = &mut self.nodes[n];
         node.crash();
@@ -163,7 +163,7 @@ impl World {
             let latest = self.state().component(&worker.id, worker.kind);
             let current = latest.is_some_and(|c| c.epoch == worker.epoch);
             let mut disk = self.nodes[n].disk.get(&worker.project).copied();
-            let requests = worker.step(&mut Surroundings {
+            let requests = worker.step(&mut WorkerContext {
                 state: &state,
                 now_us: self.nodes[n].mono_us,
                 source,
@@ -197,7 +197,7 @@ impl World {
         Ok(())
     }
 
-    /// What the Store's owner has, if this node reaches it.
+    /// The log range at the Store's owner, if this node reaches it.
     fn store_of(&self, n: usize, worker: &Worker, state: &MetaState) -> Option<(u64, u64)> {
         if worker.kind != ComponentKind::IncrSync {
             return None;

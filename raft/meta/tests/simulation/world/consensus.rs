@@ -1,27 +1,27 @@
-//! Elections, replication and commits: Raft as every node sees it for itself.
+//! Simulates Raft on each node: elections, replication and commits.
 //!
-//! A leader's round is one moment: who hears it and is heard answers at once, over slow links only now and then. What
-//! matters are the logs, the terms and the sets of voters that each node goes by, and these are its own.
+//! A replication round takes no time: reachable followers answer at once, over slow links only now and then. Each node
+//! has its own log, term and set of voters.
 
 use std::collections::BTreeSet;
 
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::meta::{Command, command::Body};
 
-use super::World;
+use super::Simulation;
 use crate::simulation::{
-    breach::Breach,
+    breach::DisabledRule,
     database::Violation,
-    log::{Config, Entry},
+    log::{Entry, MemberConfig},
     node::LEASE_US,
 };
 
 /// A voter that heard a leader within this many ticks gives its vote to nobody.
-const LOYALTY: u64 = 5;
+const LEADER_STICKINESS_TICKS: u64 = 5;
 
-/// What came of a command.
+/// The outcome of a proposed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum ProposalOutcome {
     /// It is committed; the version or id that it gave.
     Done(u64),
     Refused(String),
@@ -29,7 +29,7 @@ pub(crate) enum Outcome {
     Unknown,
 }
 
-impl World {
+impl Simulation {
     /// The metadata that are committed.
     pub(crate) fn state(&self) -> &MetaState {
         &self.log.entry(self.committed).state
@@ -71,7 +71,7 @@ impl World {
     }
 
     /// Proposes a command to a node that believes to lead. Its clock is the command's.
-    pub(crate) fn commit(&mut self, leader: usize, body: MetaCommand) -> Result<Outcome, Violation> {
+    pub(crate) fn commit(&mut self, leader: usize, body: MetaCommand) -> Result<ProposalOutcome, Violation> {
         let now_ms = self.nodes[leader].wall_ms(self.tick);
         let mut state = self.end(leader).state.clone();
         let report = match &body {
@@ -89,7 +89,10 @@ impl World {
             body: Some(body),
         });
         if let Some(refusal) = reply.refusal {
-            return Ok(Outcome::Refused(format!("{}: {}", refusal.code, refusal.message)));
+            return Ok(ProposalOutcome::Refused(format!(
+                "{}: {}",
+                refusal.code, refusal.message
+            )));
         }
         let done = self.append(leader, None, Some(state), report)?;
         if done && let Some((failover, former)) = moved {
@@ -97,9 +100,9 @@ impl World {
             self.tally.moves += u64::from(!failover && former > 0);
         }
         Ok(if done {
-            Outcome::Done(reply.object_version)
+            ProposalOutcome::Done(reply.object_version)
         } else {
-            Outcome::Unknown
+            ProposalOutcome::Unknown
         })
     }
 
@@ -107,7 +110,7 @@ impl World {
     pub(super) fn append(
         &mut self,
         leader: usize,
-        config: Option<Config>,
+        config: Option<MemberConfig>,
         state: Option<MetaState>,
         report: Option<Box<oms_proto::meta::ReportComponent>>,
     ) -> Result<bool, Violation> {
@@ -162,9 +165,10 @@ impl World {
             if !self.nodes[m].acts(tick) || !self.passes(n, m) {
                 continue;
             }
-            let new = self.breach == Some(Breach::ShortLogs) || self.log.is_as_new(last, self.nodes[m].last);
+            let new =
+                self.breach == Some(DisabledRule::ShortLogs) || self.log.is_as_new(last, self.nodes[m].last);
             let voter = &mut self.nodes[m];
-            if voter.heard_at + LOYALTY > tick {
+            if voter.heard_at + LEADER_STICKINESS_TICKS > tick {
                 continue;
             }
             voter.enter(term);

@@ -1,28 +1,28 @@
-//! The leader's care for who takes part in consensus, as the daemon does it.
+//! Simulates the leader's loop that manages Raft membership.
 
 use std::collections::BTreeSet;
 
 use oms_meta::{Liveness, MetaState, RaftMembers, VoterChange};
 use oms_proto::v1::NodeState;
 
-use super::World;
+use super::Simulation;
 use crate::simulation::{
-    breach::Breach,
+    breach::DisabledRule,
     database::Violation,
-    log::{Config, is_majority},
+    log::{MemberConfig, is_majority},
 };
 
 /// A learner that lacks more entries than this is not made a voter yet.
-const LATE: u64 = 20;
-/// Who has not answered for this many ticks is known to be away: the time until a node counts as lost, the latest packets, and
+const MAX_LEARNER_LAG: u64 = 20;
+/// A node that has not answered for this many ticks is known to be down: the time until a node counts as lost, the latest packets, and
 /// a clock that is slow.
-const AWAY: u64 = 100;
-/// Who handed over does not stand for election for so many ticks: the others are sooner.
-const HANDED_OVER: u64 = 30;
-/// Whom it handed over to stands as soon as nobody refuses another leader any more.
-const STANDS: u64 = 6;
+const LOST_AFTER_TICKS: u64 = 100;
+/// A node that has handed over does not stand for election for this many ticks, so that others come first.
+const HANDOVER_SILENCE_TICKS: u64 = 30;
+/// The successor stands after this many ticks, as soon as no voter refuses another leader.
+const SUCCESSOR_DELAY_TICKS: u64 = 6;
 
-impl World {
+impl Simulation {
     /// One step towards the members that there should be, if a leader is not busy with the last one.
     pub(super) fn care(&mut self, l: usize) -> Result<(), Violation> {
         if self.tick % 3 != l as u64 % 3 || self.nodes[l].last != self.nodes[l].commit {
@@ -52,12 +52,12 @@ impl World {
             return self.append(l, Some(next), None, None).map(|_| ());
         }
         let mut view = self.nodes[l].view(members.iter().copied());
-        if self.breach == Some(Breach::BlindVoters) {
+        if self.breach == Some(DisabledRule::BlindVoters) {
             for node in view.nodes.values_mut() {
                 node.liveness = Liveness::Alive;
             }
         }
-        if self.breach == Some(Breach::OneStep) {
+        if self.breach == Some(DisabledRule::OneStep) {
             // Nor is the only vote kept for the leader: between sets that it is in, one step is seldom noticed.
             let me = self.nodes[l].id;
             let fits =
@@ -66,7 +66,7 @@ impl World {
             view.me = other.copied().unwrap_or(me);
         }
         let (voters, former) = match &config.sets[..] {
-            _ if self.breach == Some(Breach::HalfwayUnseen) => {
+            _ if self.breach == Some(DisabledRule::HalfwayUnseen) => {
                 (config.sets.iter().flatten().copied().collect(), Vec::new())
             }
             [former @ .., voters] => (voters.clone(), former.to_vec()),
@@ -82,15 +82,15 @@ impl World {
                 let end = self.end(l).index;
                 let late = |id: &u64| {
                     let log = self.place_of(*id).map_or(0, |n| self.end(n).index);
-                    !config.votes(*id) && log + LATE < end
+                    !config.votes(*id) && log + MAX_LEARNER_LAG < end
                 };
-                if voters.iter().any(late) && self.breach != Some(Breach::BlindVoters) {
+                if voters.iter().any(late) && self.breach != Some(DisabledRule::BlindVoters) {
                     return Ok(());
                 }
                 self.can_agree(l, &voters)?;
                 self.tally.halfway += u64::from(config.sets.len() > 1);
                 let last = config.sets.last().cloned().unwrap_or_default();
-                let direct = config.sets.contains(&voters) || self.breach == Some(Breach::OneStep);
+                let direct = config.sets.contains(&voters) || self.breach == Some(DisabledRule::OneStep);
                 let sets = if direct { vec![voters] } else { vec![last, voters] };
                 self.change(l, &config, sets)
             }
@@ -104,8 +104,8 @@ impl World {
     }
 
     /// A leader that is to go hands over to a voter that is better and there, sooner or later.
-    fn resigns(&mut self, l: usize, state: &MetaState, config: &Config) -> bool {
-        if self.breach == Some(Breach::OneStep) {
+    fn resigns(&mut self, l: usize, state: &MetaState, config: &MemberConfig) -> bool {
+        if self.breach == Some(DisabledRule::OneStep) {
             return false;
         }
         let rank = |id: u64| match state.node(id).map(|n| n.state()) {
@@ -131,15 +131,15 @@ impl World {
         }
         let leader = &mut self.nodes[l];
         (leader.leading, leader.leader) = (None, None);
-        (leader.heard_at, leader.patience) = (tick, HANDED_OVER);
+        (leader.heard_at, leader.patience) = (tick, HANDOVER_SILENCE_TICKS);
         let next = &mut self.nodes[next];
-        (next.heard_at, next.patience) = (tick, STANDS);
+        (next.heard_at, next.patience) = (tick, SUCCESSOR_DELAY_TICKS);
         true
     }
 
-    fn change(&mut self, l: usize, now: &Config, sets: Vec<BTreeSet<u64>>) -> Result<(), Violation> {
+    fn change(&mut self, l: usize, now: &MemberConfig, sets: Vec<BTreeSet<u64>>) -> Result<(), Violation> {
         let goal = sets.last().cloned();
-        let mut next = Config {
+        let mut next = MemberConfig {
             sets,
             learners: BTreeSet::new(),
         };
@@ -158,7 +158,7 @@ impl World {
         };
         let there = |id: u64| {
             let at = leading.answered.get(&id).copied().unwrap_or(leading.elected);
-            id == self.nodes[l].id || at + AWAY > self.tick
+            id == self.nodes[l].id || at + LOST_AFTER_TICKS > self.tick
         };
         if is_majority(voters, there) {
             Ok(())

@@ -1,4 +1,4 @@
-//! Everything there is, and what happens in one tick.
+//! The whole simulated system, and its advance by one tick.
 
 mod agent;
 mod consensus;
@@ -14,21 +14,21 @@ use oms_meta::{Liveness, MetaState, SchedulePolicy, VoterPolicy};
 use oms_types::ComponentKind;
 
 use crate::simulation::{
-    breach::Breach,
+    breach::DisabledRule,
     database::{Destination, KEYS, ROWS, Source, Violation},
-    log::{Config, Log},
+    log::{Log, MemberConfig},
     node::Node,
     random::Random,
-    rules::Rules,
+    rules::InvariantChecker,
 };
 
-pub(crate) use consensus::Outcome;
-pub(crate) use tally::Tally;
+pub(crate) use consensus::ProposalOutcome;
+pub(crate) use tally::EventCounts;
 use wire::Message;
 
-pub(crate) struct World {
+pub(crate) struct Simulation {
     pub(crate) random: Random,
-    pub(crate) breach: Option<Breach>,
+    pub(crate) breach: Option<DisabledRule>,
     pub(crate) tick: u64,
     pub(crate) nodes: Vec<Node>,
     pub(crate) log: Log,
@@ -38,12 +38,12 @@ pub(crate) struct World {
     pub(crate) cut: BTreeSet<(usize, usize)>,
     /// Links that are slow, each in one direction, by so many ticks.
     pub(crate) slow: BTreeMap<(usize, usize), u64>,
-    /// The same between nodes and databases; true: towards the database.
+    /// Cut links between nodes and databases; true: towards the database.
     pub(crate) cut_database: BTreeSet<(usize, usize, bool)>,
     queue: BTreeMap<(u64, u64), Message>,
     messages: u64,
     pub(crate) databases: Vec<(Source, Destination)>,
-    rules: Rules,
+    rules: InvariantChecker,
     policy: SchedulePolicy,
     voters: VoterPolicy,
     /// Draws what concerns quotas, where nodes have them.
@@ -51,13 +51,13 @@ pub(crate) struct World {
     pub(crate) writing: bool,
     /// When the last node was lost for good.
     pub(crate) lost_at: u64,
-    pub(crate) tally: Tally,
+    pub(crate) tally: EventCounts,
 }
 
-impl World {
+impl Simulation {
     pub(crate) fn new(
         random: Random,
-        breach: Option<Breach>,
+        breach: Option<DisabledRule>,
         state: MetaState,
         nodes: Vec<Node>,
         projects: usize,
@@ -67,7 +67,7 @@ impl World {
             .map(|_| (Source { end: 20 }, Destination::new(breach)))
             .collect();
         // The first node founded the cluster; the others are let in.
-        let founder = Config {
+        let founder = MemberConfig {
             sets: vec![BTreeSet::from([1])],
             learners: BTreeSet::new(),
         };
@@ -84,7 +84,7 @@ impl World {
             queue: BTreeMap::new(),
             messages: 0,
             databases,
-            rules: Rules::default(),
+            rules: InvariantChecker::default(),
             policy: SchedulePolicy {
                 residence_ms: 3_000,
                 rebalance_every_ms: 1_000,
@@ -95,7 +95,7 @@ impl World {
             quotas,
             writing: true,
             lost_at: 0,
-            tally: Tally::default(),
+            tally: EventCounts::default(),
         }
     }
 
@@ -108,7 +108,7 @@ impl World {
         project * 2 + usize::from(kind != ComponentKind::Store)
     }
 
-    /// One moment of the world.
+    /// Advances the simulation by one tick.
     pub(crate) fn advance(&mut self) -> Result<(), Violation> {
         self.tick += 1;
         for node in &mut self.nodes {
@@ -177,7 +177,7 @@ impl World {
         }
         let mut plan = self.policy.plan(&state, &view, node.wall_ms(self.tick));
         if self.quotas.is_some() {
-            if self.breach == Some(Breach::NoRoom) {
+            if self.breach == Some(DisabledRule::NoRoom) {
                 plan = room::without(plan);
             }
             self.tally.made_room += room::made(&plan);

@@ -1,12 +1,12 @@
-//! Whether all is well.
+//! Checks at the end of a simulation run that all projects have caught up and are verified.
 
 use oms_proto::v1::{ProjectState, StepKind, StepState};
 
-use super::{Tally, World};
+use super::{EventCounts, Simulation};
 use crate::simulation::database::Violation;
 
-impl World {
-    /// No step of verification is over before its run has told a result.
+impl Simulation {
+    /// Checks that no verification step ends before its run has reported a result.
     pub(super) fn verified(&self) -> Result<(), Violation> {
         for (project, (_, destination)) in self.databases.iter().enumerate() {
             let Some(record) = self.state().project(&Self::project_id(project)) else {
@@ -49,8 +49,8 @@ impl World {
             })
     }
 
-    /// What happened, at the end.
-    pub(crate) fn sum(&self) -> Tally {
+    /// The event counts of the finished run.
+    pub(crate) fn sum(&self) -> EventCounts {
         let mut tally = self.tally;
         for (_, destination) in &self.databases {
             tally.refused += destination.refused;
@@ -65,15 +65,15 @@ impl World {
         tally
     }
 
-    /// What stands in the way, for people.
+    /// Describes why the run has not caught up.
     pub(crate) fn stuck(&self) -> String {
-        let mut words = Vec::new();
+        let mut parts = Vec::new();
         for (project, (source, destination)) in self.databases.iter().enumerate() {
             let Some(record) = self.state().project(&Self::project_id(project)) else {
                 continue;
             };
             let p = record.public.as_ref().unwrap();
-            words.push(format!(
+            parts.push(format!(
                 "{} {:?}, {:?} of {}",
                 p.id,
                 p.state(),
@@ -89,18 +89,18 @@ impl World {
                     c.node,
                     c.epoch
                 );
-                words.push(format!("{at} {}", c.waiting));
+                parts.push(format!("{at} {}", c.waiting));
             }
         }
         let nodes = self
             .state()
             .nodes()
             .map(|n| format!("node {} {:?}", n.id, n.state()));
-        words.extend(nodes);
-        words.push(format!("members {:?}", self.log.entry(self.committed).config));
+        parts.extend(nodes);
+        parts.push(format!("members {:?}", self.log.entry(self.committed).config));
         for (n, node) in self.nodes.iter().enumerate() {
             let (end, committed) = (self.end(n), self.log.entry(self.committed));
-            words.push(format!(
+            parts.push(format!(
                 "process {} at {} is gone: {}, has {} of {}, term {}, leads {}, goes by {:?}, lease {}",
                 node.id,
                 node.mono_us,
@@ -112,9 +112,9 @@ impl World {
                 end.config.sets,
                 node.lease_until
             ));
-            words.extend(node.disk.iter().map(|(p, d)| format!("store {p} {d:?}")));
-            words.extend(node.workers.values().map(|w| format!("{w:?}")));
+            parts.extend(node.disk.iter().map(|(p, d)| format!("store {p} {d:?}")));
+            parts.extend(node.workers.values().map(|w| format!("{w:?}")));
         }
-        words.join("; ")
+        parts.join("; ")
     }
 }

@@ -1,4 +1,4 @@
-//! Quotas: what captures or applies changes never waits for a verification.
+//! Checks under node quotas that capturing or applying changes never waits for a verification.
 
 use oms_meta::{ClusterView, Liveness, MetaCommand, MetaState};
 use oms_proto::{
@@ -6,7 +6,7 @@ use oms_proto::{
     v1::{ComponentState, NodeState},
 };
 
-use super::World;
+use super::Simulation;
 use crate::simulation::{database::Violation, setup::quota_of};
 
 const VERIFICATION: &str = "full-verification";
@@ -28,7 +28,7 @@ pub(super) fn made(plan: &[MetaCommand]) -> u64 {
     given.count() as u64
 }
 
-/// The same plan by a scheduler that lets verifications run and the others wait.
+/// The plan of a scheduler that lets verifications run and the others wait.
 pub(super) fn without(plan: Vec<MetaCommand>) -> Vec<MetaCommand> {
     if made(&plan) == 0 {
         return plan;
@@ -45,7 +45,7 @@ pub(super) fn without(plan: Vec<MetaCommand>) -> Vec<MetaCommand> {
 
 /// Whether all that writes has its place, as far as verifications stand in the way: looked at where nothing is due.
 pub(super) fn given(state: &MetaState, view: &ClusterView) -> Result<(), Violation> {
-    // A leader that was not told of all nodes yet waits for their word.
+    // A leader that has not heard from all nodes yet waits for their heartbeats.
     if state
         .nodes()
         .any(|n| n.state() != NodeState::Removed && view.liveness(n.id) == Liveness::Unknown)
@@ -84,7 +84,7 @@ pub(super) fn given(state: &MetaState, view: &ClusterView) -> Result<(), Violati
     Ok(())
 }
 
-impl World {
+impl Simulation {
     /// Now and then somebody changes the quota of a node.
     pub(crate) fn squeeze(&mut self) -> Result<(), Violation> {
         let Some(mut quotas) = self.quotas.take() else {

@@ -1,8 +1,8 @@
-//! What happened, for people.
+//! Counts the events of simulation runs for the summary.
 
 /// Counts of one run or of many.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct EventCounts {
     pub(crate) failovers: u64,
     pub(crate) moves: u64,
     /// Commits and claims of former owners that were refused.
@@ -20,7 +20,7 @@ pub(crate) struct Tally {
     pub(crate) transactions: u64,
     /// Claims that found transactions above the watermark.
     pub(crate) gaps: u64,
-    /// Runs of verification that told a result.
+    /// Verification runs that reported a result.
     pub(crate) verified: u64,
     pub(crate) damaged: u64,
     pub(crate) faults: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Tally {
     pub(crate) made_room: u64,
 }
 
-impl Tally {
+impl EventCounts {
     pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             failovers: self.failovers + other.failovers,

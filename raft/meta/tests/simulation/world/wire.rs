@@ -1,16 +1,16 @@
-//! What travels between nodes and to databases, apart from consensus: late, and sometimes very late.
+//! Simulates the network for all messages but Raft's, with random delays.
 
 use oms_meta::MetaCommand;
 use oms_proto::{peer::Trouble, v1::NodeState};
 use oms_types::ComponentKind;
 
-use super::World;
+use super::Simulation;
 use crate::simulation::{
-    breach::Breach,
-    database::{Answer, Op, Violation},
+    breach::DisabledRule,
+    database::{DestinationRequest, DestinationResponse, Violation},
 };
 
-/// Who asked a database, and for what.
+/// The component and request to which a database response belongs.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(super) node: usize,
@@ -42,15 +42,15 @@ pub(super) enum Message {
     },
     Request {
         caller: Caller,
-        op: Op,
+        op: DestinationRequest,
     },
     Reply {
         caller: Caller,
-        answer: Answer,
+        answer: DestinationResponse,
     },
 }
 
-impl World {
+impl Simulation {
     pub(super) fn linked(&self, from: usize, to: usize) -> bool {
         from == to || !self.cut.contains(&(from, to))
     }
@@ -69,7 +69,7 @@ impl World {
         }
     }
 
-    /// The same over a link that may be slow.
+    /// The delay over a link that may be slow.
     pub(super) fn delay_between(&mut self, from: usize, to: usize) -> u64 {
         self.delay() + self.slow.get(&(from, to)).copied().unwrap_or_default()
     }
@@ -119,7 +119,7 @@ impl World {
                     .known(to)
                     .node(id)
                     .is_some_and(|n| n.state() != NodeState::Removed);
-                let heard = known || self.breach != Some(Breach::EarlyEnd) && self.may_vote(to, id);
+                let heard = known || self.breach != Some(DisabledRule::EarlyEnd) && self.may_vote(to, id);
                 // Who holds a lease of this leader has answered it: over slow links its rounds get through by chance alone.
                 let tick = self.tick;
                 if let Some(leading) = self.nodes[to].leading.as_mut()
@@ -160,7 +160,7 @@ impl World {
             Message::Request { caller, op } => {
                 let (_, destination) = &mut self.databases[caller.project];
                 let answer = destination.execute(caller.kind, caller.epoch, op)?;
-                if let Answer::Claimed {
+                if let DestinationResponse::Claimed {
                     checkpoint: Some((_, above)),
                     ..
                 } = &answer
@@ -202,7 +202,7 @@ impl World {
         }
     }
 
-    pub(super) fn ask(&mut self, caller: Caller, op: Op) {
+    pub(super) fn ask(&mut self, caller: Caller, op: DestinationRequest) {
         self.messages = self.messages.max(caller.request) + 1;
         let database = Self::database(caller.project, caller.kind);
         let cut = self.cut_database.contains(&(caller.node, database, true));

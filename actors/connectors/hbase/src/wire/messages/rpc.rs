@@ -1,4 +1,4 @@
-//! Headers of connections and calls.
+//! Protobuf headers of RPC connections, requests and responses.
 
 use prost::Message;
 

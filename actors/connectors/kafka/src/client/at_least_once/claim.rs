@@ -7,7 +7,7 @@ use oms_core::{ApplyCheckpoint, ClaimNumber, Failure, LaneId, MessageClaim, Mess
 use oms_publish::journal::{JournalWriter, checkpoint, notes};
 
 use super::producer::PlainProducer;
-use crate::client::{clients::Clients, connect, producer::RdkafkaProducer, sink::blocking};
+use crate::client::{clients::ClientFactory, connect, producer::RdkafkaProducer, sink::blocking};
 
 /// A claim on a component.
 pub(super) struct JournalClaim {
@@ -24,7 +24,11 @@ impl std::fmt::Debug for JournalClaim {
 }
 
 impl JournalClaim {
-    pub(super) async fn new(clients: Clients, book: JournalWriter, lanes: u32) -> Result<Self, Failure> {
+    pub(super) async fn new(
+        clients: ClientFactory,
+        book: JournalWriter,
+        lanes: u32,
+    ) -> Result<Self, Failure> {
         let entries = book.entries().await;
         let lanes = blocking(move || {
             let config = connect::plain_producer(&clients.settings);

@@ -10,30 +10,30 @@ use oms_publish::journal::{ClaimStamp, Partition};
 use rdkafka::{Message as _, producer::Producer as _};
 
 use crate::client::{
-    clients::Clients,
+    clients::ClientFactory,
     connect,
     failure::failure,
     positions::scan,
-    producer::{CALL_BOUND, RdkafkaProducer, place},
+    producer::{CALL_TIMEOUT, RdkafkaProducer, place},
     sink::blocking,
 };
 
 /// The first partition of a component's topic.
-pub(super) struct Journal {
-    clients: Clients,
+pub(super) struct PartitionJournal {
+    clients: ClientFactory,
     topic: Arc<str>,
     writer: Arc<RdkafkaProducer>,
 }
 
-impl std::fmt::Debug for Journal {
+impl std::fmt::Debug for PartitionJournal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Journal({})", self.topic)
     }
 }
 
-impl Journal {
+impl PartitionJournal {
     /// Of a topic that exists.
-    pub(super) async fn open(clients: Clients, topic: &str) -> Result<Self, Failure> {
+    pub(super) async fn open(clients: ClientFactory, topic: &str) -> Result<Self, Failure> {
         let topic = Arc::from(topic);
         blocking(move || {
             let mut config = connect::plain_producer(&clients.settings);
@@ -51,7 +51,7 @@ impl Journal {
 }
 
 #[async_trait]
-impl Partition for Journal {
+impl Partition for PartitionJournal {
     fn topic(&self) -> &str {
         &self.topic
     }
@@ -59,7 +59,7 @@ impl Partition for Journal {
     async fn bounds(&self) -> Result<(i64, i64), Failure> {
         let (writer, topic) = (self.writer.clone(), self.topic.clone());
         blocking(move || {
-            let marks = writer.client().fetch_watermarks(&topic, 0, CALL_BOUND);
+            let marks = writer.client().fetch_watermarks(&topic, 0, CALL_TIMEOUT);
             marks.map_err(|e| failure(&format!("looking for the end of topic `{topic}`"), e))
         })
         .await

@@ -11,14 +11,14 @@ use rdkafka::producer::{Producer as _, PurgeConfig};
 use crate::client::{
     failure::failure,
     handover::hand_over,
-    native::settle,
-    producer::{CALL_BOUND, RdkafkaProducer},
+    native::flush_and_wait,
+    producer::{CALL_TIMEOUT, RdkafkaProducer},
     sink::blocking,
 };
 
-const DOING: &str = "writing messages";
-/// What the names of Debezium's headers begin with. They repeat the key of another message, so nothing is lost without them.
-const DISPENSABLE: &str = "__debezium.";
+const OPERATION: &str = "writing messages";
+/// The name prefix of Debezium's headers. They repeat the key of another message, so nothing is lost without them.
+const DISPENSABLE_HEADER_PREFIX: &str = "__debezium.";
 
 /// The producer of one apply worker. Its transactions give no isolation: consumers see messages as soon as they are
 /// sent.
@@ -47,8 +47,8 @@ impl PlainProducer {
         }
     }
 
-    /// After an error the lane is void.
-    fn judge(&mut self, done: Result<(), Failure>) -> Result<(), Failure> {
+    /// After an error the producer is unusable.
+    fn void_on_error(&mut self, done: Result<(), Failure>) -> Result<(), Failure> {
         if done.is_err() {
             self.void = true;
             self.purge();
@@ -56,7 +56,7 @@ impl PlainProducer {
         done
     }
 
-    fn usable(&self) -> Result<(), Failure> {
+    fn check_usable(&self) -> Result<(), Failure> {
         if self.void {
             let what = format!("lane {} was used after an error", self.id.0);
             return Err(Failure::new(codes::apply::INTERNAL, what));
@@ -64,16 +64,18 @@ impl PlainProducer {
         Ok(())
     }
 
-    /// What waits must not be sent behind the messages of the next claim.
+    /// Discards queued messages, which must not be sent after those of the next claim.
     fn purge(&self) {
         self.lane
             .purge(PurgeConfig::default().queue().inflight().non_blocking());
     }
 
     async fn send(&self, mut messages: Vec<Message>) -> Result<(), Failure> {
-        self.usable()?;
+        self.check_usable()?;
         for message in &mut messages {
-            message.headers.retain(|(name, _)| !name.starts_with(DISPENSABLE));
+            message
+                .headers
+                .retain(|(name, _)| !name.starts_with(DISPENSABLE_HEADER_PREFIX));
             if let Some((name, _)) = message.headers.first() {
                 return Err(no_headers(format!(
                     "a message to topic `{}` would be misread without `{name}`: it is a part of a larger one, or the \
@@ -83,20 +85,20 @@ impl PlainProducer {
             }
         }
         self.book.confirm().await?;
-        self.lane.context().all_stored(DOING)?;
+        self.lane.context().all_stored(OPERATION)?;
         hand_over(&self.lane, &messages)
             .await
-            .map_err(|e| failure(DOING, e))
+            .map_err(|e| failure(OPERATION, e))
     }
 
     /// Returns when all messages are acknowledged.
     async fn flush(&self) -> Result<(), Failure> {
-        self.usable()?;
+        self.check_usable()?;
         let lane = self.lane.clone();
         blocking(move || {
-            let flushed = lane.flush(settle(&lane, CALL_BOUND));
-            lane.context().all_stored(DOING)?;
-            flushed.map_err(|e| failure(DOING, e))
+            let flushed = lane.flush(flush_and_wait(&lane, CALL_TIMEOUT));
+            lane.context().all_stored(OPERATION)?;
+            flushed.map_err(|e| failure(OPERATION, e))
         })
         .await
     }
@@ -106,7 +108,7 @@ impl PlainProducer {
             Ok(()) => self.book.write(entries).await,
             failed => failed,
         };
-        self.judge(done)
+        self.void_on_error(done)
     }
 }
 
@@ -121,12 +123,12 @@ impl Drop for PlainProducer {
 #[async_trait]
 impl MessageProducer for PlainProducer {
     async fn begin(&mut self) -> Result<(), Failure> {
-        self.usable()
+        self.check_usable()
     }
 
     async fn write(&mut self, messages: Vec<Message>) -> Result<(), Failure> {
         let done = self.send(messages).await;
-        self.judge(done)
+        self.void_on_error(done)
     }
 
     async fn place(&mut self, _: &[Message]) -> Result<u64, Failure> {
@@ -143,9 +145,9 @@ impl MessageProducer for PlainProducer {
         self.end(entries.collect()).await
     }
 
-    /// What was written stays with readers.
+    /// Messages that were written stay visible to readers.
     async fn rollback(&mut self) -> Result<(), Failure> {
         let done = self.flush().await;
-        self.judge(done)
+        self.void_on_error(done)
     }
 }

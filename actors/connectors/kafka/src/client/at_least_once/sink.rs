@@ -1,4 +1,4 @@
-//! A cluster without transactions as destination.
+//! The message sink for a Kafka cluster without transactions.
 
 use std::{
     collections::BTreeMap,
@@ -14,20 +14,20 @@ use oms_core::{
 use oms_publish::journal::{self, JournalState, JournalWriter};
 use rdkafka::error::RDKafkaErrorCode;
 
-use super::{claim::JournalClaim, journal::Journal};
+use super::{claim::JournalClaim, journal::PartitionJournal};
 use crate::{
     KafkaSettings, KafkaSink, OldBrokers,
     client::{
         failure::{failure, refused},
         positions::topic_of,
-        producer::CALL_BOUND,
-        sink::{COPIES, blocking},
+        producer::CALL_TIMEOUT,
+        sink::{REPLICATION_FACTORS, blocking},
     },
 };
 
 /// How long brokers may take to learn of a new topic, and how often they are asked.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A journal's records go by their amount, never by their age.
 const JOURNAL_SETTINGS: [(&str, &str); 5] = [
@@ -78,7 +78,7 @@ impl AtLeastOnceSink {
     async fn auto_create(&self, topic: &str, doing: &str) -> Result<(), Failure> {
         let (admin, topic, doing) = (self.topics.admin().await?, topic.to_owned(), doing.to_owned());
         blocking(move || {
-            let found = admin.inner().fetch_metadata(Some(&topic), CALL_BOUND);
+            let found = admin.inner().fetch_metadata(Some(&topic), CALL_TIMEOUT);
             let found = found.map_err(|e| failure(&doing, e))?;
             match found.topics().first().and_then(|t| t.error()).map(RDKafkaErrorCode::from) {
                 None | Some(RDKafkaErrorCode::LeaderNotAvailable) => Ok(()),
@@ -95,7 +95,7 @@ impl AtLeastOnceSink {
     /// Creates the topic of a journal, and waits until it is known.
     async fn begin_journal(&self, topic: &str) -> Result<(), Failure> {
         let doing = format!("creating topic `{topic}`");
-        for replication in COPIES {
+        for replication in REPLICATION_FACTORS {
             let plan = TopicPlan {
                 name: topic.to_owned(),
                 partitions: 1,
@@ -117,14 +117,14 @@ impl AtLeastOnceSink {
                 let what = format!("topic `{topic}` was created, and is not known yet");
                 return Err(Failure::new(codes::dst::TRANSIENT, what));
             }
-            tokio::time::sleep(LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// The journal in a topic that exists, and what it says.
-    async fn open(&self, topic: &str) -> Result<(Arc<Journal>, JournalState), Failure> {
-        let journal = Journal::open(self.topics.clients.clone(), topic).await?;
+    async fn open(&self, topic: &str) -> Result<(Arc<PartitionJournal>, JournalState), Failure> {
+        let journal = PartitionJournal::open(self.topics.clients.clone(), topic).await?;
         let kept = journal::read(&journal).await.map_err(|failure| {
             match failure.code() == codes::message::TOPIC_MISSING {
                 // Not every broker knows of a new topic yet.
@@ -135,7 +135,10 @@ impl AtLeastOnceSink {
         Ok((Arc::new(journal), kept))
     }
 
-    async fn find(&self, component: &ComponentId) -> Result<Option<(Arc<Journal>, JournalState)>, Failure> {
+    async fn find(
+        &self,
+        component: &ComponentId,
+    ) -> Result<Option<(Arc<PartitionJournal>, JournalState)>, Failure> {
         let topic = topic_of(component);
         match self.partitions(&topic).await? {
             Some(_) => self.open(&topic).await.map(Some),

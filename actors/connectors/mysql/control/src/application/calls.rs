@@ -15,7 +15,7 @@ use crate::{routines::RoutineTarget, server::ServerSession};
 /// Words after which a name with parentheses is a table.
 const BEFORE_TABLES: [&str; 5] = ["INTO", "INSERT", "REPLACE", "IGNORE", "WITH"];
 
-/// What the calls of a statement allow.
+/// The result of checking the routine calls of a statement.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum CallOutcome {
     /// The text to prepare. A built-in function stands in for each routine that has passed its rehearsal and is not there yet.
@@ -27,7 +27,7 @@ pub(super) enum CallOutcome {
 }
 
 /// A call of a stored procedure or function.
-struct Call {
+struct RoutineCall {
     /// `KIND/DATABASE.NAME` in lower case, with the source's database.
     item: String,
     database: String,
@@ -88,7 +88,7 @@ impl RoutineCalls {
     }
 
     /// Every CALL, and the uses of the source's stored functions, in the order of the text.
-    fn calls(&self, text: &str, default: &str, dialect: Dialect) -> Vec<Call> {
+    fn calls(&self, text: &str, default: &str, dialect: Dialect) -> Vec<RoutineCall> {
         let tokens = leading_tokens(text, dialect);
         let is = |at: usize, word: &str| tokens.get(at).is_some_and(|token| token.is(word));
         let mut calls = Vec::new();
@@ -120,7 +120,7 @@ impl RoutineCalls {
                 Some(_) => ", ",
             };
             let start = tokens.get(begins).map_or(token.start, |first| first.start);
-            calls.push(Call {
+            calls.push(RoutineCall {
                 item: called,
                 database,
                 head: start..opening.unwrap_or(token).end(),
@@ -130,7 +130,7 @@ impl RoutineCalls {
         calls
     }
 
-    fn outcome(&self, text: &str, calls: &[Call]) -> CallOutcome {
+    fn outcome(&self, text: &str, calls: &[RoutineCall]) -> CallOutcome {
         let (mut replaced, mut done, mut untried) = (String::new(), 0, None);
         for call in calls
             .iter()

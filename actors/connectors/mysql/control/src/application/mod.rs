@@ -18,7 +18,7 @@ use oms_mysql::connection::{Flavor, Side};
 use oms_plan::Findings;
 use oms_proto::v1::FindingSeverity;
 
-use self::{planning::Planning, prepare::Preparation, session::ApplicationSession};
+use self::{planning::PlanCheck, prepare::PrepareCheck, session::ApplicationSession};
 use crate::route::MysqlFamilyRoute;
 
 /// The key of findings about preparing statements.
@@ -55,10 +55,10 @@ impl ApplicationCheck for MysqlFamilyRoute {
             ))
             .await;
         }
-        let mut preparation = Box::pin(Preparation::new(&mut source, &mut destination, workload)).await?;
+        let mut preparation = Box::pin(PrepareCheck::new(&mut source, &mut destination, workload)).await?;
         let prepared = Box::pin(preparation.run(&statements, findings)).await?;
         let routines = preparation.into_routines();
-        let mut planning = Planning {
+        let mut planning = PlanCheck {
             source: &mut source,
             destination: &mut destination,
             workload,
@@ -71,7 +71,7 @@ impl ApplicationCheck for MysqlFamilyRoute {
         );
         findings.entry(FindingSeverity::Note, STATEMENTS, &title);
         if let Some(lag) = workload.replay_lag {
-            let mut replay = replay::Replay {
+            let mut replay = replay::QueryReplay {
                 source,
                 destination,
                 routines,

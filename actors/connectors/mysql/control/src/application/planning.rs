@@ -1,4 +1,4 @@
-//! Has the destination plan the statements that it has prepared. OceanBase refuses some only then.
+//! Checks that the destination can plan the statements that it has prepared. OceanBase refuses some only then.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{
     MORE_TIME, STATEMENTS,
-    prepare::{Accepted, DENIED, NO_FEATURE, SYNTAX, describe},
+    prepare::{ACCESS_DENIED_ERRORS, AcceptedStatement, NO_FEATURE, SYNTAX_ERRORS, describe},
     proven_read::without_comments,
     session::ApplicationSession,
     statement::Statement,
@@ -19,11 +19,11 @@ use super::{
 
 /// Errors that say nothing about the statement: a lock or a time limit, a view's hidden tables, or that the server plans no write
 /// while it is read-only.
-const INCONCLUSIVE: [u16; 9] = [1205, 1213, 1290, 1317, 1345, 1792, 1969, 3024, 4012];
+const INCONCLUSIVE_ERRORS: [u16; 9] = [1205, 1213, 1290, 1317, 1345, 1792, 1969, 3024, 4012];
 /// The first tokens of what can be explained.
 const VERBS: [&str; 7] = ["SELECT", "WITH", "(", "INSERT", "REPLACE", "UPDATE", "DELETE"];
 /// A planner may evaluate constant expressions, and a read-only transaction does not prevent the effects of these.
-const EFFECTS: [&str; 9] = [
+const SIDE_EFFECT_WORDS: [&str; 9] = [
     "sleep",
     "benchmark",
     "get_lock",
@@ -44,7 +44,7 @@ enum PlanOutcome {
 }
 
 /// Plans an application's statements.
-pub(super) struct Planning<'a> {
+pub(super) struct PlanCheck<'a> {
     pub(super) source: &'a mut ApplicationSession,
     pub(super) destination: &'a mut ApplicationSession,
     pub(super) workload: &'a Workload<'a>,
@@ -52,13 +52,13 @@ pub(super) struct Planning<'a> {
     pub(super) routines: &'a BTreeSet<String>,
 }
 
-impl Planning<'_> {
+impl PlanCheck<'_> {
     /// Reports the statements that the destination does not plan, and returns the others.
     pub(super) async fn run<'s>(
         &mut self,
-        prepared: Vec<Accepted<'s>>,
+        prepared: Vec<AcceptedStatement<'s>>,
         findings: &mut Findings,
-    ) -> Result<Vec<Accepted<'s>>, Failure> {
+    ) -> Result<Vec<AcceptedStatement<'s>>, Failure> {
         // MySQL 5.6 has no time limit, and is only waited for as long as any server.
         self.source.limit_time().await.ok();
         self.destination.limit_time().await.ok();
@@ -111,7 +111,7 @@ impl Planning<'_> {
         let counts = match plan(self.source, at, self.routines, false).await? {
             PlanOutcome::Planned => true,
             PlanOutcome::Refused(..) => false,
-            PlanOutcome::Unknown => SYNTAX.contains(&code) || NO_FEATURE.contains(&code),
+            PlanOutcome::Unknown => SYNTAX_ERRORS.contains(&code) || NO_FEATURE.contains(&code),
         };
         if counts {
             let title = format!("statements that the destination refuses when it plans them: {error}");
@@ -141,7 +141,10 @@ async fn plan(
     Ok(match Box::pin(session.explain(database, &text)).await? {
         None => PlanOutcome::Unknown,
         Some(Ok(())) => PlanOutcome::Planned,
-        Some(Err(refusal)) if INCONCLUSIVE.contains(&refusal.code) || DENIED.contains(&refusal.code) => {
+        Some(Err(refusal))
+            if INCONCLUSIVE_ERRORS.contains(&refusal.code)
+                || ACCESS_DENIED_ERRORS.contains(&refusal.code) =>
+        {
             PlanOutcome::Unknown
         }
         Some(Err(refusal)) => {
@@ -163,7 +166,7 @@ fn plannable(statement: &str, dialect: Dialect, routines: &BTreeSet<String>) -> 
         token.is("?")
             || token.is(";")
             || (token.is("NEXT") && is_before("VALUE"))
-            || EFFECTS.contains(&name.as_str())
+            || SIDE_EFFECT_WORDS.contains(&name.as_str())
             || (is_before("(") && routines.contains(&name))
     });
     let is_fit = !is_unfit && VERBS.iter().any(|verb| first.is(verb));

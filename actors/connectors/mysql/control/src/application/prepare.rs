@@ -1,4 +1,4 @@
-//! Has the destination prepare statements, and tells a refusal from what cannot be known yet.
+//! Prepares an application's statements at the destination, and separates refusals from inconclusive results.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +22,9 @@ use crate::{
     server::StatementRefusal,
 };
 
-pub(super) const SYNTAX: [u16; 2] = [1064, 1149];
+pub(super) const SYNTAX_ERRORS: [u16; 2] = [1064, 1149];
 /// A privilege is missing. Servers say so after they have parsed the statement.
-pub(super) const DENIED: [u16; 5] = [1044, 1142, 1143, 1227, 1370];
+pub(super) const ACCESS_DENIED_ERRORS: [u16; 5] = [1044, 1142, 1143, 1227, 1370];
 const NO_TABLE: [u16; 5] = [1046, 1049, 1051, 1109, 1146];
 const NO_ROUTINE: [u16; 3] = [1305, 1370, 1630];
 /// A character set, variable, feature or collation is missing, whatever the tables are.
@@ -37,7 +37,7 @@ const OF_NAMES: [u16; 7] = [1052, 1054, 1055, 1093, 1176, 1191, 1582];
 const NOT_PREPARABLE: [u16; 3] = [1295, 1390, 1461];
 
 /// A statement that the destination prepares.
-pub(super) struct Accepted<'s> {
+pub(super) struct AcceptedStatement<'s> {
     pub(super) statement: &'s Statement,
     /// Default database and text at the destination.
     pub(super) database: String,
@@ -45,13 +45,13 @@ pub(super) struct Accepted<'s> {
 }
 
 /// The result for a statement that the destination does not prepare, with the title of its finding.
-enum Verdict {
+enum PrepareFailure {
     Refused(String),
     Unknown(&'static str, &'static str),
 }
 
 /// Prepares an application's statements.
-pub(super) struct Preparation<'a> {
+pub(super) struct PrepareCheck<'a> {
     source: &'a mut ApplicationSession,
     destination: &'a mut ApplicationSession,
     workload: &'a Workload<'a>,
@@ -64,7 +64,7 @@ pub(super) struct Preparation<'a> {
     functions: BTreeMap<String, bool>,
 }
 
-impl<'a> Preparation<'a> {
+impl<'a> PrepareCheck<'a> {
     pub(super) async fn new(
         source: &'a mut ApplicationSession,
         destination: &'a mut ApplicationSession,
@@ -122,7 +122,7 @@ impl<'a> Preparation<'a> {
         &mut self,
         statements: &'s [Statement],
         findings: &mut Findings,
-    ) -> Result<Vec<Accepted<'s>>, Failure> {
+    ) -> Result<Vec<AcceptedStatement<'s>>, Failure> {
         let deadline = Instant::now() + self.workload.budget;
         let renames = self.workload.names.tables.iter().any(|(from, to)| from != to);
         let mut accepted = Vec::new();
@@ -153,7 +153,7 @@ impl<'a> Preparation<'a> {
             let database = self.target.database(&statement.database);
             self.destination.enter(&database).await?;
             let Err(refusal) = self.destination.prepare(&text).await? else {
-                accepted.push(Accepted {
+                accepted.push(AcceptedStatement {
                     statement,
                     database,
                     text,
@@ -162,14 +162,14 @@ impl<'a> Preparation<'a> {
             };
             let began = Instant::now();
             let error = describe(&refusal, &text, self.source.dialect, self.workload.with_literals);
-            match self.judge(statement, refusal.code, &error).await? {
-                Verdict::Refused(cause) => {
+            match self.classify_error(statement, refusal.code, &error).await? {
+                PrepareFailure::Refused(cause) => {
                     let title = format!("statements that the destination refuses: {cause}");
                     let finding = findings.entry(FindingSeverity::Blocker, STATEMENTS, &title);
                     let code = codes::precheck::STATEMENT_REFUSED;
                     statement.report(finding.code(code).action(code.action()), "");
                 }
-                Verdict::Unknown(title, action) => {
+                PrepareFailure::Unknown(title, action) => {
                     let finding = findings.entry(FindingSeverity::NotChecked, STATEMENTS, title);
                     statement.report(finding.action(action), &error);
                 }
@@ -210,51 +210,56 @@ impl<'a> Preparation<'a> {
     }
 
     /// A refusal counts only if the source does not refuse the same text for a like reason.
-    async fn judge(&mut self, statement: &Statement, code: u16, error: &str) -> Result<Verdict, Failure> {
+    async fn classify_error(
+        &mut self,
+        statement: &Statement,
+        code: u16,
+        error: &str,
+    ) -> Result<PrepareFailure, Failure> {
         self.source.enter(&statement.database).await?;
         let at_source = self.source.prepare(&statement.text).await?.err();
         if at_source
             .as_ref()
-            .is_some_and(|refusal| !DENIED.contains(&refusal.code))
+            .is_some_and(|refusal| !ACCESS_DENIED_ERRORS.contains(&refusal.code))
         {
-            return Ok(Verdict::Unknown(
+            return Ok(PrepareFailure::Unknown(
                 "statements that the source does not prepare either: they are cut off or wrong, or use temporary tables",
                 "A slow or general log has whole statements: give it with --log.",
             ));
         }
-        if SYNTAX.contains(&code) {
-            return Ok(Verdict::Refused(error.to_owned()));
+        if SYNTAX_ERRORS.contains(&code) {
+            return Ok(PrepareFailure::Refused(error.to_owned()));
         }
         let tokens = leading_tokens(&statement.text, self.source.dialect);
         if let Some(function) = self.missing_function(&tokens).await? {
-            return Ok(Verdict::Refused(format!("it has no function {function}")));
+            return Ok(PrepareFailure::Refused(format!("it has no function {function}")));
         }
         let names = names(&tokens);
-        let is_hidden = NO_TABLE.contains(&code) || DENIED.contains(&code);
+        let is_hidden = NO_TABLE.contains(&code) || ACCESS_DENIED_ERRORS.contains(&code);
         Ok(if is_hidden && !names.is_disjoint(&self.absent) {
-            Verdict::Unknown(
+            PrepareFailure::Unknown(
                 "statements on tables that the destination does not have yet, apart from their syntax and functions",
                 "Assess again after the schema migration.",
             )
         } else if NO_INDEX.contains(&code) && self.workload.awaits_indexes {
-            Verdict::Unknown(
+            PrepareFailure::Unknown(
                 "statements that need an index which the destination may not have yet",
                 "Assess again when the postponed indexes are created.",
             )
         } else if NO_ROUTINE.contains(&code) && !names.is_disjoint(&self.routines) {
-            Verdict::Unknown(
+            PrepareFailure::Unknown(
                 "statements that call stored routines which the destination's account does not find or may not execute",
                 "Assess with an account that has the application's privileges.",
             )
-        } else if DENIED.contains(&code) || NOT_PREPARABLE.contains(&code) {
-            Verdict::Unknown(
+        } else if ACCESS_DENIED_ERRORS.contains(&code) || NOT_PREPARABLE.contains(&code) {
+            PrepareFailure::Unknown(
                 "statements that the destination's account may not prepare, or that cannot be prepared",
                 "Assess with an account that has the application's privileges.",
             )
         } else if at_source.is_none() || NO_FEATURE.contains(&code) {
-            Verdict::Refused(error.to_owned())
+            PrepareFailure::Refused(error.to_owned())
         } else {
-            Verdict::Unknown(
+            PrepareFailure::Unknown(
                 "statements that the destination refuses, and that the source's account may not prepare for comparison",
                 "Assess with an account that has the application's privileges.",
             )
@@ -280,7 +285,7 @@ impl<'a> Preparation<'a> {
                 let mut is_lost = there.is_err_and(|refusal| is_missing(refusal.code));
                 if is_lost {
                     let here = self.source.prepare(&call).await?;
-                    is_lost = !here.is_err_and(|r| is_missing(r.code) || SYNTAX.contains(&r.code));
+                    is_lost = !here.is_err_and(|r| is_missing(r.code) || SYNTAX_ERRORS.contains(&r.code));
                 }
                 self.functions.insert(function.clone(), is_lost);
             }
@@ -299,7 +304,7 @@ pub(super) fn describe(
     dialect: Dialect,
     with_literals: bool,
 ) -> String {
-    if SYNTAX.contains(&refusal.code) {
+    if SYNTAX_ERRORS.contains(&refusal.code) {
         let near = refusal.message.split_once("near '").map(|(_, near)| near);
         let near = near
             .and_then(|near| near.rsplit_once("' at line"))
@@ -317,7 +322,13 @@ pub(super) fn describe(
             .collect();
         return format!("a syntax error near {}", words.join(" "));
     }
-    let harmless: [&[u16]; 5] = [&DENIED, &NO_TABLE, &NO_ROUTINE, &NO_FEATURE, &OF_NAMES];
+    let harmless: [&[u16]; 5] = [
+        &ACCESS_DENIED_ERRORS,
+        &NO_TABLE,
+        &NO_ROUTINE,
+        &NO_FEATURE,
+        &OF_NAMES,
+    ];
     // With ANSI_QUOTES a server takes a string for a name. Messages cut long names off.
     let is_quoted = |token: &Token<'_>| {
         let value = match &token.kind {

@@ -14,7 +14,7 @@ const KEYWORDS: &str = "select from join straight_join where on using and or xor
     when then else case between like regexp rlike union except intersect distinct over partition index key against row \
     interval div lateral of char character binary decimal datetime";
 /// Built-in functions whose result depends on their arguments alone.
-const PURE: &str = "abs acos adddate addtime ascii asin atan atan2 avg bin bin_to_uuid bit_and bit_count bit_length bit_or \
+const PURE_FUNCTIONS: &str = "abs acos adddate addtime ascii asin atan atan2 avg bin bin_to_uuid bit_and bit_count bit_length bit_or \
     bit_xor cast ceil ceiling char_length character_length coalesce concat concat_ws conv convert convert_tz cos cot count \
     crc32 date date_add date_format date_sub datediff day dayname dayofmonth dayofweek dayofyear degrees elt exp extract \
     field find_in_set floor format from_base64 from_days from_unixtime greatest hex hour if ifnull inet6_aton inet6_ntoa \
@@ -28,7 +28,7 @@ const PURE: &str = "abs acos adddate addtime ascii asin atan atan2 avg bin bin_t
     time time_format time_to_sec timediff timestamp timestampadd timestampdiff to_base64 to_days to_seconds trim truncate \
     ucase unhex upper uuid_to_bin var_pop var_samp variance week weekday weekofyear year yearweek";
 /// Harmless built-in functions whose result depends on the time, the session, chance or the order of rows.
-const VOLATILE: &str = "any_value connection_id cume_dist curdate current_date current_time current_timestamp current_user \
+const VOLATILE_FUNCTIONS: &str = "any_value connection_id cume_dist curdate current_date current_time current_timestamp current_user \
     curtime database dense_rank first_value group_concat json_arrayagg json_objectagg lag last_value lead localtime \
     localtimestamp now nth_value ntile percent_rank rand rank row_number schema sysdate unix_timestamp user utc_date \
     utc_time utc_timestamp uuid version";
@@ -55,7 +55,7 @@ pub(super) struct ProvenRead {
 
 impl ProvenRead {
     /// `None`: it cannot be proven. `routines` are the names of stored routines, in lower case.
-    pub(super) fn of(statement: &str, dialect: Dialect, routines: &BTreeSet<String>) -> Option<Self> {
+    pub(super) fn prove(statement: &str, dialect: Dialect, routines: &BTreeSet<String>) -> Option<Self> {
         let text = without_comments(statement, dialect)?;
         let all = tokens(&text, dialect)?;
         let first = all.iter().find(|token| !token.is("("))?;
@@ -82,9 +82,10 @@ impl ProvenRead {
                 TokenKind::Word => token.text.to_ascii_lowercase(),
             };
             let is_bare = token.kind == TokenKind::Word;
-            // A server ends a number where this lexer goes on: it reads `1.0into` as two tokens.
+            // A server ends a number where this lexer continues: it reads `1.0into` as two tokens.
             let is_in_number = token.is_literal() || is_qualified && before(2).is_some_and(Token::is_literal);
-            let is_known = lists(KEYWORDS, &word) || lists(PURE, &word) || lists(VOLATILE, &word);
+            let is_known =
+                lists(KEYWORDS, &word) || lists(PURE_FUNCTIONS, &word) || lists(VOLATILE_FUNCTIONS, &word);
             let is_built_in = is_known && is_bare && !is_qualified && !routines.contains(&word);
             let may_be_forbidden =
                 is_bare || all.get(at + 1).is_some_and(|next| next.is(".")) || is_qualified;
@@ -95,7 +96,7 @@ impl ProvenRead {
             {
                 return None;
             }
-            if is_called && lists(VOLATILE, &word) || is_bare && lists(VOLATILE_WORDS, &word) {
+            if is_called && lists(VOLATILE_FUNCTIONS, &word) || is_bare && lists(VOLATILE_WORDS, &word) {
                 is_deterministic = false;
             }
             if token.is("LIMIT") && !is_qualified {
@@ -118,7 +119,7 @@ impl ProvenRead {
         &self.text
     }
 
-    /// The same with all columns of its result as further sort keys, so that neither ORDER BY nor LIMIT meets a tie.
+    /// Adds all result columns as further sort keys, so that neither ORDER BY nor LIMIT meets a tie.
     pub(super) fn without_ties(&self, columns: usize) -> Self {
         let mut read = self.clone();
         if columns > 0 && (self.is_ordered || self.limit.is_some()) {
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     fn proven(text: &str) -> Option<ProvenRead> {
-        ProvenRead::of(text, Dialect::CLIENT, &["soundex".to_owned()].into())
+        ProvenRead::prove(text, Dialect::CLIENT, &["soundex".to_owned()].into())
     }
 
     #[test]

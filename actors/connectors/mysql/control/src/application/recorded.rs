@@ -10,8 +10,8 @@ use super::{STATEMENTS, digest};
 use crate::server::ServerSession;
 
 /// Rows of one query. `performance_schema` keeps 10,000 digests by default.
-const ROWS: usize = 20_000;
-const DIGESTS: &str = "performance_schema.events_statements_summary_by_digest";
+const MAX_ROWS: usize = 20_000;
+const DIGEST_TABLE: &str = "performance_schema.events_statements_summary_by_digest";
 
 /// The statements of sessions whose default database is a selected one; omsnode's own sessions have none. Adds a finding if
 /// some or all cannot be seen.
@@ -26,7 +26,9 @@ pub(super) async fn read(
         Flavor::Mysql | Flavor::MariaDb => (
             // Only MySQL 8 keeps a sample.
             ["query_sample_text", "''"]
-                .map(|sample| format!("SELECT schema_name, count_star, {sample}, digest_text FROM {DIGESTS}"))
+                .map(|sample| {
+                    format!("SELECT schema_name, count_star, {sample}, digest_text FROM {DIGEST_TABLE}")
+                })
                 .to_vec(),
             "Turn performance_schema on and grant the source's account SELECT on performance_schema.*",
         ),
@@ -50,7 +52,7 @@ pub(super) async fn read(
     let mut answer = Ok(Vec::new());
     for query in queries {
         answer = server
-            .rows(&format!("{query} ORDER BY 2 DESC LIMIT {ROWS}"))
+            .rows(&format!("{query} ORDER BY 2 DESC LIMIT {MAX_ROWS}"))
             .await?;
         if answer.is_ok() {
             break;
@@ -69,7 +71,7 @@ pub(super) async fn read(
         }
     };
     // A full table counts all further statements in a row without a text.
-    if rows.len() == ROWS || rows.iter().any(|row| row.iter().skip(2).all(String::is_empty)) {
+    if rows.len() == MAX_ROWS || rows.iter().any(|row| row.iter().skip(2).all(String::is_empty)) {
         unseen(
             "statements for which the source's statistics have no room",
             "Raise performance_schema_digests_size",
@@ -86,7 +88,7 @@ pub(super) async fn read(
         // Digests may lack what was prepared by the binary protocol. MySQL 5.6 has no such table.
         let query = format!(
             "SELECT '', SUM(count_execute), sql_text, '' FROM performance_schema.prepared_statements_instances \
-             GROUP BY sql_text ORDER BY 2 DESC LIMIT {ROWS}"
+             GROUP BY sql_text ORDER BY 2 DESC LIMIT {MAX_ROWS}"
         );
         let prepared = server.rows(&query).await?.unwrap_or_default();
         statements.extend(prepared.into_iter().filter_map(statement));

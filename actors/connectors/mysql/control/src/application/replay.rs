@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     MORE_TIME, OUT_OF_TIME,
-    prepare::{Accepted, DENIED, describe},
+    prepare::{ACCESS_DENIED_ERRORS, AcceptedStatement, describe},
     proven_read::ProvenRead,
     session::{ApplicationSession, READ_LIMIT, ResultChecksum},
 };
@@ -19,14 +19,14 @@ const KEY: &str = "REPLAY";
 /// The time limit has ended the statement: MySQL's, MariaDB's, OceanBase's, and that of a killed query.
 const TIMED_OUT: [u16; 4] = [3024, 1969, 4012, 1317];
 /// A query is much slower if it takes so many times as long, and at least so long.
-const SLOWER: u32 = 5;
-const NOTICEABLE: Duration = Duration::from_millis(100);
-const SLOW: &str = "queries that are much slower at the destination";
+const SLOWDOWN_FACTOR: u32 = 5;
+const MIN_SLOW_DURATION: Duration = Duration::from_millis(100);
+const SLOW_QUERIES_TITLE: &str = "queries that are much slower at the destination";
 const NOT_DETERMINISTIC: &str =
     "the results of queries that are not deterministic, or whose rows change meanwhile";
 
 /// Replays queries one at a time.
-pub(super) struct Replay {
+pub(super) struct QueryReplay {
     pub(super) source: ApplicationSession,
     pub(super) destination: ApplicationSession,
     /// The source's stored routines, in lower case.
@@ -36,17 +36,17 @@ pub(super) struct Replay {
 }
 
 /// A query in the words of both ends.
-struct Query<'s> {
-    accepted: &'s Accepted<'s>,
+struct ReplayedQuery<'s> {
+    accepted: &'s AcceptedStatement<'s>,
     at_source: ProvenRead,
     at_destination: ProvenRead,
 }
 
-impl Replay {
+impl QueryReplay {
     /// `lag` is the time that a change of the source needs to reach the destination.
     pub(super) async fn run(
         &mut self,
-        accepted: &[Accepted<'_>],
+        accepted: &[AcceptedStatement<'_>],
         lag: Duration,
         findings: &mut Findings,
     ) -> Result<(), Failure> {
@@ -56,8 +56,8 @@ impl Replay {
         let (mut suspects, mut replayed) = (Vec::new(), 0u64);
         for accepted in accepted {
             let statement = accepted.statement;
-            let at_source = ProvenRead::of(&statement.text, self.source.dialect, &self.routines);
-            let at_destination = ProvenRead::of(&accepted.text, self.destination.dialect, &self.routines);
+            let at_source = ProvenRead::prove(&statement.text, self.source.dialect, &self.routines);
+            let at_destination = ProvenRead::prove(&accepted.text, self.destination.dialect, &self.routines);
             let Some((at_source, at_destination)) = at_source.zip(at_destination) else {
                 let title = "the results of statements that may write or lock, call other than known built-in functions, or \
                              lack their literals; they are never run";
@@ -68,14 +68,14 @@ impl Replay {
                 statement.report(findings.entry(NotChecked, KEY, OUT_OF_TIME).action(MORE_TIME), "");
                 continue;
             }
-            let query = Query {
+            let query = ReplayedQuery {
                 accepted,
                 at_source,
                 at_destination,
             };
             replayed += 1;
             if let Some(columns) = Box::pin(self.compare(&query, findings)).await? {
-                suspects.push(Query {
+                suspects.push(ReplayedQuery {
                     accepted,
                     at_source: query.at_source.without_ties(columns),
                     at_destination: query.at_destination.without_ties(columns),
@@ -90,14 +90,14 @@ impl Replay {
     }
 
     /// Leaves the source alone for as long as the query took.
-    async fn read_source(&mut self, query: &Query<'_>) -> StatementResult<ResultChecksum> {
+    async fn read_source(&mut self, query: &ReplayedQuery<'_>) -> StatementResult<ResultChecksum> {
         let (began, database) = (Instant::now(), &query.accepted.statement.database);
         let answer = Box::pin(self.source.read(database, &query.at_source)).await?;
         sleep(began.elapsed()).await;
         Ok(answer)
     }
 
-    async fn read_destination(&mut self, query: &Query<'_>) -> StatementResult<ResultChecksum> {
+    async fn read_destination(&mut self, query: &ReplayedQuery<'_>) -> StatementResult<ResultChecksum> {
         Box::pin(
             self.destination
                 .read(&query.accepted.database, &query.at_destination),
@@ -108,7 +108,7 @@ impl Replay {
     /// Reports errors and times. Gives the number of columns if the results differ.
     async fn compare(
         &mut self,
-        query: &Query<'_>,
+        query: &ReplayedQuery<'_>,
         findings: &mut Findings,
     ) -> Result<Option<usize>, Failure> {
         let statement = query.accepted.statement;
@@ -126,7 +126,8 @@ impl Replay {
                 return Ok(None);
             }
         };
-        let is_slow = |found: &ResultChecksum| found.took >= NOTICEABLE.max(expected.took * SLOWER);
+        let is_slow =
+            |found: &ResultChecksum| found.took >= MIN_SLOW_DURATION.max(expected.took * SLOWDOWN_FACTOR);
         let mut answer = self.read_destination(query).await?;
         // The first run may have met cold caches.
         if answer.as_ref().is_ok_and(is_slow) {
@@ -138,8 +139,8 @@ impl Replay {
             Ok(found) => found,
             Err(refusal) if TIMED_OUT.contains(&refusal.code) => {
                 let detail = times(format!("more than {} s at the destination", READ_LIMIT.as_secs()));
-                let finding = match expected.took * SLOWER <= READ_LIMIT {
-                    true => findings.entry(Warning, KEY, SLOW).action(advice),
+                let finding = match expected.took * SLOWDOWN_FACTOR <= READ_LIMIT {
+                    true => findings.entry(Warning, KEY, SLOW_QUERIES_TITLE).action(advice),
                     false => findings.entry(NotChecked, KEY, "queries that exceed the time limit"),
                 };
                 statement.report(finding, &detail);
@@ -150,7 +151,7 @@ impl Replay {
                 let error = describe(&refusal, text, dialect, self.with_literals);
                 let title = format!("queries that fail at the destination: {error}");
                 let code = codes::precheck::STATEMENT_REFUSED;
-                let finding = match DENIED.contains(&refusal.code) {
+                let finding = match ACCESS_DENIED_ERRORS.contains(&refusal.code) {
                     true => findings.entry(NotChecked, KEY, &title),
                     false => findings
                         .entry(Blocker, KEY, &title)
@@ -163,7 +164,10 @@ impl Replay {
         };
         if is_slow(&found) {
             let detail = times(format!("{} ms at the destination", found.took.as_millis()));
-            statement.report(findings.entry(Warning, KEY, SLOW).action(advice), &detail);
+            statement.report(
+                findings.entry(Warning, KEY, SLOW_QUERIES_TITLE).action(advice),
+                &detail,
+            );
         }
         if found.equals(&expected, query.at_source.is_ordered) {
             return Ok(None);
@@ -178,7 +182,7 @@ impl Replay {
     /// A difference counts if the source's result has stayed the same for longer than the destination lags.
     async fn confirm(
         &mut self,
-        suspects: &[Query<'_>],
+        suspects: &[ReplayedQuery<'_>],
         lag: Duration,
         findings: &mut Findings,
     ) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! A session that is set up like an application's, and prepares, plans or reads.
+//! A database session with an application's settings, which prepares, explains or runs its queries.
 
 use std::{
     hash::{DefaultHasher, Hash as _, Hasher as _},
@@ -17,14 +17,14 @@ use crate::server::{ServerSession, StatementRefusal, StatementResult};
 /// The server ends a replayed statement after this time.
 pub(super) const READ_LIMIT: Duration = Duration::from_secs(5);
 /// A server that has not answered by then is given up.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A session with the server's default `sql_mode`.
 pub(super) struct ApplicationSession {
     pub(super) server: ServerSession,
     /// How the server reads text in this session.
     pub(super) dialect: Dialect,
-    /// What [`Self::enter`] was last asked for.
+    /// The database that was last passed to [`Self::enter`].
     database: Option<String>,
 }
 
@@ -99,7 +99,7 @@ impl ApplicationSession {
         Ok(session)
     }
 
-    /// Executes a statement without which nothing can go on, and gives its first value.
+    /// Executes a statement that must succeed, and returns its first value.
     pub(super) async fn require(&mut self, statement: &str) -> Result<String, Failure> {
         let answer = self.server.value(statement, 0).await?;
         answer.map_err(|refusal| Failure::new(codes::api::NOT_ASSESSABLE, format!("{statement}: {refusal}")))
@@ -125,7 +125,7 @@ impl ApplicationSession {
             let prepared = conn.prep(text).await?;
             conn.close(prepared).await
         };
-        answered(preparing, side).await
+        statement_result(preparing, side).await
     }
 
     /// Has a statement planned, in a read-only transaction of its own. `None`: the server has no such transactions.
@@ -139,7 +139,7 @@ impl ApplicationSession {
             return Ok(None);
         }
         let (side, explain) = (self.server.side, format!("EXPLAIN {text}"));
-        let answer = answered(checksum(&mut self.server.conn, &explain), side).await?;
+        let answer = statement_result(checksum(&mut self.server.conn, &explain), side).await?;
         self.require("ROLLBACK").await?;
         Ok(Some(answer.map(drop)))
     }
@@ -163,7 +163,7 @@ impl ApplicationSession {
         self.enter(database).await?;
         self.require("START TRANSACTION READ ONLY").await?;
         let side = self.server.side;
-        let answer = answered(checksum(&mut self.server.conn, query.text()), side).await?;
+        let answer = statement_result(checksum(&mut self.server.conn, query.text()), side).await?;
         self.require("ROLLBACK").await?;
         Ok(answer)
     }
@@ -181,8 +181,11 @@ async fn checksum(conn: &mut Conn, query: &str) -> Result<ResultChecksum, Error>
 }
 
 /// Every error of the server is an answer here, also one that a sink would retry.
-async fn answered<T>(asking: impl Future<Output = Result<T, Error>>, side: Side) -> StatementResult<T> {
-    match timeout(PATIENCE, Box::pin(asking)).await {
+async fn statement_result<T>(
+    asking: impl Future<Output = Result<T, Error>>,
+    side: Side,
+) -> StatementResult<T> {
+    match timeout(RESPONSE_TIMEOUT, Box::pin(asking)).await {
         Ok(Ok(answer)) => Ok(Ok(answer)),
         Ok(Err(Error::Server(error))) => Ok(Err(StatementRefusal {
             code: error.code,
@@ -190,11 +193,11 @@ async fn answered<T>(asking: impl Future<Output = Result<T, Error>>, side: Side)
         })),
         Ok(Err(error)) => Err(failure(error, side)),
         Err(_) => {
-            let words = format!(
+            let detail = format!(
                 "a server has not answered a statement within {} s",
-                PATIENCE.as_secs()
+                RESPONSE_TIMEOUT.as_secs()
             );
-            Err(Failure::new(codes::api::NOT_ASSESSABLE, words))
+            Err(Failure::new(codes::api::NOT_ASSESSABLE, detail))
         }
     }
 }
@@ -220,8 +223,8 @@ mod tests {
     async fn a_server_that_ignores_the_time_limit_is_given_up() {
         let began = Instant::now();
         let silent = std::future::pending::<Result<(), Error>>();
-        let failure = answered(silent, Side::Source).await.unwrap_err();
+        let failure = statement_result(silent, Side::Source).await.unwrap_err();
         assert_eq!(failure.code(), codes::api::NOT_ASSESSABLE);
-        assert_eq!(began.elapsed().as_secs(), PATIENCE.as_secs());
+        assert_eq!(began.elapsed().as_secs(), RESPONSE_TIMEOUT.as_secs());
     }
 }

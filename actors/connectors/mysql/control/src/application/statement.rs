@@ -17,7 +17,7 @@ const VERBS: [&str; 8] = [
     "SELECT", "WITH", "(", "INSERT", "REPLACE", "UPDATE", "DELETE", "CALL",
 ];
 
-/// What omsnode's own sessions read, which have no default database.
+/// The system schemas that omsnode's own sessions read. Those sessions have no default database.
 const CATALOGS: [&str; 3] = [
     "information_schema",
     "performance_schema",
@@ -68,7 +68,7 @@ pub(super) fn select(
         let mut named = names.iter().filter_map(|name| databases_of.get(name)).flatten();
         let mut selected = workload.names.databases.keys();
         let database = if statement.database.is_empty() {
-            // A log does not tell the database of a session that began before it.
+            // A log does not show the database of a session that began before it.
             let is_ours = !CATALOGS.iter().any(|catalog| names.contains(*catalog));
             named
                 .next()

@@ -19,7 +19,7 @@ const PER_COLUMN: Duration = Duration::from_secs(15);
 const IN_ALL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-struct Found {
+struct SridFindings {
     /// Columns with their SRIDs that the destination lacks.
     refused: Vec<String>,
     /// Columns whose values were not read to the end.
@@ -41,7 +41,7 @@ pub(super) async fn item(
         message,
         action: action.to_owned(),
     };
-    match look(source, destination, plan).await {
+    match find_missing_srids(source, destination, plan).await {
         Err(failure) => Some(item(
             PrecheckStatus::NotChecked,
             format!("SRIDs of geometry columns: {}", failure.text()),
@@ -67,8 +67,12 @@ pub(super) async fn item(
     }
 }
 
-async fn look(source: &Endpoint, destination: &Endpoint, plan: &PrecheckPlan) -> Result<Found, Failure> {
-    let mut found = Found::default();
+async fn find_missing_srids(
+    source: &Endpoint,
+    destination: &Endpoint,
+    plan: &PrecheckPlan,
+) -> Result<SridFindings, Failure> {
+    let mut found = SridFindings::default();
     let mut there = connect(destination, Side::Destination).await?;
     let flavor = ServerInfo::probe(&mut there, Side::Destination).await?.flavor;
     if flavor == Flavor::MariaDb {
@@ -85,7 +89,8 @@ async fn look(source: &Endpoint, destination: &Endpoint, plan: &PrecheckPlan) ->
     let end = Instant::now() + IN_ALL;
     for database in databases {
         for column in here.geometry_columns(database).await? {
-            if !tables.contains(&column.table) || !moves(&mut here, plan, &column.table, &column.name).await?
+            if !tables.contains(&column.table)
+                || !may_be_selected(&mut here, plan, &column.table, &column.name).await?
             {
                 continue;
             }
@@ -125,7 +130,7 @@ async fn look(source: &Endpoint, destination: &Endpoint, plan: &PrecheckPlan) ->
 }
 
 /// Whether a geometry column may be among the chosen ones: under its name, or under one that the table does not have.
-async fn moves(
+async fn may_be_selected(
     catalog: &mut Catalog<'_>,
     plan: &PrecheckPlan,
     table: &TableName,

@@ -1,4 +1,4 @@
-//! The results of a rehearsal, as a precheck item.
+//! Reports the results of a schema rehearsal (trial DDL at the destination) as a precheck item.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use oms_schema::Construct;
 const KEY: &str = "DB_REHEARSAL";
 
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct RehearsalFindings {
     /// The names of what the destination has accepted.
     pub(super) accepted: Vec<String>,
     /// The constructs that it lacks, with its answer and the tables that use them.
@@ -19,13 +19,13 @@ pub(super) struct Findings {
     pub(super) unfit_types: Vec<String>,
     /// The defaults that fail or give another value, each with its columns.
     pub(super) unfit_defaults: Vec<String>,
-    /// What was not tried, and why.
+    /// The constructs that were not tried, with the reasons.
     pub(super) unchecked: Vec<String>,
     /// The statement that gives the account the right to rehearse, if it lacks that.
     pub(super) grant: Option<String>,
 }
 
-impl Findings {
+impl RehearsalFindings {
     /// `None` if there was nothing to try.
     pub(super) fn item(&self) -> Option<PrecheckItem> {
         let status = if !self.refused.is_empty() || !self.unfit_types.is_empty() {
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn only_a_complete_rehearsal_passes() {
-        let status = |findings: &Findings| findings.item().map(|item| item.status);
-        let mut findings = Findings::default();
+        let status = |findings: &RehearsalFindings| findings.item().map(|item| item.status);
+        let mut findings = RehearsalFindings::default();
         assert_eq!(status(&findings), None);
         findings.accepted.push("spatial index".to_owned());
         assert_eq!(status(&findings), Some(PrecheckStatus::Passed));
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn an_unfit_type_fails_and_an_unfit_default_warns() {
-        let mut findings = Findings::default();
+        let mut findings = RehearsalFindings::default();
         findings.unfit_defaults.push("int DEFAULT 1".to_owned());
         assert_eq!(findings.item().unwrap().status, PrecheckStatus::Warning);
         findings.unfit_types.push("time".to_owned());

@@ -1,4 +1,4 @@
-//! Tries at the destination what a schema plan needs and not every release has. The design is in
+//! Tests whether the destination supports the constructs of a schema plan. The design is in
 //! `node/docs/design/schema-conversion.md`.
 
 mod findings;
@@ -23,12 +23,12 @@ use crate::{
     server::{ServerSession, StatementRefusal},
     traits::dialect,
 };
-use findings::Findings;
+use findings::RehearsalFindings;
 pub(crate) use refusals::recorded as recorded_refusals;
-use scratch::{ScratchTable, obstacle};
-pub(crate) use search_operators::refused as refused_search_operators;
+use scratch::{ScratchTable, fatal_failure};
+pub(crate) use search_operators::unsupported_operators as refused_search_operators;
 
-/// What a rehearsal needs on `omsnode_meta`. Without DROP it would leave its table behind.
+/// The privileges that a rehearsal needs on `omsnode_meta`. Without DROP it would leave its table behind.
 const PRIVILEGES: [&str; 7] = ["SELECT", "INSERT", "DELETE", "CREATE", "ALTER", "INDEX", "DROP"];
 
 /// No further deferred part is tried after this time.
@@ -51,7 +51,7 @@ const NOT_SUPPORTED: [u16; 10] = [
 ];
 
 /// The errors that another rehearsal can cause: `ER_NO_SUCH_TABLE` and `ER_CHECK_CONSTRAINT_DUP_NAME`.
-const DISTURBED: [u16; 2] = [1146, 3822];
+const CONCURRENT_REHEARSAL_ERRORS: [u16; 2] = [1146, 3822];
 
 /// The result of [`rehearse`].
 pub(crate) struct RehearsalOutcome {
@@ -69,7 +69,7 @@ pub(crate) async fn rehearse(
 ) -> RehearsalOutcome {
     let plan = RehearsalPlan::of(plan);
     let findings = if plan.is_empty() {
-        Findings::default()
+        RehearsalFindings::default()
     } else {
         // A task of its own, which removes the scratch table even if the caller has gone.
         let task = tokio::spawn(Box::pin(run(
@@ -77,9 +77,9 @@ pub(crate) async fn rehearse(
             oms_plan::server_id(project),
             plan,
         )));
-        let unchecked = |why: String| Findings {
+        let unchecked = |why: String| RehearsalFindings {
             unchecked: vec![why],
-            ..Findings::default()
+            ..RehearsalFindings::default()
         };
         match tokio::time::timeout(TIMEOUT, task).await {
             Ok(Ok(findings)) => findings,
@@ -96,8 +96,8 @@ pub(crate) async fn rehearse(
     }
 }
 
-async fn run(destination: Endpoint, project: u32, plan: RehearsalPlan) -> Findings {
-    let (mut findings, mut reserved) = (Findings::default(), None);
+async fn run(destination: Endpoint, project: u32, plan: RehearsalPlan) -> RehearsalFindings {
+    let (mut findings, mut reserved) = (RehearsalFindings::default(), None);
     let tried = Box::pin(try_all(&destination, project, plan, &mut reserved, &mut findings)).await;
     let Err(failure) = tried else {
         return findings;
@@ -113,8 +113,8 @@ async fn run(destination: Endpoint, project: u32, plan: RehearsalPlan) -> Findin
             Err(failure) => Err(failure),
         };
         if removed.is_err() {
-            let words = format!("{} may remain until the next rehearsal", scratch.name);
-            findings.unchecked.push(words);
+            let message = format!("{} may remain until the next rehearsal", scratch.name);
+            findings.unchecked.push(message);
         }
     }
     findings
@@ -126,7 +126,7 @@ async fn try_all(
     project: u32,
     mut plan: RehearsalPlan,
     reserved: &mut Option<TableName>,
-    findings: &mut Findings,
+    findings: &mut RehearsalFindings,
 ) -> Result<(), Failure> {
     let mut server = Box::pin(ServerSession::open(destination, Side::Destination)).await?;
     let flavor = dialect(server.info.flavor);
@@ -147,12 +147,12 @@ async fn try_all(
         return Ok(());
     }
     for setting in DestinationTraits::new(flavor, BTreeMap::new(), BTreeSet::new()).session_statements() {
-        // Not every release has each, and schema migration goes on without it as well.
+        // Not every release has each, and schema migration continues without it as well.
         server.execute(setting).await?.ok();
     }
     let scratch = ScratchTable::reserve(&mut server, project).await?;
     *reserved = Some(scratch.name.clone());
-    let mut rehearsal = Rehearsal {
+    let mut rehearsal = RehearsalSession {
         server,
         flavor,
         scratch,
@@ -169,8 +169,8 @@ async fn try_all(
         if began.elapsed() < DEFERRED_PARTS_LIMIT {
             rehearsal.deferred_parts(name, deferred).await?;
         } else {
-            let words = format!("deferred checks and indexes of {name}: out of time");
-            rehearsal.findings.unchecked.push(words);
+            let message = format!("deferred checks and indexes of {name}: out of time");
+            rehearsal.findings.unchecked.push(message);
         }
     }
     Ok(())
@@ -178,7 +178,7 @@ async fn try_all(
 
 /// The statement that grants what the account lacks for a rehearsal.
 async fn missing_grant(server: &mut ServerSession) -> Result<Option<String>, Failure> {
-    let grants = Grants::of(&mut server.conn).await;
+    let grants = Grants::query(&mut server.conn).await;
     let grants = grants.map_err(|e| failure(e, Side::Destination))?;
     let mut missing = PRIVILEGES.to_vec();
     missing.retain(|privilege| !grants.has_on_database(privilege, META_DATABASE));
@@ -188,7 +188,7 @@ async fn missing_grant(server: &mut ServerSession) -> Result<Option<String>, Fai
     let account = server
         .value("SELECT CURRENT_USER()", 0)
         .await?
-        .map_err(obstacle)?;
+        .map_err(fatal_failure)?;
     Ok(Some(format!(
         "GRANT {} ON `{META_DATABASE}`.* TO {};",
         missing.join(", "),
@@ -202,14 +202,14 @@ fn is_not_supported(refusal: &StatementRefusal) -> bool {
 }
 
 /// The trials of one session. The scratch table does not exist between them.
-struct Rehearsal<'a> {
+struct RehearsalSession<'a> {
     server: ServerSession,
     flavor: Flavor,
     scratch: ScratchTable,
-    findings: &'a mut Findings,
+    findings: &'a mut RehearsalFindings,
 }
 
-impl Rehearsal<'_> {
+impl RehearsalSession<'_> {
     async fn construct(
         &mut self,
         construct: Construct,
@@ -229,7 +229,7 @@ impl Rehearsal<'_> {
                 .await?
                 .then(|| "silently ignored".to_owned()),
             Err(refusal) if is_not_supported(&refusal) => Some(format!("error {}", refusal.code)),
-            Err(refusal) => return Err(obstacle(refusal).context(construct.name())),
+            Err(refusal) => return Err(fatal_failure(refusal).context(construct.name())),
         };
         self.scratch.remove(&mut self.server).await?;
         match answer {
@@ -237,7 +237,7 @@ impl Rehearsal<'_> {
                 if !was_refused {
                     refusals::add(&mut self.server, construct)
                         .await?
-                        .map_err(obstacle)?;
+                        .map_err(fatal_failure)?;
                 }
                 self.findings.lacking.insert(construct, (answer, tables));
             }
@@ -245,7 +245,7 @@ impl Rehearsal<'_> {
                 if was_refused {
                     refusals::remove(&mut self.server, construct)
                         .await?
-                        .map_err(obstacle)?;
+                        .map_err(fatal_failure)?;
                 }
                 self.findings.accepted.push(construct.name().to_owned());
             }
@@ -258,7 +258,7 @@ impl Rehearsal<'_> {
             return Ok(false);
         };
         let show = format!("SHOW CREATE TABLE {}", self.scratch.name);
-        let definition = self.server.value(&show, 1).await?.map_err(obstacle)?;
+        let definition = self.server.value(&show, 1).await?.map_err(fatal_failure)?;
         Ok(!definition.contains(printed))
     }
 
@@ -276,8 +276,8 @@ impl Rehearsal<'_> {
         let create = deferred.table.to_sql(&self.scratch.name, self.flavor);
         if let Err(refusal) = self.server.execute(&create).await? {
             // Schema migration stops at such a table, before any row is copied.
-            let words = format!("deferred checks and indexes of {name}: {refusal}");
-            self.findings.unchecked.push(words);
+            let message = format!("deferred checks and indexes of {name}: {refusal}");
+            self.findings.unchecked.push(message);
             return Ok(());
         }
         for part in parts {
@@ -285,7 +285,7 @@ impl Rehearsal<'_> {
             let label = format!("{} of {name}", part.label);
             match self.server.execute(&alter).await? {
                 Ok(()) => self.findings.accepted.push(label),
-                Err(refusal) if DISTURBED.contains(&refusal.code) => {
+                Err(refusal) if CONCURRENT_REHEARSAL_ERRORS.contains(&refusal.code) => {
                     self.findings.unchecked.push(format!("{label}: {refusal}"));
                 }
                 Err(refusal) => self.findings.refused.push(format!("{label}: {refusal}")),

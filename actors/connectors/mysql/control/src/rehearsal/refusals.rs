@@ -1,4 +1,4 @@
-//! The destination's record of the constructs that it has refused.
+//! Records at the destination which schema constructs it has refused in a rehearsal.
 //!
 //! Schema migration, DDL replication and verification convert definitions at different times and on different nodes. They
 //! agree because all read this record, and none of them has to execute DDL for it.
@@ -13,7 +13,7 @@ use crate::server::{ServerSession, StatementResult};
 /// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`: nothing was ever refused.
 const NO_RECORD: [u16; 2] = [1049, 1146];
 /// `ER_DBACCESS_DENIED_ERROR` and `ER_TABLEACCESS_DENIED_ERROR`: such an account cannot rehearse either, which the precheck says.
-const DENIED: [u16; 2] = [1044, 1142];
+const ACCESS_DENIED_ERRORS: [u16; 2] = [1044, 1142];
 
 fn table() -> TableName {
     TableName::new(META_DATABASE, "refused_construct_v1")
@@ -24,7 +24,9 @@ pub(crate) async fn recorded(conn: &mut Conn) -> Result<Vec<Construct>, Failure>
     let query = format!("SELECT construct FROM {}", table());
     let names: Vec<String> = match conn.query(query).await {
         Ok(names) => names,
-        Err(Error::Server(e)) if NO_RECORD.contains(&e.code) || DENIED.contains(&e.code) => Vec::new(),
+        Err(Error::Server(e)) if NO_RECORD.contains(&e.code) || ACCESS_DENIED_ERRORS.contains(&e.code) => {
+            Vec::new()
+        }
         Err(e) => return Err(failure(e, Side::Destination).context(table())),
     };
     let is_named = |construct: &Construct| names.iter().any(|name| name == construct.name());

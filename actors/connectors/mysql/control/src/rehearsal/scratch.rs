@@ -1,4 +1,4 @@
-//! The scratch table on which constructs are tried.
+//! Reserves and drops the scratch table on which a rehearsal tries schema constructs.
 //!
 //! It is in `omsnode_meta`, which no project selects, so it is neither replicated nor verified. No row in it is ever committed.
 
@@ -20,11 +20,11 @@ impl ScratchTable {
     /// Chooses the name, and drops what interrupted rehearsals have left.
     pub(super) async fn reserve(server: &mut ServerSession, project: u32) -> Result<Self, Failure> {
         let create = format!("CREATE DATABASE IF NOT EXISTS {META_DATABASE}");
-        server.execute(&create).await?.map_err(obstacle)?;
+        server.execute(&create).await?.map_err(fatal_failure)?;
         let now = number(server, "SELECT UNIX_TIMESTAMP()").await?;
         let connection = number(server, "SELECT CONNECTION_ID()").await?;
         let show = format!("SHOW TABLES FROM {META_DATABASE}");
-        let tables = server.rows(&show).await?.map_err(obstacle)?;
+        let tables = server.rows(&show).await?.map_err(fatal_failure)?;
         for table in tables.into_iter().flatten() {
             if is_abandoned(&table, project, now) {
                 let name = TableName::new(META_DATABASE, table);
@@ -41,17 +41,17 @@ impl ScratchTable {
     pub(super) async fn remove(&self, server: &mut ServerSession) -> Result<(), Failure> {
         let statement = format!("DROP TABLE IF EXISTS {}", self.name);
         let dropped = server.execute(&statement).await?;
-        dropped.map_err(|refusal| obstacle(refusal).context(statement))
+        dropped.map_err(|refusal| fatal_failure(refusal).context(statement))
     }
 }
 
 /// A refusal that ends the rehearsal.
-pub(super) fn obstacle(refusal: StatementRefusal) -> Failure {
+pub(super) fn fatal_failure(refusal: StatementRefusal) -> Failure {
     Failure::new(codes::dst::STATEMENT_FAILED, refusal.to_string())
 }
 
 async fn number(server: &mut ServerSession, query: &str) -> Result<u64, Failure> {
-    let answer = server.value(query, 0).await?.map_err(obstacle)?;
+    let answer = server.value(query, 0).await?.map_err(fatal_failure)?;
     answer
         .parse()
         .map_err(|_| Failure::new(codes::dst::STATEMENT_FAILED, format!("{query} gives {answer:?}")))

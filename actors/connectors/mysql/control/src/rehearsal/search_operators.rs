@@ -7,7 +7,7 @@ use oms_mysql::connection::{Endpoint, Side};
 
 use super::{
     is_not_supported, missing_grant,
-    scratch::{ScratchTable, obstacle},
+    scratch::{ScratchTable, fatal_failure},
 };
 use crate::server::ServerSession;
 
@@ -25,11 +25,11 @@ const SEARCHES: [(char, &str); 9] = [
 ];
 
 /// The operators that a destination refuses. None if it has no FULLTEXT index, which the schema plan reports.
-pub(crate) async fn refused(destination: &Endpoint) -> Result<BTreeSet<char>, Failure> {
+pub(crate) async fn unsupported_operators(destination: &Endpoint) -> Result<BTreeSet<char>, Failure> {
     let mut server = Box::pin(ServerSession::open(destination, Side::Destination)).await?;
     if let Some(grant) = missing_grant(&mut server).await? {
-        let words = format!("the account may not create and drop a scratch table; run {grant}");
-        return Err(Failure::new(codes::dst::PRIVILEGE_MISSING, words));
+        let message = format!("the account may not create and drop a scratch table; run {grant}");
+        return Err(Failure::new(codes::dst::PRIVILEGE_MISSING, message));
     }
     let scratch = ScratchTable::reserve(&mut server, oms_plan::server_id("search operators")).await?;
     let tried = try_all(&mut server, &scratch.name).await;
@@ -43,7 +43,7 @@ async fn try_all(server: &mut ServerSession, table: &TableName) -> Result<BTreeS
     match server.execute(&create).await? {
         Ok(()) => {}
         Err(refusal) if is_not_supported(&refusal) => return Ok(refused),
-        Err(refusal) => return Err(obstacle(refusal)),
+        Err(refusal) => return Err(fatal_failure(refusal)),
     }
     for (operator, search) in SEARCHES {
         let query = format!("SELECT 1 FROM {table} WHERE MATCH (a) AGAINST ('{search}' IN BOOLEAN MODE)");
@@ -52,7 +52,7 @@ async fn try_all(server: &mut ServerSession, table: &TableName) -> Result<BTreeS
             Err(refusal) if is_not_supported(&refusal) => {
                 refused.insert(operator);
             }
-            Err(refusal) => return Err(obstacle(refusal)),
+            Err(refusal) => return Err(fatal_failure(refusal)),
         }
     }
     Ok(refused)

@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 use oms_core::{Failure, TableName, listed};
 use oms_schema::{Flavor, TableDefinition, ValueTrial};
 
-use super::{DISTURBED, Rehearsal, scratch::obstacle};
+use super::{CONCURRENT_REHEARSAL_ERRORS, RehearsalSession, scratch::fatal_failure};
 use crate::server::{StatementRefusal, StatementResult};
 
 /// Trials that share a table, because DDL is slow.
-const COLUMNS: usize = 60;
+const TRIALS_PER_TABLE: usize = 60;
 /// No further table is created after this time.
-const LIMIT: Duration = Duration::from_secs(45);
+const TIME_BUDGET: Duration = Duration::from_secs(45);
 
-/// What a server has made of a group of trials.
+/// The result of a group of trials.
 enum GroupOutcome {
     /// The rows, with one value for each trial.
     Read(Vec<Vec<String>>),
@@ -58,15 +58,15 @@ impl GroupStatements {
     }
 }
 
-impl Rehearsal<'_> {
+impl RehearsalSession<'_> {
     /// A group that is refused is halved, until the refusal belongs to one trial.
     pub(super) async fn values(&mut self, mut trials: Vec<ValueTrial>) -> Result<(), Failure> {
         let lacking = &self.findings.lacking;
         trials.retain(|trial| !trial.construct().is_some_and(|c| lacking.contains_key(&c)));
-        let mut groups: Vec<&[ValueTrial]> = trials.chunks(COLUMNS).collect();
+        let mut groups: Vec<&[ValueTrial]> = trials.chunks(TRIALS_PER_TABLE).collect();
         let (began, mut kept, mut late) = (Instant::now(), 0usize, 0usize);
         while let Some(group) = groups.pop() {
-            if began.elapsed() >= LIMIT {
+            if began.elapsed() >= TIME_BUDGET {
                 late += group.len();
                 continue;
             }
@@ -91,7 +91,7 @@ impl Rehearsal<'_> {
                 (GroupOutcome::TableRefused(refusal), [trial]) => {
                     self.findings
                         .unchecked
-                        .push(described(trial, &refusal.to_string()));
+                        .push(describe_trial(trial, &refusal.to_string()));
                 }
                 _ => {
                     let (first, second) = group.split_at(group.len() / 2);
@@ -100,12 +100,12 @@ impl Rehearsal<'_> {
             }
         }
         if kept > 0 {
-            let words = format!("extreme values of column types, and defaults ({kept})");
-            self.findings.accepted.push(words);
+            let message = format!("extreme values of column types, and defaults ({kept})");
+            self.findings.accepted.push(message);
         }
         if late > 0 {
-            let words = format!("extreme values of column types, and defaults ({late}): out of time");
-            self.findings.unchecked.push(words);
+            let message = format!("extreme values of column types, and defaults ({late}): out of time");
+            self.findings.unchecked.push(message);
         }
         Ok(())
     }
@@ -115,7 +115,7 @@ impl Rehearsal<'_> {
             true => &mut self.findings.unfit_defaults,
             false => &mut self.findings.unfit_types,
         };
-        list.push(described(trial, why));
+        list.push(describe_trial(trial, why));
     }
 
     async fn group(&mut self, trials: &[ValueTrial]) -> Result<GroupOutcome, Failure> {
@@ -127,13 +127,15 @@ impl Rehearsal<'_> {
         self.server
             .execute("START TRANSACTION")
             .await?
-            .map_err(obstacle)?;
+            .map_err(fatal_failure)?;
         let read = self.write_and_read(&statements).await?;
-        self.server.execute("ROLLBACK").await?.map_err(obstacle)?;
+        self.server.execute("ROLLBACK").await?.map_err(fatal_failure)?;
         self.scratch.remove(&mut self.server).await?;
         match read {
             Ok(rows) => Ok(GroupOutcome::Read(rows)),
-            Err(refusal) if DISTURBED.contains(&refusal.code) => Err(obstacle(refusal)),
+            Err(refusal) if CONCURRENT_REHEARSAL_ERRORS.contains(&refusal.code) => {
+                Err(fatal_failure(refusal))
+            }
             Err(refusal) => Ok(GroupOutcome::RowRefused(refusal)),
         }
     }
@@ -146,6 +148,6 @@ impl Rehearsal<'_> {
     }
 }
 
-fn described(trial: &ValueTrial, why: &str) -> String {
+fn describe_trial(trial: &ValueTrial, why: &str) -> String {
     format!("{} ({why}) of {}", trial.label(), listed(&trial.columns))
 }

@@ -42,7 +42,7 @@ impl<'a> RoutineRewriter<'a> {
     /// The text from the first of these tokens to the last.
     ///
     /// # Errors
-    /// Where a name changes and it cannot be told what is meant by it.
+    /// When a reference to a renamed object is ambiguous.
     pub(super) fn text(&mut self, tokens: &[Token<'_>]) -> Result<String, String> {
         self.refuse_changed_columns(tokens)?;
         let source = self.program.statement.as_str();
@@ -52,7 +52,7 @@ impl<'a> RoutineRewriter<'a> {
         while let Some(token) = tokens.get(at) {
             let (replacement, taken) = match self.qualified(tokens, at) {
                 Some(name) => (Some(name), 3),
-                None => (self.single(tokens, at)?, 1),
+                None => (self.replace_token(tokens, at)?, 1),
             };
             at += taken;
             if let Some(replacement) = replacement {
@@ -67,7 +67,7 @@ impl<'a> RoutineRewriter<'a> {
     }
 
     /// Whether the destination takes both for the same name.
-    fn same_there(&self, a: &str, b: &str) -> bool {
+    fn same_at_destination(&self, a: &str, b: &str) -> bool {
         a == b || (self.target.destination_folds && a.to_lowercase() == b.to_lowercase())
     }
 
@@ -86,7 +86,7 @@ impl<'a> RoutineRewriter<'a> {
             // A table and its column.
             None => return None,
         };
-        let part = |token: &Token<'_>, from: &str, to: &str| match self.same_there(from, to) {
+        let part = |token: &Token<'_>, from: &str, to: &str| match self.same_at_destination(from, to) {
             true => token.text.to_owned(),
             false => quote_identifier(to),
         };
@@ -97,8 +97,8 @@ impl<'a> RoutineRewriter<'a> {
         ))
     }
 
-    /// What takes the place of one token, if anything.
-    fn single(&mut self, tokens: &[Token<'_>], at: usize) -> Result<Option<String>, String> {
+    /// The replacement of one token, if any.
+    fn replace_token(&mut self, tokens: &[Token<'_>], at: usize) -> Result<Option<String>, String> {
         let Some(token) = tokens.get(at) else {
             return Ok(None);
         };
@@ -119,8 +119,8 @@ impl<'a> RoutineRewriter<'a> {
         else {
             return Ok(None);
         };
-        let stays = self.same_there(&to.database, self.database);
-        if stays && self.same_there(&to.table, &name) {
+        let stays = self.same_at_destination(&to.database, self.database);
+        if stays && self.same_at_destination(&to.table, &name) {
             return Ok(None);
         }
         if stays && to.table.to_lowercase() == name.to_lowercase() {
@@ -154,8 +154,8 @@ impl<'a> RoutineRewriter<'a> {
         }
         let changes = |word: &&str| {
             let table = self.target.table(&self.program.database, word);
-            !self.same_there(&self.target.database(word), word)
-                || table.is_some_and(|to| !self.same_there(&to.table, word))
+            !self.same_at_destination(&self.target.database(word), word)
+                || table.is_some_and(|to| !self.same_at_destination(&to.table, word))
         };
         match token
             .text
@@ -177,7 +177,7 @@ impl<'a> RoutineRewriter<'a> {
             .collect();
         let has = |name: &str| names.contains(&name.to_lowercase());
         let used = |(table, column): &&(TableName, String)| {
-            has(column) && (has(&table.table) || self.target.same(&table.table, &self.program.table))
+            has(column) && (has(&table.table) || self.target.is_same_name(&table.table, &self.program.table))
         };
         match self.target.changed_columns.iter().find(used) {
             Some((table, column)) => Err(format!(
@@ -257,8 +257,8 @@ pub(super) fn absent_name(
     });
     let is_absent = |name: &TableName| {
         target.absent.iter().any(|a| {
-            target.same(&a.database, &name.database)
-                && (a.table.is_empty() || target.same(&a.table, &name.table))
+            target.is_same_name(&a.database, &name.database)
+                && (a.table.is_empty() || target.is_same_name(&a.table, &name.table))
         })
     };
     names.find(is_absent).map(|name| name.to_string())

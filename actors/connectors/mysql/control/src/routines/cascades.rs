@@ -9,10 +9,10 @@ use oms_sql::quote_identifier;
 use super::{parts::RoutineParts, timing};
 
 /// The alias by which the condition is recognized.
-const PARENT: &str = "omsnode_parent";
+const PARENT_ALIAS: &str = "omsnode_parent";
 
 /// Whether the key changes rows in the way that the trigger fires for.
-pub(crate) fn fires(trigger: &ProgramDefinition, key: &Cascade) -> bool {
+pub(crate) fn is_fired_by(trigger: &ProgramDefinition, key: &Cascade) -> bool {
     match timing(trigger).rsplit(' ').next() {
         Some("DELETE") => key.on_delete == Some(CascadeAction::Cascade),
         Some("UPDATE") => key.on_update.is_some() || key.on_delete == Some(CascadeAction::SetNull),
@@ -30,19 +30,19 @@ fn is_direct(key: &Cascade, is_update: bool) -> String {
     }
     let pairs = key.parent_columns.iter().zip(&columns);
     let matches: Vec<String> = pairs
-        .map(|(parent, child)| format!("{PARENT}.{} = OLD.{child}", quote_identifier(parent)))
+        .map(|(parent, child)| format!("{PARENT_ALIAS}.{} = OLD.{child}", quote_identifier(parent)))
         .collect();
     reasons.push(format!(
-        "EXISTS (SELECT 1 FROM {} AS {PARENT} WHERE {})",
+        "EXISTS (SELECT 1 FROM {} AS {PARENT_ALIAS} WHERE {})",
         key.parent,
         matches.join(" AND ")
     ));
     format!("({})", reasons.join(" OR "))
 }
 
-/// The same trigger, but that it does nothing for rows that these keys change.
-pub(crate) fn ignoring(trigger: &ProgramDefinition, keys: &[Cascade]) -> Option<ProgramDefinition> {
-    let parts = RoutineParts::of(trigger)?;
+/// Rewrites a trigger to do nothing for rows that these keys change.
+pub(crate) fn with_cascade_guard(trigger: &ProgramDefinition, keys: &[Cascade]) -> Option<ProgramDefinition> {
+    let parts = RoutineParts::parse(trigger)?;
     let last = parts.body().iter().rev().find(|t| !t.is(";"))?;
     let (header, body) = trigger
         .statement
@@ -56,9 +56,9 @@ pub(crate) fn ignoring(trigger: &ProgramDefinition, keys: &[Cascade]) -> Option<
     })
 }
 
-/// Undoes [`ignoring`]; `None` for any other trigger.
-pub(crate) fn original(trigger: &ProgramDefinition) -> Option<ProgramDefinition> {
-    let parts = RoutineParts::of(trigger)?;
+/// Undoes [`with_cascade_guard`]; `None` for any other trigger.
+pub(crate) fn without_cascade_guard(trigger: &ProgramDefinition) -> Option<ProgramDefinition> {
+    let parts = RoutineParts::parse(trigger)?;
     let body = parts.body();
     let first = body.first().filter(|t| t.is("IF"))?;
     let then = body.iter().position(|t| t.is("THEN"))?;
@@ -66,7 +66,7 @@ pub(crate) fn original(trigger: &ProgramDefinition) -> Option<ProgramDefinition>
     let [inner @ .., semicolon, _, last] = body.get(then + 1..=end)? else {
         return None;
     };
-    if !body.iter().take(then).any(|t| t.is(PARENT)) || !semicolon.is(";") || !last.is("IF") {
+    if !body.iter().take(then).any(|t| t.is(PARENT_ALIAS)) || !semicolon.is(";") || !last.is("IF") {
         return None;
     }
     let header = trigger.statement.get(..first.start)?;
@@ -98,15 +98,15 @@ mod tests {
             on_delete: Some(CascadeAction::SetNull),
             on_update: None,
         };
-        let fired = ["INSERT", "UPDATE", "DELETE"].map(|event| fires(&trigger(event), &key));
+        let fired = ["INSERT", "UPDATE", "DELETE"].map(|event| is_fired_by(&trigger(event), &key));
         assert_eq!(fired, [false, true, false]);
-        let changed = ignoring(&trigger("UPDATE"), &[key]).unwrap();
+        let changed = with_cascade_guard(&trigger("UPDATE"), &[key]).unwrap();
         assert_eq!(
             changed.statement,
             "CREATE TRIGGER t AFTER UPDATE ON line FOR EACH ROW IF (OLD.`p` IS NULL OR (OLD.`p` <=> NEW.`p`) OR EXISTS (SELECT 1 \
              FROM `d`.`parent` AS omsnode_parent WHERE omsnode_parent.`id` = OLD.`p`)) THEN IF a THEN DO 1; END IF; END IF"
         );
-        assert_eq!(original(&changed), Some(trigger("UPDATE")));
-        assert_eq!(original(&trigger("UPDATE")), None);
+        assert_eq!(without_cascade_guard(&changed), Some(trigger("UPDATE")));
+        assert_eq!(without_cascade_guard(&trigger("UPDATE")), None);
     }
 }

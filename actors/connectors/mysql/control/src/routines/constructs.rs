@@ -1,4 +1,4 @@
-//! Finds what a stored program uses that servers resolve only when it runs.
+//! Finds the constructs in a stored program that servers resolve only at run time.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub(crate) enum Construct {
 /// The constructs in a program's body.
 pub(crate) fn constructs(program: &ProgramDefinition) -> BTreeSet<Construct> {
     let mut found = BTreeSet::new();
-    let Some(parts) = RoutineParts::of(program) else {
+    let Some(parts) = RoutineParts::parse(program) else {
         return found;
     };
     let body = parts.body();

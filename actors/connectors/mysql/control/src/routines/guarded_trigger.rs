@@ -1,4 +1,5 @@
-//! The statements that create a guarded trigger, and the stand-in that does its work while it is replaced.
+//! Builds the statements that create a guarded trigger (one that skips replicated rows), and the temporary trigger
+//! that does its work while it is replaced.
 
 use oms_core::TableName;
 use oms_mysql::{
@@ -43,8 +44,8 @@ pub(crate) enum TriggerPlace {
 }
 
 impl TriggerPlace {
-    /// That of `name` in `order`, relative to a trigger that `exists`.
-    pub(crate) fn of(name: &str, order: &[String], exists: impl Fn(&str) -> bool) -> Self {
+    /// The place of `name` in `order`, relative to a trigger that `exists`.
+    pub(crate) fn in_order(name: &str, order: &[String], exists: impl Fn(&str) -> bool) -> Self {
         let mut parts = order.splitn(2, |other| other == name);
         let (before, after) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
         if let Some(previous) = before.iter().rev().find(|other| exists(other.as_str())) {
@@ -71,9 +72,9 @@ pub(crate) struct GuardedTrigger {
 
 impl GuardedTrigger {
     /// The guarded form of a trigger for the server that `unchanged` describes. `None` if its text is not understood.
-    pub(crate) fn of(trigger: &ProgramDefinition, unchanged: &RoutineTarget) -> Option<Self> {
+    pub(crate) fn from_trigger(trigger: &ProgramDefinition, unchanged: &RoutineTarget) -> Option<Self> {
         let trigger = guarded(trigger)?;
-        let parts = RoutineParts::of(&trigger)?;
+        let parts = RoutineParts::parse(&trigger)?;
         let last = parts.body().iter().rev().find(|t| !t.is(";"))?;
         let body = trigger.statement.get(parts.body().first()?.start..last.end())?;
         Some(Self {
@@ -148,7 +149,7 @@ mod tests {
             definer: "app@%".to_owned(),
             ..ProgramDefinition::default()
         };
-        GuardedTrigger::of(&trigger, &RoutineTarget::default()).unwrap()
+        GuardedTrigger::from_trigger(&trigger, &RoutineTarget::default()).unwrap()
     }
 
     #[test]
@@ -181,7 +182,8 @@ mod tests {
     #[test]
     fn a_place_names_a_neighbour_that_exists() {
         let order = ["a", "b", "c", "d"].map(str::to_owned);
-        let place = |name: &str, there: &str| TriggerPlace::of(name, &order, |other| there.contains(other));
+        let place =
+            |name: &str, there: &str| TriggerPlace::in_order(name, &order, |other| there.contains(other));
         assert_eq!(place("c", "abd"), TriggerPlace::Follows("b".to_owned()));
         assert_eq!(place("c", "ad"), TriggerPlace::Follows("a".to_owned()));
         assert_eq!(place("a", "cd"), TriggerPlace::Precedes("c".to_owned()));

@@ -78,20 +78,21 @@ impl RoutineTarget {
     }
 
     /// Whether two names of databases or tables are the same at the source.
-    fn same(&self, a: &str, b: &str) -> bool {
+    fn is_same_name(&self, a: &str, b: &str) -> bool {
         a == b || (self.source_folds && a.to_lowercase() == b.to_lowercase())
     }
 
     /// The destination's name of a database.
     pub(crate) fn database(&self, name: &str) -> String {
-        let known = self.renames.databases.keys().find(|d| self.same(d, name));
+        let known = self.renames.databases.keys().find(|d| self.is_same_name(d, name));
         self.renames.database(known.map_or(name, String::as_str))
     }
 
     /// The destination's name of a table or view that moves.
     pub(crate) fn table(&self, database: &str, table: &str) -> Option<TableName> {
         let mut moved = self.renames.tables.iter().map(|(from, _)| from);
-        let from = moved.find(|t| self.same(&t.table, table) && self.same(&t.database, database))?;
+        let from =
+            moved.find(|t| self.is_same_name(&t.table, table) && self.is_same_name(&t.database, database))?;
         Some(self.renames.table(from))
     }
 
@@ -107,7 +108,7 @@ impl RoutineTarget {
 pub(crate) struct RenderedRoutine {
     /// To be executed before it. They change the session's database, `sql_mode`, collation and time zone.
     pub(crate) session: Vec<String>,
-    /// What was replaced because the destination does not know it.
+    /// Notes on the replacements of names that the destination does not know.
     pub(crate) notes: Vec<String>,
     /// Of a trigger: creates [`PROBE_TRIGGER`], which has the same body and never runs it.
     pub(crate) probe: Option<String>,
@@ -132,7 +133,7 @@ impl RenderedRoutine {
 /// A statement of a session in this database of the source, with the destination's names.
 ///
 /// # Errors
-/// Where a name changes and it cannot be told what is meant by it.
+/// When a reference to a renamed object is ambiguous.
 pub(crate) fn rename_in(
     statement: &str,
     database: &str,
@@ -171,7 +172,7 @@ fn literal(text: &str) -> String {
 /// # Errors
 /// Why only a user can port it.
 pub(crate) fn render(program: &ProgramDefinition, target: &RoutineTarget) -> Result<RenderedRoutine, String> {
-    let parts = RoutineParts::of(program).ok_or("its definition is not understood")?;
+    let parts = RoutineParts::parse(program).ok_or("its definition is not understood")?;
     let database = target.database_of(program);
     let mut rewriter = RoutineRewriter::new(program, target, &database);
     let mut rest = format!("{} {}", parts.keywords, quote_identifier(&program.name));
@@ -230,9 +231,9 @@ pub(crate) fn render(program: &ProgramDefinition, target: &RoutineTarget) -> Res
     })
 }
 
-/// The same trigger, but that it does nothing for rows that omsnode writes.
+/// Rewrites a trigger to do nothing for rows that omsnode writes.
 pub(crate) fn guarded(trigger: &ProgramDefinition) -> Option<ProgramDefinition> {
-    let parts = RoutineParts::of(trigger)?;
+    let parts = RoutineParts::parse(trigger)?;
     let last = parts.body().iter().rev().find(|t| !t.is(";"))?;
     let (header, body) = trigger
         .statement
@@ -257,18 +258,20 @@ pub(crate) fn is_same(
         statement: rendered.statement(None),
         ..program.clone()
     };
-    match (RoutineParts::of(&wanted), RoutineParts::of(there)) {
-        (Some(wanted), Some(there)) => wanted.essence() == there.essence(),
+    match (RoutineParts::parse(&wanted), RoutineParts::parse(there)) {
+        (Some(wanted), Some(there)) => wanted.canonical_form() == there.canonical_form(),
         _ => false,
     }
 }
 
 /// When a trigger fires, as in `BEFORE INSERT`.
 pub(crate) fn timing(trigger: &ProgramDefinition) -> String {
-    RoutineParts::of(trigger).map(|p| p.timing()).unwrap_or_default()
+    RoutineParts::parse(trigger)
+        .map(|p| p.timing())
+        .unwrap_or_default()
 }
 
 /// A table or database that the routine names and the destination does not have.
 pub(crate) fn absent_name(program: &ProgramDefinition, target: &RoutineTarget) -> Option<String> {
-    body::absent_name(program, target, RoutineParts::of(program)?.body())
+    body::absent_name(program, target, RoutineParts::parse(program)?.body())
 }

@@ -29,14 +29,14 @@ pub(super) struct RoutineParts<'t> {
     /// `TRIGGER`, `AGGREGATE FUNCTION` and so on.
     pub(super) keywords: String,
     statement: &'t str,
-    /// What comes after the name.
+    /// The tokens after the name.
     tokens: Vec<Token<'t>>,
     /// The place of the body's first token.
     body: usize,
 }
 
 impl<'t> RoutineParts<'t> {
-    pub(super) fn of(program: &'t ProgramDefinition) -> Option<Self> {
+    pub(super) fn parse(program: &'t ProgramDefinition) -> Option<Self> {
         let all = tokens(&program.statement, &program.sql_mode)?;
         let is = |at: usize, word: &str| is_at(&all, Some(at), &[word]);
         // OceanBase prints a definer without quotes.
@@ -86,8 +86,8 @@ impl<'t> RoutineParts<'t> {
         (schedule.trim_end(), comment.map(|t| t.text))
     }
 
-    /// What it does and when, in a form that servers do not change.
-    pub(super) fn essence(&self) -> Vec<String> {
+    /// The program's behaviour and timing, in a form that servers do not change.
+    pub(super) fn canonical_form(&self) -> Vec<String> {
         let mut essence = match self.keywords.as_str() {
             "TRIGGER" => vec![self.timing()],
             "EVENT" => vec![self.schedule().0.to_uppercase()],

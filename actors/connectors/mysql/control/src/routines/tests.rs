@@ -1,3 +1,5 @@
+//! Tests the rendering of triggers, stored routines and events for the destination.
+
 use super::*;
 
 fn target() -> RoutineTarget {

@@ -4,8 +4,8 @@ use mysql_async::{Row, prelude::Queryable as _};
 use oms_core::{Failure, codes};
 use oms_mysql::connection::{Endpoint, Side, connect};
 
-/// Servers take a moment to end a session, longer than any that ends by itself was seen to take.
-const STAYS: u64 = 10;
+/// Seconds after which a killed session counts as stuck: longer than any session that ends by itself was seen to take.
+const STUCK_AFTER_SECONDS: u64 = 10;
 
 /// A session whose client is gone and that the server does not end, if there is one.
 ///
@@ -17,9 +17,12 @@ const STAYS: u64 = 10;
 pub(crate) async fn killed_session(endpoint: &Endpoint) -> Option<Failure> {
     let mut conn = connect(endpoint, Side::Destination).await.ok()?;
     let rows: Vec<Row> = conn.query("SHOW FULL PROCESSLIST").await.ok()?;
-    let found = rows.iter().map(Session::of).find(Session::stays);
+    let found = rows
+        .iter()
+        .map(ProcessListEntry::from_row)
+        .find(ProcessListEntry::stays);
     let _ = conn.disconnect().await;
-    let Session { id, seconds, .. } = found?;
+    let ProcessListEntry { id, seconds, .. } = found?;
     Some(Failure::new(
         codes::dst::KILLED_SESSION_STAYS,
         format!("session {id} was killed in a statement that has taken {seconds} s"),
@@ -27,16 +30,16 @@ pub(crate) async fn killed_session(endpoint: &Endpoint) -> Option<Failure> {
 }
 
 /// A line of `SHOW FULL PROCESSLIST`.
-struct Session {
+struct ProcessListEntry {
     id: String,
     command: String,
     state: String,
     seconds: u64,
 }
 
-impl Session {
+impl ProcessListEntry {
     /// Takes columns by their names, which the servers spell alike; what is not there is empty.
-    fn of(row: &Row) -> Self {
+    fn from_row(row: &Row) -> Self {
         let text = |column: &str| -> String {
             row.get_opt::<Option<String>, _>(column)
                 .and_then(Result::ok)
@@ -54,18 +57,18 @@ impl Session {
 
     /// OceanBase shows it by the state, MySQL and MariaDB by the command.
     fn stays(&self) -> bool {
-        (self.state == "SESSION_KILLED" || self.command == "Killed") && self.seconds >= STAYS
+        (self.state == "SESSION_KILLED" || self.command == "Killed") && self.seconds >= STUCK_AFTER_SECONDS
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Session;
+    use super::ProcessListEntry;
 
     fn stays(command: &str, state: &str, seconds: u64) -> bool {
         let (command, state) = (command.to_owned(), state.to_owned());
         let id = "7".to_owned();
-        Session {
+        ProcessListEntry {
             id,
             command,
             state,

@@ -21,7 +21,7 @@ pub(super) async fn is_wanted(conn: &mut Conn, view: &SchemaObject) -> Result<bo
         let drop = format!("DROP VIEW IF EXISTS {other}");
         conn.query_drop(&drop).await?;
         conn.query_drop(statement.replacen(&from, &to, 1)).await?;
-        let (there, wanted) = (shown(conn, &name).await, shown(conn, &other).await);
+        let (there, wanted) = (read_view(conn, &name).await, read_view(conn, &other).await);
         conn.query_drop(&drop).await?;
         let there = there?;
         Ok::<_, Error>(there.is_some() && there == wanted?)
@@ -33,7 +33,7 @@ pub(super) async fn is_wanted(conn: &mut Conn, view: &SchemaObject) -> Result<bo
 }
 
 /// A view without its name and its definer.
-async fn shown(conn: &mut Conn, name: &TableName) -> Result<Option<ViewDefinition>, Error> {
+async fn read_view(conn: &mut Conn, name: &TableName) -> Result<Option<ViewDefinition>, Error> {
     let row: Option<Row> = conn.query_first(format!("SHOW CREATE VIEW {name}")).await?;
     let text = row.and_then(|row| row.get_opt::<String, _>(1)?.ok());
     let view = text.and_then(|text| ViewDefinition::parse(&text).ok());

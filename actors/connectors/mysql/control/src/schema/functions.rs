@@ -88,7 +88,10 @@ impl FunctionPlanner<'_, '_> {
             let Some(record) = plan.objects.get_mut(at).map(|o| &mut o.record) else {
                 continue;
             };
-            match self.needed(functions, &here, &there, &mut record.notes).await {
+            match self
+                .create_statements(functions, &here, &there, &mut record.notes)
+                .await
+            {
                 Ok(statements) => drop(record.statements.splice(0..0, statements)),
                 Err(failure) if failure.is_transient() => return Err(failure),
                 Err(failure) => record.failed(ObjectError::new(failure.code(), failure.text())),
@@ -98,7 +101,7 @@ impl FunctionPlanner<'_, '_> {
     }
 
     /// The statements for functions and for what they call, those that are called first.
-    async fn needed(
+    async fn create_statements(
         &mut self,
         functions: Vec<TableName>,
         here: &BTreeMap<String, Vec<StoredProgram>>,
@@ -134,18 +137,18 @@ impl FunctionPlanner<'_, '_> {
                 _ => failure,
             })?;
             let rendered = render(&program, &self.target).map_err(|why| {
-                let words = format!(
+                let message = format!(
                     "it needs the {kind} {name}, which must be created at the destination by hand: {why}"
                 );
-                Failure::new(codes::schema::CONSTRUCT_NOT_SUPPORTED, words)
+                Failure::new(codes::schema::CONSTRUCT_NOT_SUPPORTED, message)
             })?;
             let database = self.target.database(&name.database);
             if !self.grants.has_on_database("CREATE ROUTINE", &database) {
-                let words = format!(
+                let message = format!(
                     "it needs the {kind} {name}: GRANT CREATE ROUTINE, EXECUTE ON {}.* TO the destination's account",
                     quote_identifier(&database)
                 );
-                return Err(Failure::new(codes::dst::PRIVILEGE_MISSING, words));
+                return Err(Failure::new(codes::dst::PRIVILEGE_MISSING, message));
             }
             for (database, programs) in here {
                 let named = *database == name.database || program.statement.contains(database.as_str());

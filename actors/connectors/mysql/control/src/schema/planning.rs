@@ -19,7 +19,7 @@ use super::{
 use crate::{
     rehearsal::rehearse,
     routines::RoutineTarget,
-    traits::{Refusals, destination_traits_with, source_traits},
+    traits::{RefusalHandling, destination_traits_with, source_traits},
 };
 
 /// Plans the objects of a spec. Reads both sides, and changes no object of the user.
@@ -33,14 +33,14 @@ pub(crate) struct SchemaPlanning {
 impl SchemaPlanning {
     /// Reads both sides and plans. Also gives the tables that the destination has.
     pub(crate) async fn plan(&self) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        Box::pin(self.plan_with(Refusals::Applied)).await
+        Box::pin(self.plan_with(RefusalHandling::Applied)).await
     }
 
     /// As [`oms_connector::Route::rehearse_schema`].
     pub(crate) async fn rehearse(
         &self,
     ) -> Result<(MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>), Failure> {
-        let (mut plan, mut existing) = Box::pin(self.plan_with(Refusals::Ignored)).await?;
+        let (mut plan, mut existing) = Box::pin(self.plan_with(RefusalHandling::Ignored)).await?;
         let outcome = rehearse(&self.destination, &self.spec.name, &plan).await;
         if outcome.outdates_plan {
             (plan, existing) = self.plan().await?;
@@ -48,7 +48,10 @@ impl SchemaPlanning {
         Ok((plan, existing, outcome.item))
     }
 
-    async fn plan_with(&self, refusals: Refusals) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
+    async fn plan_with(
+        &self,
+        refusals: RefusalHandling,
+    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
         let mut source = connect(&self.source, Side::Source).await?;
         let mut destination = connect(&self.destination, Side::Destination).await?;
         let info = ServerInfo::probe(&mut source, Side::Source).await?;
@@ -104,7 +107,7 @@ impl SchemaPlanning {
         ))
         .await?;
         if functions::are_called(&plan) {
-            let grants = Grants::of(&mut destination).await;
+            let grants = Grants::query(&mut destination).await;
             let collations = ServerInfo::collations(&mut destination, Side::Destination).await?;
             let routines = FunctionPlanner {
                 grants: grants
@@ -145,7 +148,7 @@ fn source_object(
     Ok(SourceObject { name, definition })
 }
 
-/// What is at the destination already of what the plan may want.
+/// Reads which of the objects that the plan may need exist at the destination.
 pub(crate) async fn existing(
     catalog: &mut Catalog<'_>,
     selection: &[SelectedObject],

@@ -120,14 +120,13 @@ impl MysqlTableRebuilder {
                 let is_its =
                     |t: &&RebuiltTable| server.folded(&t.names.destination) == server.folded(&trigger.table);
                 if let Some(table) = tables.iter().filter(|t| !t.is_dropped).find(is_its) {
-                    let words = format!(
+                    let message = format!(
                         "replacing {} would drop its trigger {}; drop that first, or alter the table by hand and recopy it",
                         trigger.table,
                         quote_identifier(&trigger.name)
                     );
-                    return Err(
-                        Failure::new(codes::apply::TABLE_NOT_STREAMING, words).of_table(&table.names.source)
-                    );
+                    return Err(Failure::new(codes::apply::TABLE_NOT_STREAMING, message)
+                        .of_table(&table.names.source));
                 }
             }
         }

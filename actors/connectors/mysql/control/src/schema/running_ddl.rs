@@ -10,7 +10,7 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, ServerInfo, Side, connect, failure},
 };
 
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Returns when no task of the destination is about one of the tables. Where tasks cannot be seen, nothing is waited for.
 pub(crate) async fn wait_for_ddl(
@@ -46,7 +46,7 @@ pub(crate) async fn wait_for_ddl(
         if !std::mem::replace(&mut said, true) {
             tell(DdlWait::Running(table));
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -44,9 +44,9 @@ async fn statement(
     renames: &NameMapping,
 ) -> Result<String, Failure> {
     if !databases.contains(&sequence.database) {
-        let words =
+        let message =
             format!("it takes a default from the sequence {sequence}, whose database is not in the project");
-        return Err(Failure::new(codes::schema::CONSTRUCT_NOT_SUPPORTED, words));
+        return Err(Failure::new(codes::schema::CONSTRUCT_NOT_SUPPORTED, message));
     }
     let shown = source.create_sequence(sequence).await?;
     // Only the name is in backticks.

@@ -11,8 +11,8 @@ use oms_proto::v1::SchemaObject;
 use super::existing_view;
 use crate::{server::ServerSession, traits::destination_traits};
 
-/// What servers say of an object that is there: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
-const EXISTS: [u16; 4] = [1007, 1050, 1061, 1826];
+/// The errors for an existing object: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
+const ALREADY_EXISTS_ERRORS: [u16; 4] = [1007, 1050, 1061, 1826];
 
 /// `ER_SP_ALREADY_EXISTS`.
 const ROUTINE_EXISTS: u16 = 1304;
@@ -47,7 +47,7 @@ impl SchemaSession for MysqlSchemaSession {
 
 /// Carries out a session setting.
 ///
-/// Some settings do not exist on every version, and some may not be changed by every account. Going on without them is
+/// Some settings do not exist on every version, and some may not be changed by every account. Continuing without them is
 /// right where the server then refuses an object that it could not have created as wanted; it is wrong where the server
 /// would silently create something else, and that is only the key it may add to tables without one: the conversion
 /// prevents implicit defaults of TIMESTAMP columns.
@@ -89,7 +89,7 @@ async fn execute(conn: &mut Conn, object: &SchemaObject) -> Result<(), CreateErr
             // A run that was cut off has dropped the column that the next statement adds again.
             Err(Error::Server(e)) if e.code == NOTHING_TO_DROP && !object.edited => {}
             Err(e) => {
-                let exists = matches!(&e, Error::Server(e) if EXISTS.contains(&e.code));
+                let exists = matches!(&e, Error::Server(e) if ALREADY_EXISTS_ERRORS.contains(&e.code));
                 let failure = failure(e, Side::Destination).context(label(object));
                 return Err(if exists && !object.edited {
                     CreateError::Exists(failure)

@@ -38,7 +38,7 @@ pub(super) async fn defaults(
 ) -> Result<BTreeMap<TableName, ColumnDefaults>, Failure> {
     const QUERY: &str = "SELECT table_name AS a, column_name AS b, column_default AS c, extra AS d \
                          FROM information_schema.columns WHERE table_schema = ?";
-    type Found = (String, String, Option<Vec<u8>>, Option<String>);
+    type DefaultRow = (String, String, Option<Vec<u8>>, Option<String>);
     let mut all: BTreeMap<TableName, ColumnDefaults> = BTreeMap::new();
     for database in tables
         .iter()
@@ -51,7 +51,7 @@ pub(super) async fn defaults(
             .await;
         let rows = rows.map_err(|e| failure(e, server.side).context("reading defaults"))?;
         for row in rows {
-            let Ok((table, column, value, extra)) = mysql_async::from_row_opt::<Found>(row) else {
+            let Ok((table, column, value, extra)) = mysql_async::from_row_opt::<DefaultRow>(row) else {
                 continue;
             };
             let mut value = value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
@@ -98,12 +98,12 @@ pub(super) fn compare(
                 .and_then(|i| table.columns.get(i));
             column.map(|c| (c.nullable, c.generated.is_some()))
         };
-        let words = match difference.object.as_str() {
+        let description = match difference.object.as_str() {
             "" => difference.reason.clone(),
             object => format!("`{object}`: {}", reason(&difference, &wanted, &existing)),
         };
         if !of_columns.contains(&difference) {
-            found.harmful.push(words);
+            found.harmful.push(description);
         } else if unfit.iter().all(|d| d.object != difference.object) {
             let ours = column(&wanted);
             let list = if ours.is_some() && ours != column(&existing) {
@@ -111,7 +111,7 @@ pub(super) fn compare(
             } else {
                 &mut found.harmless
             };
-            list.push(words);
+            list.push(description);
         }
     }
     for (column, typed) in definition.columns.iter().zip(&wanted.columns) {
@@ -210,7 +210,7 @@ fn literals_differ(ty: &ColumnType, a: &str, b: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn of(columns: &str) -> (TableDefinition, TableSchema) {
+    fn table_with(columns: &str) -> (TableDefinition, TableSchema) {
         let definition =
             TableDefinition::parse(&format!("CREATE TABLE `t` ({columns}) DEFAULT CHARSET=utf8mb4")).unwrap();
         let schema = definition
@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn what_an_application_would_notice_is_harmful() {
-        let (definition, wanted) = of("`a` int NOT NULL, `b` varchar(9), UNIQUE KEY `b` (`b`)");
+        let (definition, wanted) = table_with("`a` int NOT NULL, `b` varchar(9), UNIQUE KEY `b` (`b`)");
         for (columns, harmful, harmless) in [
             ("`a` int NOT NULL, `b` varchar(9), UNIQUE KEY `x` (`b`)", 0, 0),
             (
@@ -232,7 +232,7 @@ mod tests {
             ("`a` int NOT NULL, `b` varchar(8), UNIQUE KEY `b` (`b`)", 1, 0),
             ("`a` int, `b` varchar(9)", 2, 0),
         ] {
-            let found = compare((&definition, &wanted), &of(columns).1, None);
+            let found = compare((&definition, &wanted), &table_with(columns).1, None);
             assert_eq!(
                 (found.harmful.len(), found.harmless.len()),
                 (harmful, harmless),

@@ -66,7 +66,7 @@ async fn labels(
     (column, ty): (&str, &ColumnType),
     places: &[usize],
 ) -> Result<Vec<Option<String>>, Failure> {
-    let name = format!("`{}`", column.replace('`', "``"));
+    let name = oms_sql::quote_identifier(column);
     let (number, text) = (
         format!("CAST({name} AS UNSIGNED)"),
         format!("CONVERT({name} USING utf8mb4)"),

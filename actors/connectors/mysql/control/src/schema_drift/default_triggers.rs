@@ -11,21 +11,21 @@ use oms_schema::{
     ColumnDefinition, Flavor, MigrationPlan, ObjectRecord, ObjectState, PlannedObject, TableDefinition,
 };
 
-use super::{Comparison, findings::item_name};
+use super::{SchemaComparison, findings::item_name};
 use crate::{
     routines::SCRATCH,
-    switchover::scratch::{Rehearsed, Scratch},
+    switchover::scratch::{RehearsalOutcome, ScratchSession},
 };
 
 /// A planned trigger, on the scratch table of its database.
-struct Trial {
+struct TriggerTrial {
     event: &'static str,
     table: String,
     trigger: String,
 }
 
 /// `None`: the object is no trigger for defaults that is still to be created.
-fn trial(plan: &MigrationPlan, record: &ObjectRecord) -> Option<Trial> {
+fn pending_trial(plan: &MigrationPlan, record: &ObjectRecord) -> Option<TriggerTrial> {
     let name = &record.name;
     if name.kind != ObjectKind::Trigger || record.state != ObjectState::Ready {
         return None;
@@ -51,28 +51,28 @@ fn trial(plan: &MigrationPlan, record: &ObjectRecord) -> Option<Trial> {
         ..TableDefinition::default()
     };
     let scratch = TableName::new(&name.database, SCRATCH);
-    Some(Trial {
+    Some(TriggerTrial {
         event,
         table: table.to_sql(&scratch, Flavor::OceanBase),
         trigger: format!("CREATE TRIGGER {scratch} BEFORE {event} ON {scratch} {body}"),
     })
 }
 
-impl Comparison<'_> {
+impl SchemaComparison<'_> {
     /// Opens an item for each table whose triggers the destination refuses, or that cannot be tried.
     pub(super) async fn default_triggers(
         &mut self,
         plan: &MigrationPlan,
         destination: &Endpoint,
     ) -> Result<(), Failure> {
-        let mut scratch = Scratch::new(destination);
+        let mut scratch = ScratchSession::new(destination);
         // The triggers of one event differ only in columns and values, so one stands for those of its database.
         let mut obstacles: BTreeMap<(String, &'static str), Option<String>> = BTreeMap::new();
         for object in &plan.objects {
             let record = &object.record;
             let table = TableName::new(&record.source.database, &record.source.table);
             let item = item_name(DEFAULT_TRIGGER, &table, "");
-            let Some(trial) = trial(plan, record).filter(|_| self.is_tried(&item)) else {
+            let Some(trial) = pending_trial(plan, record).filter(|_| self.is_tried(&item)) else {
                 continue;
             };
             let database = &record.name.database;
@@ -84,9 +84,13 @@ impl Comparison<'_> {
                 None => {
                     let trying = scratch.rehearse_trigger(database, &trial.table, &trial.trigger);
                     let obstacle = match Box::pin(trying).await? {
-                        Rehearsed::Accepted => None,
-                        Rehearsed::Refused(why) => Some(format!("the destination refuses a trigger ({why})")),
-                        Rehearsed::NotChecked(why) => Some(format!("no trigger could be tried ({why})")),
+                        RehearsalOutcome::Accepted => None,
+                        RehearsalOutcome::Refused(why) => {
+                            Some(format!("the destination refuses a trigger ({why})"))
+                        }
+                        RehearsalOutcome::NotChecked(why) => {
+                            Some(format!("no trigger could be tried ({why})"))
+                        }
                     };
                     obstacles.insert(key, obstacle.clone());
                     obstacle
@@ -166,10 +170,10 @@ mod tests {
             existing_tables: &BTreeMap::new(),
             existing_objects: &BTreeSet::new(),
         });
-        let trials: Vec<Trial> = planned
+        let trials: Vec<TriggerTrial> = planned
             .objects
             .iter()
-            .filter_map(|o| trial(&planned, &o.record))
+            .filter_map(|o| pending_trial(&planned, &o.record))
             .collect();
         assert_eq!(trials.len(), 2, "{planned:#?}");
         assert!(trials[1].table.contains("`a` text"));

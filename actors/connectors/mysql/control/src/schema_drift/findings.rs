@@ -10,9 +10,9 @@ use oms_proto::v1::{SchemaBaseline, SwitchoverItem, SwitchoverState};
 /// Open items of one kind. More become one item.
 const OPEN_OF_KIND: usize = 300;
 /// Items that need nobody. A view without one is left alone when switching back.
-const CLOSED: usize = 2_000;
+const MAX_CLOSED_ITEMS: usize = 2_000;
 /// Characters of an item's error.
-const ERROR: usize = 400;
+const MAX_ERROR_CHARS: usize = 400;
 
 /// The name of an item about a view or table, or a part of it.
 pub(super) fn item_name(kind: &str, object: &TableName, part: &str) -> String {
@@ -21,17 +21,17 @@ pub(super) fn item_name(kind: &str, object: &TableName, part: &str) -> String {
 }
 
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct DriftFindings {
     pub(super) changes: Vec<String>,
     pub(super) keys_changed: bool,
     items: BTreeMap<String, SwitchoverItem>,
     /// The items that the user has completed in this switchover.
     accepted: BTreeSet<String>,
-    /// Those that an earlier comparison of this switchover left open.
+    /// The items that an earlier comparison of this switchover left open.
     were_open: Vec<String>,
 }
 
-impl Findings {
+impl DriftFindings {
     pub(super) fn new(scope: &SwitchoverScope) -> Self {
         let mut found = Self::default();
         // A dry run finds a cancelled one.
@@ -59,15 +59,20 @@ impl Findings {
     /// A loss of behaviour, with the statements that would remove it.
     pub(super) fn open(&mut self, name: String, why: &str, statements: &[String]) {
         let what = "the destination differs from the source; correct that there, or accept it".to_owned();
-        let item = items::left(name.clone(), what, statements, why.chars().take(ERROR).collect());
+        let item = items::left(
+            name.clone(),
+            what,
+            statements,
+            why.chars().take(MAX_ERROR_CHARS).collect(),
+        );
         self.items.insert(name, item);
     }
 
-    /// What was done, or is left as it is.
-    pub(super) fn closed(&mut self, name: String, what: &str, baseline: Option<SchemaBaseline>) {
+    /// Records an item that was applied or needs no action.
+    pub(super) fn record_resolved(&mut self, name: String, what: &str, baseline: Option<SchemaBaseline>) {
         let item = SwitchoverItem {
             baseline,
-            ..items::done(name.clone(), what.chars().take(ERROR).collect())
+            ..items::done(name.clone(), what.chars().take(MAX_ERROR_CHARS).collect())
         };
         self.items.entry(name).or_insert(item);
     }
@@ -102,7 +107,7 @@ impl Findings {
                 all.push(items::left(format!("{kind}/more"), what, &[], why));
             }
         }
-        closed.truncate(CLOSED);
+        closed.truncate(MAX_CLOSED_ITEMS);
         all.append(&mut closed);
         let reported: BTreeSet<String> = all.iter().map(|item| item.name.clone()).collect();
         let gone = self
@@ -127,10 +132,10 @@ mod tests {
 
     use super::*;
 
-    fn earlier() -> Findings {
-        Findings {
+    fn earlier() -> DriftFindings {
+        DriftFindings {
             were_open: vec!["check/d.t.c".to_owned()],
-            ..Findings::default()
+            ..DriftFindings::default()
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tells the conversion notes that change what an application's statements do from those about types, collations and storage.
+//! Selects the conversion notes that change the behaviour of an application's statements, as opposed to types, collations and storage.
 
 use oms_schema::{ConversionNote, TableDefinition};
 
@@ -9,15 +9,15 @@ pub(super) const REPLACES_NULL: &str = "default that also replaces NULL";
 
 /// A behaviour of the source that a converted table or view lacks.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Loss {
+pub(super) struct LostBehaviour {
     /// Its kind in the name of its item.
     pub(super) kind: &'static str,
     /// The column, key or other part; empty for the table or view.
     pub(super) part: String,
 }
 
-impl Loss {
-    pub(super) fn of(note: &ConversionNote) -> Option<Self> {
+impl LostBehaviour {
+    pub(super) fn from_note(note: &ConversionNote) -> Option<Self> {
         let (subject, quoted) = note.object.split_once(" `").unwrap_or((note.object.as_str(), ""));
         let (what, is_left_out) = (note.what.as_str(), note.to.is_empty());
         let is_chosen = what.starts_with("left out");
@@ -76,7 +76,7 @@ impl Loss {
 }
 
 /// A note as an item's error.
-pub(super) fn words(note: &ConversionNote) -> String {
+pub(super) fn describe_loss(note: &ConversionNote) -> String {
     format!("{}: {} ({})", note.object, note.what, note.from)
 }
 
@@ -100,8 +100,8 @@ mod tests {
         let destination = DestinationTraits::new(Flavor::OceanBase, defaults, [collation].into());
         let table = TableDefinition::parse(table).unwrap();
         let notes = convert_table(&table, "d", &source, &destination, &ConvertOptions::default()).notes;
-        let losses: Vec<Loss> = notes.iter().filter_map(Loss::of).collect();
-        let wanted = Loss {
+        let losses: Vec<LostBehaviour> = notes.iter().filter_map(LostBehaviour::from_note).collect();
+        let wanted = LostBehaviour {
             kind: "default",
             part: "no`te".to_owned(),
         };
@@ -118,7 +118,10 @@ mod tests {
             let mut table = table.clone();
             table.columns[1].nullable = nullable;
             let notes = convert_table(&table, "d", &source, &destination, &options).notes;
-            let lost: Vec<&ConversionNote> = notes.iter().filter(|note| Loss::of(note).is_some()).collect();
+            let lost: Vec<&ConversionNote> = notes
+                .iter()
+                .filter(|note| LostBehaviour::from_note(note).is_some())
+                .collect();
             assert_eq!(lost.len(), usize::from(nullable), "{notes:?}");
             assert!(
                 lost.iter().all(|note| note.what.starts_with(REPLACES_NULL)),

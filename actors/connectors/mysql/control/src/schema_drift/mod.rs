@@ -25,10 +25,10 @@ use crate::{
     server::{ServerSession, StatementResult},
     traits::destination_traits,
 };
-use findings::Findings;
+use findings::DriftFindings;
 
 /// One comparison.
-struct Comparison<'a> {
+struct SchemaComparison<'a> {
     scope: &'a SwitchoverScope,
     spec: ProjectSpec,
     action: DriftAction,
@@ -41,10 +41,10 @@ struct Comparison<'a> {
     /// The tables and views as schema migration recorded them, by their names at the source.
     recorded: BTreeMap<TableName, &'a SchemaObject>,
     baselines: BTreeMap<TableName, SchemaBaseline>,
-    found: &'a mut Findings,
+    found: &'a mut DriftFindings,
 }
 
-impl Comparison<'_> {
+impl SchemaComparison<'_> {
     /// Gives the session the settings that converted definitions expect, as far as the server has them.
     async fn set_session(&mut self) -> Result<(), Failure> {
         for statement in self.traits.session_statements() {
@@ -65,7 +65,7 @@ impl Comparison<'_> {
     }
 }
 
-/// What the source printed for a recorded object, without the comment that a translated one begins with.
+/// The source's definition of a recorded object, without the comment that a translated one begins with.
 fn recorded_definition(object: &SchemaObject) -> Option<&str> {
     let text = object.source_definition.as_str();
     let uncommented = text.strip_prefix("-- ").and_then(|rest| rest.split_once('\n'));
@@ -103,13 +103,13 @@ pub(crate) async fn compare(
     scope: &SwitchoverScope,
     action: DriftAction,
 ) -> Result<DriftReport, Failure> {
-    let mut found = Findings::new(scope);
+    let mut found = DriftFindings::new(scope);
     let ended = Box::pin(compare_into(&mut found, (source, destination), scope, action)).await;
     found.report(ended)
 }
 
 async fn compare_into(
-    found: &mut Findings,
+    found: &mut DriftFindings,
     (source, endpoint): (&CheckedSource, &Endpoint),
     scope: &SwitchoverScope,
     action: DriftAction,
@@ -124,7 +124,7 @@ async fn compare_into(
         .filter(|o| matches!(o.kind(), v1::ObjectKind::Table | v1::ObjectKind::View))
         .map(|o| (TableName::new(&o.database, &o.table), o))
         .collect();
-    let mut comparison = Comparison {
+    let mut comparison = SchemaComparison {
         scope,
         spec: spec_of(record),
         action,
@@ -174,7 +174,7 @@ pub(crate) async fn changed_views(
     source: &Endpoint,
     scope: &SwitchoverScope,
 ) -> Result<DriftReport, Failure> {
-    let mut found = Findings::new(scope);
+    let mut found = DriftFindings::new(scope);
     let ended = Box::pin(views::list_changed(&mut found, source, scope)).await;
     found.report(ended)
 }

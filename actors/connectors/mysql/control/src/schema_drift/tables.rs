@@ -15,9 +15,9 @@ use oms_schema::{
 };
 
 use super::{
-    Comparison,
+    SchemaComparison,
     findings::item_name,
-    losses::{DEFERRED_FOREIGN_KEYS, Loss, REPLACES_NULL, words},
+    losses::{DEFERRED_FOREIGN_KEYS, LostBehaviour, REPLACES_NULL, describe_loss},
     recorded_definition,
 };
 use crate::switchover::conversion_triggers::restores_default;
@@ -27,7 +27,7 @@ fn source_of(record: &ObjectRecord) -> TableName {
 }
 
 /// A foreign key goes before the unique key that it refers to, and comes after it.
-fn rank(drift: &TableDrift) -> u8 {
+fn apply_order(drift: &TableDrift) -> u8 {
     match (drift.part, &drift.wanted) {
         (DriftPart::ForeignKey, None) => 0,
         (DriftPart::ForeignKey, Some(_)) => 2,
@@ -35,15 +35,15 @@ fn rank(drift: &TableDrift) -> u8 {
     }
 }
 
-fn described(drift: &TableDrift) -> String {
+fn describe_drift(drift: &TableDrift) -> String {
     match &drift.wanted {
         Some(clause) => format!("the source has {clause}"),
         None => "the source has none".to_owned(),
     }
 }
 
-impl Comparison<'_> {
-    /// What the source printed for a table when the destination last agreed with it.
+impl SchemaComparison<'_> {
+    /// The source's definition of a table when the destination last agreed with it.
     fn former_text(&self, table: &TableName) -> Option<&str> {
         // Replicated DDL keeps the destination current, and the record is old.
         if self.replays_ddl {
@@ -119,14 +119,16 @@ impl Comparison<'_> {
     }
 
     /// The losses of an object's conversion that the user has not decided about yet, each with its item's error.
-    pub(super) fn undecided_losses(&self, record: &ObjectRecord) -> Vec<(Loss, String)> {
+    pub(super) fn undecided_losses(&self, record: &ObjectRecord) -> Vec<(LostBehaviour, String)> {
         let name = source_of(record);
         let is_users = !self.owns_schema || self.is_decided(&name, "");
         // With `lossy: stop` the user has accepted those that schema migration met.
         let shown = self.recorded.get(&name).filter(|_| stops_at_losses(&self.spec));
         let mut losses = Vec::new();
         for note in &record.notes {
-            let Some(loss) = Loss::of(note) else { continue };
+            let Some(loss) = LostBehaviour::from_note(note) else {
+                continue;
+            };
             let mut accepted = shown.iter().flat_map(|o| &o.conversions);
             // No definition of the user's can have these.
             let is_inevitable = matches!(loss.kind, "row-security" | "policy" | "rule" | DEFERRED_FOREIGN_KEYS)
@@ -134,7 +136,7 @@ impl Comparison<'_> {
                 || (self.owns_schema && note.what.starts_with(REPLACES_NULL));
             if (is_inevitable || !is_users) && !accepted.any(|c| c.part == note.object && c.what == note.what)
             {
-                losses.push((loss, words(note)));
+                losses.push((loss, describe_loss(note)));
             }
         }
         losses
@@ -176,13 +178,13 @@ impl Comparison<'_> {
         if is_intended {
             let what = format!(
                 "left as the user made it at the destination; {}",
-                described(drift)
+                describe_drift(drift)
             );
-            self.found.closed(name, &what, None);
+            self.found.record_resolved(name, &what, None);
         } else if let Some(obstacle) = obstacle {
             self.found.open(
                 name,
-                &format!("{obstacle}; {}", described(drift)),
+                &format!("{obstacle}; {}", describe_drift(drift)),
                 &drift.statements,
             );
         }
@@ -194,7 +196,10 @@ impl Comparison<'_> {
         let name = item_name(drift.part.name(), table, &drift.name);
         for (at, statement) in drift.statements.iter().enumerate() {
             if let Err(refusal) = self.execute(statement).await? {
-                let why = format!("the destination refuses it ({refusal}); {}", described(drift));
+                let why = format!(
+                    "the destination refuses it ({refusal}); {}",
+                    describe_drift(drift)
+                );
                 self.found
                     .open(name, &why, drift.statements.get(at..).unwrap_or_default());
                 return Ok(false);
@@ -204,7 +209,8 @@ impl Comparison<'_> {
         }
         let change = drift.statements.join("; ");
         if self.action != DriftAction::List {
-            self.found.closed(name, &format!("applied: {change}"), None);
+            self.found
+                .record_resolved(name, &format!("applied: {change}"), None);
         }
         self.found.changes.push(change);
         Ok(true)
@@ -234,7 +240,7 @@ impl Comparison<'_> {
             losses.retain(|(loss, _)| loss.kind != DEFERRED_FOREIGN_KEYS);
             let Some(wanted) = &object.definition else {
                 let why = record.error.as_ref().map_or("", |e| e.text.as_str());
-                self.found.closed(
+                self.found.record_resolved(
                     item_name("table", &from, ""),
                     &format!("not compared: {why}"),
                     None,
@@ -276,7 +282,7 @@ impl Comparison<'_> {
                     continue;
                 }
                 Err(why) => {
-                    self.found.closed(
+                    self.found.record_resolved(
                         item_name("table", &from, ""),
                         &format!("not compared: {why}"),
                         None,
@@ -308,7 +314,7 @@ impl Comparison<'_> {
         if self.replays_ddl && !matches!(self.action, DriftAction::List | DriftAction::AfterWriteStop) {
             return Ok(());
         }
-        due.sort_by_key(|(_, drift)| rank(drift));
+        due.sort_by_key(|(_, drift)| apply_order(drift));
         for (record, drift) in &due {
             let table = source_of(record);
             if !self.apply(&table, drift).await? {
@@ -325,8 +331,11 @@ impl Comparison<'_> {
                     table_definition: record.source_definition.clone(),
                     ..SchemaBaseline::default()
                 };
-                self.found
-                    .closed(name, "has the source's keys, checks and defaults", Some(baseline));
+                self.found.record_resolved(
+                    name,
+                    "has the source's keys, checks and defaults",
+                    Some(baseline),
+                );
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use oms_sql::quote_identifier;
 use crate::server::{ServerSession, StatementResult};
 
 /// CREATE OR REPLACE VIEW. Without a definer, the view gets the account that executes it.
-pub(super) fn replacing(name: &TableName, view: &ViewDefinition, definer: Option<&str>) -> String {
+pub(super) fn create_or_replace(name: &TableName, view: &ViewDefinition, definer: Option<&str>) -> String {
     let mut sql = "CREATE OR REPLACE".to_owned();
     if let Some(algorithm) = view.algorithm.as_deref().filter(|a| *a != "UNDEFINED") {
         sql.push_str(&format!(" ALGORITHM={algorithm}"));
@@ -40,14 +40,17 @@ pub(super) async fn with_definer(
     view: &ViewDefinition,
     definer: &str,
 ) -> StatementResult<()> {
-    if let Err(refusal) = server.execute(&replacing(name, view, Some(definer))).await? {
+    if let Err(refusal) = server
+        .execute(&create_or_replace(name, view, Some(definer)))
+        .await?
+    {
         return Ok(Err(refusal));
     }
     // Servers accept a definer that does not exist or may not read the tables, and fail every query.
     let Err(refusal) = server.execute(&format!("SELECT 1 FROM {name} LIMIT 0")).await? else {
         return Ok(Ok(()));
     };
-    match server.execute(&replacing(name, view, None)).await? {
+    match server.execute(&create_or_replace(name, view, None)).await? {
         Ok(()) => Ok(Err(refusal)),
         Err(again) => Err(Failure::new(
             oms_core::codes::schema::OBJECT_FAILED,
@@ -67,7 +70,7 @@ mod tests {
         let printed = "CREATE ALGORITHM=MERGE DEFINER=`oms`@`%` SQL SECURITY INVOKER VIEW `v` (`a`) AS select 1 WITH LOCAL CHECK OPTION";
         let view = ViewDefinition::parse(printed).unwrap();
         assert_eq!(
-            replacing(&TableName::new("d", "v"), &view, Some("o'x@%")),
+            create_or_replace(&TableName::new("d", "v"), &view, Some("o'x@%")),
             "CREATE OR REPLACE ALGORITHM=MERGE DEFINER='o''x'@'%' SQL SECURITY INVOKER VIEW `d`.`v` (`a`) AS select 1 WITH LOCAL CHECK OPTION"
         );
     }

@@ -13,10 +13,10 @@ use oms_proto::{
 use oms_schema::{ObjectRecord, ViewDefinition};
 
 use super::{
-    Comparison, baselines,
-    findings::{Findings, item_name},
+    SchemaComparison, baselines,
+    findings::{DriftFindings, item_name},
     recorded_definition,
-    view_statement::{replacing, with_definer},
+    view_statement::{create_or_replace, with_definer},
 };
 use crate::{schema_check::OpenSource, server::ServerSession};
 
@@ -26,13 +26,13 @@ const ROUTINE_EXISTS: u16 = 1304;
 /// The views that the project selects.
 #[derive(Default)]
 pub(super) struct SelectedViews {
-    /// Those that the source has now.
+    /// The views that the source has now.
     pub(super) present: Vec<SelectedObject>,
     /// The names at both ends of those that it no longer has.
     pub(super) dropped: Vec<(TableName, TableName)>,
 }
 
-/// What the destination has under a view's name.
+/// The destination's object with a view's name.
 enum ExistingView {
     Absent,
     /// A table, or a view that the account may not see or omsnode does not understand.
@@ -43,14 +43,14 @@ enum ExistingView {
 
 async fn existing_view(server: &mut ServerSession, name: &TableName) -> Result<ExistingView, Failure> {
     /// `ER_BAD_DB_ERROR` and `ER_NO_SUCH_TABLE`.
-    const ABSENT: [u16; 2] = [1049, 1146];
+    const NOT_FOUND_ERRORS: [u16; 2] = [1049, 1146];
     Ok(
         match server.value(&format!("SHOW CREATE VIEW {name}"), 1).await? {
             Ok(text) => match ViewDefinition::parse(&text) {
                 Ok(view) => ExistingView::Present(Box::new(view), server_id(&text)),
                 Err(_) => ExistingView::Unreadable,
             },
-            Err(refusal) if ABSENT.contains(&refusal.code) => ExistingView::Absent,
+            Err(refusal) if NOT_FOUND_ERRORS.contains(&refusal.code) => ExistingView::Absent,
             Err(_) => ExistingView::Unreadable,
         },
     )
@@ -79,7 +79,7 @@ fn has_other_query(recorded: &SchemaObject, present: &ObjectRecord) -> bool {
 }
 
 /// The view as the plan converts it, or why it does not.
-fn converted(record: &ObjectRecord) -> Result<ViewDefinition, String> {
+fn converted_view(record: &ObjectRecord) -> Result<ViewDefinition, String> {
     // The plan says so of every view that exists.
     let exists = codes::schema::DESTINATION_DIFFERS.as_str();
     if let Some(error) = record.error.as_ref().filter(|e| e.code != exists) {
@@ -89,7 +89,7 @@ fn converted(record: &ObjectRecord) -> Result<ViewDefinition, String> {
     ViewDefinition::parse(statement).map_err(|error| error.to_string())
 }
 
-impl Comparison<'_> {
+impl SchemaComparison<'_> {
     pub(super) async fn selected_views(&self, source: &mut OpenSource<'_>) -> Result<SelectedViews, Failure> {
         let mut views = SelectedViews::default();
         if self.spec.schema.as_ref().is_some_and(|s| s.omit_views) {
@@ -173,7 +173,7 @@ impl Comparison<'_> {
             ExistingView::Unreadable => None,
         };
         if checksum.is_none_or(|sum| self.is_users(from, sum)) || self.former_checksum(from).is_none() {
-            self.found.closed(
+            self.found.record_resolved(
                 name,
                 "the source has dropped it; left as it is at the destination",
                 None,
@@ -184,7 +184,8 @@ impl Comparison<'_> {
         match self.execute(&statement).await? {
             Ok(()) if self.action == DriftAction::List => self.found.changes.push(statement),
             Ok(()) => {
-                self.found.closed(name, "dropped, as at the source", None);
+                self.found
+                    .record_resolved(name, "dropped, as at the source", None);
                 self.found.changes.push(statement);
             }
             Err(refusal) => {
@@ -218,12 +219,15 @@ impl Comparison<'_> {
                 .is_some_and(|o| has_other_query(o, record)),
         };
         let (wanted, existing) = (
-            converted(record),
+            converted_view(record),
             existing_view(&mut self.destination, &to).await?,
         );
         let is_same =
             matches!((&wanted, &existing), (Ok(a), ExistingView::Present(b, _)) if a.has_query_of(b));
-        let statements: Vec<String> = wanted.iter().map(|view| replacing(&to, view, None)).collect();
+        let statements: Vec<String> = wanted
+            .iter()
+            .map(|view| create_or_replace(&to, view, None))
+            .collect();
         let (is_due, remark) = match &existing {
             ExistingView::Absent if !self.owns_schema || (former.is_some() && !has_changed) => (
                 false,
@@ -247,7 +251,7 @@ impl Comparison<'_> {
             }
         };
         if let Some(remark) = remark {
-            self.found.closed(name, remark, None);
+            self.found.record_resolved(name, remark, None);
             return Ok(());
         }
         let (mut there, mut what) = (existing, "the destination has it".to_owned());
@@ -277,7 +281,7 @@ impl Comparison<'_> {
                 }
             };
             view.invoker |= !has_security && matches!(&there, ExistingView::Present(old, _) if old.invoker);
-            let (verb, statement) = match (&there, replacing(&to, &view, None)) {
+            let (verb, statement) = match (&there, create_or_replace(&to, &view, None)) {
                 // OR REPLACE needs the privilege DROP.
                 (ExistingView::Absent, statement) => ("created", statement.replacen(" OR REPLACE", "", 1)),
                 (_, statement) => ("replaced", statement),
@@ -305,7 +309,7 @@ impl Comparison<'_> {
                 invoker,
                 ..(**view).clone()
             };
-            let statement = replacing(&to, &view, None);
+            let statement = create_or_replace(&to, &view, None);
             if let Err(refusal) = self.execute(&statement).await? {
                 let why = format!("it has lost SQL SECURITY INVOKER at the destination ({refusal})");
                 self.found.open(name, &why, &[statement]);
@@ -339,7 +343,7 @@ impl Comparison<'_> {
             definer: source_definer,
             invoker,
         };
-        self.found.closed(name, &what, Some(baseline));
+        self.found.record_resolved(name, &what, Some(baseline));
         Ok(())
     }
 
@@ -373,7 +377,7 @@ impl Comparison<'_> {
 
 /// Lists the views that were created, changed or dropped at a server since a switchover made it the primary.
 pub(super) async fn list_changed(
-    found: &mut Findings,
+    found: &mut DriftFindings,
     source: &Endpoint,
     scope: &SwitchoverScope,
 ) -> Result<(), Failure> {
@@ -413,7 +417,7 @@ pub(super) async fn list_changed(
     Ok(())
 }
 
-/// What has happened to an existing view, by its checksums at the switchover and now. A checksum that is not known proves nothing.
+/// Classifies the change of an existing view by its checksums at the switchover and now. A checksum that is not known proves nothing.
 fn change_of(former: Option<u32>, present: Option<u32>, was_listed: bool) -> Option<&'static str> {
     match (former, present) {
         (None, _) if !was_listed => Some("was created"),

@@ -1,11 +1,11 @@
-//! The statements with which a user guards the triggers of a two-way project.
+//! Builds the statements with which a user makes the triggers of a bidirectional project skip replicated rows.
 
 use oms_core::{Failure, TableName};
 use oms_mysql::connection::{Endpoint, Flavor, Side};
 
 use super::{
     editor::{listing, place_in},
-    firing,
+    triggers_without_guard,
 };
 use crate::{
     routines::{RoutineTarget, guarded_trigger::GuardedTrigger},
@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The metadata keeps the advice, so it takes no further trigger once it is this long.
-const MOST_BYTES: usize = 16 << 10;
+const MAX_ADVICE_BYTES: usize = 16 << 10;
 
 /// The advice of `DB_TRIGGER` where applications write to these tables. `None` if no trigger can be guarded. Read-only.
 pub(crate) async fn guard_advice(
@@ -24,14 +24,14 @@ pub(crate) async fn guard_advice(
     let unchanged = RoutineTarget::unchanged(&mut server).await?;
     let locks = server.info.flavor != Flavor::OceanBase;
     let mut script = String::new();
-    for found in firing(&mut server, tables).await? {
-        if script.len() > MOST_BYTES {
+    for found in triggers_without_guard(&mut server, tables).await? {
+        if script.len() > MAX_ADVICE_BYTES {
             script.push_str("-- The next precheck prints the other triggers.\n");
             break;
         }
         let (database, name) = (&found.table.database, &found.name);
         let definition = server.catalog().create_program(database, "trigger", name).await?;
-        let Some(trigger) = GuardedTrigger::of(&definition, &unchanged) else {
+        let Some(trigger) = GuardedTrigger::from_trigger(&definition, &unchanged) else {
             continue;
         };
         let place = place_in(&listing(&mut server, database).await?, name);

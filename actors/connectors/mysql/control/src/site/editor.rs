@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// The trigger that refuses an application's writes at OceanBase, whose LOCK TABLES does not hold them up.
-pub(super) const HOLD: &str = "omsnode_hold";
+pub(super) const WRITE_BLOCK_TRIGGER: &str = "omsnode_hold";
 /// It ends by itself after this many seconds, in case its creator dies.
 const HOLD_SECONDS: u32 = 60;
 
@@ -73,12 +73,12 @@ pub(super) fn place_in(all: &[ListedTrigger], name: &str) -> TriggerPlace {
         .iter()
         .filter(|t| t.table == own.table && t.timing == own.timing);
     let order: Vec<String> = together.map(|t| t.name.clone()).collect();
-    TriggerPlace::of(name, &order, |other| other != HOLD)
+    TriggerPlace::in_order(name, &order, |other| other != WRITE_BLOCK_TRIGGER)
 }
 
-fn unguarded(database: &str, name: &str, reason: impl std::fmt::Display) -> Failure {
-    let words = format!("trigger {}: {reason}", TableName::new(database, name));
-    Failure::new(codes::precheck::TRIGGER_UNGUARDED, words)
+fn unguarded_failure(database: &str, name: &str, reason: impl std::fmt::Display) -> Failure {
+    let message = format!("trigger {}: {reason}", TableName::new(database, name));
+    Failure::new(codes::precheck::TRIGGER_UNGUARDED, message)
 }
 
 /// A session that has its turn among all that change a server's programs. Dropping it releases its locks.
@@ -127,15 +127,16 @@ impl TriggerEditor {
         if let Some((trigger, listed)) = trigger.as_mut().zip(all.iter().find(|t| t.name == name)) {
             trigger.collation.clone_from(&listed.collation);
         }
-        let guarded = trigger.and_then(|trigger| GuardedTrigger::of(&trigger, &self.unchanged));
-        guarded.ok_or_else(|| unguarded(database, name, "its definition is not shown or not understood"))
+        let guarded = trigger.and_then(|trigger| GuardedTrigger::from_trigger(&trigger, &self.unchanged));
+        guarded
+            .ok_or_else(|| unguarded_failure(database, name, "its definition is not shown or not understood"))
     }
 
     /// Puts the guard around a trigger's body.
     pub(super) async fn guard(&mut self, database: &str, name: &str) -> Result<(), Failure> {
         let trigger = Box::pin(self.read_guarded(database, name)).await?;
         let replaced = Box::pin(self.replace(&trigger)).await?;
-        replaced.map_err(|refusal| unguarded(database, name, refusal))
+        replaced.map_err(|refusal| unguarded_failure(database, name, refusal))
     }
 
     /// Finishes a replacement that was interrupted.
@@ -144,7 +145,7 @@ impl TriggerEditor {
         let has = |name: &str| all.iter().any(|t| t.name == name);
         if has(STAND_IN) {
             let Some(trigger) = Box::pin(self.read_guarded(database, STAND_IN)).await?.original() else {
-                return Err(unguarded(
+                return Err(unguarded_failure(
                     database,
                     STAND_IN,
                     "it is not omsnode's; give it another name",
@@ -154,11 +155,11 @@ impl TriggerEditor {
                 true => drop_trigger(&mut self.server, database, STAND_IN).await?,
                 false => Box::pin(self.exclusively(&trigger, false)).await?,
             };
-            finished.map_err(|refusal| unguarded(database, &trigger.name, refusal))?;
+            finished.map_err(|refusal| unguarded_failure(database, &trigger.name, refusal))?;
         }
-        if has(HOLD) {
-            let dropped = drop_trigger(&mut self.server, database, HOLD).await?;
-            dropped.map_err(|refusal| unguarded(database, HOLD, refusal))?;
+        if has(WRITE_BLOCK_TRIGGER) {
+            let dropped = drop_trigger(&mut self.server, database, WRITE_BLOCK_TRIGGER).await?;
+            dropped.map_err(|refusal| unguarded_failure(database, WRITE_BLOCK_TRIGGER, refusal))?;
         }
         Ok(())
     }
@@ -172,7 +173,7 @@ impl TriggerEditor {
     async fn exclusively(&mut self, trigger: &GuardedTrigger, replaces: bool) -> StatementResult<()> {
         let is_oceanbase = self.server.info.flavor == Flavor::OceanBase;
         let excluded = match is_oceanbase {
-            true => self.hold(trigger).await?,
+            true => self.block_writes(trigger).await?,
             false => {
                 let lock = format!("LOCK TABLES {} WRITE", trigger.table);
                 self.server.execute(&lock).await?
@@ -183,22 +184,24 @@ impl TriggerEditor {
         }
         let swapped = Box::pin(self.swap(trigger, replaces)).await;
         let admitted = match is_oceanbase {
-            true => drop_trigger(&mut self.server, &trigger.table.database, HOLD).await,
+            true => drop_trigger(&mut self.server, &trigger.table.database, WRITE_BLOCK_TRIGGER).await,
             false => self.server.execute("UNLOCK TABLES").await,
         };
         Ok(swapped?.and(admitted?))
     }
 
-    async fn hold(&mut self, trigger: &GuardedTrigger) -> StatementResult<()> {
+    async fn block_writes(&mut self, trigger: &GuardedTrigger) -> StatementResult<()> {
         let database = &trigger.table.database;
         // One that was left may have ended. If it stays, the CREATE is refused.
-        drop_trigger(&mut self.server, database, HOLD).await?.ok();
+        drop_trigger(&mut self.server, database, WRITE_BLOCK_TRIGGER)
+            .await?
+            .ok();
         let end = format!("SELECT UNIX_TIMESTAMP() + {HOLD_SECONDS}");
         let end = required_rows(&mut self.server, &end).await?.concat().concat();
         let event = trigger.timing.rsplit(' ').next().unwrap_or_default();
         // Clients know error 1205: the statement is rolled back, and may be repeated.
         let create = format!(
-            "CREATE TRIGGER `{HOLD}` BEFORE {event} ON {} FOR EACH ROW {TRIGGER_GUARD}IF UNIX_TIMESTAMP() < {end} THEN \
+            "CREATE TRIGGER `{WRITE_BLOCK_TRIGGER}` BEFORE {event} ON {} FOR EACH ROW {TRIGGER_GUARD}IF UNIX_TIMESTAMP() < {end} THEN \
              SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1205, MESSAGE_TEXT = 'omsnode is replacing a trigger; try again'; \
              END IF; END IF",
             quote_identifier(&trigger.table.table)

@@ -18,7 +18,7 @@ use oms_plan::{SwitchoverScope, server_id};
 use oms_sql::quote_identifier;
 
 pub(crate) use self::advice::guard_advice;
-use self::editor::{HOLD, TriggerEditor};
+use self::editor::{TriggerEditor, WRITE_BLOCK_TRIGGER};
 use crate::{
     database::MysqlFamilyDatabase,
     routines::{
@@ -34,7 +34,7 @@ const TOOL_PREFIXES: [&str; 2] = ["pt_osc_", "lhmt_"];
 
 /// Whether a trigger is neither omsnode's nor a tool's. A tool's copy of a table needs the replicated rows, too.
 fn is_application_trigger(name: &str) -> bool {
-    ![STAND_IN, HOLD, PROBE_TRIGGER, SCRATCH].contains(&name)
+    ![STAND_IN, WRITE_BLOCK_TRIGGER, PROBE_TRIGGER, SCRATCH].contains(&name)
         && !TOOL_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
@@ -49,7 +49,10 @@ async fn required_rows(server: &mut ServerSession, query: &str) -> Result<Vec<Ve
 }
 
 /// The application's triggers on these tables that would fire for replicated rows.
-async fn firing(server: &mut ServerSession, tables: &[TableName]) -> Result<Vec<Trigger>, Failure> {
+async fn triggers_without_guard(
+    server: &mut ServerSession,
+    tables: &[TableName],
+) -> Result<Vec<Trigger>, Failure> {
     let folded: BTreeSet<TableName> = tables.iter().map(|table| server.folded(table)).collect();
     let mut all = Vec::new();
     for database in databases(tables) {
@@ -72,7 +75,10 @@ async fn firing(server: &mut ServerSession, tables: &[TableName]) -> Result<Vec<
     Ok(unguarded)
 }
 
-async fn hidden(server: &mut ServerSession, tables: &[TableName]) -> Result<Vec<HiddenPrograms>, Failure> {
+async fn find_hidden_programs(
+    server: &mut ServerSession,
+    tables: &[TableName],
+) -> Result<Vec<HiddenPrograms>, Failure> {
     Box::pin(hidden_programs(
         &mut server.conn,
         &server.info,
@@ -124,17 +130,20 @@ impl Site for MysqlFamilyDatabase {
 
     async fn unguarded_triggers(&self, tables: &[TableName]) -> Result<Vec<TableName>, Failure> {
         let mut server = self.site_session().await?;
-        let mut unseen = hidden(&mut server, tables).await?;
+        let mut unseen = find_hidden_programs(&mut server, tables).await?;
         unseen.retain(|programs| programs.kind == "triggers");
         if !unseen.is_empty() {
-            let (message, grants) = HiddenPrograms::words(&unseen);
-            let words = format!("{message}. Run there: {grants}");
-            return Err(Failure::new(codes::precheck::TRIGGER_UNGUARDED, words));
+            let (message, grants) = HiddenPrograms::message_and_grants(&unseen);
+            let detail = format!("{message}. Run there: {grants}");
+            return Err(Failure::new(codes::precheck::TRIGGER_UNGUARDED, detail));
         }
-        let mut triggers = firing(&mut server, tables).await?;
+        let mut triggers = triggers_without_guard(&mut server, tables).await?;
         for database in databases(tables) {
             let all = server.catalog().triggers(database).await?;
-            triggers.extend(all.into_iter().filter(|t| t.name == STAND_IN || t.name == HOLD));
+            triggers.extend(
+                all.into_iter()
+                    .filter(|t| t.name == STAND_IN || t.name == WRITE_BLOCK_TRIGGER),
+            );
         }
         Ok(triggers
             .iter()
@@ -151,7 +160,7 @@ impl Site for MysqlFamilyDatabase {
         if server.info.flavor != Flavor::OceanBase {
             let account = required_rows(&mut server, "SELECT CURRENT_USER()").await?;
             let account = account_name(&account.concat().concat());
-            let grants = Grants::of(&mut server.conn).await;
+            let grants = Grants::query(&mut server.conn).await;
             let grants = grants.map_err(|e| failure(e, Side::Destination))?;
             for database in databases(tables) {
                 if !grants.has_on_database("LOCK TABLES", database) {
@@ -168,7 +177,7 @@ impl Site for MysqlFamilyDatabase {
         for database in databases(tables) {
             Box::pin(editor.recover(database)).await?;
         }
-        for trigger in firing(&mut editor.server, tables).await? {
+        for trigger in triggers_without_guard(&mut editor.server, tables).await? {
             Box::pin(editor.guard(&trigger.table.database, &trigger.name)).await?;
         }
         editor.close().await
@@ -226,7 +235,7 @@ mod tests {
     #[test]
     fn triggers_of_schema_change_tools_are_left_alone() {
         assert!(is_application_trigger("audit_pt_osc_"));
-        for name in ["pt_osc_shop_t_ins", "lhmt_upd_t", STAND_IN, HOLD] {
+        for name in ["pt_osc_shop_t_ins", "lhmt_upd_t", STAND_IN, WRITE_BLOCK_TRIGGER] {
             assert!(!is_application_trigger(name), "{name}");
         }
     }

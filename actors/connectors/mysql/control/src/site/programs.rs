@@ -1,4 +1,4 @@
-//! Brings one site's triggers, routines and events to another.
+//! Copies the triggers, routines and events of one site to another.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use oms_mysql::{catalog::ProgramDefinition, connection::Side, precheck::HiddenPr
 use super::{
     databases,
     editor::{TriggerEditor, listing},
-    hidden, is_application_trigger,
+    find_hidden_programs, is_application_trigger,
 };
 use crate::{
     routines::{
@@ -27,8 +27,8 @@ use crate::{
     },
 };
 
-/// What was changed, if anything; or why the program is not as at the source.
-type Outcome = Result<Option<String>, String>;
+/// A description of the change, if any; or why the program differs from the source's.
+type CopyOutcome = Result<Option<String>, String>;
 
 /// As [`oms_connector::Site::copy_programs`].
 pub(super) async fn copy(
@@ -41,9 +41,9 @@ pub(super) async fn copy(
     for database in databases(&tables) {
         Box::pin(editor.recover(database)).await?;
     }
-    let unseen = hidden(&mut source, &tables).await?;
+    let unseen = find_hidden_programs(&mut source, &tables).await?;
     if !unseen.is_empty() {
-        let (message, grants) = HiddenPrograms::words(&unseen);
+        let (message, grants) = HiddenPrograms::message_and_grants(&unseen);
         report.problems.push(ProgramProblem {
             program: "programs that the source's account cannot see".to_owned(),
             reason: format!("{message}. Run at the source: {grants}"),
@@ -90,7 +90,7 @@ fn key(planned: &PlannedRoutine) -> (String, TableName) {
 struct ProgramCopier<'c> {
     editor: TriggerEditor,
     copies: &'c mut ProgramCopies,
-    /// Those of the destination, as `user@host`.
+    /// The destination's accounts, as `user@host`.
     accounts: BTreeSet<String>,
     /// Functions and procedures that the destination lacks.
     missing: BTreeSet<Construct>,
@@ -144,7 +144,7 @@ impl ProgramCopier<'_> {
         rendered: &RenderedRoutine,
         there: Option<&ProgramDefinition>,
         programs: &[PlannedRoutine],
-    ) -> Result<Outcome, Failure> {
+    ) -> Result<CopyOutcome, Failure> {
         let (id, definer) = (key(planned), &planned.program.definer);
         let wanted = ProgramDefinition {
             database: planned.database.clone(),
@@ -172,7 +172,7 @@ impl ProgramCopier<'_> {
         if let Err(why) = written {
             return Ok(Err(why));
         }
-        let mut words = match (there, wanted.kind.as_str()) {
+        let mut description = match (there, wanted.kind.as_str()) {
             (Some(_), _) => "was replaced",
             (None, "event") => "was created disabled; enable it at one site only",
             (None, _) => "was created",
@@ -184,11 +184,11 @@ impl ProgramCopier<'_> {
             .await?
         {
             if now.definer != *definer {
-                words.push_str(&format!("; its definer is {} instead of {definer}", now.definer));
+                description.push_str(&format!("; its definer is {} instead of {definer}", now.definer));
             }
             self.copies.insert(id, now.statement);
         }
-        Ok(Ok(Some(words)))
+        Ok(Ok(Some(description)))
     }
 
     /// Whether both do the same, the guard aside.
@@ -218,7 +218,7 @@ impl ProgramCopier<'_> {
         there: Option<&ProgramDefinition>,
         programs: &[PlannedRoutine],
     ) -> Result<Result<(), String>, Failure> {
-        let Some(mut trigger) = GuardedTrigger::of(wanted, &self.editor.unchanged) else {
+        let Some(mut trigger) = GuardedTrigger::from_trigger(wanted, &self.editor.unchanged) else {
             return Ok(Err("its definition is not understood".to_owned()));
         };
         trigger.session.clone_from(&rendered.session);
@@ -243,7 +243,7 @@ impl ProgramCopier<'_> {
             .map(|p| p.program.name.clone())
             .collect();
         let present = listing(&mut self.editor.server, &wanted.database).await?;
-        let place = TriggerPlace::of(&wanted.name, &order, |other| {
+        let place = TriggerPlace::in_order(&wanted.name, &order, |other| {
             present.iter().any(|t| t.name == other)
         });
         let created = self.editor.create(&trigger, &place, None).await?;

@@ -15,44 +15,44 @@ use oms_proto::v1::SwitchoverItem;
 
 use super::{
     SwitchoverServers,
-    account_login::{Login, Password},
+    account_login::{AccountLogin, Password},
     account_privileges::{NOTHING_TO_REVOKE, is_wider, refused_revocations, stale_grants},
     accounts::{Account, AccountList, SYNTAX_ERRORS},
-    creation::Stage,
-    scratch::Scratch,
+    creation::CreationStage,
+    scratch::ScratchSession,
 };
 use crate::server::ServerSession;
 
 /// Creation marks: omsnode has created the account and set the source's password, has only created it, or has found it there.
 const WITH_PASSWORD: &str = "password";
-const CREATED: &str = "account";
-const FOUND: &str = "privileges";
+const CREATED_MARK: &str = "account";
+const FOUND_MARK: &str = "privileges";
 
 /// No client has this host.
 const SCRATCH_ACCOUNT: &str = "_omsnode_probe@omsnode.invalid";
 
 /// Something that is left to the user.
-struct Problem {
+struct AccountProblem {
     reason: String,
-    /// What resolves it at the destination; none if it can only be accepted.
+    /// The statements that resolve it at the destination; none if it can only be accepted.
     statements: Vec<String>,
 }
 
-/// What has become of one account.
+/// The migration state of one account.
 #[derive(Default)]
-struct Progress {
+struct AccountProgress {
     /// Empty: the destination does not have it.
     mark: &'static str,
     /// The destination did not have it when this attempt began.
     is_new: bool,
     /// Privileges would give it more access than it has at the source.
     is_withheld: bool,
-    problems: Vec<Problem>,
+    problems: Vec<AccountProblem>,
 }
 
-impl Progress {
+impl AccountProgress {
     fn problem(&mut self, reason: String, statements: Vec<String>) {
-        self.problems.push(Problem { reason, statements });
+        self.problems.push(AccountProblem { reason, statements });
     }
 
     fn withhold(&mut self, reason: String, statements: Vec<String>) {
@@ -60,7 +60,7 @@ impl Progress {
         self.problem(reason, statements);
     }
 
-    fn lacks_password(&mut self, name: &str, login: &Login) {
+    fn lacks_password(&mut self, name: &str, login: &AccountLogin) {
         let reason = match login.expired {
             true => "its password has expired",
             false => "the destination cannot take its password hash or authentication plugin",
@@ -73,7 +73,7 @@ impl Progress {
 }
 
 /// The clauses of ALTER USER without which an account would have more access than at the source.
-fn restrictions(wanted: &Login, there: &Login, has_its_password: bool) -> Vec<String> {
+fn restrictions(wanted: &AccountLogin, there: &AccountLogin, has_its_password: bool) -> Vec<String> {
     let mut clauses: Vec<String> =
         Vec::from_iter(wanted.require.clone().filter(|_| wanted.require != there.require));
     if wanted.expired && !there.expired && has_its_password {
@@ -93,7 +93,7 @@ fn is_on_routine(statement: &str) -> bool {
 async fn grant_all(
     destination: &mut ServerSession,
     statements: &[String],
-    progress: &mut Progress,
+    progress: &mut AccountProgress,
 ) -> Result<(), Failure> {
     for statement in statements {
         if let Err(refusal) = destination.execute(statement).await? {
@@ -107,7 +107,7 @@ async fn grant_all(
 async fn revoke(
     destination: &mut ServerSession,
     statements: Vec<String>,
-    progress: &mut Progress,
+    progress: &mut AccountProgress,
 ) -> Result<(), Failure> {
     for statement in statements {
         if let Err(refusal) = destination.execute(&statement).await?
@@ -122,7 +122,7 @@ async fn revoke(
     Ok(())
 }
 
-fn left(name: String, problems: &[Problem]) -> SwitchoverItem {
+fn manual_item(name: String, problems: &[AccountProblem]) -> SwitchoverItem {
     let statements: Vec<String> = problems.iter().flat_map(|p| p.statements.clone()).collect();
     let reasons: BTreeSet<&str> = problems.iter().map(|p| p.reason.as_str()).collect();
     let what = match statements.is_empty() {
@@ -140,11 +140,11 @@ fn left(name: String, problems: &[Problem]) -> SwitchoverItem {
 /// Moves accounts in two steps, between which the routines are created that they define and have privileges on.
 pub(super) struct AccountMover<'a> {
     ends: &'a SwitchoverServers,
-    stage: Stage,
+    stage: CreationStage,
     listed: &'a AccountList,
     source: Flavor,
     /// By the name of the item.
-    progress: BTreeMap<String, Progress>,
+    progress: BTreeMap<String, AccountProgress>,
     /// Roles that the destination has with further privileges, which their members would gain.
     wider_roles: Vec<&'a str>,
 }
@@ -152,7 +152,7 @@ pub(super) struct AccountMover<'a> {
 impl<'a> AccountMover<'a> {
     pub(super) fn new(
         ends: &'a SwitchoverServers,
-        stage: Stage,
+        stage: CreationStage,
         listed: &'a AccountList,
         source: Flavor,
     ) -> Self {
@@ -174,7 +174,7 @@ impl<'a> AccountMover<'a> {
     pub(super) async fn create(
         &mut self,
         destination: &mut ServerSession,
-        scratch: &mut Scratch,
+        scratch: &mut ScratchSession,
     ) -> Result<(), Failure> {
         let ends = self.ends;
         let there = destination.accounts().await?.unwrap_or_default();
@@ -183,7 +183,7 @@ impl<'a> AccountMover<'a> {
             .map(|(user, host)| format!("{user}@{host}"))
             .collect();
         let removal = format!("DROP USER IF EXISTS {}", account_name(SCRATCH_ACCOUNT));
-        if self.stage != Stage::Rehearsal && there.contains(SCRATCH_ACCOUNT) {
+        if self.stage != CreationStage::Rehearsal && there.contains(SCRATCH_ACCOUNT) {
             scratch.clear(&removal).await?.ok();
         }
         // After a switchover, the roles of both ends are the same ones.
@@ -200,23 +200,23 @@ impl<'a> AccountMover<'a> {
             let mark = match known {
                 _ if !there.contains(&account.plain_there) => "",
                 WITH_PASSWORD => WITH_PASSWORD,
-                CREATED => CREATED,
-                _ => FOUND,
+                CREATED_MARK => CREATED_MARK,
+                _ => FOUND_MARK,
             };
-            if account.is_role && mark == FOUND && !is_reverse && is_wider(account, destination).await? {
+            if account.is_role && mark == FOUND_MARK && !is_reverse && is_wider(account, destination).await? {
                 self.wider_roles.push(&account.name);
             }
-            let mut progress = Progress {
+            let mut progress = AccountProgress {
                 mark,
                 is_new: mark.is_empty(),
-                ..Progress::default()
+                ..AccountProgress::default()
             };
             match &account.login {
                 Err(why) => progress.withhold(
                     format!("the source does not show how it logs in: {why}"),
                     Vec::new(),
                 ),
-                Ok(login) if self.stage == Stage::Rehearsal => {
+                Ok(login) if self.stage == CreationStage::Rehearsal => {
                     scratch.clear(&removal).await?.ok();
                     scratch.begin(&removal);
                     let exists = Box::pin(self.rehearse(destination, account, login, &mut progress)).await?;
@@ -225,13 +225,13 @@ impl<'a> AccountMover<'a> {
                 Ok(_) if account.is_role && mark.is_empty() => {
                     let create = format!("CREATE ROLE {}", account.name);
                     match destination.execute(&create).await? {
-                        Ok(()) => progress.mark = CREATED,
+                        Ok(()) => progress.mark = CREATED_MARK,
                         Err(refusal) => progress.withhold(refusal.to_string(), vec![create]),
                     }
                 }
                 Ok(_) if account.is_role => {}
                 Ok(login) => {
-                    self.admit(destination, &account.plain_there, login, &mut progress)
+                    self.ensure_account(destination, &account.plain_there, login, &mut progress)
                         .await?
                 }
             }
@@ -245,16 +245,16 @@ impl<'a> AccountMover<'a> {
         &self,
         destination: &mut ServerSession,
         account: &Account,
-        login: &Login,
-        progress: &mut Progress,
+        login: &AccountLogin,
+        progress: &mut AccountProgress,
     ) -> Result<bool, Failure> {
         let (exists, scratch) = (!progress.mark.is_empty(), account_name(SCRATCH_ACCOUNT));
-        let mut tried = Progress::default();
+        let mut tried = AccountProgress::default();
         if exists || account.is_role {
-            self.create_user(destination, &scratch, &Login::default(), &mut tried)
+            self.create_user(destination, &scratch, &AccountLogin::default(), &mut tried)
                 .await?;
         } else {
-            self.admit(destination, SCRATCH_ACCOUNT, login, &mut tried)
+            self.ensure_account(destination, SCRATCH_ACCOUNT, login, &mut tried)
                 .await?;
         }
         let is_created = !tried.mark.is_empty();
@@ -270,7 +270,7 @@ impl<'a> AccountMover<'a> {
         }
         if is_created || !exists {
             progress.is_withheld = tried.is_withheld;
-            for Problem { reason, statements } in tried.problems {
+            for AccountProblem { reason, statements } in tried.problems {
                 let statements = statements
                     .iter()
                     .map(|s| s.replace(&scratch, &account.name))
@@ -279,7 +279,7 @@ impl<'a> AccountMover<'a> {
             }
         }
         if exists && !account.is_role {
-            let there = Login::read(destination, &account.plain_there).await?;
+            let there = AccountLogin::read(destination, &account.plain_there).await?;
             if there.is_ok_and(|there| there.password == Password::Unset && !login.locked) {
                 progress.lacks_password(&account.name, login);
             }
@@ -288,8 +288,8 @@ impl<'a> AccountMover<'a> {
     }
 
     /// The clauses that give an account the source's password, and then those that let nobody in, each with its creation mark.
-    fn passwords(&self, login: &Login, to: Flavor) -> Vec<(String, &'static str)> {
-        // OceanBase would go on accepting an expired password.
+    fn passwords(&self, login: &AccountLogin, to: Flavor) -> Vec<(String, &'static str)> {
+        // OceanBase would still accept an expired password.
         let moves = login.password != Password::Unset && !(login.expired && to == Flavor::OceanBase);
         let own = login
             .password
@@ -298,7 +298,7 @@ impl<'a> AccountMover<'a> {
             .filter(|_| moves);
         let unset = Password::Unset.clauses(to, to).into_iter();
         own.map(|clause| (clause, WITH_PASSWORD))
-            .chain(unset.map(|clause| (clause, CREATED)))
+            .chain(unset.map(|clause| (clause, CREATED_MARK)))
             .collect()
     }
 
@@ -306,8 +306,8 @@ impl<'a> AccountMover<'a> {
         &self,
         destination: &mut ServerSession,
         name: &str,
-        login: &Login,
-        progress: &mut Progress,
+        login: &AccountLogin,
+        progress: &mut AccountProgress,
     ) -> Result<(), Failure> {
         let mut code = 0;
         for (clause, mark) in self.passwords(login, destination.info.flavor) {
@@ -324,7 +324,7 @@ impl<'a> AccountMover<'a> {
             }
         }
         let mut statements = vec![format!("CREATE USER {name} IDENTIFIED BY '<password>'")];
-        let clauses = restrictions(login, &Login::default(), false);
+        let clauses = restrictions(login, &AccountLogin::default(), false);
         statements.extend(clauses.iter().map(|clause| format!("ALTER USER {name} {clause}")));
         progress.withhold(
             format!("the destination refuses CREATE USER with error {code}"),
@@ -338,8 +338,8 @@ impl<'a> AccountMover<'a> {
         &self,
         destination: &mut ServerSession,
         name: &str,
-        login: &Login,
-        progress: &mut Progress,
+        login: &AccountLogin,
+        progress: &mut AccountProgress,
     ) -> Result<(), Failure> {
         let flavor = destination.info.flavor;
         for (clause, mark) in self.passwords(login, flavor) {
@@ -361,12 +361,12 @@ impl<'a> AccountMover<'a> {
     }
 
     /// Creates the account `user@host` unless `progress` has a mark, and restricts it as at the source.
-    async fn admit(
+    async fn ensure_account(
         &self,
         destination: &mut ServerSession,
         plain: &str,
-        wanted: &Login,
-        progress: &mut Progress,
+        wanted: &AccountLogin,
+        progress: &mut AccountProgress,
     ) -> Result<(), Failure> {
         let name = account_name(plain);
         let is_new = progress.mark.is_empty();
@@ -376,19 +376,19 @@ impl<'a> AccountMover<'a> {
                 return Ok(());
             }
         }
-        let mut there = Login::read(destination, plain).await?;
+        let mut there = AccountLogin::read(destination, plain).await?;
         let can_move = self
             .passwords(wanted, destination.info.flavor)
             .iter()
             .any(|(_, mark)| *mark == WITH_PASSWORD);
         let is_outdated = there.as_ref().is_ok_and(|there| match progress.mark {
             WITH_PASSWORD => there.password != wanted.password || !can_move,
-            CREATED => there.password == Password::Unset && can_move,
+            CREATED_MARK => there.password == Password::Unset && can_move,
             _ => false,
         });
         if is_outdated && !is_new {
             self.set_password(destination, &name, wanted, progress).await?;
-            there = Login::read(destination, plain).await?;
+            there = AccountLogin::read(destination, plain).await?;
         }
         let there = match there {
             Ok(there) => there,
@@ -400,7 +400,7 @@ impl<'a> AccountMover<'a> {
                 return Ok(());
             }
         };
-        let is_own = progress.mark != FOUND;
+        let is_own = progress.mark != FOUND_MARK;
         let alter = |clause: &str| format!("ALTER USER {name} {clause}");
         let has_its_password = progress.mark == WITH_PASSWORD || there.password == wanted.password;
         let mut clauses = restrictions(wanted, &there, has_its_password);
@@ -477,7 +477,7 @@ impl<'a> AccountMover<'a> {
                 all.extend(self.item(account, progress));
             }
         }
-        if self.stage == Stage::Rehearsal {
+        if self.stage == CreationStage::Rehearsal {
             return Ok(all);
         }
         // Of the accounts that do not move any more.
@@ -492,10 +492,13 @@ impl<'a> AccountMover<'a> {
             }
         }
         for (plain, statements) in due {
-            let mut progress = Progress::default();
+            let mut progress = AccountProgress::default();
             revoke(destination, statements, &mut progress).await?;
             if !progress.problems.is_empty() {
-                all.push(left(format!("changed-account/{plain}"), &progress.problems));
+                all.push(manual_item(
+                    format!("changed-account/{plain}"),
+                    &progress.problems,
+                ));
             }
         }
         Ok(all)
@@ -505,7 +508,7 @@ impl<'a> AccountMover<'a> {
         &self,
         destination: &mut ServerSession,
         account: &Account,
-        progress: &mut Progress,
+        progress: &mut AccountProgress,
     ) -> Result<(), Failure> {
         let moved = self.ends.moved_accounts().iter().find(|a| a.name == account.name);
         let earlier = moved.map(|a| a.grants.as_slice()).unwrap_or_default();
@@ -514,7 +517,7 @@ impl<'a> AccountMover<'a> {
             .unwrap_or_default();
         due.extend(stale_grants(&account.name, earlier, &account.grants));
         let revokes = !due.is_empty();
-        if self.stage != Stage::Rehearsal {
+        if self.stage != CreationStage::Rehearsal {
             revoke(destination, due, progress).await?;
         }
         if progress.is_withheld {
@@ -531,7 +534,7 @@ impl<'a> AccountMover<'a> {
             let reason = "the destination has one of its roles with more privileges than the source";
             progress.problem(reason.to_owned(), wider);
         }
-        if self.stage == Stage::Rehearsal {
+        if self.stage == CreationStage::Rehearsal {
             return Ok(());
         }
         let item = account.item();
@@ -544,7 +547,7 @@ impl<'a> AccountMover<'a> {
         grant_all(destination, &statements, progress).await
     }
 
-    fn item(&self, account: &Account, mut progress: Progress) -> Option<SwitchoverItem> {
+    fn item(&self, account: &Account, mut progress: AccountProgress) -> Option<SwitchoverItem> {
         let name = account.item();
         if items::is_done_by_user(self.ends.items(), &name) {
             // The user has answered for what the item said, and for no more.
@@ -553,11 +556,13 @@ impl<'a> AccountMover<'a> {
                 .problems
                 .retain(|problem| !said.error.contains(&problem.reason));
             return (!progress.problems.is_empty())
-                .then(|| left(format!("changed-{name}"), &progress.problems));
+                .then(|| manual_item(format!("changed-{name}"), &progress.problems));
         }
         let mut what = match self.stage {
-            Stage::Rehearsal => "the destination accepts it".to_owned(),
-            Stage::Early | Stage::Final => "the destination has it, with its privileges".to_owned(),
+            CreationStage::Rehearsal => "the destination accepts it".to_owned(),
+            CreationStage::Early | CreationStage::Final => {
+                "the destination has it, with its privileges".to_owned()
+            }
         };
         if !account.lacking.is_empty() {
             let lacking = Vec::from_iter(account.lacking.iter().cloned());
@@ -568,9 +573,9 @@ impl<'a> AccountMover<'a> {
         }
         let item = match progress.problems.is_empty() {
             true => self.stage.item(name, what),
-            false => left(name, &progress.problems),
+            false => manual_item(name, &progress.problems),
         };
-        let mark = if self.stage == Stage::Rehearsal {
+        let mark = if self.stage == CreationStage::Rehearsal {
             ""
         } else {
             progress.mark

@@ -1,4 +1,4 @@
-//! How an account logs in and what restricts it, read from `SHOW CREATE USER`.
+//! Parses an account's authentication and restrictions from `SHOW CREATE USER`.
 
 use oms_core::Failure;
 use oms_mysql::{
@@ -55,7 +55,7 @@ impl Password {
         }
     }
 
-    fn of(clause: &[Token<'_>], text: &str) -> Self {
+    fn from_clause(clause: &[Token<'_>], text: &str) -> Self {
         let content = |token: &Token<'_>| match &token.kind {
             TokenKind::String(content) => Some(content.clone()),
             _ => token.name(),
@@ -85,7 +85,7 @@ impl Password {
 
 /// An account without its privileges.
 #[derive(Clone, Default)]
-pub(super) struct Login {
+pub(super) struct AccountLogin {
     pub(super) password: Password,
     pub(super) locked: bool,
     pub(super) expired: bool,
@@ -127,7 +127,7 @@ fn begins_clause(before: &Token<'_>, token: &Token<'_>) -> bool {
                 .any(|word| before.is(word)))
 }
 
-impl Login {
+impl AccountLogin {
     /// Of the account `user@host`, or why it cannot be read.
     pub(super) async fn read(
         server: &mut ServerSession,
@@ -149,7 +149,7 @@ impl Login {
             return Ok(Err("SHOW CREATE USER is not understood".to_owned()));
         };
         if flavor == Flavor::OceanBase {
-            // It prints no lock, and nothing tells a hash that is withheld from none.
+            // It prints no lock, and a withheld hash looks like a missing one.
             let locked = "SELECT CONCAT(user, '@', host) FROM mysql.user WHERE account_locked = 'Y'";
             match server.rows(locked).await? {
                 Ok(rows) => login.locked = rows.iter().flatten().any(|account| account == plain),
@@ -180,7 +180,7 @@ impl Login {
                     .iter()
                     .any(|word| last.is(word));
             if first.is("IDENTIFIED") {
-                login.password = Password::of(clause, text);
+                login.password = Password::from_clause(clause, text);
                 continue;
             }
             if restricts_nothing {
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn restrictions_are_read_one_by_one() {
-        let login = Login::parse(&format!(
+        let login = AccountLogin::parse(&format!(
             "CREATE USER `account`@`%` IDENTIFIED WITH 'mysql_native_password' AS '{HASH}' DEFAULT ROLE `r`@`%` REQUIRE SUBJECT \
              'ACCOUNT UNLOCK' WITH MAX_QUERIES_PER_HOUR 5 MAX_USER_CONNECTIONS 6 PASSWORD EXPIRE ACCOUNT LOCK PASSWORD HISTORY 3 \
              PASSWORD REUSE INTERVAL DEFAULT PASSWORD REQUIRE CURRENT DEFAULT"
@@ -237,7 +237,7 @@ mod tests {
 
     #[test]
     fn attributes_and_exemptions_are_settings() {
-        let login = Login::parse(
+        let login = AccountLogin::parse(
             "CREATE USER `a`@`%` IDENTIFIED WITH 'auth_socket' REQUIRE NONE PASSWORD EXPIRE NEVER ACCOUNT UNLOCK PASSWORD HISTORY 0 \
              PASSWORD REUSE INTERVAL DEFAULT ATTRIBUTE '{\"team\": 1}'",
         )
@@ -266,7 +266,7 @@ mod tests {
             let shown = format!(
                 "CREATE USER `x`@`%` IDENTIFIED {clause} REQUIRE NONE PASSWORD EXPIRE DEFAULT ACCOUNT UNLOCK"
             );
-            let login = Login::parse(&shown).unwrap();
+            let login = AccountLogin::parse(&shown).unwrap();
             assert!(
                 !login.locked && !login.expired && login.require.is_none(),
                 "{clause}"

@@ -11,7 +11,7 @@ use oms_sql::quote_identifier;
 use super::accounts::{self, Account};
 use crate::server::ServerSession;
 
-/// What servers say when the privilege, role, object or account of a REVOKE is not there.
+/// The errors of a REVOKE whose privilege, role, object or account does not exist.
 pub(super) const NOTHING_TO_REVOKE: [u16; 11] =
     [1133, 1141, 1146, 1147, 1305, 1403, 1962, 3523, 3530, 5133, 5362];
 

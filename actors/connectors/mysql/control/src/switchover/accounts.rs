@@ -14,7 +14,7 @@ use oms_sql::{Token, TokenKind, quote_identifier};
 
 use super::{
     SwitchoverServers,
-    account_login::{Login, Password, tokens},
+    account_login::{AccountLogin, Password, tokens},
     account_privileges::{effective, exact_pattern, unify_patterns},
     inventory,
 };
@@ -61,18 +61,18 @@ const BUILT_IN: [&str; 9] = [
 pub(super) struct Account {
     /// `user@host` at the source. A role of MariaDB has no host.
     pub(super) plain: String,
-    /// The same at the destination.
+    /// The plain name at the destination.
     pub(super) plain_there: String,
-    /// As statements name it at the destination.
+    /// The name in statements at the destination.
     pub(super) name: String,
     pub(super) is_role: bool,
     /// Or why it cannot be read.
-    pub(super) login: Result<Login, String>,
+    pub(super) login: Result<AccountLogin, String>,
     /// The statements that give it its privileges, roles and default roles.
     pub(super) grants: Vec<String>,
     /// Its privileges that the destination does not know.
     pub(super) lacking: BTreeSet<String>,
-    /// All that it has privileges on at the source.
+    /// The scopes that it has privileges on at the source.
     pub(super) scopes: Vec<GrantScope>,
 }
 
@@ -86,7 +86,7 @@ impl Account {
 pub(super) struct AccountList(pub(super) Result<Vec<Account>, String>);
 
 impl AccountList {
-    pub(super) fn shown(&self) -> Vec<SwitchoverAccount> {
+    pub(super) fn to_api_accounts(&self) -> Vec<SwitchoverAccount> {
         let shown = |a: &Account| SwitchoverAccount {
             name: a.name.clone(),
             grants: a.grants.clone(),
@@ -94,7 +94,7 @@ impl AccountList {
         self.0.iter().flatten().map(shown).collect()
     }
 
-    pub(super) fn words(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         match &self.0 {
             Ok(all) => format!("{} accounts have privileges on what moves", all.len()),
             Err(why) => why.clone(),
@@ -123,7 +123,7 @@ pub(super) async fn list(
         Ok(names) => names,
         Err(refusal) => return Ok(hidden(refusal)),
     };
-    let mut all = Grantees::new();
+    let mut all = GrantsByAccount::new();
     for (user, host) in names {
         let plain = format!("{user}@{host}");
         if BUILT_IN.contains(&user.as_str()) || plain == own {
@@ -145,7 +145,7 @@ pub(super) async fn list(
     }
     let flavor = destination.info.flavor;
     let has_roles = flavor != Flavor::Mysql || !destination.info.version.starts_with("5.");
-    let moving = privileged(&all, &renames, flavor);
+    let moving = privileged_accounts(&all, &renames, flavor);
     let granted: BTreeSet<String> = all
         .values()
         .flat_map(|lines| roles(lines))
@@ -161,8 +161,8 @@ pub(super) async fn list(
     let mut listed: Vec<Account> = Vec::new();
     for plain in moving {
         let login = match plain.ends_with('@') {
-            true => Ok(Login::default()),
-            false => Login::read(source, &plain).await?,
+            true => Ok(AccountLogin::default()),
+            false => AccountLogin::read(source, &plain).await?,
         };
         // MySQL's roles are locked accounts without a password.
         let is_role = plain.ends_with('@')
@@ -194,11 +194,11 @@ pub(super) async fn list(
 }
 
 /// The lines of SHOW GRANTS by `user@host`.
-type Grantees = BTreeMap<String, Vec<String>>;
+type GrantsByAccount = BTreeMap<String, Vec<String>>;
 /// Accounts with a role that is active when they log in.
 type DefaultRoles = BTreeSet<(String, String)>;
 
-fn lines_of<'a>(all: &'a Grantees, plain: &str) -> &'a [String] {
+fn lines_of<'a>(all: &'a GrantsByAccount, plain: &str) -> &'a [String] {
     all.get(plain).map(Vec::as_slice).unwrap_or_default()
 }
 
@@ -208,7 +208,7 @@ fn sql_name(plain: &str) -> String {
         .map_or_else(|| account_name(plain), quote_identifier)
 }
 
-/// What these lines grant privileges on.
+/// The scopes that these lines grant privileges on.
 pub(super) fn scopes(lines: &[String]) -> Vec<GrantScope> {
     let parsed = lines.iter().filter_map(|line| GrantLine::parse(line));
     parsed
@@ -253,7 +253,7 @@ pub(super) fn roles(lines: &[String]) -> Vec<(String, bool)> {
 }
 
 /// The lines of an account and of all roles that it holds, also through others.
-fn inherited(all: &Grantees, plain: &str) -> Vec<String> {
+fn inherited_grants(all: &GrantsByAccount, plain: &str) -> Vec<String> {
     let (mut seen, mut open, mut lines) = (BTreeSet::new(), vec![plain.to_owned()], Vec::new());
     while let Some(next) = open.pop() {
         let own = lines_of(all, &next);
@@ -265,13 +265,13 @@ fn inherited(all: &Grantees, plain: &str) -> Vec<String> {
     lines
 }
 
-/// Those that have privileges on what moves, also through roles.
-fn privileged(all: &Grantees, renames: &NameMapping, flavor: Flavor) -> BTreeSet<String> {
-    let has_any = |plain: &&String| !grants(&inherited(all, plain), renames, "", flavor).is_empty();
+/// The accounts with privileges on migrated objects, directly or through roles.
+fn privileged_accounts(all: &GrantsByAccount, renames: &NameMapping, flavor: Flavor) -> BTreeSet<String> {
+    let has_any = |plain: &&String| !grants(&inherited_grants(all, plain), renames, "", flavor).is_empty();
     all.keys().filter(has_any).cloned().collect()
 }
 
-async fn default_roles(source: &mut ServerSession, all: &Grantees) -> StatementResult<DefaultRoles> {
+async fn default_roles(source: &mut ServerSession, all: &GrantsByAccount) -> StatementResult<DefaultRoles> {
     let mut defaults = DefaultRoles::new();
     let activates_all = source.value("SELECT @@activate_all_roles_on_login", 0).await?;
     let activates_all = matches!(activates_all.as_deref(), Ok("1" | "ON"));
@@ -302,7 +302,7 @@ async fn default_roles(source: &mut ServerSession, all: &Grantees) -> StatementR
 /// Fills in [`Account::grants`]. An account gets the privileges themselves of a role that the destination cannot have or activate.
 fn add_grants(
     listed: &mut [Account],
-    all: &Grantees,
+    all: &GrantsByAccount,
     defaults: &DefaultRoles,
     renames: &NameMapping,
     flavor: Flavor,
@@ -323,7 +323,7 @@ fn add_grants(
                     statements.push(format!("GRANT {role} TO {name}{option}"));
                     active.extend(is_default.then_some(role.as_str()));
                 }
-                _ => statements.extend(grants(&inherited(all, &role), renames, name, flavor)),
+                _ => statements.extend(grants(&inherited_grants(all, &role), renames, name, flavor)),
             }
         }
         if !active.is_empty() {
@@ -467,7 +467,7 @@ mod tests {
             databases: [("d".to_owned(), "d".to_owned())].into(),
             ..NameMapping::default()
         };
-        let all: Grantees = [
+        let all: GrantsByAccount = [
             ("app@%", "GRANT `other`@`%`,`r`@`%`,`w`@`%` TO `app`@`%`"),
             ("other@%", "GRANT SELECT ON `other`.* TO `other`@`%`"),
             ("r@%", "GRANT SELECT ON `d`.* TO `r`@`%`"),
@@ -475,7 +475,7 @@ mod tests {
         ]
         .map(|(plain, line)| (plain.to_owned(), vec![line.to_owned()]))
         .into();
-        let moving = privileged(&all, &renames, Flavor::MariaDb);
+        let moving = privileged_accounts(&all, &renames, Flavor::MariaDb);
         assert_eq!(Vec::from_iter(&moving), ["app@%", "r@%", "w@%"]);
         let defaults: DefaultRoles = ["r@%", "w@%"]
             .map(|role| ("app@%".to_owned(), role.to_owned()))
@@ -486,7 +486,7 @@ mod tests {
                 plain_there: plain.clone(),
                 name: plain.replace("@%", ""),
                 is_role: plain != "app@%",
-                login: Ok(Login::default()),
+                login: Ok(AccountLogin::default()),
                 grants: Vec::new(),
                 lacking: BTreeSet::new(),
                 scopes: Vec::new(),

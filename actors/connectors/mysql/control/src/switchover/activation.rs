@@ -14,7 +14,7 @@ use crate::server::{ServerSession, StatementResult};
 const NO_EVENT: u16 = 1539;
 
 /// The saved routines of a kind, with their items.
-pub(super) fn saved<'e>(
+pub(super) fn saved_programs<'e>(
     ends: &'e SwitchoverServers,
     kind: &str,
 ) -> Vec<(&'e SwitchoverItem, &'e SavedProgram)> {
@@ -24,7 +24,7 @@ pub(super) fn saved<'e>(
 
 /// The events that ran at the source.
 fn running_events(ends: &SwitchoverServers) -> Vec<&SavedProgram> {
-    let events = saved(ends, "event").into_iter().map(|(_, p)| p);
+    let events = saved_programs(ends, "event").into_iter().map(|(_, p)| p);
     events.filter(|p| p.enabled && !p.database.is_empty()).collect()
 }
 
@@ -81,16 +81,16 @@ pub(super) async fn resume_events(ends: &SwitchoverServers) -> Result<String, Fa
         return Ok(String::new());
     }
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
-    let mut words = "; events that were enabled are enabled".to_owned();
+    let mut message = "; events that were enabled are enabled".to_owned();
     for event in events {
         if let Err(refusal) = set_event(&mut source, &event.database, &event.name, true).await? {
-            words.push_str(&format!(
+            message.push_str(&format!(
                 ", but not `{}`.`{}` ({refusal})",
                 event.database, event.name
             ));
         }
     }
-    Ok(words)
+    Ok(message)
 }
 
 /// Keeps the source's triggers from firing for rows that come back, disables its events, and enables those of the destination.
@@ -103,7 +103,10 @@ pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, 
         false => (0, 0),
     };
     let mut enabled = 0usize;
-    for (item, event) in saved(ends, "event").into_iter().filter(|(_, p)| p.enabled) {
+    for (item, event) in saved_programs(ends, "event")
+        .into_iter()
+        .filter(|(_, p)| p.enabled)
+    {
         let (database, name) = (&event.destination_database, &event.name);
         let enable = format!("ALTER {}", alter_event(database, name, true));
         if !event.database.is_empty()

@@ -15,9 +15,9 @@ use crate::{
     server::ServerSession,
 };
 
-/// What servers say of a name that is no built-in function: they look for a stored one.
+/// The errors for a name that is no built-in function: servers look for a stored one.
 const NOT_BUILT_IN: [u16; 4] = [1046, 1305, 1370, 1630];
-/// What they say of a built-in or loadable function that lacks its arguments.
+/// The errors for a built-in or loadable function that lacks its arguments.
 const WRONG_ARGUMENTS: [u16; 3] = [1123, 1582, 1583];
 /// `ER_UNKNOWN_CHARACTER_SET`.
 const UNKNOWN_CHARSET: u16 = 1115;
@@ -40,7 +40,7 @@ pub(super) async fn refuse_constructs(
             let known = match tried.get(&construct) {
                 Some(known) => known.clone(),
                 None if stored.contains(&construct) => None,
-                None => lacks(&construct, source, destination).await?,
+                None => describe_if_unsupported(&construct, source, destination).await?,
             };
             lacking.extend(known.clone());
             tried.insert(construct, known);
@@ -56,13 +56,13 @@ pub(super) async fn refuse_constructs(
 }
 
 /// The construct in words, if the destination lacks it.
-async fn lacks(
+async fn describe_if_unsupported(
     construct: &Construct,
     source: &mut ServerSession,
     destination: &mut ServerSession,
 ) -> Result<Option<String>, Failure> {
     let is_plain = |name: &str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
-    let (statement, code, words) = match construct {
+    let (statement, code, description) = match construct {
         Construct::TemporaryTable => (
             format!("CREATE TEMPORARY TABLE {META_DATABASE}.{SCRATCH} (n INT)"),
             NOT_SUPPORTED,
@@ -90,7 +90,7 @@ async fn lacks(
         }
         _ => return Ok(None),
     };
-    Ok((destination.prepare_error(&statement).await? == Some(code)).then_some(words))
+    Ok((destination.prepare_error(&statement).await? == Some(code)).then_some(description))
 }
 
 /// A routine among `missing` that the program calls, also through others.
@@ -132,7 +132,7 @@ pub(super) async fn render_alike(
         return Ok(render(program, target));
     }
     if source_fires {
-        if let Some(original) = cascades::original(program) {
+        if let Some(original) = cascades::without_cascade_guard(program) {
             return Ok(render(&original, target));
         }
         let mut saved = ends.earlier.iter().filter_map(|i| i.program.as_ref());
@@ -147,7 +147,7 @@ pub(super) async fn render_alike(
         Err(failure) => return Ok(Err(failure.text())),
     };
     keys.retain(|key| {
-        cascades::fires(program, key) && target.table(&key.parent.database, &key.parent.table).is_some()
+        cascades::is_fired_by(program, key) && target.table(&key.parent.database, &key.parent.table).is_some()
     });
     if keys.is_empty() {
         return Ok(render(program, target));
@@ -160,7 +160,8 @@ pub(super) async fn render_alike(
         )));
     }
     // In its own table, one statement may change both a row and its parent.
-    let ignoring = cascades::ignoring(program, &keys).filter(|_| keys.iter().all(|key| key.parent != table));
+    let ignoring =
+        cascades::with_cascade_guard(program, &keys).filter(|_| keys.iter().all(|key| key.parent != table));
     let Some(ignoring) = ignoring else {
         return Ok(Err(format!(
             "the destination would also fire it for {rows}, and the source does not"

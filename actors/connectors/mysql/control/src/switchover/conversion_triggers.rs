@@ -1,4 +1,4 @@
-//! Switches back from a database where omsnode's own triggers stand for defaults and generated columns.
+//! Finds and drops, for a switch back, the triggers with which omsnode emulates defaults and generated columns.
 //!
 //! The old database has the real definitions, so these triggers do not move. They are saved without a destination, taken out of
 //! the way like the source's other triggers, and restored by the next switchover.
@@ -19,7 +19,7 @@ use crate::server::ServerSession;
 
 const DEFAULT_INSERT: &str = "_default_insert";
 /// The end of each such trigger's name, and a part of its body in lower case.
-const FORMS: [(&str, &str); 4] = [
+const TRIGGER_PATTERNS: [(&str, &str); 4] = [
     (DEFAULT_INSERT, "` is null then set new.`"),
     ("_default_update", "` is null then signal sqlstate '23000'"),
     ("_generated_insert", "set new.`"),
@@ -31,7 +31,7 @@ pub(super) fn is_saved(program: &SavedProgram) -> bool {
     program.kind == "trigger" && program.destination_database.is_empty()
 }
 
-/// Those on the source's tables. Only the source of a reverse project has any.
+/// Finds the conversion triggers on the source's tables. Only the source of a reverse project has any.
 pub(super) async fn find(
     scope: &SwitchoverScope,
     source: &mut ServerSession,
@@ -51,7 +51,10 @@ pub(super) async fn find(
     for database in databases {
         let triggers = source.catalog().triggers(database).await?;
         for trigger in triggers {
-            let Some((_, part)) = FORMS.into_iter().find(|(end, _)| trigger.name.ends_with(*end)) else {
+            let Some((_, part)) = TRIGGER_PATTERNS
+                .into_iter()
+                .find(|(end, _)| trigger.name.ends_with(*end))
+            else {
                 continue;
             };
             let has_moved = scope.earlier.iter().filter_map(|i| i.program.as_ref()).any(|p| {

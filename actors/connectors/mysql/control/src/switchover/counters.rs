@@ -14,9 +14,9 @@ use oms_proto::v1::SwitchoverItem;
 use super::{SwitchoverServers, inventory};
 use crate::server::{ServerSession, StatementResult};
 
-/// What `SHOW CREATE TABLE` says of a table's counter. MySQL caches the one in `information_schema`; OceanBase has none there.
+/// A table's counter, from `SHOW CREATE TABLE`. MySQL caches the one in `information_schema`; OceanBase has none there.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Counter {
+struct AutoIncrementCounter {
     /// The AUTO_INCREMENT column, in quotes.
     column: Option<String>,
     /// The number that comes next.
@@ -27,8 +27,8 @@ struct Counter {
     cached: bool,
 }
 
-impl Counter {
-    fn of(definition: &str) -> Self {
+impl AutoIncrementCounter {
+    fn from_ddl(definition: &str) -> Self {
         let mut counter = Self::default();
         for line in definition.lines() {
             let bare = without_quoted(line);
@@ -55,7 +55,7 @@ impl Counter {
 
     async fn read(server: &mut ServerSession, table: &TableName) -> StatementResult<Self> {
         let definition = server.value(&format!("SHOW CREATE TABLE {table}"), 1).await?;
-        Ok(definition.map(|text| Self::of(&text)))
+        Ok(definition.map(|text| Self::from_ddl(&text)))
     }
 }
 
@@ -84,7 +84,7 @@ pub(super) async fn raise(
     // Of tables that are merged, the highest.
     let mut wanted: BTreeMap<TableName, u128> = BTreeMap::new();
     for (from, to) in ends.all_tables() {
-        match Counter::read(source, &from).await? {
+        match AutoIncrementCounter::read(source, &from).await? {
             Ok(counter) if counter.next > 1 => {
                 let next = wanted.entry(to).or_default();
                 *next = counter.next.max(*next);
@@ -92,7 +92,7 @@ pub(super) async fn raise(
             Ok(_) => {}
             Err(refusal) => left.push(items::left(
                 item(&to),
-                what(&to),
+                raise_description(&to),
                 &[],
                 format!("reading {from}: {refusal}"),
             )),
@@ -105,7 +105,7 @@ fn item(table: &TableName) -> String {
     format!("counter/{}.{}", table.database, table.table)
 }
 
-fn what(table: &TableName) -> String {
+fn raise_description(table: &TableName) -> String {
     format!("raise the AUTO_INCREMENT counter of {table} at the destination to the source's")
 }
 
@@ -118,13 +118,15 @@ pub(crate) async fn read_counters(
     let mut server = ServerSession::open(endpoint, side).await?;
     let mut found = BTreeMap::new();
     for table in tables {
-        let counter = Counter::read(&mut server, table).await?.map_err(|refusal| {
-            let code = match side {
-                Side::Source => codes::src::STATEMENT_FAILED,
-                Side::Destination => codes::dst::STATEMENT_FAILED,
-            };
-            Failure::new(code, format!("reading the counter of {table}: {refusal}"))
-        })?;
+        let counter = AutoIncrementCounter::read(&mut server, table)
+            .await?
+            .map_err(|refusal| {
+                let code = match side {
+                    Side::Source => codes::src::STATEMENT_FAILED,
+                    Side::Destination => codes::dst::STATEMENT_FAILED,
+                };
+                Failure::new(code, format!("reading the counter of {table}: {refusal}"))
+            })?;
         if let Some(quoted) = &counter.column {
             let bare = quoted.strip_prefix('`').and_then(|name| name.strip_suffix('`'));
             found.insert(
@@ -150,7 +152,7 @@ pub(crate) async fn raise_to(
             Ok(was_raised) => raised += usize::from(was_raised),
             Err(error) => left.push(items::left(
                 item(&table),
-                what(&table),
+                raise_description(&table),
                 &[alter(&table, next)],
                 error,
             )),
@@ -170,7 +172,7 @@ async fn raise_one(
     table: &TableName,
     next: u128,
 ) -> Result<Result<bool, String>, Failure> {
-    let now = match Counter::read(server, table).await? {
+    let now = match AutoIncrementCounter::read(server, table).await? {
         Ok(now) => now,
         Err(refusal) => return Ok(Err(refusal.to_string())),
     };
@@ -195,7 +197,7 @@ async fn raise_one(
     ];
     let inserted = server.execute_all(&statements).await?;
     let rolled_back = server.execute("ROLLBACK").await?;
-    let now = Counter::read(server, table).await?;
+    let now = AutoIncrementCounter::read(server, table).await?;
     let is_raised = inserted
         .and(rolled_back)
         .and(now)
@@ -308,28 +310,29 @@ async fn sequence(
 
 #[cfg(test)]
 mod tests {
-    use super::Counter;
+    use super::AutoIncrementCounter;
 
     #[test]
     fn counters_are_read_outside_names_and_comments() {
         let mysql = "CREATE TABLE `t` (\n  `a b``` bigint NOT NULL AUTO_INCREMENT,\n  `c` int COMMENT 'it\\'s AUTO_INCREMENT ',\n  \
                      PRIMARY KEY (`a`)\n) ENGINE=MyISAM AUTO_INCREMENT=18446744073709551615 COMMENT=' AUTO_INCREMENT=2'";
-        let expected = Counter {
+        let expected = AutoIncrementCounter {
             column: Some("`a b```".into()),
             next: u64::MAX.into(),
             transactional: false,
             cached: false,
         };
-        assert_eq!(Counter::of(mysql), expected);
-        let oceanbase = Counter::of(
+        assert_eq!(AutoIncrementCounter::from_ddl(mysql), expected);
+        let oceanbase = AutoIncrementCounter::from_ddl(
             "CREATE TABLE `t` (\n  `id` int AUTO_INCREMENT\n) AUTO_INCREMENT = 51 AUTO_INCREMENT_MODE = 'NOORDER'",
         );
         assert_eq!(
             (oceanbase.next, oceanbase.transactional, oceanbase.cached),
             (51, true, true)
         );
-        let without =
-            Counter::of("CREATE TABLE `t` (\n  `id` int\n) ENGINE=InnoDB COMMENT=' AUTO_INCREMENT=9 '");
+        let without = AutoIncrementCounter::from_ddl(
+            "CREATE TABLE `t` (\n  `id` int\n) ENGINE=InnoDB COMMENT=' AUTO_INCREMENT=9 '",
+        );
         assert_eq!((without.column, without.next), (None, 1));
     }
 }

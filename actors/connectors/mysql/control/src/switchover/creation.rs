@@ -20,7 +20,7 @@ use super::{
     behaviour, conversion_triggers, counters,
     inventory::{self, PlannedRoutine},
     listing,
-    scratch::{self, Rehearsed, Scratch},
+    scratch::{self, RehearsalOutcome, ScratchSession},
     triggers::{drop_trigger, probe},
 };
 use crate::{
@@ -30,7 +30,7 @@ use crate::{
 
 /// How far objects are moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum CreationStage {
     /// All are only tried on scratch objects.
     Rehearsal,
     /// Changes are still applied: accounts and routines are created, triggers and events are tried.
@@ -39,7 +39,7 @@ pub(super) enum Stage {
     Final,
 }
 
-impl Stage {
+impl CreationStage {
     /// The item of an object that needs nothing of the user. Before the end it stays open, so that the user can take it over.
     pub(super) fn item(self, name: String, what: String) -> SwitchoverItem {
         match self {
@@ -58,7 +58,13 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     let mut items = Vec::new();
     let raised = counters::raise(ends, &mut source, &mut items).await?;
     counters::advance_sequences(ends, &mut source, &mut destination, &mut items).await?;
-    let (moved, listed) = Box::pin(move_objects(ends, Stage::Final, &mut source, &mut destination)).await?;
+    let (moved, listed) = Box::pin(move_objects(
+        ends,
+        CreationStage::Final,
+        &mut source,
+        &mut destination,
+    ))
+    .await?;
     items.extend(moved);
     if ends.has_reverse() {
         let staying = Box::pin(conversion_triggers::find(&ends.scope, &mut source)).await?;
@@ -74,7 +80,7 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
     );
     Ok(ObjectsReport {
         items: items::bounded(items)?,
-        accounts: listed.shown(),
+        accounts: listed.to_api_accounts(),
         summary: said,
     })
 }
@@ -82,11 +88,11 @@ pub(super) async fn create(ends: &SwitchoverServers) -> Result<ObjectsReport, Fa
 /// Moves stored programs, and accounts if that is wanted. All stages take the same decisions, so that the first predicts the last.
 pub(super) async fn move_objects(
     ends: &SwitchoverServers,
-    stage: Stage,
+    stage: CreationStage,
     source: &mut ServerSession,
     destination: &mut ServerSession,
 ) -> Result<(Vec<SwitchoverItem>, AccountList), Failure> {
-    let mut scratch = Scratch::new(&ends.destination);
+    let mut scratch = ScratchSession::new(&ends.destination);
     let listed = Box::pin(accounts::list(ends, source, destination)).await?;
     let moves_accounts = ends.switchover().is_some_and(|s| s.move_accounts);
     let mut mover = AccountMover::new(ends, stage, &listed, source.info.flavor);
@@ -112,16 +118,16 @@ pub(super) async fn move_objects(
 /// Creates or rehearses these programs, and gives their items. It does not use the source.
 pub(super) async fn create_programs(
     ends: &SwitchoverServers,
-    stage: Stage,
+    stage: CreationStage,
     programs: &[PlannedRoutine],
     destination: &mut ServerSession,
-    scratch: Scratch,
+    scratch: ScratchSession,
 ) -> Result<Vec<SwitchoverItem>, Failure> {
-    if stage == Stage::Final {
+    if stage == CreationStage::Final {
         drop_guarded(ends, programs, destination).await?;
     }
     let accounts = destination.accounts().await?.unwrap_or_default();
-    let mut creator = Creator {
+    let mut creator = ProgramCreator {
         ends,
         stage,
         session: ServerSession::open(&ends.destination, Side::Destination).await?,
@@ -225,23 +231,23 @@ fn settle_former(ends: &SwitchoverServers, items: &mut Vec<SwitchoverItem>) {
     }
 }
 
-/// What has become of a program, and its creation mark; or why it is left to the user.
-type Outcome = Result<(String, String), String>;
+/// The result of creating a program, and its creation mark; or why it is left to the user.
+type CreationOutcome = Result<(String, String), String>;
 
 /// A routine's creation mark has a checksum of what omsnode sent, and this one of what the destination then showed.
 fn shown_checksum(there: Option<&ProgramDefinition>) -> String {
     format!("{:x}", there.map_or(0, |there| server_id(&there.statement)))
 }
 
-struct Creator<'a> {
+struct ProgramCreator<'a> {
     ends: &'a SwitchoverServers,
-    stage: Stage,
+    stage: CreationStage,
     /// For reading.
     destination: &'a mut ServerSession,
     /// Gets the settings of each routine.
     session: ServerSession,
-    scratch: Scratch,
-    /// Those of the destination, as `user@host`.
+    scratch: ScratchSession,
+    /// The destination's accounts, as `user@host`.
     accounts: BTreeSet<String>,
     /// Database, table and timing of triggers that are left to the user.
     incomplete: BTreeSet<(String, String, String)>,
@@ -249,7 +255,7 @@ struct Creator<'a> {
     missing: BTreeSet<Construct>,
 }
 
-impl Creator<'_> {
+impl ProgramCreator<'_> {
     /// `programs` are all of them, and routines come first.
     async fn create(
         &mut self,
@@ -288,16 +294,19 @@ impl Creator<'_> {
             }),
             Err(error) => {
                 self.incomplete.extend(group);
-                if callee.is_some() && self.existing(planned).await?.is_none() {
+                if callee.is_some() && self.existing_program(planned).await?.is_none() {
                     self.missing.extend(callee);
                 }
-                Ok(planned.left(error))
+                Ok(planned.manual_item(error))
             }
         }
     }
 
     /// The destination's program of the same name, if it shows one.
-    async fn existing(&mut self, planned: &PlannedRoutine) -> Result<Option<ProgramDefinition>, Failure> {
+    async fn existing_program(
+        &mut self,
+        planned: &PlannedRoutine,
+    ) -> Result<Option<ProgramDefinition>, Failure> {
         let ProgramDefinition { kind, name, .. } = &planned.program;
         let mut catalog = self.destination.catalog();
         match catalog.create_program(&planned.database, kind, name).await {
@@ -311,7 +320,7 @@ impl Creator<'_> {
         &mut self,
         planned: &PlannedRoutine,
         rendered: &RenderedRoutine,
-    ) -> Result<Outcome, Failure> {
+    ) -> Result<CreationOutcome, Failure> {
         let (program, ends) = (&planned.program, self.ends);
         let is_routine = planned.as_callee().is_some();
         // With a definer that does not exist it would be created, and fail when it runs.
@@ -342,7 +351,7 @@ impl Creator<'_> {
             }
             what.join("; ")
         };
-        let there = self.existing(planned).await?;
+        let there = self.existing_program(planned).await?;
         let known = ends.creation_mark(&planned.name);
         // Nobody has changed it since omsnode created it.
         let is_own = known
@@ -361,21 +370,23 @@ impl Creator<'_> {
         {
             return Ok(Ok(("the destination has it".to_owned(), mark(there.as_ref()))));
         }
-        if self.stage == Stage::Rehearsal || (self.stage == Stage::Early && !is_routine) {
+        if self.stage == CreationStage::Rehearsal || (self.stage == CreationStage::Early && !is_routine) {
             if !is_own && there.is_some_and(|there| !there.statement.contains(TRIGGER_GUARD)) {
                 return Ok(Err("the destination has another one of this name".to_owned()));
             }
-            let words = match self.scratch.rehearse(planned, rendered).await? {
-                Rehearsed::Accepted => "the destination accepts it".to_owned(),
-                Rehearsed::NotChecked(refusal) => format!("not checked at the destination ({refusal})"),
-                Rehearsed::Refused(why) => return self.refused(planned, why).await,
+            let remark = match self.scratch.rehearse(planned, rendered).await? {
+                RehearsalOutcome::Accepted => "the destination accepts it".to_owned(),
+                RehearsalOutcome::NotChecked(refusal) => {
+                    format!("not checked at the destination ({refusal})")
+                }
+                RehearsalOutcome::Refused(why) => return self.refusal_outcome(planned, why).await,
             };
             return Ok(Ok((
-                [vec![words], rendered.notes.clone()].concat().join("; "),
+                [vec![remark], rendered.notes.clone()].concat().join("; "),
                 String::new(),
             )));
         }
-        if self.stage == Stage::Early {
+        if self.stage == CreationStage::Early {
             self.scratch.clear(&scratch::removal(planned)).await?.ok();
         }
         if is_own {
@@ -389,19 +400,23 @@ impl Creator<'_> {
         }
         match self.session.create(rendered, definer).await? {
             Ok(has_definer) if is_routine => {
-                let now = self.existing(planned).await?;
+                let now = self.existing_program(planned).await?;
                 Ok(Ok((created(has_definer), mark(now.as_ref()))))
             }
             Ok(has_definer) => Ok(Ok((created(has_definer), String::new()))),
             Err(refusal) if there.is_some() && !is_own => Ok(Err(format!(
                 "the destination has another one of this name ({refusal})"
             ))),
-            Err(refusal) => self.refused(planned, refusal.to_string()).await,
+            Err(refusal) => self.refusal_outcome(planned, refusal.to_string()).await,
         }
     }
 
     /// A server without events refuses them as a syntax error.
-    async fn refused(&mut self, planned: &PlannedRoutine, why: String) -> Result<Outcome, Failure> {
+    async fn refusal_outcome(
+        &mut self,
+        planned: &PlannedRoutine,
+        why: String,
+    ) -> Result<CreationOutcome, Failure> {
         let scheduler = "SELECT @@GLOBAL.event_scheduler";
         if planned.program.kind == "event" && self.destination.execute(scheduler).await?.is_err() {
             return Ok(Err("the destination has no events".to_owned()));

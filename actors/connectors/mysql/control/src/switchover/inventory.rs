@@ -23,7 +23,7 @@ use crate::{
 pub(crate) struct PlannedRoutine {
     /// The name of its item.
     pub(super) name: String,
-    /// What is created: the source's, or the one that the destination had before it was switched away from.
+    /// The definition to create: the source's, or the one that the destination had before it was switched away from.
     pub(crate) program: ProgramDefinition,
     /// Its database at the destination.
     pub(crate) database: String,
@@ -45,7 +45,7 @@ impl PlannedRoutine {
     }
 
     /// Its item, as one that is left to the user.
-    pub(super) fn left(&self, error: String) -> SwitchoverItem {
+    pub(super) fn manual_item(&self, error: String) -> SwitchoverItem {
         let (kind, name) = (&self.program.kind, &self.program.name);
         let mut what =
             format!("create the {kind} `{name}` at the destination, if applications need it there");
@@ -64,7 +64,7 @@ impl PlannedRoutine {
     }
 }
 
-/// What the databases, tables and views of the project are called at the destination.
+/// The destination names of the project's databases, tables and views.
 pub(super) fn renames(ends: &SwitchoverServers, destination: &ServerSession) -> NameMapping {
     let name = |n: &QualifiedName| TableName::new(&n.database, &n.table);
     let views = ends.record.selection.iter().filter(|o| o.view && !o.gone);
@@ -152,11 +152,11 @@ pub(crate) async fn programs(
         }
     }
     behaviour::refuse_constructs(&mut all, source, destination).await?;
-    arranged(ends, destination, all).await
+    in_creation_order(ends, destination, all).await
 }
 
 /// The source's routines with those that a switch back restores, in the order in which they are created.
-pub(super) async fn arranged(
+pub(super) async fn in_creation_order(
     ends: &SwitchoverServers,
     destination: &mut ServerSession,
     mut all: Vec<PlannedRoutine>,
@@ -226,7 +226,7 @@ async fn read(
             .filter(|i| i.name == name)
             .filter_map(|i| i.program.as_ref());
         SavedProgram {
-            // An event that works on what stays at the source goes on there.
+            // An event that works on objects which stay at the source keeps running there.
             enabled: absent.is_none() && (program.enabled || known.any(|p| p.enabled)),
             ..super::saved::record(program.clone(), database.clone())
         }

@@ -1,4 +1,4 @@
-//! Keeps counters and routines while the source lives, and creates them at the destination in an emergency cut-over.
+//! Saves counters and routines while the source is reachable, and creates them at the destination in an emergency cut-over.
 
 use oms_connector::ObjectsReport;
 use oms_core::{Failure, TableName};
@@ -13,14 +13,14 @@ use super::{
     SwitchoverServers, accounts,
     activation::{self, alter_event, runs_events, set_event},
     conversion_triggers, counters,
-    creation::{Stage, create_programs},
+    creation::{CreationStage, create_programs},
     inventory::{self, PlannedRoutine},
     listing, saved,
-    scratch::Scratch,
+    scratch::ScratchSession,
 };
 use crate::{routines::RenderedRoutine, server::ServerSession};
 
-/// The same ends, without the triggers and events that a switch back restores.
+/// A copy of `ends` without the triggers and events that a switch back restores.
 fn without_earlier(ends: &SwitchoverServers) -> SwitchoverServers {
     SwitchoverServers {
         source: ends.source.clone(),
@@ -54,7 +54,7 @@ fn record(planned: PlannedRoutine) -> KeptRoutine {
     }
 }
 
-fn planned(routine: KeptRoutine) -> PlannedRoutine {
+fn to_planned_routine(routine: KeptRoutine) -> PlannedRoutine {
     let definition = routine.definition.unwrap_or_default();
     PlannedRoutine {
         name: routine.name,
@@ -87,7 +87,9 @@ pub(super) async fn read(ends: &SwitchoverServers) -> Result<KeptObjects, Failur
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let programs = inventory::programs(ends, &mut source, &mut destination).await?;
-    let accounts = accounts::list(ends, &mut source, &mut destination).await?.shown();
+    let accounts = accounts::list(ends, &mut source, &mut destination)
+        .await?
+        .to_api_accounts();
     let mut left = counters::sequence_items(ends, &mut source, &destination).await?;
     let hidden = listing::hidden_programs(ends).await?;
     if !hidden.is_empty() {
@@ -137,13 +139,13 @@ pub(super) async fn create(
     let least = kept::least_numbers(&ends.scope, objects);
     let raised = counters::raise_to(&ends.destination, ends.is_read_back, least, &mut all).await?;
     let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
-    let programs: Vec<PlannedRoutine> = objects.routines.iter().cloned().map(planned).collect();
-    let programs = inventory::arranged(ends, &mut destination, programs).await?;
-    let scratch = Scratch::new(&ends.destination);
+    let programs: Vec<PlannedRoutine> = objects.routines.iter().cloned().map(to_planned_routine).collect();
+    let programs = inventory::in_creation_order(ends, &mut destination, programs).await?;
+    let scratch = ScratchSession::new(&ends.destination);
     all.extend(
         Box::pin(create_programs(
             ends,
-            Stage::Final,
+            CreationStage::Final,
             &programs,
             &mut destination,
             scratch,
@@ -164,7 +166,7 @@ pub(super) async fn create(
 pub(super) async fn activate(ends: &SwitchoverServers) -> Result<ObjectsReport, Failure> {
     let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let (mut enabled, mut left) = (0usize, Vec::new());
-    for (item, event) in activation::saved(ends, "event") {
+    for (item, event) in activation::saved_programs(ends, "event") {
         if !(item.automatic && event.enabled) {
             continue;
         }
@@ -219,9 +221,9 @@ mod tests {
             refusal: Some(String::new()),
             ..Default::default()
         };
-        assert!(planned(refused.clone()).rendered.is_err());
+        assert!(to_planned_routine(refused.clone()).rendered.is_err());
         for routine in [event, refused] {
-            assert_eq!(record(planned(routine.clone())), routine);
+            assert_eq!(record(to_planned_routine(routine.clone())), routine);
         }
     }
 }

@@ -14,7 +14,7 @@ use oms_proto::v1::SwitchoverItem;
 
 use super::{
     SwitchoverServers, activation, conversion_triggers,
-    creation::{Stage, move_objects},
+    creation::{CreationStage, move_objects},
     inventory, triggers,
 };
 use crate::server::ServerSession;
@@ -23,7 +23,7 @@ use crate::server::ServerSession;
 pub(super) const FALLBACK: &str = "fallback";
 
 /// Lists stored programs and accounts with what will become of them, so that nothing is found out after writes have stopped.
-pub(super) async fn list(ends: &SwitchoverServers, stage: Stage) -> Result<ObjectsReport, Failure> {
+pub(super) async fn list(ends: &SwitchoverServers, stage: CreationStage) -> Result<ObjectsReport, Failure> {
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     let mut destination = ServerSession::open(&ends.destination, Side::Destination).await?;
     let (mut all, accounts) = Box::pin(move_objects(ends, stage, &mut source, &mut destination)).await?;
@@ -45,9 +45,9 @@ pub(super) async fn list(ends: &SwitchoverServers, stage: Stage) -> Result<Objec
         false => format!("left to you: {}", listed(&left)),
     };
     Ok(ObjectsReport {
-        summary: format!("{}; {} items, {left}", accounts.words(), all.len()),
+        summary: format!("{}; {} items, {left}", accounts.summary(), all.len()),
         items: items::bounded(all)?,
-        accounts: accounts.shown(),
+        accounts: accounts.to_api_accounts(),
     })
 }
 
@@ -183,7 +183,7 @@ pub(super) async fn hidden_programs(ends: &SwitchoverServers) -> Result<Vec<Stri
         let hidden =
             oms_mysql::precheck::hidden_programs(&mut server.conn, &server.info, &tables, side).await?;
         if !hidden.is_empty() {
-            let (message, grants) = HiddenPrograms::words(&hidden);
+            let (message, grants) = HiddenPrograms::message_and_grants(&hidden);
             all.push(format!("at the {place}: {message}. Run there: {grants}"));
         }
     }

@@ -68,12 +68,12 @@ impl ServerObjects for SwitchoverServers {
     }
 
     async fn list(&self) -> Result<ObjectsReport, Failure> {
-        listing::list(self, creation::Stage::Rehearsal).await
+        listing::list(self, creation::CreationStage::Rehearsal).await
     }
 
     async fn prepare(&self) -> Result<ObjectsReport, Failure> {
         match self.creates_early {
-            true => listing::list(self, creation::Stage::Early).await,
+            true => listing::list(self, creation::CreationStage::Early).await,
             false => self.list().await,
         }
     }

@@ -18,8 +18,8 @@ const UNLOCK: &str = "SELECT RELEASE_LOCK('omsnode_probe')";
 /// `ER_BAD_DB_ERROR`.
 const NO_DATABASE: u16 = 1049;
 
-/// What the destination has said of a program.
-pub(crate) enum Rehearsed {
+/// The result of trying a program at the destination.
+pub(crate) enum RehearsalOutcome {
     Accepted,
     Refused(String),
     /// omsnode's account may not create or drop the scratch object, or its database does not exist.
@@ -27,7 +27,7 @@ pub(crate) enum Rehearsed {
 }
 
 /// Removes its object also when it is dropped. After a crash, the next rehearsal does.
-pub(crate) struct Scratch {
+pub(crate) struct ScratchSession {
     endpoint: Endpoint,
     /// Holds [`LOCK`]; opened on first use.
     session: Option<ServerSession>,
@@ -37,7 +37,7 @@ pub(crate) struct Scratch {
     cleared: BTreeMap<String, Result<(), StatementRefusal>>,
 }
 
-async fn locked(endpoint: &Endpoint) -> Result<ServerSession, Failure> {
+async fn open_locked_session(endpoint: &Endpoint) -> Result<ServerSession, Failure> {
     let mut session = ServerSession::open(endpoint, Side::Destination).await?;
     // Older releases of OceanBase have no such locks.
     session.execute(LOCK).await?.ok();
@@ -56,7 +56,7 @@ pub(super) fn removal(planned: &PlannedRoutine) -> String {
     )
 }
 
-impl Scratch {
+impl ScratchSession {
     pub(crate) fn new(destination: &Endpoint) -> Self {
         Self {
             endpoint: destination.clone(),
@@ -69,7 +69,7 @@ impl Scratch {
     async fn session(&mut self) -> Result<&mut ServerSession, Failure> {
         let session = match self.session.take() {
             Some(session) => session,
-            None => locked(&self.endpoint).await?,
+            None => open_locked_session(&self.endpoint).await?,
         };
         Ok(self.session.insert(session))
     }
@@ -121,20 +121,20 @@ impl Scratch {
         &mut self,
         planned: &PlannedRoutine,
         rendered: &RenderedRoutine,
-    ) -> Result<Rehearsed, Failure> {
+    ) -> Result<RehearsalOutcome, Failure> {
         let (removal, kind) = (removal(planned), planned.program.kind.as_str());
         if let Err(refusal) = self.clear(&removal).await? {
             match kind {
-                _ if refusal.code == NO_DATABASE => return Ok(Rehearsed::NotChecked(refusal)),
+                _ if refusal.code == NO_DATABASE => return Ok(RehearsalOutcome::NotChecked(refusal)),
                 // One privilege creates and drops events.
-                "event" => return Ok(Rehearsed::Refused(refusal.to_string())),
+                "event" => return Ok(RehearsalOutcome::Refused(refusal.to_string())),
                 "trigger" => return self.without_table(planned, refusal).await,
                 _ => {
                     // With this setting, the creator of a routine may drop it.
                     let setting = "SELECT @@automatic_sp_privileges";
                     let may_drop = self.session().await?.value(setting, 0).await?;
                     if !matches!(may_drop.as_deref(), Ok("1" | "ON")) {
-                        return Ok(Rehearsed::NotChecked(refusal));
+                        return Ok(RehearsalOutcome::NotChecked(refusal));
                     }
                 }
             }
@@ -144,7 +144,7 @@ impl Scratch {
         if let Err(refusal) = self.session().await?.execute(&enter).await?
             && refusal.code == NO_DATABASE
         {
-            return Ok(Rehearsed::NotChecked(refusal));
+            return Ok(RehearsalOutcome::NotChecked(refusal));
         }
         self.begin(&removal);
         if kind == "trigger" {
@@ -163,8 +163,8 @@ impl Scratch {
         let answer = self.session().await?.execute_all(&statements).await?;
         self.end(answer.is_ok() || kind == "trigger").await?;
         Ok(match answer {
-            Ok(()) => Rehearsed::Accepted,
-            Err(refusal) => Rehearsed::Refused(refusal.to_string()),
+            Ok(()) => RehearsalOutcome::Accepted,
+            Err(refusal) => RehearsalOutcome::Refused(refusal.to_string()),
         })
     }
 
@@ -174,10 +174,10 @@ impl Scratch {
         database: &str,
         table: &str,
         trigger: &str,
-    ) -> Result<Rehearsed, Failure> {
+    ) -> Result<RehearsalOutcome, Failure> {
         let removal = format!("DROP TABLE IF EXISTS {}", TableName::new(database, SCRATCH));
         if let Err(refusal) = self.clear(&removal).await? {
-            return Ok(Rehearsed::NotChecked(refusal));
+            return Ok(RehearsalOutcome::NotChecked(refusal));
         }
         self.begin(&removal);
         let enter = format!("USE {}", oms_sql::quote_identifier(database));
@@ -185,35 +185,35 @@ impl Scratch {
         let created = self.session().await?.execute_all(&statements).await?;
         if let Err(refusal) = created {
             self.end(false).await?;
-            return Ok(Rehearsed::NotChecked(refusal));
+            return Ok(RehearsalOutcome::NotChecked(refusal));
         }
         let answer = self.session().await?.execute(trigger).await?;
         self.end(true).await?;
         Ok(match answer {
-            Ok(()) => Rehearsed::Accepted,
-            Err(refusal) => Rehearsed::Refused(refusal.to_string()),
+            Ok(()) => RehearsalOutcome::Accepted,
+            Err(refusal) => RehearsalOutcome::Refused(refusal.to_string()),
         })
     }
 
-    /// What can be said of a trigger without a scratch table.
+    /// Checks a trigger as far as that is possible without a scratch table.
     async fn without_table(
         &mut self,
         planned: &PlannedRoutine,
         refusal: StatementRefusal,
-    ) -> Result<Rehearsed, Failure> {
+    ) -> Result<RehearsalOutcome, Failure> {
         Ok(
             match needs_trust(self.session().await?, &planned.database).await? {
-                true => Rehearsed::Refused(
+                true => RehearsalOutcome::Refused(
                     "omsnode's account may not create triggers without log_bin_trust_function_creators"
                         .to_owned(),
                 ),
-                false => Rehearsed::NotChecked(refusal),
+                false => RehearsalOutcome::NotChecked(refusal),
             },
         )
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchSession {
     fn drop(&mut self) {
         let (Some(removal), Ok(runtime)) = (self.pending.take(), tokio::runtime::Handle::try_current())
         else {
@@ -222,7 +222,7 @@ impl Drop for Scratch {
         let endpoint = self.endpoint.clone();
         runtime.spawn(async move {
             // The lock is granted when the interrupted statement has ended.
-            let removed = match locked(&endpoint).await {
+            let removed = match open_locked_session(&endpoint).await {
                 Ok(mut session) => {
                     let statements = [removal.clone(), UNLOCK.to_owned()];
                     matches!(session.execute_all(&statements).await, Ok(Ok(())))

@@ -10,7 +10,7 @@ use oms_mysql::{
 use oms_plan::items;
 use oms_proto::v1::{SavedProgram, SwitchoverItem};
 
-use super::{SwitchoverServers, activation::saved, saved::definition};
+use super::{SwitchoverServers, activation::saved_programs, saved::definition};
 use crate::{
     routines::{PROBE_TRIGGER, RenderedRoutine, RoutineTarget, guarded, render},
     server::{ServerSession, StatementResult},
@@ -37,7 +37,7 @@ pub(crate) async fn drop_trigger(
 }
 
 /// Whether the server lets only privileged accounts create triggers.
-async fn distrusts(server: &mut ServerSession) -> Result<bool, Failure> {
+async fn restricts_trigger_creation(server: &mut ServerSession) -> Result<bool, Failure> {
     let query = "SELECT @@GLOBAL.log_bin AND NOT @@GLOBAL.log_bin_trust_function_creators";
     Ok(server.info.flavor != Flavor::OceanBase
         && server.value(query, 0).await?.is_ok_and(|value| value == "1"))
@@ -45,16 +45,16 @@ async fn distrusts(server: &mut ServerSession) -> Result<bool, Failure> {
 
 /// As [`needs_trust`], by queries alone. Some releases exempt other privileges than SUPER as well.
 pub(crate) async fn may_need_trust(server: &mut ServerSession) -> Result<bool, Failure> {
-    if !distrusts(server).await? {
+    if !restricts_trigger_creation(server).await? {
         return Ok(false);
     }
-    let grants = Grants::of(&mut server.conn).await;
+    let grants = Grants::query(&mut server.conn).await;
     Ok(!grants.map_err(|e| failure(e, server.side))?.has_global("SUPER"))
 }
 
 /// Whether the server's binary log keeps this account from creating triggers. Changes nothing and locks no table.
 pub(super) async fn needs_trust(server: &mut ServerSession, database: &str) -> Result<bool, Failure> {
-    if !distrusts(server).await? {
+    if !restricts_trigger_creation(server).await? {
         return Ok(false);
     }
     // The privileges that exempt an account differ between releases. All check them before they look for the table.
@@ -93,15 +93,15 @@ pub(super) fn drops_triggers(source: &ServerSession) -> bool {
 }
 
 /// A trigger of the source, and the definition with which it is created again.
-struct Replacement<'e> {
+struct TriggerReplacement<'e> {
     item: &'e SwitchoverItem,
     trigger: &'e SavedProgram,
     successor: Result<RenderedRoutine, String>,
 }
 
-impl Replacement<'_> {
+impl TriggerReplacement<'_> {
     /// Why the server would not create it again.
-    async fn obstacle(&self, source: &mut ServerSession) -> Result<Option<String>, Failure> {
+    async fn refusal_reason(&self, source: &mut ServerSession) -> Result<Option<String>, Failure> {
         let reason = match &self.successor {
             Ok(successor) => probe(source, &self.trigger.database, successor)
                 .await?
@@ -136,7 +136,7 @@ impl Replacement<'_> {
     }
 
     /// The item that leaves it to the user.
-    fn left(&self, source: &ServerSession, error: String) -> SwitchoverItem {
+    fn manual_item(&self, source: &ServerSession, error: String) -> SwitchoverItem {
         let name = TableName::new(&self.trigger.database, &self.trigger.name);
         let mut statements = vec![format!("DROP TRIGGER IF EXISTS {name}")];
         let mut verb = "drop";
@@ -158,10 +158,10 @@ pub(super) async fn guard(
 ) -> Result<usize, Failure> {
     let mut source = ServerSession::open(&ends.source, Side::Source).await?;
     let unchanged = RoutineTarget::unchanged(&mut source).await?;
-    let mut triggers = saved(ends, "trigger");
+    let mut triggers = saved_programs(ends, "trigger");
     triggers.retain(|(_, p)| !p.database.is_empty());
     triggers.sort_by_key(|(_, p)| p.order);
-    let mut by_table: BTreeMap<(&str, &str), Vec<Replacement<'_>>> = BTreeMap::new();
+    let mut by_table: BTreeMap<(&str, &str), Vec<TriggerReplacement<'_>>> = BTreeMap::new();
     for (item, trigger) in triggers {
         let original = definition(trigger.clone());
         let successor = if drops_triggers(&source) {
@@ -175,7 +175,7 @@ pub(super) async fn guard(
         by_table
             .entry((&trigger.database, &trigger.table))
             .or_default()
-            .push(Replacement {
+            .push(TriggerReplacement {
                 item,
                 trigger,
                 successor,
@@ -187,7 +187,7 @@ pub(super) async fn guard(
         let mut error = None;
         for replacement in replacements {
             if error.is_none() {
-                error = replacement.obstacle(&mut source).await?;
+                error = replacement.refusal_reason(&mut source).await?;
             }
         }
         for replacement in replacements {
@@ -195,7 +195,7 @@ pub(super) async fn guard(
                 error = replacement.apply(&mut source).await?;
             }
             match &error {
-                Some(error) => left.push(replacement.left(&source, error.clone())),
+                Some(error) => left.push(replacement.manual_item(&source, error.clone())),
                 None => replaced += 1,
             }
         }

@@ -81,12 +81,12 @@ impl<'a> JsonNode<'a> {
             UINT64 => Scalar::UInt(r.u64()?),
             DOUBLE => Scalar::Double(f64::from_bits(r.u64()?)),
             STRING => {
-                let bytes = sized(&mut r)?;
+                let bytes = read_length_prefixed(&mut r)?;
                 Scalar::String(std::str::from_utf8(bytes).map_err(|_| corrupt())?)
             }
             OPAQUE => {
                 let field_type = r.u8()?;
-                Scalar::Opaque(field_type, sized(&mut r)?)
+                Scalar::Opaque(field_type, read_length_prefixed(&mut r)?)
             }
             other => return Err(EventError::unknown(format!("JSON type {other}"))),
         };
@@ -161,8 +161,8 @@ impl<'a> JsonContainer<'a> {
     }
 }
 
-/// Bytes behind their length: seven bits per byte, low ones first, the top bit set if more follow.
-fn sized<'a>(r: &mut BytesReader<'a>) -> Result<&'a [u8], EventError> {
+/// Reads length-prefixed bytes. The length has seven bits per byte, low ones first, the top bit set if more follow.
+fn read_length_prefixed<'a>(r: &mut BytesReader<'a>) -> Result<&'a [u8], EventError> {
     let mut length = 0u64;
     for shift in 0..5 {
         let byte = r.u8()?;

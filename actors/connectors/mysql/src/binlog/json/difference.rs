@@ -8,7 +8,7 @@ const INSERT: u8 = 1;
 const REMOVE: u8 = 2;
 
 /// A step of a path.
-enum Leg {
+enum PathLeg {
     Member(String),
     Cell(usize),
 }
@@ -32,14 +32,14 @@ pub(crate) fn apply(document: &mut JsonDocument, changes: &[u8]) -> Result<(), E
     Ok(())
 }
 
-fn misfit() -> EventError {
+fn diff_mismatch() -> EventError {
     EventError::corrupt("a partial JSON update does not fit the value before it")
 }
 
 fn change(
     document: &mut JsonDocument,
     operation: u8,
-    path: &[Leg],
+    path: &[PathLeg],
     value: Option<JsonDocument>,
 ) -> Result<(), EventError> {
     let Some((last, parents)) = path.split_last() else {
@@ -48,49 +48,49 @@ fn change(
                 *document = value;
                 Ok(())
             }
-            _ => Err(misfit()),
+            _ => Err(diff_mismatch()),
         };
     };
     let mut at = document;
     for leg in parents {
         at = match (at, leg) {
-            (JsonDocument::Object(members), Leg::Member(key)) => {
-                let i = JsonDocument::key_place(members, key).map_err(|_| misfit())?;
-                &mut members.get_mut(i).ok_or_else(misfit)?.1
+            (JsonDocument::Object(members), PathLeg::Member(key)) => {
+                let i = JsonDocument::key_place(members, key).map_err(|_| diff_mismatch())?;
+                &mut members.get_mut(i).ok_or_else(diff_mismatch)?.1
             }
-            (JsonDocument::Array(items), Leg::Cell(i)) => items.get_mut(*i).ok_or_else(misfit)?,
+            (JsonDocument::Array(items), PathLeg::Cell(i)) => items.get_mut(*i).ok_or_else(diff_mismatch)?,
             // A scalar counts as an array of itself.
-            (scalar, Leg::Cell(0)) if !matches!(scalar, JsonDocument::Object(_)) => scalar,
-            _ => return Err(misfit()),
+            (scalar, PathLeg::Cell(0)) if !matches!(scalar, JsonDocument::Object(_)) => scalar,
+            _ => return Err(diff_mismatch()),
         };
     }
     match (at, last, operation, value) {
-        (JsonDocument::Object(members), Leg::Member(key), _, value) => {
+        (JsonDocument::Object(members), PathLeg::Member(key), _, value) => {
             match (JsonDocument::key_place(members, key), operation, value) {
-                (Ok(i), REPLACE, Some(value)) => members.get_mut(i).ok_or_else(misfit)?.1 = value,
+                (Ok(i), REPLACE, Some(value)) => members.get_mut(i).ok_or_else(diff_mismatch)?.1 = value,
                 (Err(i), INSERT, Some(value)) => members.insert(i, (key.clone(), value)),
                 (Ok(i), REMOVE, None) => drop(members.remove(i)),
-                _ => return Err(misfit()),
+                _ => return Err(diff_mismatch()),
             }
         }
-        (JsonDocument::Array(items), Leg::Cell(i), REPLACE, Some(value)) => {
-            *items.get_mut(*i).ok_or_else(misfit)? = value;
+        (JsonDocument::Array(items), PathLeg::Cell(i), REPLACE, Some(value)) => {
+            *items.get_mut(*i).ok_or_else(diff_mismatch)? = value;
         }
-        // Behind the end means at the end.
-        (JsonDocument::Array(items), Leg::Cell(i), INSERT, Some(value)) => {
+        // Beyond the end means at the end.
+        (JsonDocument::Array(items), PathLeg::Cell(i), INSERT, Some(value)) => {
             items.insert((*i).min(items.len()), value);
         }
-        (JsonDocument::Array(items), Leg::Cell(i), REMOVE, None) if *i < items.len() => {
+        (JsonDocument::Array(items), PathLeg::Cell(i), REMOVE, None) if *i < items.len() => {
             drop(items.remove(*i))
         }
-        (scalar, Leg::Cell(0), REPLACE, Some(value)) => *scalar = value,
-        _ => return Err(misfit()),
+        (scalar, PathLeg::Cell(0), REPLACE, Some(value)) => *scalar = value,
+        _ => return Err(diff_mismatch()),
     }
     Ok(())
 }
 
 /// Parses `$.member."quoted member"[3]`.
-fn parse_path(bytes: &[u8]) -> Result<Vec<Leg>, EventError> {
+fn parse_path(bytes: &[u8]) -> Result<Vec<PathLeg>, EventError> {
     let bad = || EventError::unknown("a JSON path in a partial update");
     let text = std::str::from_utf8(bytes).map_err(|_| bad())?;
     let mut rest = text.trim_start().strip_prefix('$').ok_or_else(bad)?;
@@ -104,21 +104,21 @@ fn parse_path(bytes: &[u8]) -> Result<Vec<Leg>, EventError> {
                     let mut stream = serde_json::Deserializer::from_str(tail).into_iter::<String>();
                     let name = stream.next().and_then(Result::ok).ok_or_else(bad)?;
                     rest = tail.get(stream.byte_offset()..).unwrap_or_default();
-                    legs.push(Leg::Member(name));
+                    legs.push(PathLeg::Member(name));
                 } else {
                     let end = tail.find(['.', '[', ' ']).unwrap_or(tail.len());
                     let (name, more) = tail.split_at_checked(end).ok_or_else(bad)?;
                     if name.is_empty() || name.contains('*') {
                         return Err(bad());
                     }
-                    legs.push(Leg::Member(name.to_owned()));
+                    legs.push(PathLeg::Member(name.to_owned()));
                     rest = more;
                 }
             }
             '[' => {
                 let end = rest.find(']').ok_or_else(bad)?;
                 let number = rest.get(1..end).unwrap_or_default().trim();
-                legs.push(Leg::Cell(number.parse().map_err(|_| bad())?));
+                legs.push(PathLeg::Cell(number.parse().map_err(|_| bad())?));
                 rest = rest.get(end + 1..).unwrap_or_default();
             }
             _ => return Err(bad()),

@@ -1,3 +1,5 @@
+//! Tests the classification of statements that were logged as text.
+
 use std::sync::Arc;
 
 use oms_core::TableSchema;
@@ -21,7 +23,7 @@ fn names() -> ProjectNames {
 }
 
 fn judge(database: &str, statement: &str) -> StatementClass {
-    names().judge(database, &tokens(statement))
+    names().classify(database, &tokens(statement))
 }
 
 fn tokens(statement: &str) -> Vec<Token> {
@@ -34,7 +36,7 @@ fn written(
     statement: &str,
     effects: Option<&IndirectWrites>,
 ) -> Option<String> {
-    names.written(
+    names.describe_writes(
         &ObjectAccess::of_statement(database, &tokens(statement))?,
         effects,
     )
@@ -200,7 +202,7 @@ fn marks_that_are_logged_as_text_are_rows_and_their_definitions_are_not() {
         "DROP TABLE omsnode_meta.fence_v1",
     ] {
         assert_eq!(
-            names.judge("omsnode_meta", &tokens(statement)),
+            names.classify("omsnode_meta", &tokens(statement)),
             StatementClass::Other,
             "{statement}"
         );

@@ -13,13 +13,13 @@ use crate::{
 };
 
 /// Character sets with values that a definition cannot show.
-const WIDE: [&str; 6] = ["utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary"];
+const WIDE_CHARSETS: [&str; 6] = ["utf8mb4", "utf16", "utf16le", "utf32", "gb18030", "binary"];
 
 /// Rows in which a member is looked for where no query can make it.
 const SEARCHED_ROWS: u32 = 100_000;
 
 /// The value of an expression in UTF-8, or its bytes if it has no character set.
-fn exact(value: &str) -> String {
+fn lossless_expression(value: &str) -> String {
     format!(
         "IF(CHARSET({value}) = 'binary', CAST({value} AS BINARY), CAST(CONVERT({value} USING utf8mb4) AS BINARY))"
     )
@@ -48,7 +48,7 @@ pub(super) fn is_doubtful(literal: &DdlLiteral) -> bool {
 
 impl Catalog<'_> {
     /// The bytes of the first value of a query; `None` if there is none, or the server refuses the query for good.
-    async fn answer(&mut self, query: &str) -> Result<Option<Vec<u8>>, Failure> {
+    async fn query_bytes(&mut self, query: &str) -> Result<Option<Vec<u8>>, Failure> {
         match self.conn.query_first::<Row, _>(query).await {
             Ok(row) => Ok(match row.and_then(|mut row| row.take(0)) {
                 Some(Value::Bytes(bytes)) => Some(bytes),
@@ -77,7 +77,7 @@ impl Catalog<'_> {
         shown: &str,
     ) -> Result<Option<String>, Failure> {
         let number = if set { 1u64 << at.min(63) } else { at as u64 + 1 };
-        let (column, value) = (quoted(column), exact("v"));
+        let (column, value) = (quoted(column), lossless_expression("v"));
         // The first part of a recursive query gives its type to the values of the second.
         let made = format!(
             "WITH RECURSIVE m (n, v) AS (SELECT 0, t.{column} FROM {} UNION ALL SELECT 1, {number} FROM m WHERE n = 0) \
@@ -95,11 +95,11 @@ impl Catalog<'_> {
         };
         let stored = format!(
             "SELECT {} FROM (SELECT {column} AS v FROM {table} LIMIT {SEARCHED_ROWS}) m WHERE {has} LIMIT 1",
-            exact(&part)
+            lossless_expression(&part)
         );
         let text = |bytes: Option<Vec<u8>>| String::from_utf8(bytes?).ok().filter(|t| is_shown_as(t, shown));
         for query in [made, stored] {
-            if let Some(member) = text(self.answer(&query).await?) {
+            if let Some(member) = text(self.query_bytes(&query).await?) {
                 return Ok(Some(member));
             }
         }
@@ -109,10 +109,10 @@ impl Catalog<'_> {
         if let Err(error) = self.conn.query_drop(create).await {
             return self.refused(error).map(|()| None);
         }
-        self.answer(&format!("INSERT INTO {copy} VALUES ({number})"))
+        self.query_bytes(&format!("INSERT INTO {copy} VALUES ({number})"))
             .await?;
-        let member = self.answer(&format!("SELECT {value} FROM {copy}")).await?;
-        self.answer(&format!("DROP TEMPORARY TABLE {copy}")).await?;
+        let member = self.query_bytes(&format!("SELECT {value} FROM {copy}")).await?;
+        self.query_bytes(&format!("DROP TEMPORARY TABLE {copy}")).await?;
         Ok(text(member))
     }
 
@@ -134,7 +134,7 @@ impl Catalog<'_> {
                 continue;
             };
             for (at, member) in members.iter_mut().enumerate() {
-                if !member.contains('?') || !WIDE.contains(&charset.as_str()) {
+                if !member.contains('?') || !WIDE_CHARSETS.contains(&charset.as_str()) {
                     continue;
                 }
                 match self.member(&table.name, &column.name, (set, at), member).await? {
@@ -149,7 +149,7 @@ impl Catalog<'_> {
         Ok(unreadable)
     }
 
-    /// What a doubtful literal of a table's definition stands for, as a literal; `None`: it is right as it is.
+    /// The true value of a doubtful literal in a table's definition; `None`: it is right as it is.
     pub(super) async fn restored(
         &mut self,
         table: &TableName,
@@ -168,9 +168,9 @@ impl Catalog<'_> {
                     quoted(column),
                     without_rows(table)
                 );
-                let charset = self.answer(&query).await?;
+                let charset = self.query_bytes(&query).await?;
                 let charset = String::from_utf8_lossy(charset.as_deref().unwrap_or(b"utf8mb4"));
-                if !WIDE.contains(&charset.as_ref()) {
+                if !WIDE_CHARSETS.contains(&charset.as_ref()) {
                     return Ok(None);
                 }
                 match self.member(table, column, (*set, *at), &shown).await? {
@@ -183,10 +183,10 @@ impl Catalog<'_> {
                 let name = quoted(column);
                 let query = format!(
                     "SELECT {} FROM (SELECT t.{name} FROM {} LIMIT 1) d",
-                    exact(&format!("DEFAULT(d.{name})")),
+                    lossless_expression(&format!("DEFAULT(d.{name})")),
                     without_rows(table)
                 );
-                let real = match self.answer(&query).await? {
+                let real = match self.query_bytes(&query).await? {
                     Some(real) if *bytes => Some(literals::of_bytes(&real)),
                     real => real
                         .and_then(|real| String::from_utf8(real).ok())

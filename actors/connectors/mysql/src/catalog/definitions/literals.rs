@@ -18,7 +18,7 @@ pub(super) enum LiteralRole {
 pub(super) struct DdlLiteral {
     pub(super) span: Range<usize>,
     pub(super) role: LiteralRole,
-    /// What it says; `None`: it is hexadecimal.
+    /// The literal's value; `None`: it is hexadecimal.
     pub(super) value: Option<Vec<u8>>,
 }
 

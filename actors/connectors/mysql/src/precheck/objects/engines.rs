@@ -1,4 +1,4 @@
-//! Storage engines of the tables at both ends.
+//! Checks the storage engines of the source and destination tables.
 
 use oms_core::{Failure, PrecheckPlan, PrecheckSide, StorageEngineClass, TableSchema, codes};
 
@@ -14,7 +14,7 @@ use crate::{
 const KEY: &str = "DB_ENGINE";
 const SIDE: PrecheckSide = PrecheckSide::Source;
 
-fn named(tables: &[&TableSchema]) -> String {
+fn format_tables(tables: &[&TableSchema]) -> String {
     let names: Vec<String> = tables
         .iter()
         .map(|t| format!("{} ({})", t.name, t.engine))
@@ -36,7 +36,7 @@ pub(super) fn destination(tables: &[TableSchema], ledger: &mut PrecheckCollector
             Some(codes::schema::ENGINE_NOT_SUPPORTED),
             format!(
                 "after an interruption, tables without transactions and without a key would get rows twice: {}",
-                named(&keyless)
+                format_tables(&keyless)
             ),
             ACTION,
         );
@@ -47,7 +47,7 @@ pub(super) fn destination(tables: &[TableSchema], ledger: &mut PrecheckCollector
             PrecheckSide::Destination,
             format!(
                 "changes of tables without transactions overwrite what is there, and may be lost if the server crashes: {}",
-                named(&keyed)
+                format_tables(&keyed)
             ),
             ACTION,
         );
@@ -79,7 +79,7 @@ pub(super) async fn source(
             Some(codes::schema::ENGINE_NOT_SUPPORTED),
             format!(
                 "tables of other engines than InnoDB, MyISAM, Aria and MEMORY: {}",
-                named(&unsupported)
+                format_tables(&unsupported)
             ),
             "Convert them to InnoDB or leave them out: their rows may change without being logged.",
         );
@@ -92,13 +92,13 @@ pub(super) async fn source(
             format!(
                 "tables without transactions and without a key can be copied exactly only under a lock, which \
                  `full.lock_keyless_tables` allows: {}",
-                named(&keyless)
+                format_tables(&keyless)
             ),
             "Set `full.lock_keyless_tables: true`: writers of each such table then wait while it is copied. Or give the \
              tables a key, convert them to InnoDB, or leave them out.",
         );
     } else if !keyless.is_empty() {
-        let grants = Grants::of(catalog.connection()).await;
+        let grants = Grants::query(catalog.connection()).await;
         let grants = grants.map_err(|e| failure(e, Side::Source))?;
         let may_lock = |t: &&TableSchema| grants.has_on_database("LOCK TABLES", &t.name.database);
         let refused: Vec<_> = keyless.iter().copied().filter(|t| !may_lock(t)).collect();
@@ -108,7 +108,7 @@ pub(super) async fn source(
                 SIDE,
                 format!(
                     "tables that are locked for reading while they are copied: {}",
-                    named(&keyless)
+                    format_tables(&keyless)
                 ),
                 "Their writers wait meanwhile. Start the project at a time when they can.",
             );
@@ -117,7 +117,7 @@ pub(super) async fn source(
                 KEY,
                 SIDE,
                 Some(codes::src::PRIVILEGE_MISSING),
-                format!("missing privilege LOCK TABLES for {}", named(&refused)),
+                format!("missing privilege LOCK TABLES for {}", format_tables(&refused)),
                 "GRANT LOCK TABLES ON `db`.* TO the account, for the databases of these tables.",
             );
         }
@@ -126,7 +126,7 @@ pub(super) async fn source(
         ledger.warning(
             KEY,
             SIDE,
-            format!("tables without transactions: {}", named(&keyed)),
+            format!("tables without transactions: {}", format_tables(&keyed)),
             "Their writers wait while a chunk is read. Bidirectional replication of them is not possible: convert them to \
              InnoDB at the source if it is wanted.",
         );

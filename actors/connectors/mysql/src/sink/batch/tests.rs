@@ -1,3 +1,5 @@
+//! Tests that the steps of a batch have the same effect as its changes.
+
 use std::sync::Arc;
 
 use oms_core::{Column, ColumnType, Key, KeyPart, RowBuilder, TableName, TablePair, TableSchema, Value};
@@ -89,7 +91,7 @@ fn strict(before: Option<Row>, after: Option<Row>) -> RowOp {
 
 /// The steps in short: `-1` a delete that finds, `!1` one that must not, `=` update, `+` insert,
 /// `~` replace; lower-case `u` a lenient update.
-fn told(ops: &[RowOp], plans: &TablePlans) -> Result<String, &'static str> {
+fn step_summary(ops: &[RowOp], plans: &TablePlans) -> Result<String, &'static str> {
     let id = |row: &Row| match row.get(0) {
         Value::Int(v) => v,
         _ => -1,
@@ -140,32 +142,32 @@ fn changes_of_a_row_are_merged_where_only_the_key_matters() {
         strict(Some(r(5, 0)), Some(r(5, 1))),
         strict(Some(r(5, 1)), Some(r(5, 2))),
     ];
-    assert_eq!(told(&ops, &plans(false)).unwrap(), "-2,!3 =4,=5 +1");
+    assert_eq!(step_summary(&ops, &plans(false)).unwrap(), "-2,!3 =4,=5 +1");
     let merged = plan(&ops, &plans(false)).unwrap();
     let Some(BatchStep::Updates(changes)) = merged[0].steps.get(1) else {
         panic!("updates")
     };
     assert_eq!((&changes[1].before, &changes[1].after), (&r(5, 0), &r(5, 2)));
     // What changes a value of another unique key makes room for it first.
-    assert_eq!(told(&ops, &plans(true)).unwrap(), "-2,!3,-4,-5 +1,+4,+5");
+    assert_eq!(step_summary(&ops, &plans(true)).unwrap(), "-2,!3,-4,-5 +1,+4,+5");
 }
 
 #[test]
 fn merged_rows_come_in_the_order_of_their_key() {
     let ops = [256, 1, -3, 2].map(|id| strict(Some(r(id, 0)), Some(r(id, 1))));
-    assert_eq!(told(&ops, &plans(false)).unwrap(), "=-3,=1,=2,=256");
+    assert_eq!(step_summary(&ops, &plans(false)).unwrap(), "=-3,=1,=2,=256");
 }
 
 #[test]
 fn rows_may_move_and_what_cannot_be_merged_keeps_its_order() {
     let moving = [strict(Some(r(1, 0)), Some(r(2, 0))), strict(None, Some(r(1, 5)))];
-    assert_eq!(told(&moving, &plans(false)).unwrap(), "=1 +2");
+    assert_eq!(step_summary(&moving, &plans(false)).unwrap(), "=1 +2");
     let partly = row([Value::Int(2), Value::Absent]);
     let before = row([Value::Int(1), Value::Absent]);
     let unknown = [strict(Some(before), Some(partly)), strict(None, Some(r(1, 5)))];
-    assert_eq!(told(&unknown, &plans(false)).unwrap(), "=1 +1");
+    assert_eq!(step_summary(&unknown, &plans(false)).unwrap(), "=1 +1");
     let twice = [strict(None, Some(r(1, 0))), strict(None, Some(r(1, 1)))];
-    assert_eq!(told(&twice, &plans(false)).unwrap(), "+1,+1");
+    assert_eq!(step_summary(&twice, &plans(false)).unwrap(), "+1,+1");
 }
 
 #[test]
@@ -175,7 +177,7 @@ fn columns_that_only_the_destination_has_are_kept() {
         strict(Some(r(1, 1)), Some(r(1, 2))),
         strict(Some(r(1, 2)), Some(r(5, 3))),
     ];
-    assert_eq!(told(&ops, &all).unwrap(), "=1 =1");
+    assert_eq!(step_summary(&ops, &all).unwrap(), "=1 =1");
 }
 
 #[test]
@@ -187,9 +189,9 @@ fn safe_mode_writes_the_last_image() {
         safe(Some(r(3, 0)), None),
         safe(None, Some(r(3, 4))),
     ];
-    assert_eq!(told(&ops, &plans(true)).unwrap(), "-1 ~2,~3");
+    assert_eq!(step_summary(&ops, &plans(true)).unwrap(), "-1 ~2,~3");
     let both = [strict(None, Some(r(9, 9))), safe(None, Some(r(8, 8)))];
-    assert_eq!(told(&both, &plans(true)).unwrap(), "+9 ~8");
+    assert_eq!(step_summary(&both, &plans(true)).unwrap(), "+9 ~8");
 }
 
 #[test]
@@ -197,21 +199,27 @@ fn partial_images_need_their_key() {
     let no_u = |id| row([Value::Int(id), Value::Absent]);
     let no_id = |u| row([Value::Absent, Value::Int(u)]);
     let changed = [strict(Some(no_u(1)), Some(no_id(7)))];
-    assert_eq!(told(&changed, &plans(false)).unwrap(), "=1");
+    assert_eq!(step_summary(&changed, &plans(false)).unwrap(), "=1");
     let code = codes::apply::PARTIAL_IMAGE.as_str();
     assert_eq!(
-        told(&[strict(Some(no_id(1)), Some(r(1, 1)))], &plans(false)),
+        step_summary(&[strict(Some(no_id(1)), Some(r(1, 1)))], &plans(false)),
         Err(code)
     );
-    assert_eq!(told(&[strict(None, Some(no_u(1)))], &plans(false)), Err(code));
+    assert_eq!(
+        step_summary(&[strict(None, Some(no_u(1)))], &plans(false)),
+        Err(code)
+    );
     let safe = [op(ApplyMode::Safe, Some(no_u(1)), Some(no_u(1)))];
-    assert_eq!(told(&safe, &plans(false)).unwrap(), "u1");
-    assert_eq!(told(&safe, &plans(true)), Err(code));
+    assert_eq!(step_summary(&safe, &plans(false)).unwrap(), "u1");
+    assert_eq!(step_summary(&safe, &plans(true)), Err(code));
     let if_present = [op(ApplyMode::IfPresent, Some(no_u(1)), Some(no_u(1)))];
-    assert_eq!(told(&if_present, &plans(true)).unwrap(), "u1");
+    assert_eq!(step_summary(&if_present, &plans(true)).unwrap(), "u1");
     let wrong = RowBuilder::build([Value::Int(1)].into_iter()).unwrap();
     let shape = codes::schema::DEFINITION_DIFFERS.as_str();
-    assert_eq!(told(&[strict(None, Some(wrong))], &plans(false)), Err(shape));
+    assert_eq!(
+        step_summary(&[strict(None, Some(wrong))], &plans(false)),
+        Err(shape)
+    );
 }
 
 #[test]
@@ -340,7 +348,7 @@ impl Model {
 proptest::proptest! {
     #![proptest_config(proptest::prelude::ProptestConfig::with_cases(3000))]
 
-    /// Whatever a source can do in a batch, its steps come to the same rows, and no check fails on the way; and a row
+    /// Whatever a source can do in a batch, its steps yield the same rows, and no check fails on the way; and a row
     /// too few or too many at the destination is noticed if the batch ends on it.
     #[test]
     fn steps_come_to_what_the_changes_come_to(

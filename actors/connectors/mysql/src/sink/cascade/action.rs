@@ -5,6 +5,7 @@ use oms_core::{CascadeAction, CascadeEdge, ColumnType, Failure, ParentChange, Ro
 use super::{
     CascadePlan,
     plan::{column_of, in_table_order},
+    ranges,
 };
 use crate::sink::{
     collision::folded,
@@ -14,6 +15,9 @@ use crate::sink::{
     statement::unfit,
     value,
 };
+
+/// Most keys of one statement.
+pub(super) const MAX_KEYS: usize = 256;
 
 /// A value as SQL.
 pub(super) type SqlLiteral = Vec<u8>;
@@ -27,15 +31,15 @@ pub(super) struct ReferentialAction {
     pub(super) table: u32,
     /// The source columns by which rows are found.
     pub(super) columns: Vec<usize>,
-    /// What they hold in those rows.
+    /// The values of those columns in the rows.
     pub(super) keys: Vec<KeyLiterals>,
     /// The columns that get a new value; `None`: the rows are deleted.
     pub(super) set: Option<Vec<(usize, SqlLiteral)>>,
 }
 
 impl ReferentialAction {
-    /// Of an op that [`RowOp::cascades`].
-    pub(super) fn of(op: &RowOp, plans: &TablePlans) -> Result<Self, Failure> {
+    /// The action of an op that [`RowOp::cascades`].
+    pub(super) fn from_op(op: &RowOp, plans: &TablePlans) -> Result<Self, Failure> {
         let table = plans.get(op.table)?;
         let literals = |row: &Row, to_store: bool| -> Result<Vec<(usize, SqlLiteral)>, Failure> {
             let mut all = Vec::new();
@@ -84,7 +88,7 @@ impl ReferentialAction {
             .collect()
     }
 
-    /// What a triggered key does for rows that this changes, of which `read` columns are known. `None`: nothing refers to them.
+    /// The action of a triggered key for rows that this changes, of which `read` columns are known. `None`: nothing refers to them.
     pub(super) fn next(
         &self,
         (edge, action): (&CascadeEdge, CascadeAction),
@@ -148,7 +152,13 @@ impl ReferentialAction {
         let mut listed = Vec::new();
         for column in read {
             let column = column_of(plans, self.table, *column)?;
-            listed.push([column.name.as_slice(), Shown::of(column).suffix()].concat());
+            listed.push(
+                [
+                    column.name.as_slice(),
+                    KeyValueFormat::for_column(column).suffix(),
+                ]
+                .concat(),
+            );
         }
         let found = condition(plans, self.table, &self.columns, &self.keys)?;
         let target = plans.get(self.table)?.target.as_slice();
@@ -194,6 +204,13 @@ pub(super) fn condition(
         }
         return Ok(sql);
     }
+    // Without foreign keys they are range deletes.
+    if plans.cascades.graph.edges().next().is_none()
+        && let [(first, None), (second, None)] = names.as_slice()
+        && let Some(sql) = ranges::condition([*first, *second], keys)
+    {
+        return Ok(sql);
+    }
     let one = |key: &KeyLiterals| {
         let parts = names
             .iter()
@@ -221,7 +238,7 @@ pub(super) fn values(
 ) -> Result<KeyLiterals, Failure> {
     let mut all = Vec::with_capacity(read.len());
     for (at, column) in read.iter().enumerate() {
-        let shown = Shown::of(column_of(plans, table, *column)?);
+        let shown = KeyValueFormat::for_column(column_of(plans, table, *column)?);
         all.push(match row.as_ref(at) {
             Some(mysql_async::Value::NULL) => None,
             Some(mysql_async::Value::Bytes(text)) => Some(shown.literal(text)?),
@@ -233,7 +250,7 @@ pub(super) fn values(
 
 /// How a value of a key is read from the destination.
 #[derive(Clone, Copy)]
-enum Shown {
+enum KeyValueFormat {
     Number,
     /// As it is printed a FLOAT has fewer digits than it holds.
     Double,
@@ -241,8 +258,8 @@ enum Shown {
     Text,
 }
 
-impl Shown {
-    fn of(column: &ColumnPlan) -> Self {
+impl KeyValueFormat {
+    fn for_column(column: &ColumnPlan) -> Self {
         use ColumnType as T;
         match column.to {
             T::Integer { .. }

@@ -9,7 +9,7 @@ use crate::sink::{
 };
 
 /// Rows that are listed at once.
-pub(super) const PAGE: usize = 4_096;
+pub(super) const PAGE_ROWS: usize = 4_096;
 
 /// The query for a page of the action's rows: their keys before it, and after it.
 pub(super) fn query(
@@ -26,7 +26,7 @@ pub(super) fn query(
     }
     let order: Vec<String> = (1..=before.len()).map(|n| n.to_string()).collect();
     let page = format!(
-        " ORDER BY {} LIMIT {PAGE} OFFSET {offset} FOR UPDATE",
+        " ORDER BY {} LIMIT {PAGE_ROWS} OFFSET {offset} FOR UPDATE",
         order.join(",")
     );
     Ok([

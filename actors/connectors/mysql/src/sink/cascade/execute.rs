@@ -1,100 +1,134 @@
 //! Writes a sequence of changes that includes referential actions of foreign keys.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::atomic::Ordering};
 
 use oms_core::{Failure, RowOp, codes};
 
 use super::{
-    action::{KeyLiterals, ReferentialAction, condition, values},
-    children,
+    action::{KeyLiterals, MAX_KEYS, ReferentialAction, condition, values},
+    children, direct,
+    stages::stages,
 };
 use crate::sink::{
     applier::{RowMatching, add_all},
+    fence::TransactionPrelude,
     journal::Journal,
-    packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue as _},
+    packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue},
     plan::TablePlans,
     session::{Session, impossible},
     statement::Statement,
 };
 
-/// Most keys of one statement, and most rows that are read at once.
-const PAGE: usize = 256;
+/// Most rows that are read at once. They are the keys of the next statement.
+const PAGE_ROWS: usize = MAX_KEYS;
 
 /// InnoDB refuses actions that are nested more than 15 deep; rows that lead much deeper are not the source's.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 
-/// Writes changes and actions with the result that they have in order. The transaction must have begun.
+/// Writes changes and actions with the result that they have in order. With an opening their transaction begins with them.
 ///
 /// A journal gets the rows that the actions change, and not those of the other changes.
 pub(crate) async fn write(
     session: &mut Session,
     plans: &TablePlans,
     ops: &[RowOp],
+    opening: Option<TransactionPrelude>,
     matching: RowMatching,
     journal: Option<&mut Journal>,
 ) -> Result<(), Failure> {
-    let mut writer = Writer {
-        packet: StatementPacket::new(session, None),
+    let may_join = session.joins_deletes().load(Ordering::Relaxed);
+    let mut writer = CascadeWriter {
+        packet: StatementPacket::new(session, opening),
         session,
         plans,
         matching,
         journal,
+        may_join,
     };
-    let mut rest = ops;
-    while let Some(first) = rest.iter().position(|op| op.cascades) {
-        let (changes, from_action) = rest.split_at(first);
-        writer.changes(changes).await?;
-        // Where deletes commute, a run of them is executed as all logged rows first and all their actions then. A row whose
-        // delete is logged was not removed by an earlier action, nor was its key changed by one.
-        let is_delete =
-            |op: &RowOp| op.after.is_none() && plans.get(op.table).is_ok_and(|plan| plan.key.is_some());
-        let together = match plans.cascades.deletes_commute && changes.last().is_some_and(is_delete) {
-            true => from_action
-                .iter()
-                .take_while(|op| op.cascades || is_delete(op))
-                .count(),
-            // Without foreign keys they are range deletes, which commute.
-            false if plans.cascades.graph.edges().next().is_none() => {
-                from_action.iter().take_while(|op| op.cascades).count()
-            }
-            false => 1,
-        };
-        let (run, later) = from_action.split_at(together);
-        let deletes: Vec<RowOp> = run.iter().filter(|op| !op.cascades).cloned().collect();
-        writer.changes(&deletes).await?;
-        let mut actions: Vec<ReferentialAction> = Vec::new();
-        for op in run.iter().filter(|op| op.cascades) {
-            let action = ReferentialAction::of(op, plans)?;
-            match actions.iter_mut().rev().find(|a| a.is_like(&action)) {
-                Some(like) if like.keys.len() < PAGE => like.keys.extend(action.keys),
-                _ => actions.push(action),
-            }
-        }
-        for action in &actions {
-            writer.act(action, 1).await?;
-        }
-        rest = later;
-    }
-    writer.changes(rest).await?;
-    writer.packet.send(writer.session).await
+    let Err(failure) = writer.write_stages(ops).await else {
+        return Ok(());
+    };
+    let Some(refusal) = direct::join_refusal(&failure).filter(|_| may_join) else {
+        return Err(failure);
+    };
+    writer.session.joins_deletes().store(false, Ordering::Relaxed);
+    Err(refusal)
 }
 
-/// Must be told of every change before it is written, so that later actions find its row.
+/// As [`write()`], into a queue that cannot be interrupted by a read. `false`: an action needs one, and the queue is of no use.
+pub(crate) async fn add_without_reads(
+    session: &mut Session,
+    queue: &mut impl StatementQueue,
+    plans: &TablePlans,
+    ops: &[RowOp],
+) -> Result<bool, Failure> {
+    let may_join = session.joins_deletes().load(Ordering::Relaxed);
+    for stage in stages(ops, plans, RowMatching::Key) {
+        for action in &stage.merged_actions(plans)? {
+            let Some(statements) = direct::statements(plans, session.dialect(), action, may_join)? else {
+                return Ok(false);
+            };
+            for sql in statements {
+                add_action(session, queue, plans, action, sql).await?;
+            }
+        }
+        add_all(session, queue, plans, &stage.changes, RowMatching::Key).await?;
+    }
+    Ok(true)
+}
+
+async fn add_action(
+    session: &mut Session,
+    queue: &mut impl StatementQueue,
+    plans: &TablePlans,
+    action: &ReferentialAction,
+    sql: Vec<u8>,
+) -> Result<(), Failure> {
+    let statement = Statement {
+        sql,
+        relaxed: false,
+        tail: Vec::new(),
+        values: Vec::new(),
+    };
+    let origin = StatementOrigin {
+        what: match plans.cascades.graph.is_empty() {
+            false => "the action of a foreign key",
+            true => "range delete",
+        },
+        table: plans.get(action.table)?.name.to_string(),
+        first: 0,
+        last: 0,
+    };
+    queue.add(session, statement, ExpectedOutcome::Any, origin).await
+}
+
+/// Must be called for every change before it is written, so that later actions find its row.
 pub(crate) fn note(plans: &TablePlans, op: &RowOp) {
     for variants in plans.cascades.variants(op.table) {
         variants.note(plans, op);
     }
 }
 
-struct Writer<'w> {
+struct CascadeWriter<'w> {
     session: &'w mut Session,
     plans: &'w TablePlans,
     packet: StatementPacket,
     matching: RowMatching,
     journal: Option<&'w mut Journal>,
+    may_join: bool,
 }
 
-impl Writer<'_> {
+impl CascadeWriter<'_> {
+    async fn write_stages(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
+        for stage in stages(ops, self.plans, self.matching) {
+            for action in &stage.merged_actions(self.plans)? {
+                self.execute_action(action, 1).await?;
+            }
+            self.changes(&stage.changes).await?;
+        }
+        self.packet.send(self.session).await
+    }
+
     async fn changes(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         if ops.is_empty() {
             return Ok(());
@@ -103,8 +137,18 @@ impl Writer<'_> {
     }
 
     /// Executes an action and all that follow from it.
-    async fn act(&mut self, action: &ReferentialAction, depth: usize) -> Result<(), Failure> {
+    async fn execute_action(&mut self, action: &ReferentialAction, depth: usize) -> Result<(), Failure> {
         let plans = self.plans;
+        // A journal needs the rows of every level.
+        if self.journal.is_none()
+            && let Some(statements) =
+                direct::statements(plans, self.session.dialect(), action, self.may_join)?
+        {
+            for sql in statements {
+                self.add(action, sql).await?;
+            }
+            return Ok(());
+        }
         let of_table = plans.cascades.variants(action.table);
         let variants = of_table.iter().find(|v| v.edge.columns == action.columns);
         let mut action = Cow::Borrowed(action);
@@ -147,14 +191,14 @@ impl Writer<'_> {
             for (statement, expect, origin) in journal.note(self.plans, &changes)? {
                 self.packet.add(self.session, statement, expect, origin).await?;
             }
-            if rows.len() < children::PAGE {
+            if rows.len() < children::PAGE_ROWS {
                 return Ok(());
             }
             offset += rows.len();
         }
     }
 
-    /// As [`Writer::act`], of an action whose keys have all spellings.
+    /// As [`CascadeWriter::execute_action`], of an action whose keys have all spellings.
     async fn act_on_keys(&mut self, action: &ReferentialAction, depth: usize) -> Result<(), Failure> {
         let plans = self.plans;
         let triggered = action.triggered(&plans.cascades);
@@ -162,11 +206,11 @@ impl Writer<'_> {
             return self.add(action, action.statement(plans)?).await;
         }
         let name = &plans.get(action.table)?.name;
-        if depth > DEEPEST {
-            let words = format!(
-                "{name}: the destination's rows make foreign keys act more than {DEEPEST} levels deep"
+        if depth > MAX_DEPTH {
+            let message = format!(
+                "{name}: the destination's rows make foreign keys act more than {MAX_DEPTH} levels deep"
             );
-            return Err(Failure::new(codes::dst::CASCADE_NOT_REPRODUCIBLE, words));
+            return Err(Failure::new(codes::dst::CASCADE_NOT_REPRODUCIBLE, message));
         }
         let mut read: Vec<usize> = triggered
             .iter()
@@ -181,11 +225,11 @@ impl Writer<'_> {
             // Deleted rows go before their children, so that rows which refer to each other come to an end. Updated ones may
             // still be found afterwards (a key that changes in case), so they stay as they are until all are read.
             let page = match deletes {
-                true => format!(" LIMIT {PAGE}"),
-                false => format!(" ORDER BY {} LIMIT {PAGE} OFFSET {offset}", order.join(",")),
+                true => format!(" LIMIT {PAGE_ROWS}"),
+                false => format!(" ORDER BY {} LIMIT {PAGE_ROWS} OFFSET {offset}", order.join(",")),
             };
             let rows = self.read(action, &read, &page).await?;
-            let is_last = rows.len() < PAGE;
+            let is_last = rows.len() < PAGE_ROWS;
             if deletes && !is_last {
                 let these = condition(plans, action.table, &read, &rows)?;
                 let sql = [action.statement(plans)?, b" AND ".to_vec(), these].concat();
@@ -194,7 +238,7 @@ impl Writer<'_> {
                     .run(&sql)
                     .await
                     .map_err(|e| e.failure.context(name))?;
-                if deleted.affected < PAGE as u64 {
+                if deleted.affected < PAGE_ROWS as u64 {
                     return Err(impossible(format!(
                         "{name}: rows are not found by the values that they show"
                     )));
@@ -203,7 +247,7 @@ impl Writer<'_> {
                 self.add(action, action.statement(plans)?).await?;
             }
             for next in triggered.iter().filter_map(|t| action.next(*t, &read, &rows)) {
-                Box::pin(self.act(&next, depth + 1)).await?;
+                Box::pin(self.execute_action(&next, depth + 1)).await?;
             }
             offset += rows.len();
             if is_last {
@@ -242,23 +286,13 @@ impl Writer<'_> {
     }
 
     async fn add(&mut self, action: &ReferentialAction, sql: Vec<u8>) -> Result<(), Failure> {
-        let statement = Statement {
+        Box::pin(add_action(
+            self.session,
+            &mut self.packet,
+            self.plans,
+            action,
             sql,
-            relaxed: false,
-            tail: Vec::new(),
-            values: Vec::new(),
-        };
-        let origin = StatementOrigin {
-            what: match self.plans.cascades.graph.edges().next() {
-                Some(_) => "the action of a foreign key",
-                None => "range delete",
-            },
-            table: self.plans.get(action.table)?.name.to_string(),
-            first: 0,
-            last: 0,
-        };
-        self.packet
-            .add(self.session, statement, ExpectedOutcome::Any, origin)
-            .await
+        ))
+        .await
     }
 }

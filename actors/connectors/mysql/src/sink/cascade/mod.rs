@@ -5,9 +5,12 @@
 
 mod action;
 mod children;
+mod direct;
 mod execute;
 mod plan;
+mod ranges;
+mod stages;
 mod variants;
 
-pub(super) use execute::{note, write};
+pub(super) use execute::{add_without_reads, note, write};
 pub(super) use plan::CascadePlan;

@@ -1,7 +1,8 @@
 //! Metadata about cascading foreign keys, prepared before the first row is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use oms_charset::Decoder;
 use oms_core::{CascadeEdge, CascadeGraph, ColumnType, Failure, TablePair, codes};
 
 use super::variants::KeyVariants;
@@ -30,6 +31,10 @@ pub(crate) struct CascadePlan {
     times: BTreeMap<u32, Vec<Vec<u8>>>,
     /// By table and source column: the source's collation, where the destination's compares otherwise.
     collations: BTreeMap<(u32, usize), String>,
+    /// The tables and source columns in whose text a byte below 128 is that ASCII character.
+    ascii: BTreeSet<(u32, usize)>,
+    /// By child table: the source columns of its keys.
+    referring: BTreeMap<u32, Vec<usize>>,
     /// By child table.
     variants: BTreeMap<u32, Vec<KeyVariants>>,
 }
@@ -46,7 +51,9 @@ impl CascadePlan {
         let graph = CascadeGraph::of(tables);
         let mut columns = BTreeMap::new();
         let mut times = BTreeMap::new();
+        let mut referring: BTreeMap<u32, Vec<usize>> = BTreeMap::new();
         for edge in graph.edges() {
+            referring.entry(edge.child).or_default().extend(&edge.columns);
             for (table, indexes) in [(edge.child, &edge.columns), (edge.parent, &edge.parent_columns)] {
                 let pair = tables.get(table as usize).ok_or_else(outside)?;
                 for &index in indexes {
@@ -58,13 +65,18 @@ impl CascadePlan {
         let collations = columns
             .iter()
             .filter_map(|(at, column)| Some((*at, differing_collation(column, server.flavor)?.to_owned())));
+        let ascii = columns
+            .iter()
+            .filter(|(_, column)| is_ascii_compatible(&column.from));
         let mut plan = Self {
             deletes_commute: graph.deletes_commute(),
             may_scan_long: false,
             graph,
             collations: collations.collect(),
+            ascii: ascii.map(|(at, _)| *at).collect(),
             columns,
             times,
+            referring,
             variants: BTreeMap::new(),
         };
         let mut variants: BTreeMap<u32, Vec<KeyVariants>> = BTreeMap::new();
@@ -122,8 +134,16 @@ impl CascadePlan {
         self.collations.get(&(table, column)).map(String::as_str)
     }
 
+    pub(super) fn is_ascii(&self, table: u32, column: usize) -> bool {
+        self.ascii.contains(&(table, column))
+    }
+
     pub(super) fn variants(&self, table: u32) -> &[KeyVariants] {
         self.variants.get(&table).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn referring(&self, table: u32) -> &[usize] {
+        self.referring.get(&table).map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn times(&self, table: u32) -> &[Vec<u8>] {
@@ -150,6 +170,12 @@ pub(super) fn in_table_order(edge: &CascadeEdge) -> CascadeEdge {
     }
 }
 
+/// Text of a type without a character set, such as UUID, is UTF-8.
+pub(super) fn is_ascii_compatible(ty: &ColumnType) -> bool {
+    ty.charset()
+        .is_none_or(|name| Decoder::find(name).is_some_and(|decoder| decoder.is_ascii_compatible()))
+}
+
 fn outside() -> Failure {
     impossible("a foreign key's action names a column that no key has")
 }
@@ -161,11 +187,11 @@ fn column(pair: &TablePair, index: usize, server: &ServerInfo) -> Result<ColumnP
         .column_index(&from.name)
         .and_then(|i| destination.columns.get(i));
     let Some(to) = to else {
-        let words = format!(
+        let message = format!(
             "{} has no column {}, which a foreign key with CASCADE or SET NULL needs",
             destination.name, from.name
         );
-        return Err(Failure::new(codes::dst::COLUMN_MISSING, words));
+        return Err(Failure::new(codes::dst::COLUMN_MISSING, message));
     };
     ColumnPlan::new(&destination.name, index, from, to, server, true)
 }

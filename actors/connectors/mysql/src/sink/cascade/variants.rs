@@ -25,13 +25,13 @@ use crate::sink::{
 };
 
 /// Most written keys, and most variants, that are kept of one foreign key. Beyond that the table is scanned again.
-const CAPACITY: usize = 16_384;
+const CACHE_CAPACITY: usize = 16_384;
 /// Keys of one query.
-const BATCH: usize = 256;
+const KEYS_PER_QUERY: usize = 256;
 
 /// The strings of a table whose variants are known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Coverage {
+enum VariantCoverage {
     #[default]
     None,
     /// Enough for parents in printable ASCII, and free of cost for tables that hold nothing else.
@@ -40,16 +40,16 @@ enum Coverage {
 }
 
 #[derive(Debug, Default)]
-struct Cache {
-    coverage: Coverage,
+struct VariantCache {
+    coverage: VariantCoverage,
     /// Keys written since the last action.
     written: BTreeSet<KeyLiterals>,
     /// By column and sort key.
-    variants: BTreeMap<(usize, Vec<u8>), Spellings>,
+    variants: BTreeMap<(usize, Vec<u8>), KeySpellings>,
 }
 
 #[derive(Debug, Default)]
-struct Spellings {
+struct KeySpellings {
     literals: BTreeSet<SqlLiteral>,
     /// An action has changed such rows. They are never evicted: a scan would not see rows that a rollback brings back.
     used: bool,
@@ -61,7 +61,7 @@ pub(super) struct KeyVariants {
     pub(super) edge: CascadeEdge,
     /// A child that matches a parent belongs to no other. If not, each of its strings counts as a variant.
     pub(super) has_one_parent: bool,
-    cache: Mutex<Cache>,
+    cache: Mutex<VariantCache>,
 }
 
 impl KeyVariants {
@@ -73,7 +73,7 @@ impl KeyVariants {
         }
     }
 
-    fn cache(&self) -> MutexGuard<'_, Cache> {
+    fn cache(&self) -> MutexGuard<'_, VariantCache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -83,7 +83,7 @@ impl KeyVariants {
             return;
         };
         let columns = || self.edge.columns.iter().copied();
-        if cache.coverage == Coverage::None
+        if cache.coverage == VariantCoverage::None
             || columns().any(|c| after.get(c).is_null())
             || columns().all(|c| after.get(c).is_absent())
         {
@@ -100,11 +100,11 @@ impl KeyVariants {
             Some(Some(text))
         };
         match columns().map(literal).collect::<Option<KeyLiterals>>() {
-            Some(key) if cache.coverage == Coverage::NonAscii && is_ascii(&key) => {}
-            Some(key) if cache.written.len() < CAPACITY => {
+            Some(key) if cache.coverage == VariantCoverage::NonAscii && is_ascii(&key) => {}
+            Some(key) if cache.written.len() < CACHE_CAPACITY => {
                 cache.written.insert(key);
             }
-            _ => cache.coverage = Coverage::None,
+            _ => cache.coverage = VariantCoverage::None,
         }
     }
 
@@ -116,7 +116,7 @@ impl KeyVariants {
                 .assigned()
                 .any(|(column, _)| self.edge.columns.contains(column))
         {
-            self.cache().coverage = Coverage::None;
+            self.cache().coverage = VariantCoverage::None;
         }
     }
 
@@ -126,13 +126,13 @@ impl KeyVariants {
         cache.coverage >= self.needed(plans, action) && cache.written.is_empty() && cache.variants.is_empty()
     }
 
-    fn needed(&self, plans: &TablePlans, action: &ReferentialAction) -> Coverage {
+    fn needed(&self, plans: &TablePlans, action: &ReferentialAction) -> VariantCoverage {
         let is_alike = self
             .strings(plans)
             .all(|(_, column, collation)| compares_ascii_alike(collation, column));
         match is_alike && action.keys.iter().all(is_ascii) {
-            true => Coverage::NonAscii,
-            false => Coverage::All,
+            true => VariantCoverage::NonAscii,
+            false => VariantCoverage::All,
         }
     }
 
@@ -173,7 +173,7 @@ impl KeyVariants {
         if covered < coverage {
             scopes.push(orphans);
         } else {
-            for batch in written.chunks(BATCH) {
+            for batch in written.chunks(KEYS_PER_QUERY) {
                 let among = condition(plans, action.table, &action.columns, batch)?;
                 scopes.push([orphans.as_slice(), b" AND ", &among].concat());
             }
@@ -186,7 +186,7 @@ impl KeyVariants {
                 wanted = parent_sort_keys(session, action, at, collation).await?;
             }
             for scope in &scopes {
-                for offset in (0..).step_by(CAPACITY) {
+                for offset in (0..).step_by(CACHE_CAPACITY) {
                     let found: Vec<String> = session
                         .rows(strings_query(column, scope, coverage, offset))
                         .await?;
@@ -198,7 +198,7 @@ impl KeyVariants {
                     }
                     let keys = sort_keys(session, collation, &found).await?;
                     is_complete &= self.cache().insert(at, found.iter().zip(keys), &wanted);
-                    if found.len() < CAPACITY {
+                    if found.len() < CACHE_CAPACITY {
                         break;
                     }
                 }
@@ -262,7 +262,7 @@ impl KeyVariants {
     }
 }
 
-impl Cache {
+impl VariantCache {
     /// Keeps strings with their sort keys, the `wanted` ones in any case. Returns whether there was room for all.
     fn insert<'s>(
         &mut self,
@@ -272,7 +272,7 @@ impl Cache {
     ) -> bool {
         let mut is_complete = true;
         for (string, sort_key) in found {
-            if self.variants.len() >= CAPACITY && !wanted.contains(&sort_key) {
+            if self.variants.len() >= CACHE_CAPACITY && !wanted.contains(&sort_key) {
                 is_complete = false;
                 continue;
             }
@@ -305,15 +305,15 @@ impl Cache {
 }
 
 /// The query for a page of the different strings of a column.
-fn strings_query(column: &ColumnPlan, scope: &[u8], coverage: Coverage, offset: usize) -> Vec<u8> {
+fn strings_query(column: &ColumnPlan, scope: &[u8], coverage: VariantCoverage, offset: usize) -> Vec<u8> {
     let text = format!("CONVERT({} USING utf8mb4)", String::from_utf8_lossy(&column.name));
     let filter = match coverage {
-        Coverage::NonAscii => {
+        VariantCoverage::NonAscii => {
             format!(" AND (LENGTH({text})<>CHAR_LENGTH({text}) OR {text} REGEXP '[[:cntrl:]]')")
         }
-        Coverage::None | Coverage::All => String::new(),
+        VariantCoverage::None | VariantCoverage::All => String::new(),
     };
-    let page = format!("{filter} ORDER BY 1 LIMIT {CAPACITY} OFFSET {offset}");
+    let page = format!("{filter} ORDER BY 1 LIMIT {CACHE_CAPACITY} OFFSET {offset}");
     [
         format!("SELECT DISTINCT CAST({text} AS BINARY)").as_bytes(),
         scope,
@@ -367,7 +367,7 @@ fn is_ascii(key: &KeyLiterals) -> bool {
 /// Whether strings of printable ASCII that are equal under the source's collation match in this column. Some languages take two
 /// letters for one, as Lithuanian does `i` and `y`.
 fn compares_ascii_alike(collation: &str, column: &ColumnPlan) -> bool {
-    const UNTAILORED: [&str; 12] = [
+    const UNTAILORED_COLLATIONS: [&str; 12] = [
         "bin",
         "general",
         "unicode",
@@ -383,7 +383,7 @@ fn compares_ascii_alike(collation: &str, column: &ColumnPlan) -> bool {
     ];
     let (_, rules) = collation.split_once('_').unwrap_or_default();
     let there = column.to.collation().unwrap_or_default();
-    UNTAILORED.iter().any(|name| rules.starts_with(name))
+    UNTAILORED_COLLATIONS.iter().any(|name| rules.starts_with(name))
         && (!ignores_case(collation) || ignores_case(there))
         && (is_no_pad(collation) || !is_no_pad(there))
 }

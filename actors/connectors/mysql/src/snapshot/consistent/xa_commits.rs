@@ -15,7 +15,7 @@ use super::{at_source, binlog, mariadb_position, run, unknown};
 use crate::snapshot::{gap::LogGapReader, rounds::PollSchedule};
 
 /// A transaction that stays prepared for so long was not being committed when the wait began.
-const LONGEST_COMMIT: Duration = Duration::from_secs(3);
+const MAX_COMMIT_DURATION: Duration = Duration::from_secs(3);
 const SNAPSHOT: &str = "START TRANSACTION WITH CONSISTENT SNAPSHOT";
 
 /// Begins a snapshot and returns its position.
@@ -31,7 +31,7 @@ pub(super) async fn begin(
         // A commit that began before the count is listed as prepared until it is done; one that begins later is counted.
         let mut commits = begun_commits(conn).await?;
         let (mut pending, since) = (prepared(conn).await?, Instant::now());
-        while !pending.is_empty() && since.elapsed() < LONGEST_COMMIT {
+        while !pending.is_empty() && since.elapsed() < MAX_COMMIT_DURATION {
             rounds.pause().await;
             pending = &pending & &prepared(conn).await?;
         }
@@ -57,7 +57,7 @@ pub(super) async fn begin(
     Err(unknown(rounds.failure_text()))
 }
 
-/// How many XA COMMIT statements have begun.
+/// Reads the number of XA COMMIT statements that have begun.
 async fn begun_commits(conn: &mut Conn) -> Result<Option<(String, String)>, Failure> {
     let query = "SHOW GLOBAL STATUS LIKE 'Com_xa_commit'";
     conn.query_first(query).await.map_err(at_source)

@@ -1,3 +1,5 @@
+//! Tests the snapshot reader's SELECT statements.
+
 use oms_core::{Key, KeyPart, RowBuilder, TableName, Value};
 
 use super::*;
@@ -73,7 +75,7 @@ fn the_range_of_one_integer_is_one_condition() {
         sql.split_once(" WHERE ").unwrap().1.to_owned()
     };
     assert_eq!(within(-2, 5), "(`a` BETWEEN -1 AND 5)");
-    // Nothing lies behind the greatest number.
+    // Nothing lies after the greatest number.
     assert_eq!(
         within(i64::MAX, 5),
         format!("(`a` > {}) AND (`a` <= 5)", i64::MAX)
@@ -161,7 +163,7 @@ fn a_moment_stands_behind_the_table() {
     );
     assert!(keys(&table(), &[bound(1, b"k")], view).unwrap()[0].contains("`t``` AS OF SNAPSHOT 17 WHERE"));
     let table = table();
-    let (sql, _) = keys_behind(&table, None, 5, view).unwrap();
+    let (sql, _) = keys_after(&table, None, 5, view).unwrap();
     assert_eq!(
         sql,
         "SELECT /*+ INDEX(`t``` `PRIMARY`) INDEX(`t``` `a`) */ `a`, `b` FROM `d`.`t``` AS OF SNAPSHOT 17 ORDER BY `a`, `b` LIMIT 5"
@@ -194,19 +196,19 @@ fn floating_point_bounds_are_exact() {
     let mut t = table();
     t.columns[0].ty = ColumnType::Float;
     t.columns[1].ty = ColumnType::Double;
-    let behind = |a, b| {
+    let between_floats = |a, b| {
         let bound = RowBuilder::build([Value::Float(a), Value::Double(b)].into_iter()).unwrap();
         beyond(&key(&t).unwrap(), &bound, '>', false)
     };
     assert_eq!(
-        behind(1.1, 1e-30).unwrap(),
+        between_floats(1.1, 1e-30).unwrap(),
         "`a` >= 1.100000023841858e0 AND (`a` > 1.100000023841858e0 OR (`a` = 1.100000023841858e0 AND (`b` > 1e-30)))"
     );
     assert_eq!(
-        behind(-1e8, 1e8).unwrap(),
+        between_floats(-1e8, 1e8).unwrap(),
         "`a` + 0e0 >= -1e8 AND (`a` + 0e0 > -1e8 OR (`a` + 0e0 = -1e8 AND (`b` > 1e8)))"
     );
-    assert!(behind(f32::NAN, 0.0).is_err() && behind(0.0, f64::INFINITY).is_err());
+    assert!(between_floats(f32::NAN, 0.0).is_err() && between_floats(0.0, f64::INFINITY).is_err());
 }
 
 #[test]
@@ -226,7 +228,7 @@ fn each_float_key_has_its_own_operand() {
 fn a_key_without_an_order_is_refused() {
     let mut t = table();
     t.columns[0].ty = ColumnType::Json;
-    let e = keys_behind(&t, None, 5, Flavor::Mysql).unwrap_err();
+    let e = keys_after(&t, None, 5, Flavor::Mysql).unwrap_err();
     assert_eq!(e.code(), codes::import::KEY_NOT_USABLE);
     t.keys.clear();
     assert_eq!(

@@ -1,3 +1,5 @@
+//! Tests the SQL queries of a polling cycle.
+
 use oms_core::{Column, ColumnType, Key, KeyPart, TableName};
 
 use super::*;
@@ -53,13 +55,13 @@ fn rows_are_found_by_the_whole_key() {
     };
     assert!(!scope.has_moves());
     assert_eq!(
-        scope.changed(B),
+        scope.changed_rows(B),
         "SELECT /*+ FULL(n) FULL(o) */ o.`b``` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM \
          `d`.`t` AS OF SNAPSHOT 9 n LEFT JOIN `d`.`t` AS OF SNAPSHOT 3 o ON n.`b``` = o.`b``` AND n.`a` = o.`a` \
          WHERE n.ora_rowscn > 3"
     );
     assert_eq!(
-        scope.gone(B).unwrap(),
+        scope.deleted_rows(B).unwrap(),
         "SELECT /*+ FULL(n) FULL(o) */ o.`a`, o.`b```, o.`c` FROM `d`.`t` AS OF SNAPSHOT 3 o LEFT JOIN `d`.`t` AS OF SNAPSHOT 9 n \
          ON n.`b``` = o.`b``` AND n.`a` = o.`a` WHERE n.`b``` IS NULL"
     );
@@ -67,8 +69,8 @@ fn rows_are_found_by_the_whole_key() {
         scope.count_after(9),
         "SELECT /*+ FULL(n) FULL(o) */ COUNT(*) FROM `d`.`t` AS OF SNAPSHOT 9 n"
     );
-    assert_eq!(scope.moved(B), None);
-    assert_eq!((scope.earlier(B), scope.identified_by()), (None, 0));
+    assert_eq!(scope.moved_rows(B), None);
+    assert_eq!((scope.before_images(B), scope.identified_by()), (None, 0));
 }
 
 #[test]
@@ -76,9 +78,9 @@ fn behind_statements_only_kept_partitions_are_compared() {
     let keyed = table(&[("PRIMARY", &[Some(0)])]);
     let parts = ["p0".to_owned(), "p1".to_owned(), "p2".to_owned()];
     let kept = RetainedRows::Partitions(parts[..2].to_vec());
-    let one = scopes_behind(&keyed, &parts, &kept).unwrap().remove(0);
+    let one = scopes_after_ddl(&keyed, &parts, &kept).unwrap().remove(0);
     assert_eq!(
-        one.changed(B),
+        one.changed_rows(B),
         "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, FALSE, n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n \
          LEFT JOIN `d`.`t` PARTITION (`p0`, `p1`) AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE n.ora_rowscn > 3"
     );
@@ -87,30 +89,30 @@ fn behind_statements_only_kept_partitions_are_compared() {
             .unwrap()
             .ends_with("`d`.`t` PARTITION (`p0`, `p1`) AS OF SNAPSHOT 3 o")
     );
-    let new = scopes_behind(&keyed, &parts, &RetainedRows::Lost)
+    let new = scopes_after_ddl(&keyed, &parts, &RetainedRows::Lost)
         .unwrap()
         .remove(0);
     assert_eq!(
-        new.changed(B),
+        new.changed_rows(B),
         "SELECT /*+ FULL(n) FULL(o) */ TRUE, FALSE, n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n"
     );
     assert_eq!(
-        (new.gone(B), new.count_before(3), new.identified_by()),
+        (new.deleted_rows(B), new.count_before(3), new.identified_by()),
         (None, None, 0)
     );
     // A unique key may be younger than the rows.
     let unique = table(&[("u", &[Some(0)])]);
-    let each = scopes_behind(&unique, &parts, &kept).unwrap();
+    let each = scopes_after_ddl(&unique, &parts, &kept).unwrap();
     assert_eq!(
         each.iter().map(DiffScope::is_new).collect::<Vec<_>>(),
         [false, false, true]
     );
     assert!(
         each[0]
-            .changed(B)
+            .changed_rows(B)
             .contains("n.`__pk_increment` = o.`__pk_increment`")
     );
-    assert!(each[0].changed(B).contains("NOT (n.`a` <=> o.`a`)"));
+    assert!(each[0].changed_rows(B).contains("NOT (n.`a` <=> o.`a`)"));
 }
 
 #[test]
@@ -121,14 +123,14 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
         .unwrap()
         .remove(0);
     assert_eq!(scope.identified_by(), 1);
-    // Nor may a condition look at such values of both moments.
+    // Nor may a condition look at such values of both SCNs.
     assert_eq!(
-        scope.changed(B),
+        scope.changed_rows(B),
         "SELECT /*+ FULL(n) FULL(o) */ o.`a` IS NULL, TRUE, n.`a`, n.`a`, n.`b```, n.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n LEFT JOIN \
          `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE n.ora_rowscn > 3 ORDER BY n.`a`"
     );
     assert_eq!(
-        scope.earlier(B).unwrap(),
+        scope.before_images(B).unwrap(),
         "SELECT /*+ FULL(n) FULL(o) */ n.`a`, o.`a`, o.`b```, o.`c` FROM `d`.`t` AS OF SNAPSHOT 9 n INNER JOIN \
          `d`.`t` AS OF SNAPSHOT 3 o ON n.`a` = o.`a` WHERE n.ora_rowscn > 3 ORDER BY n.`a`"
     );
@@ -136,7 +138,7 @@ fn images_with_values_beside_the_row_are_asked_for_apart() {
     let hidden = scopes(&Arc::new(with), &["p".into()], DiffMethod::Difference)
         .unwrap()
         .remove(0);
-    let earlier = hidden.earlier(B).unwrap();
+    let earlier = hidden.before_images(B).unwrap();
     assert!(earlier.starts_with(
         "SELECT /*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ n.`__pk_increment`, o.`a`"
     ));
@@ -149,7 +151,7 @@ fn a_delta_scan_finds_the_same_rows() {
     let scope = scopes(&table(keys), &[], DiffMethod::Delta).unwrap().remove(0);
     let hint = "/*+ FULL(d) FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */";
     assert_eq!(
-        scope.changed(B),
+        scope.changed_rows(B),
         format!(
             "SELECT {hint} o.`a` IS NULL, NOT (n.`c` <=> o.`c`), n.`a`, n.`b```, n.`c`, o.`a`, o.`b```, o.`c`, d.OLD_NEW$$ FROM \
              `d`.`t` AS OF SNAPSHOT 9 d INNER JOIN `d`.`t` AS OF SNAPSHOT 9 n ON d.`a` = n.`a` LEFT JOIN \
@@ -157,7 +159,7 @@ fn a_delta_scan_finds_the_same_rows() {
         )
     );
     assert_eq!(
-        scope.gone(B).unwrap(),
+        scope.deleted_rows(B).unwrap(),
         format!(
             "SELECT {hint} o.`a`, o.`b```, o.`c`, d.OLD_NEW$$ FROM `d`.`t` AS OF SNAPSHOT 9 d INNER JOIN \
              `d`.`t` AS OF SNAPSHOT 3 o ON d.`a` = o.`a` WHERE d.ora_rowscn > 3 AND d.OLD_NEW$$ = 'O'"
@@ -165,7 +167,7 @@ fn a_delta_scan_finds_the_same_rows() {
     );
     assert!(
         scope
-            .moved(B)
+            .moved_rows(B)
             .unwrap()
             .ends_with("WHERE d.ora_rowscn > 3 AND (NOT (n.`c` <=> o.`c`))")
     );
@@ -177,7 +179,7 @@ fn values_of_other_unique_keys_are_watched() {
     let scope = scopes(&table(keys), &[], DiffMethod::Difference)
         .unwrap()
         .remove(0);
-    let moved = scope.moved(B).unwrap();
+    let moved = scope.moved_rows(B).unwrap();
     assert!(
         moved.ends_with("WHERE n.ora_rowscn > 3 AND (NOT (n.`b``` <=> o.`b```) OR NOT (n.`c` <=> o.`c`))"),
         "{moved}"
@@ -186,14 +188,14 @@ fn values_of_other_unique_keys_are_watched() {
     let scope = scopes(&table(keys), &[], DiffMethod::Difference)
         .unwrap()
         .remove(0);
-    assert!(scope.changed(B).contains(" IS NULL, TRUE, "));
+    assert!(scope.changed_rows(B).contains(" IS NULL, TRUE, "));
 }
 
 #[test]
 fn tables_without_a_key_are_read_by_partition() {
     let all = scopes(&table(&[]), &["p0".into(), "p1".into()], DiffMethod::Difference).unwrap();
     assert_eq!(all.len(), 2);
-    let changed = all[1].changed(B);
+    let changed = all[1].changed_rows(B);
     assert!(
         changed.starts_with(
             "SELECT /*+ FULL(n) FULL(o) opt_param('hidden_column_visible', 'true') */ o.`__pk_increment` IS NULL, FALSE, n.`a`"
@@ -248,7 +250,8 @@ fn a_probe_gives_rows_of_one_form() {
 fn a_table_that_lost_rows_by_ddl_is_not_probed() {
     let keyed = table(&[("PRIMARY", &[Some(0)])]);
     let parts = ["p0".to_owned(), "p1".to_owned()];
-    let can_be_probed = |past: RetainedRows| scopes_behind(&keyed, &parts, &past).unwrap()[0].can_be_probed();
+    let can_be_probed =
+        |past: RetainedRows| scopes_after_ddl(&keyed, &parts, &past).unwrap()[0].can_be_probed();
     assert!(can_be_probed(RetainedRows::Whole));
     assert!(!can_be_probed(RetainedRows::Nothing));
     assert!(!can_be_probed(RetainedRows::Partitions(parts[..1].to_vec())));

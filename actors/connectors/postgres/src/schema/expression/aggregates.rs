@@ -6,8 +6,8 @@ use sqlparser::ast::{
     OrderByExpr, OrderBySort, WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
 };
 
-use super::{Caveat, Class, Operand, Translation, Translator, class::require_equality, refuse, string};
-use crate::schema::tokens::{bare, literal};
+use super::{Caveat, Operand, Translation, Translator, TypeClass, class::require_equality, refuse, string};
+use crate::schema::tokens::{literal, without_parentheses};
 
 const AGGREGATES: [&str; 9] = [
     "count",
@@ -64,7 +64,7 @@ fn frame_bound(bound: &WindowFrameBound, is_rows: bool) -> Translation<String> {
 
 impl Translator<'_> {
     /// Checks the class of a sort key. `selects`: the order decides which values or rows result, not only their sequence.
-    pub(super) fn check_sort_key(&mut self, class: Class, selects: bool) -> Translation<()> {
+    pub(super) fn check_sort_key(&mut self, class: TypeClass, selects: bool) -> Translation<()> {
         if class.is_text() && !selects && !self.environment.sorts_by_code_point {
             self.caveats.insert(Caveat::TextOrder);
             return Ok(());
@@ -73,7 +73,7 @@ impl Translator<'_> {
     }
 
     pub(super) fn is_not_null(&self, expr: &Expr) -> bool {
-        let expr = bare(expr);
+        let expr = without_parentheses(expr);
         matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_))
             && self.column(expr).is_ok_and(|(_, column)| column.not_null)
     }
@@ -93,7 +93,7 @@ impl Translator<'_> {
     pub(super) fn group_keys(&mut self, keys: &[Expr]) -> Translation<String> {
         let mut terms = Vec::new();
         for expr in keys {
-            let operand = self.expression(bare(expr))?;
+            let operand = self.expression(without_parentheses(expr))?;
             let (sql, class) = self.collated(operand);
             require_equality(class)?;
             terms.push(key(sql));
@@ -180,8 +180,8 @@ impl Translator<'_> {
                 let operand = self.expression(argument)?;
                 self.collated(operand)
             }
-            None if function.filter.is_some() => ("1".to_owned(), Class::Integer),
-            None => ("*".to_owned(), Class::Integer),
+            None if function.filter.is_some() => ("1".to_owned(), TypeClass::Integer),
+            None => ("*".to_owned(), TypeClass::Integer),
         };
         if !distinct.is_empty() {
             require_equality(class)?;
@@ -207,13 +207,14 @@ impl Translator<'_> {
                     class,
                 )
             }
-            ("count", _) => (format!("count({distinct}{sql})"), Class::Integer),
-            ("sum", _) if class == Class::Integer => (format!("sum({distinct}{sql})"), Class::Sum),
+            ("count", _) => (format!("count({distinct}{sql})"), TypeClass::Integer),
+            ("sum", _) if class == TypeClass::Integer => (format!("sum({distinct}{sql})"), TypeClass::Sum),
             ("sum", _) if class.is_number() => (format!("sum({distinct}{sql})"), class),
-            ("avg", _) if class == Class::Float => (format!("avg({distinct}1e0 * {sql})"), class),
-            ("avg", _) if class.is_exact() => {
-                (format!("avg({distinct}{})", self.dividend(&sql)?), Class::Decimal)
-            }
+            ("avg", _) if class == TypeClass::Float => (format!("avg({distinct}1e0 * {sql})"), class),
+            ("avg", _) if class.is_exact() => (
+                format!("avg({distinct}{})", self.dividend(&sql)?),
+                TypeClass::Decimal,
+            ),
             ("min" | "max", _) => {
                 self.require_order(class)?;
                 (format!("{built_in}({sql})"), class)
@@ -236,7 +237,7 @@ impl Translator<'_> {
         // MariaDB wants an order and no frame for all but `row_number` and the values of a frame.
         let is_ordered = over.contains("ORDER BY ") && !over.contains(" BETWEEN ");
         // Ranks are unsigned at the destination, so that a difference could overflow.
-        let rank = |call: String| (format!("cast({call}{over} AS signed)"), Class::Integer);
+        let rank = |call: String| (format!("cast({call}{over} AS signed)"), TypeClass::Integer);
         Ok(match (name, arguments) {
             ("row_number", []) if !over.contains(" BETWEEN ") => Some(rank("row_number()".to_owned())),
             ("rank" | "dense_rank", []) if is_ordered => Some(rank(format!("{name}()"))),

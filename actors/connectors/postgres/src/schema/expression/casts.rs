@@ -2,7 +2,7 @@
 
 use sqlparser::ast::{DataType, Expr, Value};
 
-use super::{Caveat, Class, Context, Operand, Translation, Translator, refuse, string};
+use super::{Caveat, ExpressionContext, Operand, Translation, Translator, TypeClass, refuse, string};
 use crate::{schema::tokens::literal, types::TypeKind};
 
 /// A type's name in lower case, and its modifiers.
@@ -24,20 +24,20 @@ pub(super) fn type_name(ty: &DataType) -> (String, Vec<u32>) {
     }
 }
 
-fn class_of(name: &str) -> Option<Class> {
+fn class_of(name: &str) -> Option<TypeClass> {
     Some(match name {
-        "boolean" => Class::Boolean,
-        "smallint" | "integer" | "bigint" => Class::Integer,
-        "numeric" => Class::Decimal,
-        "double precision" => Class::Float,
-        "text" | "character varying" | "bpchar" | "name" => Class::SessionText,
-        "uuid" => Class::Uuid,
-        "bytea" => Class::Bytes,
-        "date" => Class::Date,
-        "time without time zone" => Class::TimeOfDay,
-        "timestamp without time zone" => Class::Timestamp,
-        "timestamp with time zone" => Class::Instant,
-        "jsonb" => Class::Json,
+        "boolean" => TypeClass::Boolean,
+        "smallint" | "integer" | "bigint" => TypeClass::Integer,
+        "numeric" => TypeClass::Decimal,
+        "double precision" => TypeClass::Float,
+        "text" | "character varying" | "bpchar" | "name" => TypeClass::SessionText,
+        "uuid" => TypeClass::Uuid,
+        "bytea" => TypeClass::Bytes,
+        "date" => TypeClass::Date,
+        "time without time zone" => TypeClass::TimeOfDay,
+        "timestamp without time zone" => TypeClass::Timestamp,
+        "timestamp with time zone" => TypeClass::Instant,
+        "jsonb" => TypeClass::Json,
         _ => return None,
     })
 }
@@ -49,26 +49,26 @@ fn constant(text: &str, name: &str) -> Translation {
     let class = match class_of(name) {
         Some(class) => class,
         // The columns of all other types with a schema are opaque, so it meets only enums.
-        None if name.contains('.') && !name.ends_with(']') => Class::Enum,
+        None if name.contains('.') && !name.ends_with(']') => TypeClass::Enum,
         None => return Err(format!("a constant of the type {name}")),
     };
     let sql = match class {
-        Class::Integer | Class::Decimal if is_of("-.") => format!("({text})"),
-        Class::Float if is_of("-+.e") => format!("({text})"),
-        Class::Date if is_of("-") && text.len() == 10 => format!("DATE {}", string(text)),
-        Class::TimeOfDay if is_of(":.") => format!("TIME {}", string(text)),
-        Class::Timestamp | Class::Instant if is_of("-:. +") && text.find('-') == Some(4) => {
+        TypeClass::Integer | TypeClass::Decimal if is_of("-.") => format!("({text})"),
+        TypeClass::Float if is_of("-+.e") => format!("({text})"),
+        TypeClass::Date if is_of("-") && text.len() == 10 => format!("DATE {}", string(text)),
+        TypeClass::TimeOfDay if is_of(":.") => format!("TIME {}", string(text)),
+        TypeClass::Timestamp | TypeClass::Instant if is_of("-:. +") && text.find('-') == Some(4) => {
             format!("TIMESTAMP {}", string(text.trim_end_matches("+00")))
         }
-        Class::Bytes => match text
+        TypeClass::Bytes => match text
             .strip_prefix("\\x")
             .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
         {
             Some(digits) => format!("unhex('{digits}')"),
             None => return refuse("a constant of the type bytea"),
         },
-        Class::SessionText if name == "bpchar" => string(text.trim_end_matches(' ')),
-        Class::SessionText | Class::Uuid | Class::Enum | Class::Json => string(text),
+        TypeClass::SessionText if name == "bpchar" => string(text.trim_end_matches(' ')),
+        TypeClass::SessionText | TypeClass::Uuid | TypeClass::Enum | TypeClass::Json => string(text),
         _ => return Err(format!("the constant {}", string(text))),
     };
     Ok((sql, class))
@@ -82,26 +82,28 @@ pub(super) fn json_text(sql: &str) -> String {
 /// The value as text, if both ends print it alike.
 pub(super) fn text((sql, class): Operand) -> Translation {
     Ok(match class {
-        Class::Text | Class::SessionText => (sql, class),
-        Class::Null => (sql, Class::SessionText),
-        Class::Uuid | Class::Enum => (sql, Class::Text),
-        Class::Integer | Class::Sum | Class::Date => (format!("concat({sql})"), Class::SessionText),
-        Class::Boolean => (
+        TypeClass::Text | TypeClass::SessionText => (sql, class),
+        TypeClass::Null => (sql, TypeClass::SessionText),
+        TypeClass::Uuid | TypeClass::Enum => (sql, TypeClass::Text),
+        TypeClass::Integer | TypeClass::Sum | TypeClass::Date => {
+            (format!("concat({sql})"), TypeClass::SessionText)
+        }
+        TypeClass::Boolean => (
             format!("(CASE {sql} WHEN 1 THEN 'true' WHEN 0 THEN 'false' END)"),
-            Class::SessionText,
+            TypeClass::SessionText,
         ),
         _ => return refuse("the text of a value that the destination prints differently"),
     })
 }
 
 /// The value as a column of this kind and class stores it. The server does not print that cast.
-pub(super) fn assigned((sql, class): Operand, kind: &TypeKind, target: Class) -> Option<String> {
+pub(super) fn assigned((sql, class): Operand, kind: &TypeKind, target: TypeClass) -> Option<String> {
     match (class, kind) {
-        _ if target == Class::Opaque => None,
+        _ if target == TypeClass::Opaque => None,
         // MariaDB warns when it rounds by itself.
-        (Class::Decimal | Class::Float, TypeKind::Integer(_)) => Some(format!("round({sql})")),
-        (Class::Timestamp | Class::Instant, TypeKind::Date) => Some(format!("date({sql})")),
-        (Class::Timestamp | Class::Instant, TypeKind::Time(_)) => Some(format!("time({sql})")),
+        (TypeClass::Decimal | TypeClass::Float, TypeKind::Integer(_)) => Some(format!("round({sql})")),
+        (TypeClass::Timestamp | TypeClass::Instant, TypeKind::Date) => Some(format!("date({sql})")),
+        (TypeClass::Timestamp | TypeClass::Instant, TypeKind::Time(_)) => Some(format!("time({sql})")),
         _ if target.is_text() => text((sql, class)).ok().map(|(sql, _)| sql),
         _ if class == target
             || (class.is_number() && target.is_number())
@@ -118,7 +120,7 @@ impl Translator<'_> {
         let (name, modifiers) = type_name(ty);
         let operand = match expr {
             Expr::Value(value) if matches!(value.value, Value::Null) => {
-                return Ok(("NULL".to_owned(), class_of(&name).unwrap_or(Class::Null)));
+                return Ok(("NULL".to_owned(), class_of(&name).unwrap_or(TypeClass::Null)));
             }
             Expr::Value(value)
                 if matches!(
@@ -133,7 +135,7 @@ impl Translator<'_> {
         let unknown = || format!("a cast to {name}");
         let target = match class_of(&name) {
             Some(class) => class,
-            None if operand.1 == Class::Enum && matches!(expr, Expr::Value(_)) => return Ok(operand),
+            None if operand.1 == TypeClass::Enum && matches!(expr, Expr::Value(_)) => return Ok(operand),
             None => return Err(unknown()),
         };
         if target.is_text() {
@@ -144,46 +146,54 @@ impl Translator<'_> {
             });
         }
         let (sql, class) = match operand {
-            (sql, Class::Json) if target.is_number() => (
+            (sql, TypeClass::Json) if target.is_number() => (
                 self.converted(&json_text(&sql), "decimal(65, 30)")?,
-                Class::Decimal,
+                TypeClass::Decimal,
             ),
-            (sql, Class::Json) if target == Class::Boolean => {
+            (sql, TypeClass::Json) if target == TypeClass::Boolean => {
                 (format!("({} = 'true')", json_text(&sql)), target)
             }
-            (sql, Class::Sum) => (sql, Class::Decimal),
+            (sql, TypeClass::Sum) => (sql, TypeClass::Decimal),
             other => other,
         };
-        if class.has_date() && class != target && [class, target].contains(&Class::Instant) {
+        if class.has_date() && class != target && [class, target].contains(&TypeClass::Instant) {
             self.caveats.insert(Caveat::TimeZone);
         }
         let sql = match (class, target, modifiers.as_slice()) {
-            (_, Class::Decimal, [precision @ 1..=65, scale @ 0..=30])
+            (_, TypeClass::Decimal, [precision @ 1..=65, scale @ 0..=30])
                 if scale <= precision && (class.is_number() || class.is_text()) =>
             {
-                if class.is_exact() && self.context != Context::View {
+                if class.is_exact() && self.context != ExpressionContext::View {
                     format!("round({sql}, {scale})")
                 } else {
                     self.converted(&sql, &format!("decimal({precision}, {scale})"))?
                 }
             }
             (_, _, [] | [6]) if class == target => sql,
-            (Class::Boolean, Class::Integer, [])
-            | (Class::Integer, Class::Decimal, [])
-            | (Class::Integer | Class::Decimal, Class::Float, []) => sql,
-            (Class::Timestamp | Class::Instant, Class::Timestamp | Class::Instant, [] | [6]) => sql,
-            (Class::Decimal | Class::Float, Class::Integer, []) => format!("round({sql})"),
-            (Class::Integer, Class::Boolean, []) => format!("({sql} <> 0)"),
-            (Class::Text | Class::SessionText, Class::Integer, []) => self.converted(&sql, "signed")?,
-            (Class::Text | Class::SessionText | Class::Float, Class::Decimal, []) => {
+            (TypeClass::Boolean, TypeClass::Integer, [])
+            | (TypeClass::Integer, TypeClass::Decimal, [])
+            | (TypeClass::Integer | TypeClass::Decimal, TypeClass::Float, []) => sql,
+            (
+                TypeClass::Timestamp | TypeClass::Instant,
+                TypeClass::Timestamp | TypeClass::Instant,
+                [] | [6],
+            ) => sql,
+            (TypeClass::Decimal | TypeClass::Float, TypeClass::Integer, []) => format!("round({sql})"),
+            (TypeClass::Integer, TypeClass::Boolean, []) => format!("({sql} <> 0)"),
+            (TypeClass::Text | TypeClass::SessionText, TypeClass::Integer, []) => {
+                self.converted(&sql, "signed")?
+            }
+            (TypeClass::Text | TypeClass::SessionText | TypeClass::Float, TypeClass::Decimal, []) => {
                 self.converted(&sql, "decimal(65, 30)")?
             }
-            (Class::Timestamp | Class::Instant, Class::Date, []) => format!("date({sql})"),
+            (TypeClass::Timestamp | TypeClass::Instant, TypeClass::Date, []) => format!("date({sql})"),
             // MariaDB has no `time` in generated columns and checks.
-            (Class::Timestamp | Class::Instant, Class::TimeOfDay, []) if self.context != Context::Row => {
+            (TypeClass::Timestamp | TypeClass::Instant, TypeClass::TimeOfDay, [])
+                if self.context != ExpressionContext::Row =>
+            {
                 format!("time({sql})")
             }
-            (Class::Date, Class::Timestamp | Class::Instant, _) => format!("timestamp({sql})"),
+            (TypeClass::Date, TypeClass::Timestamp | TypeClass::Instant, _) => format!("timestamp({sql})"),
             _ => return Err(unknown()),
         };
         Ok((sql, target))

@@ -4,7 +4,7 @@ use super::{Caveat, Operand, Translation, Translator, refuse};
 use crate::{catalog::Attribute, types::TypeKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Class {
+pub(super) enum TypeClass {
     Boolean,
     Integer,
     Decimal,
@@ -28,8 +28,8 @@ pub(super) enum Class {
     Null,
 }
 
-impl Class {
-    pub(super) fn of(column: &Attribute) -> Self {
+impl TypeClass {
+    pub(super) fn of_column(column: &Attribute) -> Self {
         let is_other_type = matches!(column.ty.kind, TypeKind::Text(_))
             && !["text", "varchar", "name"].contains(&column.ty.name.as_str());
         if column.folds || is_other_type {
@@ -80,7 +80,7 @@ impl Class {
     }
 }
 
-pub(super) fn require_equality(class: Class) -> Translation<()> {
+pub(super) fn require_equality(class: TypeClass) -> Translation<()> {
     if class.has_equality() {
         Ok(())
     } else {
@@ -90,28 +90,28 @@ pub(super) fn require_equality(class: Class) -> Translation<()> {
 
 impl Translator<'_> {
     /// The class of a value that is either of these.
-    pub(super) fn common(&mut self, a: Class, b: Class) -> Translation<Class> {
-        let has = |class: Class| a == class || b == class;
+    pub(super) fn common(&mut self, a: TypeClass, b: TypeClass) -> Translation<TypeClass> {
+        let has = |class: TypeClass| a == class || b == class;
         Ok(match (a, b) {
-            (Class::Null, class) | (class, Class::Null) => class,
+            (TypeClass::Null, class) | (class, TypeClass::Null) => class,
             _ if a == b => a,
-            _ if a.is_text() && b.is_text() => Class::Text,
-            _ if has(Class::Sum) && has(Class::Integer) => Class::Integer,
-            _ if a.is_exact() && b.is_exact() => Class::Decimal,
-            _ if a.is_number() && b.is_number() => Class::Float,
-            _ if a.has_date() && b.has_date() && has(Class::Instant) => {
+            _ if a.is_text() && b.is_text() => TypeClass::Text,
+            _ if has(TypeClass::Sum) && has(TypeClass::Integer) => TypeClass::Integer,
+            _ if a.is_exact() && b.is_exact() => TypeClass::Decimal,
+            _ if a.is_number() && b.is_number() => TypeClass::Float,
+            _ if a.has_date() && b.has_date() && has(TypeClass::Instant) => {
                 self.caveats.insert(Caveat::TimeZone);
-                Class::Instant
+                TypeClass::Instant
             }
-            _ if a.has_date() && b.has_date() => Class::Timestamp,
+            _ if a.has_date() && b.has_date() => TypeClass::Timestamp,
             _ => return refuse("a mix of types that the destination converts differently"),
         })
     }
 
     /// Refuses a class whose order differs at the destination.
-    pub(super) fn require_order(&self, class: Class) -> Translation<()> {
+    pub(super) fn require_order(&self, class: TypeClass) -> Translation<()> {
         match class {
-            Class::Enum => refuse("the order of an enum"),
+            TypeClass::Enum => refuse("the order of an enum"),
             _ if class.is_text() && !self.environment.sorts_by_code_point => {
                 refuse("a result that depends on the order of texts in the source's locale")
             }
@@ -122,15 +122,15 @@ impl Translator<'_> {
     /// Gives text of the session's collation that of the columns.
     pub(super) fn collated(&self, (sql, class): Operand) -> Operand {
         match self.environment.collation {
-            Some(collation) if class == Class::SessionText && sql.trim_matches(['(', ')']) != "NULL" => {
-                (format!("({sql} COLLATE {collation})"), Class::Text)
+            Some(collation) if class == TypeClass::SessionText && sql.trim_matches(['(', ')']) != "NULL" => {
+                (format!("({sql} COLLATE {collation})"), TypeClass::Text)
             }
             _ => (sql, class),
         }
     }
 
     /// The left side of a comparison with a value of the class `other`, and the class of both.
-    pub(super) fn compared(&mut self, (sql, class): Operand, other: Class) -> Translation {
+    pub(super) fn compared(&mut self, (sql, class): Operand, other: TypeClass) -> Translation {
         let common = self.common(class, other)?;
         require_equality(common)?;
         Ok(self.collated((sql, common)))

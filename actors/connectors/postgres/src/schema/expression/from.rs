@@ -7,10 +7,10 @@ use sqlparser::ast::{
 };
 
 use super::{
-    Caveat, Class, Source, Translation, Translator,
+    Caveat, FromItem, Translation, Translator, TypeClass,
     class::require_equality,
     functions::qualified,
-    query::{Rows, select_from},
+    query::{TranslatedQuery, select_from},
     refuse,
 };
 
@@ -67,7 +67,7 @@ impl Translator<'_> {
         Ok(sql)
     }
 
-    fn scope(&mut self) -> &mut [Source] {
+    fn scope(&mut self) -> &mut [FromItem] {
         self.scopes.last_mut().map(Vec::as_mut_slice).unwrap_or_default()
     }
 
@@ -113,7 +113,7 @@ impl Translator<'_> {
                 let alias = alias
                     .as_ref()
                     .map_or(name.table, |alias| alias.name.value.clone());
-                (sql, Source { alias, columns })
+                (sql, FromItem { alias, columns })
             }
             TableFactor::Derived {
                 lateral: false,
@@ -124,7 +124,7 @@ impl Translator<'_> {
                 let (sql, columns) = self.uncorrelated(|this| this.query(subquery, &column_names(alias)))?;
                 (
                     format!("({sql})"),
-                    Source {
+                    FromItem {
                         alias: alias.name.value.clone(),
                         columns,
                     },
@@ -156,8 +156,8 @@ impl Translator<'_> {
         translated
     }
 
-    /// Translates a WITH clause, with a space behind it, and makes its tables known.
-    pub(super) fn with(&mut self, with: &With) -> Translation<String> {
+    /// Translates a WITH clause, with a trailing space, and makes its tables known.
+    pub(super) fn with_clause(&mut self, with: &With) -> Translation<String> {
         // MariaDB does not find the outer tables from there.
         if !self.common_tables.is_empty() {
             return refuse("WITH within WITH");
@@ -177,7 +177,7 @@ impl Translator<'_> {
             }
             let (sql, columns) = rows?;
             definitions.push(format!("{} AS ({sql})", quote_identifier(alias)));
-            self.common_tables.push(Source {
+            self.common_tables.push(FromItem {
                 alias: alias.clone(),
                 columns,
             });
@@ -189,7 +189,7 @@ impl Translator<'_> {
         ))
     }
 
-    fn recursion(&mut self, alias: &str, body: &SetExpr, names: &[String]) -> Translation<Rows> {
+    fn recursion(&mut self, alias: &str, body: &SetExpr, names: &[String]) -> Translation<TranslatedQuery> {
         let SetExpr::SetOperation {
             left,
             op: SetOperator::Union,
@@ -207,20 +207,24 @@ impl Translator<'_> {
         for column in &mut columns {
             let name = quote_identifier(&column.name);
             let operand = match column.class {
-                Class::Integer | Class::Sum => (format!("cast({name} AS decimal(40, 0))"), column.class),
-                Class::Decimal => (format!("cast({name} AS decimal(65, 30))"), column.class),
-                Class::Float => (format!("1e0 * {name}"), column.class),
-                Class::Timestamp | Class::Instant => (format!("cast({name} AS datetime(6))"), column.class),
-                Class::Text | Class::SessionText | Class::Uuid | Class::Enum => {
-                    (format!("cast({name} AS char(4000))"), Class::SessionText)
+                TypeClass::Integer | TypeClass::Sum => {
+                    (format!("cast({name} AS decimal(40, 0))"), column.class)
                 }
-                Class::Boolean | Class::Date => (name.clone(), column.class),
+                TypeClass::Decimal => (format!("cast({name} AS decimal(65, 30))"), column.class),
+                TypeClass::Float => (format!("1e0 * {name}"), column.class),
+                TypeClass::Timestamp | TypeClass::Instant => {
+                    (format!("cast({name} AS datetime(6))"), column.class)
+                }
+                TypeClass::Text | TypeClass::SessionText | TypeClass::Uuid | TypeClass::Enum => {
+                    (format!("cast({name} AS char(4000))"), TypeClass::SessionText)
+                }
+                TypeClass::Boolean | TypeClass::Date => (name.clone(), column.class),
                 _ => return refuse("a recursive query with a column of this type"),
             };
             widened.push(format!("{} AS {name}", self.collated(operand).0));
             column.not_null = false;
         }
-        self.common_tables.push(Source {
+        self.common_tables.push(FromItem {
             alias: alias.to_owned(),
             columns: columns.clone(),
         });

@@ -5,7 +5,7 @@ use sqlparser::ast::{
     Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart,
 };
 
-use super::{Caveat, Class, Context, Operand, Translation, Translator, casts, refuse, string};
+use super::{Caveat, ExpressionContext, Operand, Translation, Translator, TypeClass, casts, refuse, string};
 use crate::schema::tokens::literal;
 
 /// A name with its schema, which is empty for what is built in and for common table expressions.
@@ -69,16 +69,20 @@ impl Translator<'_> {
                 | "statement_timestamp"
                 | "clock_timestamp",
                 _,
-            ) => self.clock(Class::Instant),
-            ("localtimestamp", _) => self.clock(Class::Timestamp),
-            ("current_date", _) => self.clock(Class::Date),
+            ) => self.clock(TypeClass::Instant),
+            ("localtimestamp", _) => self.clock(TypeClass::Timestamp),
+            ("current_date", _) => self.clock(TypeClass::Date),
             // One made of `random_bytes` would be of version 4, but OceanBase computes that once for all rows of a statement.
-            ("gen_random_uuid", []) if self.context != Context::Row => Ok(("uuid()".to_owned(), Class::Uuid)),
-            ("random", []) if self.context != Context::Row => Ok(("rand()".to_owned(), Class::Float)),
+            ("gen_random_uuid", []) if self.context != ExpressionContext::Row => {
+                Ok(("uuid()".to_owned(), TypeClass::Uuid))
+            }
+            ("random", []) if self.context != ExpressionContext::Row => {
+                Ok(("rand()".to_owned(), TypeClass::Float))
+            }
             ("timezone", [zone, time]) => self.at_time_zone(time, zone),
             ("date_part", [field, time]) => {
                 let (sql, _) = self.extract(&literal(field).unwrap_or_default(), time)?;
-                Ok((sql, Class::Float))
+                Ok((sql, TypeClass::Float))
             }
             ("date_trunc", [field, time]) => self.truncate(field, time),
             ("to_char", [time, format]) => self.format_time(time, format),
@@ -96,10 +100,10 @@ impl Translator<'_> {
                 ))
             }
             ("least" | "greatest", _) => self.extreme(name, arguments),
-            ("concat", [_, ..]) => self.joined(("''".to_owned(), Class::SessionText), arguments),
+            ("concat", [_, ..]) => self.concatenation(("''".to_owned(), TypeClass::SessionText), arguments),
             ("concat_ws", [separator, rest @ ..]) if !rest.is_empty() => {
                 let separator = self.expression(separator)?;
-                self.joined(separator, rest)
+                self.concatenation(separator, rest)
             }
             _ => {
                 let mut operands = Vec::new();
@@ -137,11 +141,11 @@ impl Translator<'_> {
     }
 
     /// `concat` and `concat_ws`, which skip NULL.
-    fn joined(&mut self, (mut sql, mut class): Operand, arguments: &[&Expr]) -> Translation {
+    fn concatenation(&mut self, (mut sql, mut class): Operand, arguments: &[&Expr]) -> Translation {
         for argument in arguments {
             let operand = self.expression(argument)?;
             // They print booleans as t and f.
-            if operand.1 == Class::Boolean {
+            if operand.1 == TypeClass::Boolean {
                 return refuse("a boolean in concat");
             }
             let (text, of) = casts::text(operand)?;
@@ -160,15 +164,15 @@ impl Translator<'_> {
                 format!("{name}({text})")
             }
             ("length" | "char_length" | "character_length", []) => {
-                return Some((format!("char_length({text})"), Class::Integer));
+                return Some((format!("char_length({text})"), TypeClass::Integer));
             }
             ("strpos", [(part, _)]) => {
                 return Some((
                     format!("locate({part}, {})", self.collated(first.clone()).0),
-                    Class::Integer,
+                    TypeClass::Integer,
                 ));
             }
-            ("md5", []) => return Some((format!("md5({text})"), Class::SessionText)),
+            ("md5", []) => return Some((format!("md5({text})"), TypeClass::SessionText)),
             ("btrim", []) => format!("trim({text})"),
             ("ltrim" | "rtrim" | "reverse", []) => format!("{name}({text})"),
             // PostgreSQL removes any of the characters, the destination their sequence.
@@ -183,21 +187,21 @@ impl Translator<'_> {
             }
             ("replace", [(from, _), (to, _)]) => format!("replace({text}, {from}, {to})"),
             // Other positions and lengths count differently.
-            ("left" | "right", [(length, Class::Integer)]) if is_at_least(arguments[1], 0) => {
+            ("left" | "right", [(length, TypeClass::Integer)]) if is_at_least(arguments[1], 0) => {
                 format!("{name}({text}, {length})")
             }
-            ("substr" | "substring", [(start, Class::Integer)]) if is_at_least(arguments[1], 1) => {
+            ("substr" | "substring", [(start, TypeClass::Integer)]) if is_at_least(arguments[1], 1) => {
                 format!("substr({text}, {start})")
             }
-            ("substr" | "substring", [(start, Class::Integer)]) => {
+            ("substr" | "substring", [(start, TypeClass::Integer)]) => {
                 format!("substr({text}, greatest({start}, 1))")
             }
-            ("substr" | "substring", [(start, Class::Integer), (length, Class::Integer)])
+            ("substr" | "substring", [(start, TypeClass::Integer), (length, TypeClass::Integer)])
                 if is_at_least(arguments[1], 1) =>
             {
                 format!("substr({text}, {start}, {length})")
             }
-            ("lpad" | "rpad", [(length, Class::Integer), (fill, _)])
+            ("lpad" | "rpad", [(length, TypeClass::Integer), (fill, _)])
                 if is_at_least(arguments[1], 1)
                     && literal(arguments[2]).is_some_and(|fill| !fill.is_empty()) =>
             {
@@ -223,34 +227,44 @@ impl Translator<'_> {
                 (format!("{name}({sql})"), *class)
             }
             // Floats round to the even neighbour, exact numbers away from zero.
-            ("round", [(sql, Class::Float)]) => (format!("round(1e0 * {sql})"), Class::Float),
-            ("round", [(sql, Class::Decimal | Class::Sum)]) => (format!("round({sql})"), Class::Decimal),
-            ("round", [(sql, Class::Decimal | Class::Sum), (digits, Class::Integer)]) => {
-                (format!("round({sql}, {digits})"), Class::Decimal)
+            ("round", [(sql, TypeClass::Float)]) => (format!("round(1e0 * {sql})"), TypeClass::Float),
+            ("round", [(sql, TypeClass::Decimal | TypeClass::Sum)]) => {
+                (format!("round({sql})"), TypeClass::Decimal)
             }
+            (
+                "round",
+                [
+                    (sql, TypeClass::Decimal | TypeClass::Sum),
+                    (digits, TypeClass::Integer),
+                ],
+            ) => (format!("round({sql}, {digits})"), TypeClass::Decimal),
             ("trunc", [(sql, class)]) if class.is_number() => (format!("truncate({sql}, 0)"), *class),
-            ("trunc", [(sql, Class::Decimal), (digits, Class::Integer)]) => {
-                (format!("truncate({sql}, {digits})"), Class::Decimal)
+            ("trunc", [(sql, TypeClass::Decimal), (digits, TypeClass::Integer)]) => {
+                (format!("truncate({sql}, {digits})"), TypeClass::Decimal)
             }
             ("mod", [(a, class), (b, _)]) if class.is_exact() => (format!("mod({a}, {b})"), *class),
-            ("sqrt", [(sql, Class::Float)]) => (format!("sqrt({sql})"), Class::Float),
-            ("length" | "octet_length", [(sql, Class::Bytes)]) => (format!("length({sql})"), Class::Integer),
+            ("sqrt", [(sql, TypeClass::Float)]) => (format!("sqrt({sql})"), TypeClass::Float),
+            ("length" | "octet_length", [(sql, TypeClass::Bytes)]) => {
+                (format!("length({sql})"), TypeClass::Integer)
+            }
             ("date", [(sql, class)]) if class.has_date() => {
-                if *class == Class::Instant {
+                if *class == TypeClass::Instant {
                     self.caveats.insert(Caveat::TimeZone);
                 }
-                (format!("date({sql})"), Class::Date)
+                (format!("date({sql})"), TypeClass::Date)
             }
-            ("jsonb_typeof", [(sql, Class::Json)]) => {
+            ("jsonb_typeof", [(sql, TypeClass::Json)]) => {
                 let names = "WHEN 'OBJECT' THEN 'object' WHEN 'ARRAY' THEN 'array' WHEN 'STRING' THEN 'string' WHEN 'BOOLEAN' THEN 'boolean' WHEN 'NULL' THEN 'null'";
                 (
                     format!("(CASE json_type({sql}) {names} ELSE if({sql} IS NULL, NULL, 'number') END)"),
-                    Class::SessionText,
+                    TypeClass::SessionText,
                 )
             }
-            ("jsonb_array_length", [(sql, Class::Json)]) => (format!("json_length({sql})"), Class::Integer),
-            ("jsonb_build_object", []) => ("'{}'".to_owned(), Class::Json),
-            ("jsonb_build_array", []) => ("'[]'".to_owned(), Class::Json),
+            ("jsonb_array_length", [(sql, TypeClass::Json)]) => {
+                (format!("json_length({sql})"), TypeClass::Integer)
+            }
+            ("jsonb_build_object", []) => ("'{}'".to_owned(), TypeClass::Json),
+            ("jsonb_build_array", []) => ("'[]'".to_owned(), TypeClass::Json),
             ("num_nonnulls" | "num_nulls", [_, ..]) => {
                 let test = if name == "num_nulls" {
                     "IS NULL"
@@ -261,7 +275,7 @@ impl Translator<'_> {
                     .iter()
                     .map(|(sql, _)| format!("({sql} {test})"))
                     .collect();
-                (format!("({})", terms.join(" + ")), Class::Integer)
+                (format!("({})", terms.join(" + ")), TypeClass::Integer)
             }
             _ => return None,
         })

@@ -2,18 +2,18 @@
 
 use sqlparser::ast::{BinaryOperator, Expr, Value};
 
-use super::{Class, Translator, casts::type_name, functions::arguments, operators::elements};
+use super::{Translator, TypeClass, casts::type_name, functions::arguments, operators::elements};
 
-fn is_string(class: Class) -> bool {
-    class.is_text() || matches!(class, Class::Uuid | Class::Enum)
+fn is_string(class: TypeClass) -> bool {
+    class.is_text() || matches!(class, TypeClass::Uuid | TypeClass::Enum)
 }
 
-fn is_ordered(class: Class) -> bool {
+fn is_ordered(class: TypeClass) -> bool {
     class.is_number() || class.has_date()
 }
 
-fn is_comparable(class: Class) -> bool {
-    is_string(class) || is_ordered(class) || class == Class::Boolean
+fn is_comparable(class: TypeClass) -> bool {
+    is_string(class) || is_ordered(class) || class == TypeClass::Boolean
 }
 
 impl Translator<'_> {
@@ -23,7 +23,7 @@ impl Translator<'_> {
             Expr::Identifier(_) | Expr::Value(_) => true,
             Expr::Nested(inner) | Expr::IsNull(inner) | Expr::IsNotNull(inner) => self.is_of_level_7(inner),
             Expr::UnaryOp { expr, .. } => {
-                self.is_operand(expr, |class| class.is_exact() || class == Class::Boolean)
+                self.is_operand(expr, |class| class.is_exact() || class == TypeClass::Boolean)
             }
             Expr::Cast {
                 expr: inner,
@@ -38,13 +38,13 @@ impl Translator<'_> {
                     }
                     _ if !modifiers.is_empty() => false,
                     (_, "text" | "character varying") => self.is_operand(inner, is_string),
-                    (_, "numeric") => self.is_operand(inner, Class::is_exact),
-                    (_, "double precision") => self.is_operand(inner, Class::is_number),
+                    (_, "numeric") => self.is_operand(inner, TypeClass::is_exact),
+                    (_, "double precision") => self.is_operand(inner, TypeClass::is_number),
                     _ => false,
                 }
             }
             Expr::BinaryOp { left, op, right } => {
-                let accepts: fn(Class) -> bool = match op {
+                let accepts: fn(TypeClass) -> bool = match op {
                     // Long chains of these are not translated again at each level.
                     BinaryOperator::And | BinaryOperator::Or => {
                         return self.is_of_level_7(left) && self.is_of_level_7(right);
@@ -54,7 +54,7 @@ impl Translator<'_> {
                         is_ordered
                     }
                     BinaryOperator::Plus | BinaryOperator::Minus | BinaryOperator::Multiply => {
-                        Class::is_exact
+                        TypeClass::is_exact
                     }
                     BinaryOperator::StringConcat
                     | BinaryOperator::PGLikeMatch
@@ -81,10 +81,10 @@ impl Translator<'_> {
             Expr::Function(function) => {
                 let list = arguments(function).unwrap_or_default();
                 let name = function.name.to_string();
-                let accepts: fn(Class) -> bool = match (name.trim_matches('"'), list.len()) {
+                let accepts: fn(TypeClass) -> bool = match (name.trim_matches('"'), list.len()) {
                     ("COALESCE", _) => is_comparable,
                     ("lower" | "upper" | "length" | "char_length" | "btrim", 1) => is_string,
-                    ("abs", 1) => Class::is_exact,
+                    ("abs", 1) => TypeClass::is_exact,
                     _ => return false,
                 };
                 list.into_iter()
@@ -94,7 +94,7 @@ impl Translator<'_> {
         }
     }
 
-    fn is_operand(&mut self, expr: &Expr, accepts: fn(Class) -> bool) -> bool {
+    fn is_operand(&mut self, expr: &Expr, accepts: fn(TypeClass) -> bool) -> bool {
         self.is_of_level_7(expr) && self.expression(expr).is_ok_and(|(_, class)| accepts(class))
     }
 }

@@ -21,12 +21,12 @@ use oms_core::TableName;
 use oms_sql::quote_identifier;
 use sqlparser::ast::{Expr, NamedWindowDefinition};
 
-use self::class::Class;
+use self::class::TypeClass;
 use super::tokens;
 use crate::{catalog::Attribute, types::TypeKind};
 
 /// SQL for the destination, and the class of its value.
-type Operand = (String, Class);
+type Operand = (String, TypeClass);
 /// An error names the construct that is refused.
 type Translation<T = Operand> = Result<T, String>;
 
@@ -41,7 +41,7 @@ fn string(text: &str) -> String {
 #[derive(Clone, Debug)]
 struct ReadableColumn {
     name: String,
-    class: Class,
+    class: TypeClass,
     not_null: bool,
 }
 
@@ -50,10 +50,10 @@ struct ReadableColumn {
 pub(super) struct ExpressionColumns(Vec<ReadableColumn>);
 
 impl ExpressionColumns {
-    pub(super) fn of<'c>(columns: impl Iterator<Item = &'c Attribute>) -> Self {
+    pub(super) fn from_attributes<'c>(columns: impl Iterator<Item = &'c Attribute>) -> Self {
         let readable = |column: &Attribute| ReadableColumn {
             name: column.name.clone(),
-            class: Class::of(column),
+            class: TypeClass::of_column(column),
             not_null: column.not_null,
         };
         Self(columns.map(readable).collect())
@@ -88,7 +88,7 @@ impl Caveat {
     }
 }
 
-/// What the translation of a view needs to know of both databases.
+/// The facts about both databases that the translation of a view needs.
 #[derive(Default)]
 pub(super) struct ViewEnvironment {
     /// The tables and views that it may read.
@@ -109,7 +109,7 @@ pub(super) struct TranslatedView {
 
 /// Where an expression stands.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Context {
+enum ExpressionContext {
     /// A check, index or generated column, which must not read the clock.
     Row,
     /// A default, in which OceanBase refuses CAST.
@@ -121,17 +121,17 @@ enum Context {
 
 /// A table, view or subquery under its alias, which is empty for the table of a row expression.
 #[derive(Clone)]
-struct Source {
+struct FromItem {
     alias: String,
     columns: Vec<ReadableColumn>,
 }
 
 struct Translator<'a> {
-    context: Context,
+    context: ExpressionContext,
     environment: &'a ViewEnvironment,
     /// The FROM clauses of the enclosing queries, the innermost last.
-    scopes: Vec<Vec<Source>>,
-    common_tables: Vec<Source>,
+    scopes: Vec<Vec<FromItem>>,
+    common_tables: Vec<FromItem>,
     windows: Vec<NamedWindowDefinition>,
     /// The column that VALUE stands for in a domain's check.
     value: Option<&'a str>,
@@ -139,7 +139,7 @@ struct Translator<'a> {
 }
 
 impl<'a> Translator<'a> {
-    fn new(context: Context, environment: &'a ViewEnvironment) -> Self {
+    fn new(context: ExpressionContext, environment: &'a ViewEnvironment) -> Self {
         Self {
             context,
             environment,
@@ -151,9 +151,13 @@ impl<'a> Translator<'a> {
         }
     }
 
-    fn over_row(context: Context, environment: &'a ViewEnvironment, columns: &ExpressionColumns) -> Self {
+    fn over_row(
+        context: ExpressionContext,
+        environment: &'a ViewEnvironment,
+        columns: &ExpressionColumns,
+    ) -> Self {
         let mut translator = Self::new(context, environment);
-        translator.scopes.push(vec![Source {
+        translator.scopes.push(vec![FromItem {
             alias: String::new(),
             columns: columns.0.clone(),
         }]);
@@ -163,7 +167,7 @@ impl<'a> Translator<'a> {
 
 fn translate(
     text: &str,
-    context: Context,
+    context: ExpressionContext,
     columns: &ExpressionColumns,
     value: Option<&str>,
 ) -> Translation<(Operand, BTreeSet<Caveat>)> {
@@ -182,7 +186,7 @@ fn of_row(
     columns: &ExpressionColumns,
     value: Option<&str>,
 ) -> Option<(Operand, BTreeSet<Caveat>)> {
-    translate(text, Context::Row, columns, value)
+    translate(text, ExpressionContext::Row, columns, value)
         .ok()
         .filter(|(_, caveats)| !caveats.contains(&Caveat::TimeZone))
 }
@@ -193,12 +197,12 @@ pub(super) fn condition(text: &str, columns: &ExpressionColumns, value: Option<&
     // MySQL wants a comparison, which a column, a constant or a choice among them is not.
     let is_value = tokens::with_expression(text, |expr| {
         Ok(matches!(
-            tokens::bare(expr),
+            tokens::without_parentheses(expr),
             Expr::Identifier(_) | Expr::Value(_) | Expr::Function(_) | Expr::Case { .. }
         ))
     })
     .ok()?;
-    (class == Class::Boolean).then(|| if is_value { format!("({sql} <> 0)") } else { sql })
+    (class == TypeClass::Boolean).then(|| if is_value { format!("({sql} <> 0)") } else { sql })
 }
 
 /// A part of an index.
@@ -233,10 +237,10 @@ pub(super) fn generated(text: &str, column: &Attribute, columns: &ExpressionColu
             | TypeKind::Timestamp(0..=5)
             | TypeKind::TimestampTz(0..=5)
     );
-    if !is_usable || is_inexact_type || operand.1 == Class::Float {
+    if !is_usable || is_inexact_type || operand.1 == TypeClass::Float {
         return None;
     }
-    casts::assigned(operand, &column.ty.kind, Class::of(column))
+    casts::assigned(operand, &column.ty.kind, TypeClass::of_column(column))
 }
 
 /// The expression of a generated column in a project of feature level 7 or before. Its tables have the columns whose expressions
@@ -247,9 +251,9 @@ pub(super) fn generated_before_level_8(
     columns: &ExpressionColumns,
 ) -> Option<String> {
     let ((sql, class), _) = of_row(text, columns, None)?;
-    let target = Class::of(column);
+    let target = TypeClass::of_column(column);
     let is_same = match target {
-        Class::Boolean | Class::Uuid | Class::Enum => class == target,
+        TypeClass::Boolean | TypeClass::Uuid | TypeClass::Enum => class == target,
         _ => (class.is_exact() && target.is_exact()) || (class.is_text() && target.is_text()),
     };
     (is_same && is_of_level_7(text, columns)).then_some(sql)
@@ -258,7 +262,7 @@ pub(super) fn generated_before_level_8(
 fn is_of_level_7(text: &str, columns: &ExpressionColumns) -> bool {
     tokens::with_expression(text, |expr| {
         let environment = ViewEnvironment::default();
-        let mut translator = Translator::over_row(Context::Row, &environment, columns);
+        let mut translator = Translator::over_row(ExpressionContext::Row, &environment, columns);
         Ok(translator.is_of_level_7(expr))
     })
     .unwrap_or(false)
@@ -266,11 +270,18 @@ fn is_of_level_7(text: &str, columns: &ExpressionColumns) -> bool {
 
 /// A default that is computed, for a column of this kind.
 pub(super) fn default(text: &str, kind: &TypeKind) -> Option<String> {
-    let (none, target) = (ExpressionColumns::default(), Class::of_kind(kind));
-    let (mut operand, caveats) = translate(text, Context::Default, &none, None).ok()?;
-    let is_local = operand.1 == Class::Instant || caveats.contains(&Caveat::TimeZone);
-    if is_local && matches!(target, Class::Date | Class::Timestamp | Class::TimeOfDay) {
-        operand = translate(text, Context::LocalDefault, &none, None).ok()?.0;
+    let (none, target) = (ExpressionColumns::default(), TypeClass::of_kind(kind));
+    let (mut operand, caveats) = translate(text, ExpressionContext::Default, &none, None).ok()?;
+    let is_local = operand.1 == TypeClass::Instant || caveats.contains(&Caveat::TimeZone);
+    if is_local
+        && matches!(
+            target,
+            TypeClass::Date | TypeClass::Timestamp | TypeClass::TimeOfDay
+        )
+    {
+        operand = translate(text, ExpressionContext::LocalDefault, &none, None)
+            .ok()?
+            .0;
     }
     // The caller reports the version of a UUID by this text.
     casts::assigned(operand, kind, target).map(|sql| {
@@ -289,7 +300,7 @@ pub(super) fn view(
     environment: &ViewEnvironment,
 ) -> Result<TranslatedView, String> {
     tokens::with_query(text, |query| {
-        let mut translator = Translator::new(Context::View, environment);
+        let mut translator = Translator::new(ExpressionContext::View, environment);
         let (query, columns) = translator.query(query, names)?;
         Ok(TranslatedView {
             query,

@@ -4,9 +4,10 @@ use oms_sql::quote_identifier;
 use sqlparser::ast::{BinaryOperator, CaseWhen, Expr, InTarget, Query, TrimWhereField, UnaryOperator, Value};
 
 use super::{
-    Caveat, Class, Context, Operand, ReadableColumn, Translation, Translator, casts, pattern, refuse, string,
+    Caveat, ExpressionContext, Operand, ReadableColumn, Translation, Translator, TypeClass, casts, pattern,
+    refuse, string,
 };
-use crate::schema::tokens::{bare, literal};
+use crate::schema::tokens::{literal, without_parentheses};
 
 /// The beginning of a construct, to name it in a refusal.
 fn excerpt(expr: &Expr) -> String {
@@ -30,7 +31,7 @@ fn is_comparison(op: &BinaryOperator) -> bool {
 
 /// The elements of `ARRAY[…]`, also under a cast to `text[]`.
 pub(super) fn elements(expr: &Expr) -> Option<&[Expr]> {
-    match bare(expr) {
+    match without_parentheses(expr) {
         Expr::Array(array) if !array.elem.is_empty() => Some(array.elem.as_slice()),
         Expr::Cast { expr, data_type, .. }
             if ["text[]", "character varying[]"].contains(&casts::type_name(data_type).0.as_str()) =>
@@ -44,9 +45,9 @@ pub(super) fn elements(expr: &Expr) -> Option<&[Expr]> {
 impl Translator<'_> {
     pub(super) fn expression(&mut self, expr: &Expr) -> Translation {
         // Some translations repeat an operand, so nested ones grow exponentially.
-        const MOST_BYTES: usize = 1 << 18;
+        const MAX_EXPRESSION_BYTES: usize = 1 << 18;
         let (sql, class) = self.construct(expr)?;
-        if sql.len() > MOST_BYTES {
+        if sql.len() > MAX_EXPRESSION_BYTES {
             refuse("its length or depth")
         } else {
             Ok((sql, class))
@@ -63,17 +64,19 @@ impl Translator<'_> {
             }
             Expr::Value(value) => match &value.value {
                 Value::Number(digits, _) if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                    Ok((digits.clone(), Class::Integer))
+                    Ok((digits.clone(), TypeClass::Integer))
                 }
-                Value::Number(digits, _) => Ok((digits.clone(), Class::Decimal)),
-                Value::SingleQuotedString(text) => Ok((string(text), Class::SessionText)),
-                Value::Boolean(truth) => Ok((truth.to_string(), Class::Boolean)),
-                Value::Null => Ok(("NULL".to_owned(), Class::Null)),
+                Value::Number(digits, _) => Ok((digits.clone(), TypeClass::Decimal)),
+                Value::SingleQuotedString(text) => Ok((string(text), TypeClass::SessionText)),
+                Value::Boolean(truth) => Ok((truth.to_string(), TypeClass::Boolean)),
+                Value::Null => Ok(("NULL".to_owned(), TypeClass::Null)),
                 _ => Err(excerpt(expr)),
             },
             Expr::Cast { expr, data_type, .. } => self.cast(expr, data_type),
             Expr::UnaryOp { op, expr: inner } => match (op, self.expression(inner)?) {
-                (UnaryOperator::Not, (sql, Class::Boolean)) => Ok((format!("NOT {sql}"), Class::Boolean)),
+                (UnaryOperator::Not, (sql, TypeClass::Boolean)) => {
+                    Ok((format!("NOT {sql}"), TypeClass::Boolean))
+                }
                 (UnaryOperator::Minus, (sql, class)) if class.is_number() => Ok((format!("- {sql}"), class)),
                 _ => Err(excerpt(expr)),
             },
@@ -87,7 +90,7 @@ impl Translator<'_> {
             Expr::IsDistinctFrom(left, right) => {
                 let (left, (right, class)) = (self.expression(left)?, self.expression(right)?);
                 let (left, _) = self.compared(left, class)?;
-                Ok((format!("NOT ({left} <=> {right})"), Class::Boolean))
+                Ok((format!("NOT ({left} <=> {right})"), TypeClass::Boolean))
             }
             Expr::AnyOp {
                 left,
@@ -110,7 +113,7 @@ impl Translator<'_> {
                 let (sql, _) = self.query(subquery, &[])?;
                 Ok((
                     format!("{}EXISTS ({sql})", if *negated { "NOT " } else { "" }),
-                    Class::Boolean,
+                    TypeClass::Boolean,
                 ))
             }
             Expr::Subquery(query) => {
@@ -199,8 +202,8 @@ impl Translator<'_> {
     }
 
     /// The operands with the class that they have in common.
-    pub(super) fn list(&mut self, items: &[&Expr]) -> Translation<(Vec<String>, Class)> {
-        let (mut list, mut common) = (Vec::new(), Class::Null);
+    pub(super) fn list(&mut self, items: &[&Expr]) -> Translation<(Vec<String>, TypeClass)> {
+        let (mut list, mut common) = (Vec::new(), TypeClass::Null);
         for item in items {
             let (sql, class) = self.expression(item)?;
             common = self.common(common, class)?;
@@ -210,7 +213,7 @@ impl Translator<'_> {
     }
 
     fn test(&mut self, expr: &Expr, test: &str) -> Translation {
-        Ok((format!("{} {test}", self.expression(expr)?.0), Class::Boolean))
+        Ok((format!("{} {test}", self.expression(expr)?.0), TypeClass::Boolean))
     }
 
     fn binary(&mut self, left: &Expr, op: &BinaryOperator, right: &Expr) -> Translation {
@@ -236,7 +239,7 @@ impl Translator<'_> {
             if !matches!(op, BinaryOperator::Eq | BinaryOperator::NotEq) {
                 self.require_order(class)?;
             }
-            return Ok((format!("{left} {op} {}", right.0), Class::Boolean));
+            return Ok((format!("{left} {op} {}", right.0), TypeClass::Boolean));
         }
         let are_texts = left.1.is_text() && right.1.is_text();
         match op {
@@ -254,7 +257,7 @@ impl Translator<'_> {
                     "NOT "
                 };
                 let (left, _) = self.compared(left, right.1)?;
-                Ok((format!("{left} {not}LIKE {}", right.0), Class::Boolean))
+                Ok((format!("{left} {not}LIKE {}", right.0), TypeClass::Boolean))
             }
             BinaryOperator::PGILikeMatch | BinaryOperator::PGNotILikeMatch if are_texts => {
                 let not = if matches!(op, BinaryOperator::PGILikeMatch) {
@@ -266,7 +269,7 @@ impl Translator<'_> {
                 self.caveats.insert(Caveat::LetterCase);
                 Ok((
                     format!("lower({left}) {not}LIKE lower({})", right.0),
-                    Class::Boolean,
+                    TypeClass::Boolean,
                 ))
             }
             _ => self.arithmetic(left, op, right),
@@ -276,11 +279,11 @@ impl Translator<'_> {
     fn arithmetic(&mut self, (left, a): Operand, op: &BinaryOperator, (right, b): Operand) -> Translation {
         let unknown = || format!("the operator {op} for these types");
         let class = match (a, op, b) {
-            (Class::Date, BinaryOperator::Minus, Class::Date) => {
-                return Ok((format!("datediff({left}, {right})"), Class::Integer));
+            (TypeClass::Date, BinaryOperator::Minus, TypeClass::Date) => {
+                return Ok((format!("datediff({left}, {right})"), TypeClass::Integer));
             }
-            (Class::Date, BinaryOperator::Plus | BinaryOperator::Minus, Class::Integer) => {
-                return Ok((format!("{left} {op} INTERVAL {right} DAY"), Class::Date));
+            (TypeClass::Date, BinaryOperator::Plus | BinaryOperator::Minus, TypeClass::Integer) => {
+                return Ok((format!("{left} {op} INTERVAL {right} DAY"), TypeClass::Date));
             }
             _ if a.is_number() && b.is_number() => self.common(a, b)?,
             _ => return Err(unknown()),
@@ -292,16 +295,16 @@ impl Translator<'_> {
                 | BinaryOperator::Minus
                 | BinaryOperator::Multiply
                 | BinaryOperator::Divide,
-                Class::Float,
+                TypeClass::Float,
             ) => {
                 format!("1e0 * {left} {op} {right}")
             }
             (BinaryOperator::Plus | BinaryOperator::Minus | BinaryOperator::Multiply, _) => {
                 format!("{left} {op} {right}")
             }
-            (BinaryOperator::Divide, Class::Integer) => format!("{left} DIV {right}"),
-            (BinaryOperator::Divide, Class::Decimal) => format!("{} / {right}", self.dividend(&left)?),
-            (BinaryOperator::Modulo, Class::Integer | Class::Decimal | Class::Sum) => {
+            (BinaryOperator::Divide, TypeClass::Integer) => format!("{left} DIV {right}"),
+            (BinaryOperator::Divide, TypeClass::Decimal) => format!("{} / {right}", self.dividend(&left)?),
+            (BinaryOperator::Modulo, TypeClass::Integer | TypeClass::Decimal | TypeClass::Sum) => {
                 format!("mod({left}, {right})")
             }
             _ => return Err(unknown()),
@@ -318,8 +321,10 @@ impl Translator<'_> {
     /// CAST, where every destination accepts it.
     pub(super) fn converted(&self, sql: &str, ty: &str) -> Translation<String> {
         match self.context {
-            Context::Row | Context::View => Ok(format!("cast({sql} AS {ty})")),
-            Context::Default | Context::LocalDefault => refuse("a conversion in a default"),
+            ExpressionContext::Row | ExpressionContext::View => Ok(format!("cast({sql} AS {ty})")),
+            ExpressionContext::Default | ExpressionContext::LocalDefault => {
+                refuse("a conversion in a default")
+            }
         }
     }
 
@@ -338,7 +343,7 @@ impl Translator<'_> {
         }
         terms.push(left);
         terms.reverse();
-        Ok((self.list(&terms)?.0.join(&format!(" {op} ")), Class::Boolean))
+        Ok((self.list(&terms)?.0.join(&format!(" {op} ")), TypeClass::Boolean))
     }
 
     /// `->` and `->>` with a constant key. Indexes differ: the destination takes any value for an array of one element.
@@ -348,7 +353,7 @@ impl Translator<'_> {
             |key: &String| !key.is_empty() && !key.contains(|c: char| c.is_control() || "\"\\*".contains(c));
         let Some(key) = literal(right)
             .filter(is_plain)
-            .filter(|_| class == Class::Json && key_class.is_text())
+            .filter(|_| class == TypeClass::Json && key_class.is_text())
         else {
             return Err(format!(
                 "the operator {op} on other than jsonb and a constant key"
@@ -356,8 +361,8 @@ impl Translator<'_> {
         };
         let member = format!("json_extract({document}, {})", string(&format!("$.\"{key}\"")));
         Ok(match op {
-            BinaryOperator::Arrow => (member, Class::Json),
-            _ => (casts::json_text(&member), Class::SessionText),
+            BinaryOperator::Arrow => (member, TypeClass::Json),
+            _ => (casts::json_text(&member), TypeClass::SessionText),
         })
     }
 
@@ -384,7 +389,7 @@ impl Translator<'_> {
         };
         Ok((
             format!("{sql} {not}REGEXP {}", string(&format!("{flags}{pattern}"))),
-            Class::Boolean,
+            TypeClass::Boolean,
         ))
     }
 
@@ -401,13 +406,13 @@ impl Translator<'_> {
             (BinaryOperator::NotEq, "ALL") => "NOT IN".to_owned(),
             _ => format!("{op} {quantifier}"),
         };
-        match (bare(right), elements(right)) {
+        match (without_parentheses(right), elements(right)) {
             (Expr::Subquery(query), _) if is_comparison(op) => self.among_rows(left, &word, query),
             (_, Some(items)) if word.ends_with("IN") => {
                 let left = self.expression(left)?;
                 let (list, class) = self.list(&items.iter().collect::<Vec<_>>())?;
                 let (left, _) = self.compared(left, class)?;
-                Ok((format!("{left} {word} ({})", list.join(", ")), Class::Boolean))
+                Ok((format!("{left} {word} ({})", list.join(", ")), TypeClass::Boolean))
             }
             _ => Err(format!("{op} {quantifier} of an array")),
         }
@@ -417,7 +422,7 @@ impl Translator<'_> {
         let left = self.expression(left)?;
         // The destination has no LIMIT directly in such a subquery.
         let (sql, columns) = if query.limit_clause.is_some() || query.fetch.is_some() {
-            self.enclosed(query, &[])?
+            self.as_derived_table(query, &[])?
         } else {
             self.query(query, &[])?
         };
@@ -425,7 +430,7 @@ impl Translator<'_> {
         if !word.ends_with("IN") {
             self.require_order(class)?;
         }
-        Ok((format!("{left} {word} ({sql})"), Class::Boolean))
+        Ok((format!("{left} {word} ({sql})"), TypeClass::Boolean))
     }
 
     fn case(
@@ -434,7 +439,7 @@ impl Translator<'_> {
         branches: &[CaseWhen],
         otherwise: Option<&Expr>,
     ) -> Translation {
-        let (mut sql, mut class) = ("CASE".to_owned(), Class::Null);
+        let (mut sql, mut class) = ("CASE".to_owned(), TypeClass::Null);
         let (conditions, of_conditions) = self.list(
             &branches
                 .iter()
@@ -459,7 +464,7 @@ impl Translator<'_> {
     }
 }
 
-fn only_class(columns: &[ReadableColumn]) -> Translation<Class> {
+fn only_class(columns: &[ReadableColumn]) -> Translation<TypeClass> {
     match columns {
         [column] => Ok(column.class),
         _ => refuse("a comparison of rows"),

@@ -36,7 +36,7 @@ pub(super) fn translate(pattern: &str) -> Option<String> {
     Some(out)
 }
 
-/// A bracket expression behind its `[`. Signs are escaped, because ICU gives several of them a meaning there.
+/// A bracket expression after its `[`. Signs are escaped, because ICU gives several of them a meaning there.
 fn bracket(rest: &mut Peekable<Chars<'_>>, out: &mut String) -> Option<()> {
     out.push('[');
     out.extend(rest.next_if_eq(&'^'));

@@ -7,12 +7,13 @@ use sqlparser::ast::{
 };
 
 use super::{
-    Class, ReadableColumn, Translation, Translator, aggregates::sort_terms, class::require_equality, refuse,
+    ReadableColumn, Translation, Translator, TypeClass, aggregates::sort_terms, class::require_equality,
+    refuse,
 };
-use crate::schema::tokens::{bare, literal};
+use crate::schema::tokens::{literal, without_parentheses};
 
 /// A query for the destination, and its columns.
-pub(super) type Rows = (String, Vec<ReadableColumn>);
+pub(super) type TranslatedQuery = (String, Vec<ReadableColumn>);
 
 /// The LIMIT that an OFFSET needs. OceanBase adds the two, so it is not the greatest number.
 const NO_LIMIT: u64 = 1 << 62;
@@ -55,14 +56,14 @@ fn limit(query: &Query) -> Translation<String> {
 
 /// The select list of a query while it is translated.
 #[derive(Default)]
-struct Outputs {
+struct SelectList {
     list: Vec<String>,
     columns: Vec<ReadableColumn>,
 }
 
-impl Outputs {
+impl SelectList {
     /// Adds a column. One without a name, or with that of another, is named by its position.
-    fn push(&mut self, (sql, class): (String, Class), name: Option<&str>, not_null: bool) {
+    fn push(&mut self, (sql, class): (String, TypeClass), name: Option<&str>, not_null: bool) {
         let is_free = |name: &&str| {
             !self
                 .columns
@@ -83,7 +84,7 @@ impl Outputs {
 
 impl Translator<'_> {
     /// `names` replace the names of the first columns.
-    pub(super) fn query(&mut self, query: &Query, names: &[String]) -> Translation<Rows> {
+    pub(super) fn query(&mut self, query: &Query, names: &[String]) -> Translation<TranslatedQuery> {
         if query.fetch.is_some() {
             return refuse("FETCH WITH TIES");
         }
@@ -97,7 +98,7 @@ impl Translator<'_> {
         };
         let (known, limit) = (self.common_tables.len(), limit(query)?);
         let with = match &query.with {
-            Some(with) => self.with(with)?,
+            Some(with) => self.with_clause(with)?,
             None => String::new(),
         };
         let rows = match query.body.as_ref() {
@@ -110,15 +111,19 @@ impl Translator<'_> {
     }
 
     /// The query as a plain SELECT from a derived table.
-    pub(super) fn enclosed(&mut self, query: &Query, names: &[String]) -> Translation<Rows> {
+    pub(super) fn as_derived_table(
+        &mut self,
+        query: &Query,
+        names: &[String],
+    ) -> Translation<TranslatedQuery> {
         let (sql, columns) = self.uncorrelated(|this| this.query(query, names))?;
         Ok((select_from(&quoted_names(&columns), &sql), columns))
     }
 
-    pub(super) fn body(&mut self, body: &SetExpr, names: &[String]) -> Translation<Rows> {
+    pub(super) fn body(&mut self, body: &SetExpr, names: &[String]) -> Translation<TranslatedQuery> {
         match body {
             SetExpr::Select(select) => self.select(select, names, &[], false),
-            SetExpr::Query(query) => self.enclosed(query, names),
+            SetExpr::Query(query) => self.as_derived_table(query, names),
             SetExpr::SetOperation {
                 left,
                 op,
@@ -144,7 +149,7 @@ impl Translator<'_> {
             SetExpr::Values(values) => {
                 let (mut selects, mut columns) = (Vec::new(), Vec::new());
                 for row in &values.rows {
-                    let mut outputs = Outputs::default();
+                    let mut outputs = SelectList::default();
                     for (at, expr) in row.content.iter().enumerate() {
                         self.output(&mut outputs, expr, names.get(at).map(String::as_str))?;
                     }
@@ -170,8 +175,8 @@ impl Translator<'_> {
         Ok(())
     }
 
-    fn output(&mut self, outputs: &mut Outputs, expr: &Expr, name: Option<&str>) -> Translation<()> {
-        let operand = self.expression(bare(expr))?;
+    fn output(&mut self, outputs: &mut SelectList, expr: &Expr, name: Option<&str>) -> Translation<()> {
+        let operand = self.expression(without_parentheses(expr))?;
         outputs.push(self.collated(operand), name, self.is_not_null(expr));
         Ok(())
     }
@@ -210,7 +215,7 @@ impl Translator<'_> {
         names: &[String],
         order: &[OrderByExpr],
         is_limited: bool,
-    ) -> Translation<Rows> {
+    ) -> Translation<TranslatedQuery> {
         let (sql, columns) = self.body(body, names)?;
         let place = |item: &OrderByExpr| literal(&item.expr)?.parse::<usize>().ok()?.checked_sub(1);
         let places: Vec<usize> = order
@@ -230,7 +235,7 @@ impl Translator<'_> {
         names: &[String],
         order: &[OrderByExpr],
         is_limited: bool,
-    ) -> Translation<Rows> {
+    ) -> Translation<TranslatedQuery> {
         let groups: &[Expr] = match &select.group_by {
             GroupByExpr::Expressions(keys, modifiers) if modifiers.is_empty() => keys.as_slice(),
             _ => return refuse("this GROUP BY"),
@@ -279,7 +284,7 @@ impl Translator<'_> {
         if let Some(condition) = &select.having {
             let (condition, _) = self.expression(condition)?;
             // The destination finds only grouped columns there, not those of a grouped expression.
-            for key in groups.iter().map(bare) {
+            for key in groups.iter().map(without_parentheses) {
                 if self.column(key).is_err() && condition.contains(&self.expression(key)?.0) {
                     return refuse("a grouped expression in HAVING");
                 }
@@ -297,9 +302,9 @@ impl Translator<'_> {
         order: &[OrderByExpr],
         is_limited: bool,
         is_sorted_outside: bool,
-    ) -> Translation<Rows> {
+    ) -> Translation<TranslatedQuery> {
         let rest = self.table_expression(select, groups)?;
-        let (mut outputs, mut selected) = (Outputs::default(), Vec::<&Expr>::new());
+        let (mut outputs, mut selected) = (SelectList::default(), Vec::<&Expr>::new());
         for (at, item) in select.projection.iter().enumerate() {
             let (expr, own_name) = match item {
                 SelectItem::ExprWithAlias { expr, alias } => (expr, Some(alias)),
@@ -312,10 +317,10 @@ impl Translator<'_> {
             };
             let name = names.get(at).or(own_name.map(|name| &name.value));
             self.output(&mut outputs, expr, name.map(String::as_str))?;
-            selected.push(bare(expr));
+            selected.push(without_parentheses(expr));
         }
         if selected.is_empty() {
-            outputs.push(("1".to_owned(), Class::Integer), None, true);
+            outputs.push(("1".to_owned(), TypeClass::Integer), None, true);
         }
         let columns = outputs.columns.clone();
         let mut distinct = "";
@@ -334,7 +339,9 @@ impl Translator<'_> {
         }
         let mut places = Vec::new();
         for item in order {
-            let place = selected.iter().position(|expr| *expr == bare(&item.expr));
+            let place = selected
+                .iter()
+                .position(|expr| *expr == without_parentheses(&item.expr));
             places.push(place.unwrap_or(outputs.columns.len()));
             if place.is_none() {
                 self.output(&mut outputs, &item.expr, None)?;
@@ -343,7 +350,10 @@ impl Translator<'_> {
         let mut filter = String::new();
         if let Some(Distinct::On(keys)) = &select.distinct {
             let mut window = format!("PARTITION BY {}", self.group_keys(keys)?);
-            let is_key = |item: &&OrderByExpr| keys.iter().any(|key| bare(key) == bare(&item.expr));
+            let is_key = |item: &&OrderByExpr| {
+                keys.iter()
+                    .any(|key| without_parentheses(key) == without_parentheses(&item.expr))
+            };
             let within: Vec<OrderByExpr> = order.iter().skip_while(is_key).cloned().collect();
             if !within.is_empty() {
                 window.push_str(&format!(" ORDER BY {}", self.sort_keys(&within, true)?));

@@ -1,21 +1,21 @@
-//! The inputs are what PostgreSQL prints. The outputs are shown without the quotes around names.
+//! Tests the translation of expressions. The inputs are what PostgreSQL prints. The outputs are shown without the quotes around names.
 
 use super::*;
 
 fn columns() -> ExpressionColumns {
     let columns = [
-        ("id", Class::Integer),
-        ("s", Class::Text),
-        ("n", Class::Integer),
-        ("d", Class::Decimal),
-        ("ts", Class::Timestamp),
-        ("tz", Class::Instant),
-        ("b", Class::Boolean),
-        ("j", Class::Json),
-        ("e", Class::Enum),
-        ("top", Class::Date),
+        ("id", TypeClass::Integer),
+        ("s", TypeClass::Text),
+        ("n", TypeClass::Integer),
+        ("d", TypeClass::Decimal),
+        ("ts", TypeClass::Timestamp),
+        ("tz", TypeClass::Instant),
+        ("b", TypeClass::Boolean),
+        ("j", TypeClass::Json),
+        ("e", TypeClass::Enum),
+        ("top", TypeClass::Date),
     ];
-    let column = |(name, class): (&str, Class)| ReadableColumn {
+    let column = |(name, class): (&str, TypeClass)| ReadableColumn {
         name: name.to_owned(),
         class,
         not_null: name == "id",
@@ -119,8 +119,8 @@ const VIEWS: &[(&str, &str)] = &[
 #[test]
 fn expressions_over_a_row_keep_their_meaning() {
     for (text, wanted) in ROW_EXPRESSIONS {
-        let translated =
-            translate(text, Context::Row, &columns(), None).map(|((sql, _), _)| sql.replace('`', ""));
+        let translated = translate(text, ExpressionContext::Row, &columns(), None)
+            .map(|((sql, _), _)| sql.replace('`', ""));
         assert_eq!(translated.as_deref(), Ok(*wanted), "{text}");
     }
 }

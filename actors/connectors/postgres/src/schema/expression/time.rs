@@ -2,8 +2,8 @@
 
 use sqlparser::ast::{BinaryOperator, Expr};
 
-use super::{Caveat, Class, Context, Translation, Translator, casts::type_name, refuse};
-use crate::schema::tokens::{bare, literal};
+use super::{Caveat, ExpressionContext, Translation, Translator, TypeClass, casts::type_name, refuse};
+use crate::schema::tokens::{literal, without_parentheses};
 
 const UTC: [&str; 7] = ["utc", "etc/utc", "gmt", "etc/gmt", "uct", "z", "zulu"];
 /// Zones without daylight saving time, with their present offsets in minutes. Servers often lack the tables of time zones.
@@ -58,7 +58,7 @@ fn interval_parts(text: &str) -> Option<Vec<(i64, &'static str)>> {
 }
 
 fn constant_interval(expr: &Expr) -> Option<Vec<(i64, &'static str)>> {
-    match bare(expr) {
+    match without_parentheses(expr) {
         Expr::Cast { expr, data_type, .. } if type_name(data_type).0 == "interval" => {
             interval_parts(&literal(expr)?)
         }
@@ -68,15 +68,15 @@ fn constant_interval(expr: &Expr) -> Option<Vec<(i64, &'static str)>> {
 
 impl Translator<'_> {
     /// The present time as a value of this class.
-    pub(super) fn clock(&mut self, class: Class) -> Translation {
-        if class != Class::Instant {
+    pub(super) fn clock(&mut self, class: TypeClass) -> Translation {
+        if class != TypeClass::Instant {
             self.caveats.insert(Caveat::TimeZone);
         }
         let sql = match (self.context, class) {
-            (Context::Row, _) => return refuse("the present time"),
-            (Context::LocalDefault, Class::Date) => "curdate()",
-            (Context::LocalDefault, _) => "now(6)",
-            (_, Class::Date) => "utc_date()",
+            (ExpressionContext::Row, _) => return refuse("the present time"),
+            (ExpressionContext::LocalDefault, TypeClass::Date) => "curdate()",
+            (ExpressionContext::LocalDefault, _) => "now(6)",
+            (_, TypeClass::Date) => "utc_date()",
             _ => "utc_timestamp(6)",
         };
         Ok((sql.to_owned(), class))
@@ -85,8 +85,8 @@ impl Translator<'_> {
     pub(super) fn at_time_zone(&mut self, time: &Expr, zone: &Expr) -> Translation {
         // The result is in the zone that is named, whatever the session's.
         let context = self.context;
-        if context == Context::LocalDefault {
-            self.context = Context::Default;
+        if context == ExpressionContext::LocalDefault {
+            self.context = ExpressionContext::Default;
         }
         let operand = self.expression(time);
         self.context = context;
@@ -98,11 +98,12 @@ impl Translator<'_> {
             .into_iter()
             .find(|(name, _)| is_present && *name == zone);
         match (class, UTC.contains(&zone.as_str()), fixed) {
-            (Class::Instant, true, _) => Ok((sql, Class::Timestamp)),
-            (Class::Timestamp, true, _) => Ok((sql, Class::Instant)),
-            (Class::Instant, _, Some((_, minutes))) => {
-                Ok((format!("({sql} + INTERVAL {minutes} MINUTE)"), Class::Timestamp))
-            }
+            (TypeClass::Instant, true, _) => Ok((sql, TypeClass::Timestamp)),
+            (TypeClass::Timestamp, true, _) => Ok((sql, TypeClass::Instant)),
+            (TypeClass::Instant, _, Some((_, minutes))) => Ok((
+                format!("({sql} + INTERVAL {minutes} MINUTE)"),
+                TypeClass::Timestamp,
+            )),
             _ => Err(format!("the time zone '{zone}'")),
         }
     }
@@ -121,18 +122,18 @@ impl Translator<'_> {
             left,
             op: BinaryOperator::Multiply,
             right,
-        } = bare(expr)
+        } = without_parentheses(expr)
         else {
             return Ok(None);
         };
         let (factor, parts) = match (constant_interval(left), constant_interval(right)) {
-            (None, Some(parts)) => (bare(left), parts),
-            (Some(parts), None) => (bare(right), parts),
+            (None, Some(parts)) => (without_parentheses(left), parts),
+            (Some(parts), None) => (without_parentheses(right), parts),
             _ => return Ok(None),
         };
         if let Expr::Cast { expr, data_type, .. } = factor
             && type_name(data_type).0 == "double precision"
-            && let (sql, Class::Integer) = self.expression(expr)?
+            && let (sql, TypeClass::Integer) = self.expression(expr)?
         {
             return Ok(Some(
                 parts
@@ -150,7 +151,7 @@ impl Translator<'_> {
         left: &Expr,
         op: &BinaryOperator,
         right: &Expr,
-    ) -> Translation<Option<(String, Class)>> {
+    ) -> Translation<Option<(String, TypeClass)>> {
         let (time, parts) = if let Some(parts) = self.interval(right)? {
             (left, parts)
         } else if let Some(parts) = self.interval(left)? {
@@ -159,7 +160,7 @@ impl Translator<'_> {
             return Ok(None);
         };
         let (mut sql, class) = match self.expression(time)? {
-            (sql, Class::Date) => (format!("timestamp({sql})"), Class::Timestamp),
+            (sql, TypeClass::Date) => (format!("timestamp({sql})"), TypeClass::Timestamp),
             (sql, class) if class.has_date() => (sql, class),
             _ => return refuse("arithmetic with an interval and no date"),
         };
@@ -172,7 +173,7 @@ impl Translator<'_> {
     /// An operand whose calendar fields are read.
     fn local_time(&mut self, expr: &Expr) -> Translation {
         let (sql, class) = self.expression(expr)?;
-        if class == Class::Instant {
+        if class == TypeClass::Instant {
             self.caveats.insert(Caveat::TimeZone);
         }
         if class.has_date() {
@@ -185,7 +186,7 @@ impl Translator<'_> {
     pub(super) fn extract(&mut self, field: &str, expr: &Expr) -> Translation {
         let field = field.to_lowercase();
         if field == "epoch" {
-            let (times, class) = match bare(expr) {
+            let (times, class) = match without_parentheses(expr) {
                 Expr::BinaryOp {
                     left,
                     op: BinaryOperator::Minus,
@@ -203,7 +204,7 @@ impl Translator<'_> {
             }
             return Ok((
                 format!("(timestampdiff(MICROSECOND, {times}) * 0.000001)"),
-                Class::Decimal,
+                TypeClass::Decimal,
             ));
         }
         let (sql, _) = self.local_time(expr)?;
@@ -216,7 +217,7 @@ impl Translator<'_> {
             "week" => format!("week({sql}, 3)"),
             _ => return Err(format!("the field {field} of a time")),
         };
-        Ok((sql, Class::Decimal))
+        Ok((sql, TypeClass::Decimal))
     }
 
     /// `date_trunc`.
@@ -236,7 +237,7 @@ impl Translator<'_> {
             _ => return Err(format!("date_trunc to '{field}'")),
         };
         // MariaDB has no date_format in generated columns and checks.
-        if self.context == Context::Row && start.starts_with("date_format") {
+        if self.context == ExpressionContext::Row && start.starts_with("date_format") {
             return Err(format!("date_trunc to '{field}'"));
         }
         Ok((format!("timestamp({start})"), class))
@@ -255,7 +256,7 @@ impl Translator<'_> {
         let format = literal(format).unwrap_or_default();
         let (mut rest, mut translated) = (format.as_str(), String::new());
         // DDD and SSSS are other fields.
-        let is_known = self.context != Context::Row
+        let is_known = self.context != ExpressionContext::Row
             && !format.is_empty()
             && !format.contains("DDD")
             && !format.contains("SSS");
@@ -273,7 +274,7 @@ impl Translator<'_> {
         }
         Ok((
             format!("date_format({}, '{translated}')", self.local_time(expr)?.0),
-            Class::SessionText,
+            TypeClass::SessionText,
         ))
     }
 }

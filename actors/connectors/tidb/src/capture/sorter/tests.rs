@@ -1,3 +1,5 @@
+//! Tests that the sorter releases transactions in commit order, also after a restart.
+
 use std::collections::BTreeSet;
 
 use oms_core::Position;
@@ -13,14 +15,14 @@ enum Message {
 }
 
 /// A transaction or a group of statements: its position and its entries.
-type Released = (TsoPosition, Vec<Vec<u8>>);
+type ReleasedTransaction = (TsoPosition, Vec<Vec<u8>>);
 
 const START: u64 = 10;
 const END: u64 = 60;
 
-fn sorter(from: &TsoPosition, budget: usize) -> Sorter {
-    let spool = Spool::new(budget, std::env::temp_dir());
-    Sorter::new(from.clone(), "t", &from.offsets, spool)
+fn sorter(from: &TsoPosition, budget: usize) -> EventSorter {
+    let spool = SortedSpool::new(budget, std::env::temp_dir());
+    EventSorter::new(from.clone(), "t", &from.offsets, spool)
 }
 
 fn at(tso: u64, offsets: &[i64]) -> TsoPosition {
@@ -31,19 +33,19 @@ fn at(tso: u64, offsets: &[i64]) -> TsoPosition {
     }
 }
 
-fn take(sorter: &mut Sorter, partition: usize, offset: i64, message: &Message) {
+fn take(sorter: &mut EventSorter, partition: usize, offset: i64, message: &Message) {
     sorter.read(partition, offset).unwrap();
     match message {
         Message::Mark(tso) => sorter.resolve(partition, *tso),
         Message::Entry(tso, entry) => {
-            if sorter.wants(*tso, EntryKind::of(entry) == Some(EntryKind::Ddl)) {
+            if sorter.is_after_position(*tso, EntryKind::from_entry(entry) == Some(EntryKind::Ddl)) {
                 sorter.hold(partition, *tso, entry.clone()).unwrap();
             }
         }
     }
 }
 
-fn release(sorter: &mut Sorter) -> Result<Vec<CapturedRecord>, Failure> {
+fn release(sorter: &mut EventSorter) -> Result<Vec<CapturedRecord>, Failure> {
     let mut records = Vec::new();
     sorter.release(&mut |record| {
         records.push(record);
@@ -52,8 +54,13 @@ fn release(sorter: &mut Sorter) -> Result<Vec<CapturedRecord>, Failure> {
     Ok(records)
 }
 
-/// Reads the topic behind a position, taking turns between partitions as `turns` says. Heartbeats have no entries.
-fn capture(topic: &[Vec<Message>], from: &TsoPosition, turns: &[usize], budget: usize) -> Vec<Released> {
+/// Reads the topic after a position, taking turns between partitions as `turns` says. Heartbeats have no entries.
+fn capture(
+    topic: &[Vec<Message>],
+    from: &TsoPosition,
+    turns: &[usize],
+    budget: usize,
+) -> Vec<ReleasedTransaction> {
     let (mut sorter, mut next) = (sorter(from, budget), from.offsets.clone());
     let (mut released, mut entries) = (Vec::new(), Vec::new());
     let rest = (0..topic.len()).flat_map(|partition| vec![partition; topic[partition].len()]);
@@ -77,7 +84,7 @@ fn capture(topic: &[Vec<Message>], from: &TsoPosition, turns: &[usize], budget: 
     released
 }
 
-fn changes(released: &[Released]) -> Vec<Released> {
+fn changes(released: &[ReleasedTransaction]) -> Vec<ReleasedTransaction> {
     released
         .iter()
         .filter(|(_, entries)| !entries.is_empty())
@@ -91,7 +98,7 @@ fn topic(events: &[(u64, u8, usize, u64, u64)], partitions: usize, skipped_marks
     for now in 0..=END {
         for (number, (tso, kind, partition, early, again)) in events.iter().enumerate() {
             let entry = Message::Entry(*tso, vec![*kind, number as u8]);
-            // At the latest right behind the mark of its own time.
+            // At the latest right after the mark of its own time.
             if now == tso.saturating_sub(*early) {
                 topic[partition % partitions].push(entry.clone());
             }

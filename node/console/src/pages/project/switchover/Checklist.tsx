@@ -1,3 +1,4 @@
+/** The checklist of a running switchover: its steps and pending decisions. */
 import {
   StepKind,
   SwitchoverDecision,

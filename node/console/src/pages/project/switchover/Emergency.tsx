@@ -1,3 +1,4 @@
+/** Starts an emergency cut-over, for a source that is unavailable. */
 import type { Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../../api/clients";

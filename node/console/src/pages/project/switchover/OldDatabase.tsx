@@ -1,3 +1,4 @@
+/** Lists the writes detected at the old source after a switchover, and clears their alert. */
 import { SwitchoverDecision, type Project, type SourceWatch } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { projects } from "../../../api/clients";

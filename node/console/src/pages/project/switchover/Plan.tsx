@@ -1,3 +1,4 @@
+/** The form that plans and starts a switchover, with the estimated write stop. */
 import { SwitchStepKind, type Project } from "@api/project_pb";
 import { keepPreviousData, useQuery } from "@tanstack/react-query";
 import { useState, type ReactNode } from "react";

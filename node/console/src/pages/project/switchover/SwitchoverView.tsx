@@ -1,3 +1,4 @@
+/** A project's switchover tab: shows the plan or the checklist, depending on the state. */
 import { SwitchoverState, type Project } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { useMay } from "../../../api/identity";

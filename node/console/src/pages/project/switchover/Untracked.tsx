@@ -1,3 +1,4 @@
+/** Lists the tables that a switchover must compare while writes are stopped. */
 import type { ChangeVerification } from "@api/project_pb";
 import type { ReactNode } from "react";
 import { count } from "../../../text/format";

@@ -1,0 +1,283 @@
+//! Copies a cascade group by chunks, and then refreshes the rows that changed meanwhile until it equals one snapshot.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use oms_core::{Claim, Failure, Position, Sink, TableName, TablePair, codes, listed};
+use tokio::time::Instant;
+
+use super::{
+    ExistingPolicy, ImportConfig, ImportLog, TableState,
+    group_markers::{GroupMarker, MarkedState},
+    groups::SnapshotGroup,
+    merged_receipts,
+    pass::{CopyFailure, ImportPass},
+    refresh_log::LogCursor,
+    refresh_plan::RefreshPlan,
+    refresh_rows::RowRefresher,
+    stale_rows::LoggedActions,
+};
+
+/// The reason why a refresh ended early.
+#[derive(Debug)]
+pub(super) enum RefreshError {
+    Failed(Failure),
+    /// The chunks cannot be made exact, for this reason.
+    Unusable(String),
+}
+
+impl From<Failure> for RefreshError {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+/// A cascade group whose tables are copied like others with a key.
+pub(super) struct ChunkedGroup {
+    log: Arc<dyn ImportLog>,
+    pub(super) plan: RefreshPlan,
+    members: Vec<usize>,
+    watched: Vec<TableName>,
+    /// All changes up to here are in the copy.
+    from: Position,
+    states: BTreeMap<usize, MarkedState>,
+}
+
+/// Commits a marker for each of these tables. It connects each time, because an idle connection could time out between two calls.
+async fn mark(
+    claim: &dyn Claim,
+    tables: &[TablePair],
+    members: &[usize],
+    marker: GroupMarker,
+) -> Result<(), Failure> {
+    let mut writer = claim.chunk_writer().await?;
+    for &table in members {
+        if let Some(pair) = tables.get(table) {
+            marker.write(writer.as_mut(), table, pair).await?;
+        }
+    }
+    Ok(())
+}
+
+fn names(tables: &[TablePair], members: &[usize]) -> String {
+    let pairs = members.iter().filter_map(|table| tables.get(*table));
+    let names: Vec<String> = pairs.map(|pair| pair.source.name.to_string()).collect();
+    listed(&names)
+}
+
+impl ChunkedGroup {
+    /// Begins or resumes the copy of a group. `None`: it is copied in one snapshot, or is complete.
+    pub(super) async fn begin(
+        group: &SnapshotGroup,
+        (tables, config): (&[TablePair], &ImportConfig),
+        log: Option<&Arc<dyn ImportLog>>,
+        (sink, claim): (&dyn Sink, &dyn Claim),
+    ) -> Result<Option<Self>, Failure> {
+        let members = group.tables.as_slice();
+        let mut states = BTreeMap::new();
+        for &table in members {
+            if let Some(pair) = tables.get(table) {
+                states.insert(
+                    table,
+                    MarkedState::from_receipts(merged_receipts::read(claim, &pair.source.name).await?),
+                );
+            }
+        }
+        let complete = states.values().next().and_then(|state| state.complete.clone());
+        if states.values().any(|state| state.needs_snapshot)
+            || (complete.is_some() && states.values().all(|state| state.complete == complete))
+        {
+            return Ok(None);
+        }
+        let is_started = states.values().any(|state| state.is_started);
+        let has_chunks = states.values().any(|state| state.has_chunks);
+        let positions: Option<Vec<Position>> = states.values().map(|state| state.refreshed.clone()).collect();
+        let earliest = positions.and_then(|all| all.into_iter().reduce(|a, b| if b < a { b } else { a }));
+        let planned = log.map(|log| {
+            if has_chunks && earliest.is_none() {
+                return Err("only some of them were emptied".to_owned());
+            }
+            if !is_started && config.existing == ExistingPolicy::Ignore {
+                return Err("`full.on_existing_rows` is `ignore`".to_owned());
+            }
+            RefreshPlan::new(tables, members, log.is_same_product())
+        });
+        if let Some((log, Err(reason))) = log.zip(planned.as_ref()) {
+            log.warn(format!(
+                "{}: copied in one snapshot, and from the start after an interruption, because {reason}",
+                names(tables, members)
+            ));
+        }
+        let Some((log, plan)) = log.zip(planned.and_then(Result::ok)) else {
+            if is_started {
+                mark(claim, tables, members, GroupMarker::Abandoned).await?;
+            }
+            return Ok(None);
+        };
+        for &table in members {
+            // The copy in one snapshot reports rows that are not the import's.
+            if let Some(pair) = tables.get(table)
+                && !is_started
+                && sink.has_rows(&pair.destination.name).await?
+            {
+                return Ok(None);
+            }
+        }
+        // In a cycle a row can take its ancestor's unique value before all of that one's children are refreshed. An
+        // interruption then leaves orphans.
+        for reference in plan.references.iter().filter(|reference| reference.is_cyclic) {
+            let parent = plan.members.get(&reference.parent);
+            if let Some(state) = states.get_mut(&reference.children.table)
+                && parent.is_some_and(|parent| !parent.unique.is_empty())
+            {
+                (state.is_scanned, state.scanned_to) = (false, None);
+            }
+        }
+        let from = match earliest {
+            Some(position) => position,
+            None => {
+                mark(claim, tables, members, GroupMarker::Started).await?;
+                mark(claim, tables, members, GroupMarker::Refreshed(log.start())).await?;
+                log.start()
+            }
+        };
+        Ok(Some(Self {
+            log: log.clone(),
+            plan,
+            members: group.tables.clone(),
+            watched: group.watched.clone(),
+            from,
+            states,
+        }))
+    }
+
+    /// Abandons the chunks for one snapshot if the failure reports a value of the group whose children could not be found.
+    pub(super) async fn abandon_after(&self, pass: &ImportPass, failure: &Failure) -> Result<(), Failure> {
+        let fields = failure.fields();
+        let is_own = self
+            .members
+            .iter()
+            .filter_map(|table| pass.tables.get(*table))
+            .any(|pair| {
+                pair.source.name.database == fields.database && pair.source.name.table == fields.table
+            });
+        if is_own && failure.code() == codes::import::COPIED_AGAIN {
+            mark(&*pass.claim, &pass.tables, &self.members, GroupMarker::Abandoned).await?;
+            self.log.warn(failure.to_string());
+        }
+        Ok(())
+    }
+
+    /// Completes the group once all workers have ended. A failure of its own tables goes into the report.
+    pub(super) async fn finish(mut self, pass: &ImportPass) -> Result<(), Failure> {
+        let members = self.members.clone();
+        let enter = |state: TableState| {
+            for table in &members {
+                if !pass.work.has_failed(*table) {
+                    pass.progress.enter(*table, state);
+                }
+            }
+        };
+        if members.iter().any(|table| pass.work.has_failed(*table)) {
+            enter(TableState::Waiting);
+            return Ok(());
+        }
+        if !members.iter().all(|table| pass.work.is_copied(*table)) {
+            let message = format!("{}: the workers have left chunks", names(&pass.tables, &members));
+            return Err(Failure::new(codes::apply::INTERNAL, message));
+        }
+        enter(TableState::Running);
+        let failure = match Box::pin(self.refresh(pass)).await {
+            Ok(snapshot) => {
+                for table in &members {
+                    pass.work.set_snapshot(*table, snapshot.clone());
+                }
+                enter(TableState::Finished);
+                return Ok(());
+            }
+            Err(RefreshError::Failed(failure)) => failure,
+            Err(RefreshError::Unusable(reason)) => {
+                mark(&*pass.claim, &pass.tables, &members, GroupMarker::Abandoned).await?;
+                let message = format!("{}: {reason}", names(&pass.tables, &members));
+                let failure = Failure::new(codes::import::COPIED_AGAIN, message);
+                self.log.warn(failure.to_string());
+                failure
+            }
+        };
+        let failure = match CopyFailure::from(failure) {
+            CopyFailure::Table(failure) if !failure.is_transient() => failure,
+            CopyFailure::Table(failure) | CopyFailure::Pass(failure) => return Err(failure),
+        };
+        enter(TableState::Waiting);
+        if let Some(first) = members.first() {
+            pass.progress.enter(*first, TableState::Failed);
+            let with = format!("reading changed rows of {} again", names(&pass.tables, &members));
+            pass.work.fail(*first, failure.context(with));
+        }
+        Ok(())
+    }
+
+    /// Follows the log until it reaches the position of the snapshot that rows are read in, and returns that position.
+    async fn refresh(&mut self, pass: &ImportPass) -> Result<Position, RefreshError> {
+        let (claim, tables) = (&*pass.claim, pass.tables.as_slice());
+        let mut cursor = LogCursor::new(pass, &*self.log, &self.plan, self.from.clone());
+        let mut rows = RowRefresher::open(pass, &self.plan, &self.watched).await?;
+        let (mut round_end, mut began, mut before) = (rows.snapshot.clone(), Instant::now(), Duration::MAX);
+        let mut keeps_snapshot = false;
+        loop {
+            if !cursor.is_in_transaction && !keeps_snapshot {
+                rows.renew().await?;
+            }
+            let snapshot = rows.snapshot.clone();
+            let (stale, is_last) = cursor.collect(&snapshot).await?;
+            rows.refresh(stale).await?;
+            // Reading the log is progress, too.
+            pass.counters.add_transactions(1);
+            pass.progress.retry(None);
+            if cursor.is_in_transaction {
+                continue;
+            }
+            for (table, state) in &mut self.states {
+                let references = scanned_references(&self.plan, *table, cursor.seen);
+                while !state.is_scanned && !references.is_empty() {
+                    rows.renew().await?;
+                    let after = state.scanned_to.take();
+                    state.scanned_to = rows.refresh_orphans(*table, &references, after).await?;
+                    state.is_scanned = state.scanned_to.is_none();
+                    let marker = GroupMarker::Scanned(state.scanned_to.clone());
+                    mark(claim, tables, &[*table], marker).await?;
+                    pass.counters.add_transactions(1);
+                }
+            }
+            if is_last && rows.snapshot == snapshot {
+                mark(
+                    claim,
+                    tables,
+                    &self.members,
+                    GroupMarker::Complete(snapshot.clone()),
+                )
+                .await?;
+                return Ok(snapshot);
+            }
+            let marker = GroupMarker::Refreshed(cursor.reached.clone());
+            mark(claim, tables, &self.members, marker).await?;
+            if cursor.reached >= round_end {
+                // The source changes rows faster than they are refreshed, so only a snapshot that stays can be reached.
+                let took = began.elapsed();
+                keeps_snapshot |= took >= before;
+                (round_end, began, before) = (rows.snapshot.clone(), Instant::now(), took);
+            }
+        }
+    }
+}
+
+/// The references under which a table must be scanned for orphans. None until an action has made that necessary for one.
+fn scanned_references(plan: &RefreshPlan, table: usize, seen: LoggedActions) -> Vec<usize> {
+    let (mut numbers, mut is_due) = (Vec::new(), false);
+    for (number, reference) in plan.references.iter().enumerate() {
+        if reference.children.table == table && (reference.is_cyclic || reference.is_displaceable) {
+            numbers.push(number);
+            is_due |= (reference.is_cyclic && seen.deletes) || (reference.is_displaceable && seen.updates);
+        }
+    }
+    if is_due { numbers } else { Vec::new() }
+}

@@ -1,0 +1,97 @@
+//! The checkpoints of a cascade group that is copied by chunks. They are chunk checkpoints without rows, so that emptying a table
+//! removes them too.
+
+use oms_core::{ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, Row, TablePair};
+
+/// The number of the first marker. No chunk has one as high.
+pub(super) const FIRST_MARKER: u64 = 1 << 60;
+
+const REFRESHED: u64 = FIRST_MARKER;
+const SCANNED: u64 = FIRST_MARKER + 1;
+const STARTED: u64 = FIRST_MARKER + 2;
+const COMPLETE: u64 = FIRST_MARKER + 3;
+const ABANDONED: u64 = FIRST_MARKER + 4;
+/// The one marker of a table without a key that is copied in ranges. Such a table is in no cascade group.
+pub(super) const RANGES: u64 = FIRST_MARKER + 5;
+
+/// A fact about one table of a group.
+///
+/// A copy in one snapshot takes a table for complete if its highest checkpoint has a position and no rows. The numbers are
+/// ordered so that this holds exactly after `Complete`.
+#[derive(Clone, Debug)]
+pub(super) enum GroupMarker {
+    /// The changes up to this position are in the copy.
+    Refreshed(Position),
+    /// Orphans are looked for up to this key of the destination. `None`: to the end.
+    Scanned(Option<Row>),
+    /// The table is copied by chunks and then refreshed.
+    Started,
+    /// The table equals the source's at this position.
+    Complete(Position),
+    /// The group must be emptied and copied in one snapshot.
+    Abandoned,
+}
+
+impl GroupMarker {
+    /// Commits the marker in place of an earlier one of its kind.
+    pub(super) async fn write(
+        &self,
+        writer: &mut dyn ChunkWriter,
+        table: usize,
+        pair: &TablePair,
+    ) -> Result<(), Failure> {
+        let (number, snapshot, through) = match self.clone() {
+            Self::Refreshed(position) => (REFRESHED, Some(position), None),
+            Self::Scanned(key) => (SCANNED, None, key),
+            Self::Started => (STARTED, None, None),
+            Self::Complete(position) => (COMPLETE, Some(position), None),
+            Self::Abandoned => (ABANDONED, None, None),
+        };
+        let receipt = ChunkReceipt {
+            table: pair.source.name.clone(),
+            number,
+            range: ChunkRange { after: None, through },
+            rows: 0,
+            bytes: 0,
+            snapshot,
+        };
+        let table = u32::try_from(table).unwrap_or(u32::MAX);
+        writer.begin(table, ExistingRows::Replace).await?;
+        writer.commit(&receipt).await
+    }
+}
+
+/// The state of a table's copy, according to its checkpoints.
+#[derive(Clone, Debug, Default)]
+pub(super) struct MarkedState {
+    pub(super) is_started: bool,
+    pub(super) has_chunks: bool,
+    /// It has rows of one snapshot, or must get them.
+    pub(super) needs_snapshot: bool,
+    pub(super) refreshed: Option<Position>,
+    pub(super) complete: Option<Position>,
+    pub(super) is_scanned: bool,
+    /// The last key that an unfinished scan has passed.
+    pub(super) scanned_to: Option<Row>,
+}
+
+impl MarkedState {
+    pub(super) fn from_receipts(receipts: Vec<ChunkReceipt>) -> Self {
+        let mut state = Self::default();
+        for receipt in receipts {
+            match receipt.number {
+                REFRESHED => state.refreshed = receipt.snapshot,
+                SCANNED => {
+                    state.is_scanned = receipt.range.through.is_none();
+                    state.scanned_to = receipt.range.through;
+                }
+                STARTED => state.is_started = true,
+                COMPLETE => state.complete = receipt.snapshot,
+                ABANDONED => state.needs_snapshot = true,
+                _ if receipt.snapshot.is_some() => state.needs_snapshot = true,
+                _ => state.has_chunks = true,
+            }
+        }
+        state
+    }
+}

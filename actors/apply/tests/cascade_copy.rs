@@ -1,0 +1,523 @@
+//! Tables are copied by chunks while foreign keys change them without a log. Each group must end equal to the source at its position.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use oms_apply::{
+    EventFeed, EventSource, ImportConfig, ImportEnd, ImportLog, ImportReport, ImportTuning, ImportWorkers,
+    Importer, snapshot_reason,
+    testing::{MemorySink, MemorySource},
+};
+use oms_core::{
+    Cascade, CascadeAction, Column, ColumnType, Failure, Key, KeyPart, LogEvent, LoggedDdl, Position, Row,
+    RowBuilder, RowChange, TableMap, TableName, TablePair, TableSchema, Value,
+};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::model::{int, pairs, schema, sink_contents, source_contents, token};
+
+const CASCADE: Option<CascadeAction> = Some(CascadeAction::Cascade);
+const SET_NULL: Option<CascadeAction> = Some(CascadeAction::SetNull);
+const COLUMNS: [&str; 3] = ["a", "b", "c"];
+
+/// Names and unique keys. The first key is the primary one.
+const TABLES: [(&str, &[&[usize]]); 6] = [
+    ("root", &[&[0]]),
+    ("middle", &[&[0], &[1, 2]]),
+    ("leaf", &[&[0]]),
+    ("tree", &[&[0]]),
+    ("pair", &[&[0, 1]]),
+    ("part", &[&[0, 1, 2]]),
+];
+
+/// Child, its columns, parent, and the actions on delete and on update. Each refers to the parent's primary key.
+type ForeignKey = (
+    usize,
+    &'static [usize],
+    usize,
+    Option<CascadeAction>,
+    Option<CascadeAction>,
+);
+
+const FOREIGN_KEYS: [ForeignKey; 7] = [
+    (1, &[1], 0, CASCADE, CASCADE),
+    (2, &[1], 1, CASCADE, CASCADE),
+    (2, &[2], 0, SET_NULL, SET_NULL),
+    (3, &[1], 3, CASCADE, None),
+    (3, &[2], 1, CASCADE, CASCADE),
+    (4, &[0], 0, CASCADE, CASCADE),
+    (5, &[0, 1], 4, CASCADE, CASCADE),
+];
+
+type ModelRow = [Option<i64>; 3];
+type ModelTables = Vec<Vec<ModelRow>>;
+
+fn schemas() -> Vec<Arc<TableSchema>> {
+    let names =
+        |columns: &[usize]| -> Vec<String> { columns.iter().map(|c| COLUMNS[*c].to_owned()).collect() };
+    let mut all = Vec::new();
+    for (number, (name, keys)) in TABLES.into_iter().enumerate() {
+        let column = |at: usize| Column {
+            name: COLUMNS[at].into(),
+            ty: int(),
+            nullable: !keys[0].contains(&at),
+            generated: None,
+            invisible: false,
+            declared: Default::default(),
+        };
+        let part = |column: &usize| KeyPart {
+            column: Some(*column),
+            prefix: None,
+        };
+        let key = |at: usize| Key {
+            name: format!("key{at}"),
+            primary: at == 0,
+            parts: keys[at].iter().map(part).collect(),
+        };
+        let mut table = schema(
+            name,
+            (0..3).map(column).collect(),
+            (0..keys.len()).map(key).collect(),
+        );
+        for (child, columns, parent, on_delete, on_update) in FOREIGN_KEYS {
+            if child == number {
+                Arc::make_mut(&mut table).cascades.push(Cascade {
+                    name: format!("to{parent}"),
+                    columns: names(columns),
+                    parent: TableName::new("d", TABLES[parent].0),
+                    parent_columns: names(TABLES[parent].1[0]),
+                    on_delete,
+                    on_update,
+                });
+            }
+        }
+        all.push(table);
+    }
+    all
+}
+
+fn values(row: &ModelRow, columns: &[usize]) -> Option<Vec<i64>> {
+    columns.iter().map(|column| row[*column]).collect()
+}
+
+/// Changes a row without any action.
+fn put(rows: &mut Vec<ModelRow>, before: Option<ModelRow>, after: Option<ModelRow>) {
+    if let Some(at) = rows.iter().position(|row| Some(*row) == before) {
+        rows.remove(at);
+    }
+    rows.extend(after);
+}
+
+/// Changes a row as the storage engine does.
+fn change(tables: &mut ModelTables, table: usize, before: Option<ModelRow>, after: Option<ModelRow>) {
+    put(&mut tables[table], before, after);
+    let key = TABLES[table].1[0];
+    let (old, new) = (
+        before.and_then(|r| values(&r, key)),
+        after.and_then(|r| values(&r, key)),
+    );
+    for (child, columns, parent, on_delete, on_update) in FOREIGN_KEYS {
+        let action = if after.is_none() { on_delete } else { on_update };
+        if parent != table || old.is_none() || old == new || action.is_none() {
+            continue;
+        }
+        while let Some(row) = tables[child]
+            .iter()
+            .copied()
+            .find(|row| values(row, columns) == old)
+        {
+            let mut changed = row;
+            for (at, column) in columns.iter().enumerate() {
+                changed[*column] = new.as_ref().filter(|_| action == CASCADE).map(|new| new[at]);
+            }
+            let stays = after.is_some() || action == SET_NULL;
+            change(tables, child, Some(row), stays.then_some(changed));
+        }
+    }
+}
+
+fn obeys_keys(tables: &ModelTables) -> bool {
+    let is_unique = TABLES.iter().zip(tables).all(|((_, keys), rows)| {
+        keys.iter().all(|key| {
+            let mut seen = BTreeSet::new();
+            rows.iter()
+                .filter_map(|row| values(row, key))
+                .all(|key| seen.insert(key))
+        })
+    });
+    is_unique
+        && FOREIGN_KEYS.iter().all(|(child, columns, parent, ..)| {
+            let parents = tables[*parent].iter();
+            let parents: BTreeSet<Vec<i64>> =
+                parents.filter_map(|r| values(r, TABLES[*parent].1[0])).collect();
+            let mut children = tables[*child].iter().filter_map(|row| values(row, columns));
+            children.all(|key| parents.contains(&key))
+        })
+}
+
+fn row_change(table: usize, before: Option<ModelRow>, after: Option<ModelRow>) -> RowChange {
+    let row = |row: ModelRow| {
+        RowBuilder::build(row.into_iter().map(|v| v.map_or(Value::Null, Value::Int))).unwrap()
+    };
+    RowChange {
+        table: table as u32,
+        before: before.map(row),
+        after: after.map(row),
+        cascades: true,
+    }
+}
+
+struct SeededRandom(u64);
+
+impl SeededRandom {
+    fn below(&mut self, bound: u64) -> u64 {
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        (self.0 >> 33) % bound
+    }
+}
+
+/// Writes on few keys, so that they are deleted, come again and move all the time.
+struct ModelApplication {
+    random: SeededRandom,
+    source: MemorySource,
+    schemas: Vec<Arc<TableSchema>>,
+    tables: ModelTables,
+    history: Vec<(Position, Vec<Vec<Row>>)>,
+}
+
+impl ModelApplication {
+    /// Commits one change and its actions. `only_inserts` fills the tables.
+    fn write(&mut self, only_inserts: bool) {
+        for _ in 0..20 {
+            let table = self.random.below(6) as usize;
+            let kind = if only_inserts { 0 } else { self.random.below(8) };
+            let rows = &self.tables[table];
+            let before = rows.get(self.random.below(rows.len().max(1) as u64) as usize);
+            let before = before.copied().filter(|_| kind > 3);
+            let (mut after, column) = (before.unwrap_or_default(), self.random.below(3) as usize);
+            for (at, value) in after.iter_mut().enumerate() {
+                if before.is_none() || at == column {
+                    let is_null = !TABLES[table].1[0].contains(&at) && self.random.below(5) == 0;
+                    *value = (!is_null).then_some(self.random.below(6) as i64);
+                }
+            }
+            let after = (before.is_none() || kind < 7).then_some(after);
+            let (mut logged, mut next) = (self.tables.clone(), self.tables.clone());
+            put(&mut logged[table], before, after);
+            change(&mut next, table, before, after);
+            if !obeys_keys(&next) {
+                continue;
+            }
+            let mut changes = vec![row_change(table, before, after)];
+            for (table, (old, new)) in logged.iter().zip(&next).enumerate() {
+                let gone = old.iter().filter(|row| !new.contains(row));
+                changes.extend(gone.map(|row| row_change(table, Some(*row), None)));
+                let added = new.iter().filter(|row| !old.contains(row));
+                changes.extend(added.map(|row| row_change(table, None, Some(*row))));
+            }
+            assert_eq!(self.source.commit(changes.clone()).len(), changes.len());
+            self.tables = next;
+            self.history
+                .push((self.source.end(), source_contents(&self.schemas, &self.source)));
+            return;
+        }
+    }
+}
+
+/// The source's log with only the first change of each transaction: the others are its actions.
+#[derive(Debug)]
+struct LogWithoutActions {
+    source: MemorySource,
+    start: Position,
+    /// The time that each read takes. A slow log is read in many segments and snapshots.
+    delay: Duration,
+    warnings: Mutex<Vec<String>>,
+}
+
+struct FeedWithoutActions {
+    feed: Box<dyn EventFeed>,
+    tables: Arc<TableMap>,
+    delay: Duration,
+    is_first: bool,
+}
+
+#[async_trait]
+impl ImportLog for LogWithoutActions {
+    fn start(&self) -> Position {
+        self.start.clone()
+    }
+
+    fn is_same_product(&self) -> bool {
+        true
+    }
+
+    async fn open(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
+        Ok(Box::new(FeedWithoutActions {
+            feed: EventSource::open(&self.source, from).await?,
+            tables,
+            delay: self.delay,
+            is_first: false,
+        }))
+    }
+
+    fn only_adds_indexes(&self, ddl: &LoggedDdl) -> bool {
+        ddl.statement.starts_with("CREATE INDEX")
+    }
+
+    fn warn(&self, text: String) {
+        self.warnings.lock().unwrap().push(text);
+    }
+}
+
+#[async_trait]
+impl EventFeed for FeedWithoutActions {
+    async fn next(&mut self, _: usize) -> Result<Option<Vec<LogEvent>>, Failure> {
+        sleep(self.delay).await;
+        let mut shown = Vec::new();
+        while shown.is_empty() {
+            for event in self.feed.next(1).await?.unwrap() {
+                let is_first = std::mem::replace(&mut self.is_first, matches!(event, LogEvent::Begin { .. }));
+                match event {
+                    LogEvent::Row(change) => {
+                        let name = TableName::new("d", TABLES[change.table as usize].0);
+                        let table = self.tables.find(&name).filter(|_| is_first);
+                        shown.extend(table.map(|table| LogEvent::Row(RowChange { table, ..change })));
+                    }
+                    other => shown.push(other),
+                }
+            }
+        }
+        Ok(Some(shown))
+    }
+}
+
+struct CopyFixture {
+    application: ModelApplication,
+    sink: MemorySink,
+    log: Arc<LogWithoutActions>,
+}
+
+impl CopyFixture {
+    fn new(seed: u64) -> Self {
+        let schemas = schemas();
+        let source = MemorySource::new(schemas.iter().cloned());
+        let mut application = ModelApplication {
+            random: SeededRandom(seed),
+            source: source.clone(),
+            schemas: schemas.clone(),
+            tables: vec![Vec::new(); TABLES.len()],
+            history: Vec::new(),
+        };
+        for _ in 0..60 {
+            application.write(true);
+        }
+        let log = LogWithoutActions {
+            start: source.end(),
+            source,
+            delay: Duration::from_secs(seed % 3 * 2),
+            warnings: Mutex::default(),
+        };
+        Self {
+            application,
+            sink: MemorySink::new(schemas, seed, 300),
+            log: Arc::new(log),
+        }
+    }
+}
+
+/// Imports under a new owner each time that one is killed. Gives the report, and the rows that all owners have copied.
+async fn import(sink: &MemorySink, log: &Arc<LogWithoutActions>, lives: &[Duration]) -> (ImportReport, u64) {
+    let config = ImportConfig {
+        tuning: ImportTuning {
+            workers: ImportWorkers::Fixed(3),
+            ..ImportTuning::default()
+        },
+        chunk_rows: 2,
+        batch_bytes: 60,
+        ..ImportConfig::default()
+    };
+    let (mut copied, cancel) = (0, CancellationToken::new());
+    for (epoch, life) in (1..).zip(lives.iter().copied().chain([Duration::from_secs(86_400)])) {
+        let (source, sink) = (Arc::new(log.source.clone()), Arc::new(sink.clone()));
+        let log: Arc<dyn ImportLog> = log.clone();
+        let importer = Importer::new(
+            source,
+            sink,
+            token("full-import", epoch),
+            pairs(&schemas()),
+            config.clone(),
+        );
+        let importer = importer.with_log(Some(log));
+        let end = timeout(life, Box::pin(importer.run(&cancel))).await;
+        copied += importer.counters().read().rows;
+        if let Ok(end) = end
+            && let ImportEnd::Finished(report) = end.unwrap()
+        {
+            return (report, copied);
+        }
+    }
+    panic!("the import does not end");
+}
+
+fn assert_exact(world: &CopyFixture, report: &ImportReport, seed: u64) {
+    assert!(report.is_complete(), "seed {seed}: {report:?}");
+    let copy = sink_contents(&world.application.schemas, &world.sink);
+    // The first table is only a parent, which the replay makes right.
+    for (number, table) in report.tables.iter().enumerate().skip(1) {
+        let mut history = world.application.history.iter();
+        let then = history.rfind(|(position, _)| Some(position) <= table.snapshot.as_ref());
+        assert_eq!(
+            copy[number],
+            then.unwrap().1[number],
+            "seed {seed}: {}",
+            table.table
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_copied_by_chunks_equals_the_source_at_its_position() {
+    for seed in 0..150 {
+        let mut world = CopyFixture::new(seed);
+        let application = &mut world.application;
+        // Kills among the chunks, and during the refresh.
+        let lives =
+            [30, 30, 60, 40_000, 90_000].map(|most| Duration::from_millis(application.random.below(most)));
+        let writing = async {
+            for turn in 0..90 {
+                application.write(false);
+                let most = if turn < 60 { 3 } else { 20_000 };
+                sleep(Duration::from_millis(application.random.below(most))).await;
+            }
+        };
+        let ((report, copied), ()) = tokio::join!(import(&world.sink, &world.log, &lives), writing);
+        assert_exact(&world, &report, seed);
+        assert!(
+            copied <= report.tables.iter().map(|t| t.rows).sum::<u64>(),
+            "seed {seed}: a chunk was copied again"
+        );
+        assert_eq!(*world.log.warnings.lock().unwrap(), Vec::<String>::new());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_ddl_the_groups_are_copied_in_one_snapshot() {
+    let mut world = CopyFixture::new(0);
+    world
+        .application
+        .source
+        .ddl("d", "ALTER TABLE root DROP PARTITION p");
+    world.application.write(false);
+    let (report, _) = import(&world.sink, &world.log, &[]).await;
+    assert_exact(&world, &report, 0);
+    let warnings = world.log.warnings.lock().unwrap();
+    assert!(
+        warnings.len() == 2 && warnings[0].contains("OMS-IMPORT-0006"),
+        "{warnings:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_index_keeps_the_chunks() {
+    let mut world = CopyFixture::new(0);
+    world.application.source.ddl("d", "CREATE INDEX i ON root (b)");
+    world.application.write(false);
+    let (report, _) = import(&world.sink, &world.log, &[]).await;
+    assert_exact(&world, &report, 0);
+    assert_eq!(*world.log.warnings.lock().unwrap(), Vec::<String>::new());
+}
+
+#[test]
+fn a_group_needs_one_snapshot_if_a_changed_row_could_not_be_found() {
+    let reason = |edit: fn(&mut TableSchema)| {
+        let mut schemas = schemas();
+        edit(Arc::make_mut(&mut schemas[2]));
+        snapshot_reason(&pairs(&schemas), &[1, 2, 3], true)
+    };
+    assert_eq!(reason(|_| {}), None);
+    assert!(reason(|leaf| leaf.keys.clear()).unwrap().contains("has no key"));
+    let unique = reason(|leaf| {
+        let mut key = leaf.keys[0].clone();
+        (key.primary, key.parts[0].column) = (false, Some(2));
+        leaf.keys.push(key);
+    });
+    assert!(unique.unwrap().contains("SET NULL"));
+    let unselected = reason(|leaf| leaf.cascades[1].parent = TableName::new("d", "other"));
+    assert!(unselected.unwrap().contains("is not copied with it"));
+    let shared = reason(|leaf| leaf.cascades[0].parent_columns = vec!["c".into()]);
+    assert!(shared.unwrap().contains("not unique"));
+}
+
+/// A parent and a child whose keys are texts of this collation.
+fn text_schemas(collation: &str) -> Vec<Arc<TableSchema>> {
+    let mut tables = schemas();
+    tables.truncate(2);
+    for (table, at) in [(0, 0), (1, 1)] {
+        Arc::make_mut(&mut tables[table]).columns[at].ty = ColumnType::VarChar {
+            length: 36,
+            charset: "utf8mb4".into(),
+            collation: collation.into(),
+        };
+    }
+    tables
+}
+
+#[tokio::test(start_paused = true)]
+async fn text_keys_of_another_collation_are_copied_by_chunks_while_they_are_ascii() {
+    for (last, warnings) in [("uuid-z", 0), ("uuid-é", 1)] {
+        let (ours, theirs) = (
+            text_schemas("utf8mb4_0900_ai_ci"),
+            text_schemas("utf8mb4_general_ci"),
+        );
+        let source = MemorySource::new(ours.iter().cloned());
+        for (id, parent) in (0..).zip(["uuid-a", "uuid-b", "uuid-c", "uuid-d", last]) {
+            let (id, parent) = (Value::Int(id), Value::Text(parent.as_bytes()));
+            for (table, values) in [(0, [parent, id, id]), (1, [id, parent, id])] {
+                source.commit(vec![RowChange {
+                    table,
+                    before: None,
+                    after: Some(RowBuilder::build(values.into_iter()).unwrap()),
+                    cascades: false,
+                }]);
+            }
+        }
+        let log = Arc::new(LogWithoutActions {
+            start: source.end(),
+            source: source.clone(),
+            delay: Duration::ZERO,
+            warnings: Mutex::default(),
+        });
+        let sink = MemorySink::new(theirs.iter().cloned(), 0, 300);
+        let pair = |at: usize| TablePair::by_name(ours[at].clone(), theirs[at].clone()).unwrap();
+        let config = ImportConfig {
+            chunk_rows: 2,
+            ..ImportConfig::default()
+        };
+        let shared: Arc<dyn ImportLog> = log.clone();
+        let importer = Importer::new(
+            Arc::new(source.clone()),
+            Arc::new(sink.clone()),
+            token("full-import", 1),
+            Arc::new(vec![pair(0), pair(1)]),
+            config,
+        );
+        let (importer, cancel) = (importer.with_log(Some(shared)), CancellationToken::new());
+        let ImportEnd::Finished(report) = Box::pin(importer.run(&cancel)).await.unwrap() else {
+            panic!("the import was cancelled");
+        };
+        assert!(report.is_complete(), "{report:?}");
+        assert_eq!(report.tables[1].snapshot, Some(source.end()));
+        assert_eq!(sink_contents(&theirs, &sink)[1].len(), 5);
+        let logged = log.warnings.lock().unwrap();
+        assert_eq!(logged.len(), warnings, "{logged:?}");
+        assert!(logged.iter().all(|warning| warning.contains("OMS-IMPORT-0006")));
+    }
+}

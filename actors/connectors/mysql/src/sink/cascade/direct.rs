@@ -1,0 +1,173 @@
+//! Builds the statements of an action that needs no read, so that they share a round trip with the batch. Pure.
+
+use oms_core::{CascadeAction, ColumnType, Failure, codes};
+
+use super::{action::ReferentialAction, plan::column_of};
+use crate::sink::{dialect::Dialect, plan::TablePlans};
+
+/// Most paths from an action's table to its descendants. Beyond that, reading finds out sooner which have no rows.
+const MAX_PATHS: usize = 24;
+
+/// `ER_CANT_UPDATE_USED_TABLE_IN_SF_OR_TRG`.
+const TABLE_IN_USE: &str = "1442";
+
+/// A transient failure in place of one that a join may have caused: a trigger cannot write a table that its statement reads.
+pub(super) fn join_refusal(failure: &Failure) -> Option<Failure> {
+    (failure.fields().server_code == TABLE_IN_USE).then(|| {
+        let message = format!(
+            "{}; the transaction is applied again without joins",
+            failure.detail()
+        );
+        Failure::new(codes::dst::TRANSIENT, message).with_fields_of(failure)
+    })
+}
+
+/// The statements of the action and of all that follow from it, in order. `None`: rows must be read first.
+pub(super) fn statements(
+    plans: &TablePlans,
+    dialect: &dyn Dialect,
+    action: &ReferentialAction,
+    may_join: bool,
+) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+    if !plans.cascades.variants(action.table).is_empty() {
+        return Ok(None);
+    }
+    let mut action = action.clone();
+    if let (Some(length), Some(last)) = (dialect.keys_named(action.keys.len()), action.keys.last().cloned()) {
+        action.keys.resize(length.max(action.keys.len()), last);
+    }
+    let mut all = Vec::new();
+    if !action.triggered(&plans.cascades).is_empty() {
+        let Some(condition) = delete_condition(plans, &action).filter(|_| may_join) else {
+            return Ok(None);
+        };
+        let from = &plans.get(action.table)?.target;
+        if delete_descendants(plans, &[action.table], from, &condition, &mut all).is_none() {
+            return Ok(None);
+        }
+        for sql in &mut all {
+            *sql = [
+                b"DELETE ".as_slice(),
+                dialect.index_join_hint().as_bytes(),
+                sql.as_slice(),
+            ]
+            .concat();
+        }
+    }
+    all.push(action.statement(plans)?);
+    Ok(Some(all))
+}
+
+/// A column with its table, if it is an integer at both ends. A join compares only those as the source does.
+fn integer_column(plans: &TablePlans, table: u32, column: usize) -> Option<Vec<u8>> {
+    let column = column_of(plans, table, column).ok()?;
+    let is_integer = |ty: &ColumnType| matches!(ty, ColumnType::Integer { .. });
+    let name = [plans.get(table).ok()?.target.as_slice(), b".", &column.name].concat();
+    (is_integer(&column.from) && is_integer(&column.to)).then_some(name)
+}
+
+/// The condition that finds the rows of a deleting action within a join.
+fn delete_condition(plans: &TablePlans, action: &ReferentialAction) -> Option<Vec<u8>> {
+    let ([column], None) = (action.columns.as_slice(), &action.set) else {
+        return None;
+    };
+    let name = integer_column(plans, action.table, *column)?;
+    let keys: Option<Vec<&[u8]>> = action.keys.iter().map(|key| key.first()?.as_deref()).collect();
+    Some([name.as_slice(), b" IN(", &keys?.join(&b','), b")"].concat())
+}
+
+/// Adds a DELETE, without that word, for each path that continues this one, children before their parents. `None`: a join cannot express one.
+fn delete_descendants(
+    plans: &TablePlans,
+    path: &[u32],
+    from: &[u8],
+    condition: &[u8],
+    all: &mut Vec<Vec<u8>>,
+) -> Option<()> {
+    let edges = plans.cascades.graph.to(*path.last()?);
+    for edge in edges.iter().filter(|edge| edge.on_delete.is_some()) {
+        let child = plans.get(edge.child).ok()?;
+        // A cycle, or a name that a server may find ambiguous.
+        let is_joined = |table: &u32| {
+            plans
+                .get(*table)
+                .is_ok_and(|plan| plan.name.table.eq_ignore_ascii_case(&child.name.table))
+        };
+        if edge.on_delete != Some(CascadeAction::Cascade)
+            || !child.transactional
+            || path.iter().any(is_joined)
+            || path.len() + all.len() > MAX_PATHS
+        {
+            return None;
+        }
+        let mut equal = Vec::new();
+        for (own, referred) in edge.columns.iter().zip(&edge.parent_columns) {
+            let sides = [
+                integer_column(plans, edge.child, *own)?,
+                integer_column(plans, edge.parent, *referred)?,
+            ];
+            equal.push(sides.join(&b'='));
+        }
+        // The order is fixed, because stale statistics could make the server scan the child.
+        let equal = equal.join(b" AND ".as_slice());
+        let from = [from, b" STRAIGHT_JOIN ", &child.target, b" ON ", &equal].concat();
+        delete_descendants(plans, &[path, &[edge.child]].concat(), &from, condition, all)?;
+        all.push([child.target.as_slice(), b" FROM ", &from, b" WHERE ", condition].concat());
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sink::{
+        MysqlDialect,
+        cascade::stages::tests::{action, plans},
+    };
+
+    fn delete_statements(keys: &[(u32, CascadeAction)]) -> Option<Vec<String>> {
+        let plans = plans(keys);
+        let action = ReferentialAction::from_op(&action(1, 7, CascadeAction::Cascade), &plans).unwrap();
+        let all = statements(&plans, &MysqlDialect, &action, true).unwrap()?;
+        let text = |sql: Vec<u8>| String::from_utf8(sql).unwrap().replace('`', "");
+        Some(all.into_iter().map(text).collect())
+    }
+
+    #[test]
+    fn descendants_are_deleted_by_joins_before_their_parents() {
+        use CascadeAction::{Cascade, SetNull};
+        let join = "d.t1 STRAIGHT_JOIN d.t2 ON d.t2.parent=d.t1.id";
+        assert_eq!(
+            delete_statements(&[(0, Cascade), (1, Cascade), (2, Cascade)]).unwrap(),
+            [
+                format!(
+                    "DELETE d.t3 FROM {join} STRAIGHT_JOIN d.t3 ON d.t3.parent=d.t2.id WHERE d.t1.parent IN(7)"
+                ),
+                format!("DELETE d.t2 FROM {join} WHERE d.t1.parent IN(7)"),
+                "DELETE FROM d.t1 WHERE parent IN(7)".to_owned(),
+            ]
+        );
+        assert_eq!(
+            delete_statements(&[(1, Cascade)]),
+            None,
+            "a table that refers to itself"
+        );
+        assert_eq!(delete_statements(&[(0, Cascade), (1, SetNull)]), None);
+    }
+
+    #[test]
+    fn a_trigger_that_writes_a_joined_table_leads_to_a_retry_without_joins() {
+        let failure =
+            |number: u16| Failure::new(codes::dst::STATEMENT_FAILED, "").with_server_error(number, "");
+        assert!(join_refusal(&failure(1442)).unwrap().is_transient());
+        assert!(join_refusal(&failure(1062)).is_none());
+
+        let plans = plans(&[(0, CascadeAction::Cascade), (1, CascadeAction::Cascade)]);
+        for (table, needs_read) in [(1, true), (2, false)] {
+            let action =
+                ReferentialAction::from_op(&action(table, 7, CascadeAction::Cascade), &plans).unwrap();
+            let all = statements(&plans, &MysqlDialect, &action, false).unwrap();
+            assert_eq!(all.is_none(), needs_read);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Opens, reuses and abandons the snapshot reader's connection.
+
+use mysql_async::{BinaryProtocol, Conn, Error, QueryResult, prelude::Queryable};
+use oms_core::{Failure, codes};
+
+use super::MysqlSnapshotReader;
+use crate::connection::{Endpoint, Flavor, Side, connect, failure};
+
+impl MysqlSnapshotReader {
+    /// The connection; a new one if there is none.
+    pub(super) async fn conn(&mut self) -> Result<&mut Conn, Failure> {
+        if self.conn.is_none() {
+            if self.consistent {
+                // Its snapshot died with it.
+                return Err(self.fail(Error::Driver(mysql_async::DriverError::ConnectionClosed)));
+            }
+            let mut conn = connect(&self.endpoint, self.side).await?;
+            if let Some(standby) = &self.standby {
+                Box::pin(standby.admit(&mut conn)).await?;
+            }
+            self.flavor = prepare(&mut conn).await.map_err(|e| failure(e, self.side))?;
+            self.conn = Some(conn);
+            // Another server may answer at the same address.
+            self.digests = None;
+            self.digested = None;
+            self.confirmed = None;
+            self.session_as_of = None;
+        }
+        if self.flavor == Flavor::TiDb
+            && self.session_as_of != self.as_of
+            // Taken, so that a dropped call leaves no connection whose snapshot is not known.
+            && let Some(mut conn) = self.conn.take()
+        {
+            let tso = self.as_of.map(|tso| tso.to_string()).unwrap_or_default();
+            let set = conn.query_drop(format!("SET @@tidb_snapshot = '{tso}'")).await;
+            set.map_err(|e| self.fail(e))?;
+            (self.conn, self.session_as_of) = (Some(conn), self.as_of);
+        }
+        match &mut self.conn {
+            Some(conn) => Ok(conn),
+            None => Err(Failure::new(codes::src::UNREACHABLE, "no connection")),
+        }
+    }
+
+    pub(super) fn fail(&self, error: Error) -> Failure {
+        failure(error, self.side)
+    }
+
+    /// Ends what is being read, so that the connection is free.
+    pub(super) async fn stop_reading(&mut self) -> Result<(), Failure> {
+        let Some(reading) = self.reading.take() else {
+            return Ok(());
+        };
+        let Some(running) = reading.running else {
+            return Ok(());
+        };
+        let Some(mut conn) = self.conn.take() else {
+            return Ok(());
+        };
+        if self.consistent {
+            let result = QueryResult::<'_, '_, BinaryProtocol>::new(&mut conn)
+                .drop_result()
+                .await;
+            result.map_err(|e| self.fail(e))?;
+            conn.close(running).await.map_err(|e| self.fail(e))?;
+            self.conn = Some(conn);
+        } else {
+            // Dropping a connection would read the rest in the background; closing the socket does not.
+            abandon(conn, &self.endpoint, self.side).await;
+        }
+        Ok(())
+    }
+}
+
+/// Results come as the bytes that are stored: no conversion to the connection's character set.
+pub(in crate::snapshot) async fn prepare(conn: &mut Conn) -> Result<Flavor, Error> {
+    let version: Option<String> = conn
+        .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
+        .await?;
+    let flavor = Flavor::of(&version.unwrap_or_default());
+    // TiDB stores UTF-8, and would convert it to the column's character set.
+    if flavor != Flavor::TiDb {
+        conn.query_drop("SET character_set_results = NULL").await?;
+    }
+    Ok(flavor)
+}
+
+/// Ends a connection whose result is not wanted any more: its thread at the server is killed from
+/// another connection, after which little is left to read.
+async fn abandon(conn: Conn, endpoint: &Endpoint, side: Side) {
+    let id = conn.id();
+    match connect(endpoint, side).await {
+        Ok(mut other) => {
+            if let Err(e) = other.query_drop(format!("KILL {id}")).await {
+                tracing::debug!(error = %e, "an abandoned read could not be ended early");
+            }
+            drop(conn);
+            let _ = other.disconnect().await;
+        }
+        Err(e) => {
+            tracing::debug!(error = %e, "an abandoned read could not be ended early");
+            drop(conn);
+        }
+    }
+}

@@ -1,0 +1,270 @@
+//! Prepares the tables, encoder and router that all composers of a claim share, and builds the messages about DDL.
+
+use std::{num::NonZeroUsize, sync::Arc};
+
+use oms_codec::{Change, ChangeMetadata, Ddl, DdlKind, Encoder, PartitionRule, Router, Sequence, TablePlan};
+use oms_core::{
+    DdlAnnouncement, DdlStatementKind, Failure, Message, MessageProducer, SchemaRegistry, TableName,
+    TablePair, codes,
+};
+use parking_lot::Mutex;
+
+use super::{
+    buffer::{MessageBuffer, append},
+    file, offset,
+};
+use crate::{
+    OversizePolicy, Publication, claim_check::ClaimCheck, envelope::DebeziumEnvelope, registration::register,
+};
+
+/// A table's encoding plan, topic and partition count.
+#[derive(Debug)]
+pub(super) struct PreparedTable {
+    /// Its name in transaction messages.
+    pub(super) collection: Arc<str>,
+    /// Its name at the source.
+    pub(super) source: TableName,
+    pub(super) plan: TablePlan,
+    key_columns: Vec<String>,
+    pub(super) topic: Arc<str>,
+    partitions: u32,
+}
+
+impl PreparedTable {
+    pub(super) fn place(&self) -> (&Arc<str>, u32) {
+        (&self.topic, self.partitions)
+    }
+}
+
+/// The encoder, router and prepared tables that all composers of a claim share.
+#[derive(Debug)]
+pub(crate) struct ComposerContext {
+    pub(super) encoder: Encoder,
+    /// In the dialect `debezium_3`.
+    pub(crate) envelope: Option<DebeziumEnvelope>,
+    pub(super) router: Router,
+    pub(super) tables: Vec<PreparedTable>,
+    /// The stream name that messages carry.
+    pub(super) stream: String,
+    /// The last sequence number: a millisecond and a counter within it.
+    last: Mutex<(i64, u32)>,
+    pub(super) split_bytes: Option<NonZeroUsize>,
+    aside: Option<ClaimCheck>,
+    pub(super) replaces_invalid_values: bool,
+    /// The names of the headers that flat messages get from their envelope.
+    pub(super) added_headers: Vec<&'static str>,
+}
+
+impl ComposerContext {
+    /// Prepares the tables of a claim, in their order. `partitions` gives the partition count of a table's topic.
+    ///
+    /// # Errors
+    /// `OMS-MESSAGE-0002` for a table that the format cannot take, `OMS-MESSAGE-0004` for a partition that the topic does
+    /// not have.
+    pub(crate) fn new(
+        publication: &Publication,
+        pairs: &[TablePair],
+        stream: String,
+        partitions: impl Fn(&str) -> Option<u32>,
+    ) -> Result<Self, Failure> {
+        let mut tables = Vec::with_capacity(pairs.len());
+        for pair in pairs {
+            let name = &pair.destination.name;
+            let table = publication.table(&pair.source.name, name)?;
+            // Rows come in the source's columns, under the table's name in messages.
+            let mut schema = oms_core::TableSchema::clone(&pair.source);
+            schema.name = name.clone();
+            let plan = TablePlan::new(Arc::new(schema), &publication.settings, None, &table.key_columns)
+                .map_err(|error| Failure::from(error).of_table(&pair.source.name))?;
+            let missing = |what: String| Failure::new(codes::message::TOPIC_MISSING, what);
+            let count = partitions(&table.topic)
+                .ok_or_else(|| missing(format!("topic `{}` of table {name}", table.topic)))?;
+            if let PartitionRule::One { partition } = publication.rule
+                && partition >= count
+            {
+                let what = format!(
+                    "topic `{}` has {count} partitions, not number {partition}",
+                    table.topic
+                );
+                return Err(missing(what));
+            }
+            tables.push(PreparedTable {
+                collection: collection(name).into(),
+                source: pair.source.name.clone(),
+                plan,
+                key_columns: table.key_columns.clone(),
+                topic: table.topic.as_str().into(),
+                partitions: count,
+            });
+        }
+        let added = publication
+            .settings
+            .flat()
+            .into_iter()
+            .flat_map(|flat| &flat.headers);
+        Ok(Self {
+            added_headers: added
+                .map(|added| crate::header_names::interned(&added.name))
+                .collect(),
+            encoder: Encoder::new(publication.settings.clone())?,
+            envelope: DebeziumEnvelope::new(&publication.settings),
+            router: Router::new(publication.rule, publication.split_key_change),
+            tables,
+            stream,
+            last: Mutex::default(),
+            split_bytes: match publication.oversized {
+                OversizePolicy::Split(bytes) => Some(bytes),
+                OversizePolicy::Whole | OversizePolicy::PutAside { .. } => None,
+            },
+            aside: None,
+            replaces_invalid_values: publication.replaces_invalid_values,
+        })
+    }
+
+    /// From now on large contents of changes and rows are put aside.
+    pub(crate) fn put_aside_by(&mut self, aside: ClaimCheck) {
+        self.aside = Some(aside);
+    }
+
+    /// Registers the schemas of all messages, before the first of them is written.
+    ///
+    /// # Errors
+    /// Those of the registry, naming the table.
+    pub(crate) async fn register(&mut self, registry: &dyn SchemaRegistry) -> Result<(), Failure> {
+        for prepared in &mut self.tables {
+            let settings = self.encoder.settings();
+            let registering = register(
+                registry,
+                &prepared.topic,
+                &mut prepared.plan,
+                &prepared.key_columns,
+                settings,
+            );
+            if let Err(failure) = registering.await {
+                let table = &prepared.plan.schema().name;
+                return Err(failure
+                    .context(format_args!("table {table}"))
+                    .of_table(&prepared.source));
+            }
+        }
+        Ok(())
+    }
+
+    /// A number above all that were given before.
+    pub(super) fn sequence(&self, now_ms: i64) -> Option<Sequence> {
+        let mut last = self.last.lock();
+        let (ms, counter) = *last;
+        *last = if now_ms > ms {
+            (now_ms, 0)
+        } else if counter >= 99_999 {
+            (ms.saturating_add(1), 0)
+        } else {
+            (ms, counter + 1)
+        };
+        Sequence::new(u64::try_from(last.0).ok()?, last.1)
+    }
+
+    /// The messages about a statement to a topic of so many partitions, naming one of its tables. None in formats that have
+    /// none.
+    pub(crate) fn statement(
+        &self,
+        announcement: &DdlAnnouncement,
+        (topic, partitions): (&str, u32),
+        table: &TableName,
+        now_ms: i64,
+    ) -> Result<Vec<Message>, Failure> {
+        let number = announcement.number.0.to_string();
+        let settings = self.encoder.settings();
+        let is_asked_for = announcement.kind == DdlStatementKind::TruncateTable && settings.sends_truncates();
+        let truncates = (announcement.is_rebuild || is_asked_for) && settings.has_truncate_event();
+        // Debezium's event has the table's schema. In Avro no other is registered.
+        let mut plans = self.tables.iter().map(|known| &known.plan);
+        let known = plans.find(|plan| truncates && self.envelope.is_some() && plan.schema().name == *table);
+        let bare = (truncates && known.is_none() && settings.encoding == oms_codec::Encoding::Json)
+            .then(|| TablePlan::without_columns(table, settings))
+            .transpose()?;
+        let truncated = known.or(bare.as_ref());
+        let mut id = String::new();
+        let (source, boundaries) = self
+            .envelope
+            .as_ref()
+            .filter(|_| truncated.is_some())
+            .map(|envelope| envelope.truncation(announcement, &collection(table), &mut id))
+            .unzip();
+        let change = match truncated {
+            Some(table) => Change::Truncate { table },
+            None => Change::Ddl(Ddl {
+                database: &table.database,
+                table: Some(&table.table),
+                kind: kind(announcement.kind),
+                statement: &announcement.statement,
+            }),
+        };
+        let seconds = announcement.source_time_us.div_euclid(1_000_000);
+        let metadata = ChangeMetadata {
+            event_seconds: seconds,
+            processed_ms: now_ms,
+            checkpoint_seconds: seconds,
+            sequence: self.sequence(now_ms),
+            unique_id: Some(&number),
+            stream: Some(&self.stream),
+            ordinal: 1,
+            offset: offset(&announcement.position),
+            file: file(&announcement.position),
+            message_id: (u128::from(announcement.number.0) << 64) | u128::from(announcement.number.1) << 48,
+            source,
+            ..ChangeMetadata::default()
+        };
+        let mut buffer = MessageBuffer::default();
+        append(
+            self,
+            (&topic.into(), partitions),
+            (&change, None),
+            &metadata,
+            &mut buffer,
+        )?;
+        let mut messages = buffer.finish();
+        messages.extend(boundaries.into_iter().flatten());
+        Ok(messages)
+    }
+
+    /// Writes messages; large contents are put aside where that is wanted.
+    pub(crate) async fn write(
+        &self,
+        messages: Vec<Message>,
+        producer: &mut dyn MessageProducer,
+    ) -> Result<(), Failure> {
+        let messages = match &self.aside {
+            Some(aside) => aside.put(messages, producer).await?,
+            None => messages,
+        };
+        producer.write(messages).await
+    }
+
+    pub(super) fn table(&self, number: u32) -> Result<&PreparedTable, Failure> {
+        self.tables.get(number as usize).ok_or_else(|| {
+            Failure::new(
+                codes::apply::INTERNAL,
+                format!("a change of table number {number}"),
+            )
+        })
+    }
+}
+
+fn kind(kind: DdlStatementKind) -> DdlKind {
+    match kind {
+        DdlStatementKind::CreateTable => DdlKind::CreateTable,
+        DdlStatementKind::AlterTable => DdlKind::AlterTable,
+        DdlStatementKind::DropTable => DdlKind::DropTable,
+        DdlStatementKind::TruncateTable => DdlKind::TruncateTable,
+        DdlStatementKind::RenameTable => DdlKind::RenameTable,
+        DdlStatementKind::CreateIndex => DdlKind::CreateIndex,
+        DdlStatementKind::DropIndex => DdlKind::DropIndex,
+        DdlStatementKind::TruncatePartition => DdlKind::TruncatePartition,
+        DdlStatementKind::Other => DdlKind::Other,
+    }
+}
+
+fn collection(table: &TableName) -> String {
+    format!("{}.{}", table.database, table.table)
+}

@@ -1,0 +1,174 @@
+//! Publishes the lag and counters of incremental synchronization, and records its applied position in the metadata.
+
+use std::{sync::Arc, time::Duration};
+
+use oms_apply::{ApplyProgress, ApplyStatistics};
+use oms_core::{Failure, Position, ProgressCounters};
+use oms_proto::v1::TableCounts;
+use oms_transform::FilterCounters;
+use tokio::sync::watch;
+
+use super::IncrSync;
+use crate::{
+    Context, ReportedFact,
+    components::{
+        definitions::TableList, followed_log::CurrentLogHandle, log_feed::PositionIndex, plural::counted,
+        table_sync::TableCoordinator,
+    },
+};
+
+/// How often progress is published and the change log's retention point is advanced.
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+impl IncrSync {
+    /// Summarizes what loop prevention filtered out, with a leading comma; empty if nothing.
+    fn loop_summary(&self) -> String {
+        match self.loops.as_ref().map(|count| count()) {
+            None | Some(0) => String::new(),
+            Some(n) => format!(", {} of the other direction left out", counted(n, "transaction")),
+        }
+    }
+
+    pub(super) fn statistics(&self, context: &Context) -> &Arc<ApplyStatistics> {
+        self.statistics
+            .get_or_init(|| Arc::new(ApplyStatistics::of(context.id.to_string())))
+    }
+
+    /// Publishes the counts per table, if they have changed.
+    fn publish_counts(&self, context: &Context, published: &mut u64) {
+        let statistics = self.statistics(context);
+        let commits = statistics.commits();
+        if std::mem::replace(published, commits) == commits {
+            return;
+        }
+        let tables = statistics.tables().into_iter().map(|(name, counts)| TableCounts {
+            database: name.database,
+            table: name.table,
+            inserts: counts.inserts,
+            updates: counts.updates,
+            deletes: counts.deletes,
+            ..TableCounts::default()
+        });
+        let tables = Arc::new(tables.collect());
+        context
+            .progress
+            .update(|p| (p.tables, p.commits) = (tables, commits));
+    }
+
+    /// Publishes progress until dropped.
+    pub(super) async fn publish_progress(
+        &self,
+        context: &Context,
+        progress: watch::Receiver<ApplyProgress>,
+        counters: Arc<ProgressCounters>,
+        (marks, link): (Arc<PositionIndex>, Arc<CurrentLogHandle>),
+        (list, tables): (Option<&TableList>, Option<&TableCoordinator>),
+        caught_up: &mut bool,
+    ) -> Result<(), Failure> {
+        let (mut tick, mut published) = (tokio::time::interval(PROGRESS_INTERVAL), 0);
+        // A switchover waits for the first lag of its reverse project while writes are stopped.
+        let (mut first_lag, mut awaits_lag) = (progress.clone(), !*caught_up);
+        loop {
+            let lag_is_known = async { first_lag.wait_for(|p| p.source_time_us.is_some()).await.is_ok() };
+            tokio::select! {
+                _ = tick.tick() => {}
+                _ = lag_is_known, if awaits_lag => awaits_lag = false,
+            }
+            self.publish_counts(context, &mut published);
+            let now = progress.borrow().clone();
+            let done = counters.read();
+            let committed = now.committed();
+            let Some(watermark) = now.watermark else { continue };
+            let lag_ms = now
+                .source_time_us
+                .map(|t| u64::try_from(context.clock.now_ms().saturating_sub(t / 1_000)).unwrap_or_default());
+            // A later run begins where the destination says, not where this one has come in memory.
+            let of_copies = tables.and_then(TableCoordinator::needs_log_after);
+            let needed = now.durable.map(|durable| match &of_copies {
+                Some(earlier) if *earlier < durable.position => earlier.clone(),
+                _ => durable.position,
+            });
+            if let Some((log_id, seq)) = needed.and_then(|needed| marks.passed(&needed)) {
+                link.needs_from(log_id, seq).await?;
+            }
+            let has_work =
+                (now.transactions_in_flight > 0 || now.streaming) && !list.is_some_and(TableList::in_ddl);
+            // A transaction that is larger than memory advances while it is read.
+            let streamed = if now.streaming { marks.batches() } else { 0 };
+            context.progress.update(|p| {
+                p.work = has_work.then_some(watermark.applied.wrapping_add(streamed));
+                p.rows = done.rows;
+                p.bytes = done.bytes;
+                p.objects = done.transactions;
+                let is_behind = |lag_ms: Option<u64>| lag_ms.is_some_and(|lag| lag > crate::BEHIND_MS);
+                if is_behind(lag_ms) != is_behind(p.lag_ms) {
+                    p.lag_crossed_at_ms = context.clock.now_ms();
+                }
+                p.lag_ms = lag_ms;
+                p.source_time_ms = now.source_time_us.map_or(p.source_time_ms, |t| t / 1_000);
+                p.writing_ms +=
+                    now.busy_lanes.max(now.streaming.into()) as u64 * PROGRESS_INTERVAL.as_millis() as u64;
+                p.position = watermark.position.to_string();
+                p.detail = format!(
+                    "{} in flight, lanes: {}, {}{}{}{}",
+                    counted(now.transactions_in_flight, "transaction"),
+                    now.lanes,
+                    link.place(),
+                    left_out_summary(self.left_out.as_deref()),
+                    self.loop_summary(),
+                    tables.map(TableCoordinator::describe).unwrap_or_default()
+                );
+                p.applied = Some(watermark.position.clone());
+                p.committed = committed;
+            });
+            let within = lag_ms.is_some_and(|lag| u128::from(lag) <= self.settings.caught_up.as_millis());
+            if within && !*caught_up {
+                context.reporter.facts(ReportedFact::CaughtUp).await?;
+                context.log.info(format!("caught up at {}", watermark.position));
+                *caught_up = true;
+            }
+        }
+    }
+}
+
+/// Summarizes what filters excluded, with a leading comma; empty if nothing.
+pub(in crate::components) fn left_out_summary(left_out: Option<&FilterCounters>) -> String {
+    match left_out.map(|l| l.read().words()) {
+        Some(summary) if !summary.is_empty() => format!(", {summary}"),
+        _ => String::new(),
+    }
+}
+
+/// Records the destination's durable position in the metadata, at once and then periodically, until dropped.
+///
+/// Each note is at or before the checkpoint of any later claim, so a Store that begins there misses
+/// nothing. Without one it begins at the project's start, which is right, too. No note is made while a copy needs the log.
+pub(super) async fn note_applied(
+    context: &Context,
+    first: Position,
+    progress: watch::Receiver<ApplyProgress>,
+    pause: Duration,
+) -> Result<(), Failure> {
+    let mut noted = None;
+    let mut durable = first;
+    loop {
+        if noted.as_ref() != Some(&durable) && !context.progress.read().0.holds_log {
+            match context
+                .reporter
+                .facts(ReportedFact::Applied(durable.clone()))
+                .await
+            {
+                Ok(()) => noted = Some(durable.clone()),
+                // The next note says more.
+                Err(failure) if failure.is_transient() => {
+                    tracing::debug!(component = %context.id, "not noted yet: {failure}");
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        tokio::time::sleep(pause).await;
+        if let Some(now) = progress.borrow().durable.clone() {
+            durable = now.position;
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The settings of incremental synchronization and of its DDL replication.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use oms_apply::SyncConfig;
+use oms_connector::DdlPorts;
+use oms_core::{ConflictRules, Position, TableMap, TableName, TableNameMapping};
+use oms_transform::MergedSource;
+use oms_types::ProjectId;
+
+use crate::components::{
+    definitions::{DdlDecision, FollowedSelection, GroupLink},
+    manual_ddl::DdlPosition,
+};
+
+/// The tables, positions and options of incremental synchronization.
+#[derive(Clone, Debug)]
+pub struct IncrSyncSettings {
+    /// The tables.
+    pub tables: Vec<TableNameMapping>,
+    /// The Store's start: the position of the first transaction that may be needed.
+    pub start: Position,
+    /// Changes up to here may be in the copied rows already.
+    pub safe_until: Option<Position>,
+    /// Tables that were copied in one consistent snapshot, and its position.
+    pub snapshots: Vec<(TableName, Position)>,
+    /// Lanes, commit order and sizes.
+    pub config: SyncConfig,
+    /// It has caught up when the lag is below this.
+    pub caught_up: Duration,
+    /// Tables of which not all kinds of changes are applied: always in safe mode, because the rows that a change
+    /// expects may not be there, and others may be.
+    pub always_safe: SafeModeTables,
+    /// Bring what has begun to an end, say where that is, and apply nothing more.
+    pub settle: Option<SettleTarget>,
+    /// The project whose change log is read instead of the own one.
+    pub log_project: Option<ProjectId>,
+    /// The rules for rows that were changed at both ends.
+    pub conflicts: Option<ConflictRules>,
+    /// Changes become messages: they identify their transactions, and more of them are committed together.
+    pub publishes: bool,
+    /// The source sends no more until it hears that its changes are applied, and after the loss of a change log sends them again in
+    /// other transactions. They may be applied twice.
+    pub source_awaits_apply: bool,
+}
+
+/// The tables whose changes are always applied in safe mode.
+#[derive(Clone, Debug)]
+pub enum SafeModeTables {
+    /// Also those that join later.
+    All,
+    /// These.
+    Listed(Vec<TableName>),
+}
+
+impl SafeModeTables {
+    /// Their indexes in the map.
+    pub(crate) fn among(&self, tables: &TableMap) -> BTreeSet<u32> {
+        match self {
+            Self::All => (0..).zip(tables.iter()).map(|(index, _)| index).collect(),
+            Self::Listed(names) => names.iter().filter_map(|name| tables.find(name)).collect(),
+        }
+    }
+}
+
+/// Orders incremental synchronization to stop applying at an exact position: every change before it is at the
+/// destination, and none after it.
+#[derive(Clone, Debug, Default)]
+pub struct SettleTarget {
+    /// The position to reach before settling.
+    pub position: Option<Position>,
+    /// The change log ends at `position` for good. It settles there without the source, whatever tables are not streaming.
+    pub is_log_end: bool,
+}
+
+/// The user's actions that got the project past earlier stops.
+#[derive(Clone, Debug, Default)]
+pub struct UserInterventions {
+    /// Numbers of transactions that are left out.
+    pub skipped: Vec<u64>,
+    /// Statements that were applied by hand.
+    pub applied_ddl: Vec<DdlPosition>,
+    /// DDL replication was turned on after the start.
+    pub follows_late: bool,
+}
+
+/// The settings of DDL replication.
+#[derive(Clone)]
+pub struct DdlReplicationSettings {
+    /// Both servers.
+    pub ports: Arc<dyn DdlPorts>,
+    /// Decodes merged tables as one; `None` if the project merges none.
+    pub merged: Option<MergedSource>,
+    /// Which tables are followed, and where they go.
+    pub selection: FollowedSelection,
+    /// The user's decisions about DDL statements.
+    pub decisions: Vec<DdlDecision>,
+    /// The project sends changes to a queue, and no rows.
+    pub sends_only_changes: bool,
+    /// `None` unless the project is a link of a replication group.
+    pub(crate) group: Option<Arc<GroupLink>>,
+}

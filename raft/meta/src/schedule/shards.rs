@@ -1,0 +1,89 @@
+//! Places the shards of components that have asked for them.
+
+use oms_proto::{
+    meta::{AssignShards, ComponentRecord, NodeRecord, ProjectRecord, command::Body},
+    v1::NodeState,
+};
+use oms_types::ComponentKind;
+
+use crate::{
+    MetaCommand,
+    node::state_of,
+    schedule::placement::SchedulerPass,
+    shards::{MAX_SHARDS, shards_of},
+    state::project_id,
+    view::Liveness,
+};
+
+impl SchedulerPass<'_> {
+    /// The commands that give shards to nodes that can work, and take them from the others.
+    pub(super) fn shards(&self) -> Vec<MetaCommand> {
+        let mut commands = Vec::new();
+        for record in self.state.projects() {
+            for component in &record.components {
+                let (Some(shards), Ok(kind)) =
+                    (shards_of(component), component.kind.parse::<ComponentKind>())
+                else {
+                    continue;
+                };
+                let nodes = self.shard_nodes(record, kind, component, &shards.nodes);
+                if nodes != shards.nodes {
+                    commands.push(Body::AssignShards(AssignShards {
+                        project: project_id(record).to_owned(),
+                        kind: component.kind.clone(),
+                        epoch: component.epoch,
+                        nodes,
+                    }));
+                }
+            }
+        }
+        commands
+    }
+
+    /// The nodes that should have a shard, by id.
+    fn shard_nodes(
+        &self,
+        record: &ProjectRecord,
+        kind: ComponentKind,
+        component: &ComponentRecord,
+        current: &[u64],
+    ) -> Vec<u64> {
+        if !component.frozen_reason.is_empty() {
+            return Vec::new();
+        }
+        let avoided = self.avoided(Some(component));
+        // A new leader leaves shards where they are until it has heard from their nodes.
+        let stays = |n: &NodeRecord| {
+            current.contains(&n.id)
+                && state_of(n) == NodeState::Active
+                && self.view.liveness(n.id) == Liveness::Unknown
+        };
+        let is_able = |n: &NodeRecord| {
+            self.unfit(n).is_none()
+                && !avoided.contains(&n.id)
+                && !self.has_database_errors(n.id, record, kind)
+        };
+        let mut pool: Vec<&NodeRecord> = self
+            .state
+            .nodes()
+            .filter(|n| n.id == component.node || stays(n) || is_able(n))
+            .collect();
+        if let Some((region, _)) = self.region(record, kind)
+            && pool.iter().any(|n| n.region == region)
+        {
+            pool.retain(|n| n.region == region);
+        }
+        pool.retain(|n| n.id != component.node);
+        pool.sort_by_key(|n| {
+            (
+                !current.contains(&n.id),
+                self.overloaded(n.id),
+                self.load_of(n.id),
+                n.id,
+            )
+        });
+        let mut nodes: Vec<u64> = pool.iter().take(MAX_SHARDS).map(|n| n.id).collect();
+        nodes.sort_unstable();
+        nodes
+    }
+}

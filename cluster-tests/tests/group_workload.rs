@@ -61,7 +61,7 @@ pub(crate) async fn create_shop(server: &Server) {
         let trigger = "CREATE TRIGGER audited AFTER UPDATE ON stock FOR EACH ROW \
                        IF NEW.sold <> OLD.sold THEN INSERT INTO audit VALUES (UUID(), NEW.id); \
                        INSERT INTO sales VALUES (NEW.id); END IF";
-        // Anti-entropy cannot repair a table without a key, so it shows a write that was missed or applied twice.
+        // Equal rows are appended without pause. Their numbers show a write that was applied twice, or a wrong correction.
         execute(
             server,
             &["USE shop", "CREATE TABLE sales (item INT NOT NULL)", trigger],

@@ -203,6 +203,11 @@ async fn ddl_and_new_tables_come_from_the_ddl_site() {
 async fn an_unlogged_difference_alerts_and_is_repaired() {
     let bed = Box::pin(mariadb(2)).await;
     let (east, west) = (&bed.servers[0], &bed.servers[1]);
+    let keyless = [
+        "CREATE TABLE shop.tags (name VARCHAR(20), weight INT)",
+        "INSERT INTO shop.tags VALUES ('a', 1), ('b', 1), ('c', 1), ('c', 1)",
+    ];
+    execute(east, &keyless).await;
     bed.shop.apply("east, west", "verify: {again_after_seconds: 2}");
     bed.shop.wait();
     let unlogged = [
@@ -220,6 +225,54 @@ async fn an_unlogged_difference_alerts_and_is_repaired() {
     .await;
     assert_equal(&[east, west]).await;
     assert_eq!(loss_of(&bed, "7").cause(), ConflictCause::Divergence);
+    Box::pin(rows_without_a_key_converge(&bed)).await;
+}
+
+/// Crossing updates, a delete against an update, and a lost copy of a row. East writes last.
+async fn rows_without_a_key_converge(bed: &GroupBed) {
+    let (east, west) = (&bed.servers[0], &bed.servers[1]);
+    let tags = "SELECT name, weight FROM shop.tags ORDER BY 1, 2";
+    bed.network.partition();
+    let losing = [
+        "UPDATE shop.tags SET weight = 3 WHERE name = 'a'",
+        "UPDATE shop.tags SET weight = 4 WHERE name = 'b'",
+    ];
+    execute(west, &losing).await;
+    let winning = [
+        "UPDATE shop.tags SET weight = 2 WHERE name = 'a'",
+        "DELETE FROM shop.tags WHERE name = 'b'",
+    ];
+    execute(east, &winning).await;
+    bed.network.heal();
+    replicates(east, west).await;
+    replicates(west, east).await;
+    bed.shop.wait();
+    for server in &bed.servers {
+        assert_eq!(rows(server, tags).await, ["a,2", "c,1", "c,1"]);
+    }
+
+    let conflicts = bed.shop.conflicts();
+    let removal = |weight: &str| {
+        let mut removed = conflicts.iter().filter(|c| c.table == "tags" && c.key.is_empty());
+        let found = removed.find(|c| c.lost.iter().any(|cell| cell.value == weight));
+        found
+            .unwrap_or_else(|| panic!("weight {weight}: {conflicts:#?}"))
+            .clone()
+    };
+    assert_eq!(removal("3").cause(), ConflictCause::Divergence);
+    bed.shop
+        .run(&format!("group conflicts shop --restore {}", removal("4").id));
+    let unlogged = [
+        "SET sql_log_bin = 0",
+        "DELETE FROM shop.tags WHERE name = 'c' LIMIT 1",
+    ];
+    execute(east, &unlogged).await;
+    for server in &bed.servers {
+        until("the copy and the restored row", async || {
+            rows(server, tags).await == ["a,2", "b,4", "c,1", "c,1"]
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -78,6 +78,8 @@ async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen() {
         "CREATE TABLE shop.notes (id INT PRIMARY KEY) SELECT seq AS id FROM shop.seq_1_to_3",
         "CREATE DATABASE logs",
         "CREATE TABLE logs.keyless (n INT)",
+        "CREATE DATABASE later",
+        "CREATE TABLE later.keyed (id INT PRIMARY KEY)",
     ])
     .await;
     let events = launch(
@@ -118,6 +120,22 @@ async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen() {
         "{compaction:?}"
     );
     assert!(item("MQ_REBUILD").action.contains("kafka.split_key_change"));
+
+    // A table without a key that is created later stops the stream before its first row.
+    let compacted = "format: debezium_flatten, topic_config: [{name: cleanup.policy, value: compact}]";
+    let later = launch(&bed, "stale-later", "later", compacted).await;
+    bed.following(&later).await;
+    let keyless = [
+        "CREATE TABLE later.plain (id INT)",
+        "INSERT INTO later.plain VALUES (1), (2)",
+    ];
+    sql(&bed.source, &keyless).await;
+    let has_failed = |project: &Project| project.error.is_some();
+    let stopped = later.wait(&bed.node, "its failure", has_failed).await.unwrap();
+    assert_eq!(stopped.error.unwrap().code, "OMS-MESSAGE-0015");
+    sql(&bed.source, &["ALTER TABLE later.plain ADD PRIMARY KEY (id)"]).await;
+    omsnode(&bed, "project rebuild stale-later --table later.plain");
+    await_ids(&bed, "stale-later.plain", &[1, 2]).await;
 
     let both = [&events, &rows];
     for project in both {

@@ -178,6 +178,22 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade() {
         assert_verified(&bed, project, &[]).await;
     }
 
+    // Only `tv-split` and `tv-aside` have DDL messages, which tell consumers of the new name.
+    sql(
+        &bed.source,
+        &["ALTER TABLE shop.copy CHANGE note remark MEDIUMTEXT"],
+    )
+    .await;
+    for project in &projects {
+        project.wait_caught_up(&bed.node).await.unwrap();
+        if ["tv-split", "tv-aside"].contains(&project.name.as_str()) {
+            assert_verified(&bed, project, &[]).await;
+        } else {
+            assert_verified(&bed, project, &[("copy", [0, 0, 10], "")]).await;
+            assert_repaired(&bed, project).await;
+        }
+    }
+
     // The source logs neither the two deleted copies nor the two changed ones.
     let cascades = [
         "DELETE FROM shop.film WHERE id = 1",

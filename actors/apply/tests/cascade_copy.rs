@@ -1,5 +1,7 @@
 //! Tables are copied by chunks while foreign keys change them without a log. Each group must end equal to the source at its position.
 
+mod long_copy;
+
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},
@@ -8,8 +10,8 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{
-    EventFeed, EventSource, ImportConfig, ImportEnd, ImportLog, ImportReport, ImportTuning, ImportWorkers,
-    Importer, snapshot_reason,
+    ColumnPlace, EventFeed, EventSource, ImportConfig, ImportEnd, ImportLog, ImportReport, ImportTuning,
+    ImportWorkers, Importer, NewColumn, snapshot_reason,
     testing::{MemorySink, MemorySource},
 };
 use oms_core::{
@@ -23,6 +25,7 @@ use crate::model::{int, pairs, schema, sink_contents, source_contents, token};
 
 const CASCADE: Option<CascadeAction> = Some(CascadeAction::Cascade);
 const SET_NULL: Option<CascadeAction> = Some(CascadeAction::SetNull);
+const ADD_COLUMN: &str = "ALTER TABLE middle ADD n INT FIRST";
 const COLUMNS: [&str; 3] = ["a", "b", "c"];
 
 /// Names and unique keys. The first key is the primary one.
@@ -239,6 +242,9 @@ struct LogWithoutActions {
     start: Position,
     /// The time that each read takes. A slow log is read in many segments and snapshots.
     delay: Duration,
+    may_lag: bool,
+    /// The position of [`ADD_COLUMN`].
+    added_at: Mutex<Option<Position>>,
     warnings: Mutex<Vec<String>>,
 }
 
@@ -247,6 +253,7 @@ struct FeedWithoutActions {
     tables: Arc<TableMap>,
     delay: Duration,
     is_first: bool,
+    is_after_add: bool,
 }
 
 #[async_trait]
@@ -260,16 +267,29 @@ impl ImportLog for LogWithoutActions {
     }
 
     async fn open(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn EventFeed>, Failure> {
+        let added_at = self.added_at.lock().unwrap().clone();
         Ok(Box::new(FeedWithoutActions {
             feed: EventSource::open(&self.source, from).await?,
             tables,
             delay: self.delay,
             is_first: false,
+            is_after_add: added_at.is_some_and(|at| at <= *from),
         }))
     }
 
-    fn only_adds_indexes(&self, ddl: &LoggedDdl) -> bool {
-        ddl.statement.starts_with("CREATE INDEX")
+    fn added_columns(&self, ddl: &LoggedDdl) -> Option<Vec<NewColumn>> {
+        if ddl.statement != ADD_COLUMN {
+            return ddl.statement.starts_with("CREATE INDEX").then(Vec::new);
+        }
+        Some(vec![NewColumn {
+            table: TableName::new("d", "middle"),
+            name: "n".into(),
+            place: ColumnPlace::First,
+        }])
+    }
+
+    fn may_lag(&self) -> bool {
+        self.may_lag
     }
 
     fn warn(&self, text: String) {
@@ -286,10 +306,23 @@ impl EventFeed for FeedWithoutActions {
             for event in self.feed.next(1).await?.unwrap() {
                 let is_first = std::mem::replace(&mut self.is_first, matches!(event, LogEvent::Begin { .. }));
                 match event {
-                    LogEvent::Row(change) => {
+                    LogEvent::Row(mut change) => {
                         let name = TableName::new("d", TABLES[change.table as usize].0);
-                        let table = self.tables.find(&name).filter(|_| is_first);
-                        shown.extend(table.map(|table| LogEvent::Row(RowChange { table, ..change })));
+                        let Some(table) = self.tables.find(&name).filter(|_| is_first) else {
+                            continue;
+                        };
+                        for row in change.before.iter_mut().chain(&mut change.after) {
+                            if self.is_after_add && name.table == "middle" {
+                                let values = [Value::Int(-1), row.get(0), row.get(1), row.get(2)];
+                                *row = RowBuilder::build(values.into_iter()).unwrap();
+                            }
+                            assert_eq!(row.iter().count(), self.tables.get(table).unwrap().columns.len());
+                        }
+                        shown.push(LogEvent::Row(RowChange { table, ..change }));
+                    }
+                    LogEvent::Ddl(ddl) => {
+                        self.is_after_add |= ddl.statement == ADD_COLUMN;
+                        shown.push(LogEvent::Ddl(ddl));
                     }
                     other => shown.push(other),
                 }
@@ -323,6 +356,8 @@ impl CopyFixture {
             start: source.end(),
             source,
             delay: Duration::from_secs(seed % 3 * 2),
+            may_lag: false,
+            added_at: Mutex::default(),
             warnings: Mutex::default(),
         };
         Self {
@@ -335,9 +370,19 @@ impl CopyFixture {
 
 /// Imports under a new owner each time that one is killed. Gives the report, and the rows that all owners have copied.
 async fn import(sink: &MemorySink, log: &Arc<LogWithoutActions>, lives: &[Duration]) -> (ImportReport, u64) {
+    Box::pin(import_at_rate(sink, log, lives, None)).await
+}
+
+async fn import_at_rate(
+    sink: &MemorySink,
+    log: &Arc<LogWithoutActions>,
+    lives: &[Duration],
+    rows_per_second: Option<u64>,
+) -> (ImportReport, u64) {
     let config = ImportConfig {
         tuning: ImportTuning {
             workers: ImportWorkers::Fixed(3),
+            rows_per_second,
             ..ImportTuning::default()
         },
         chunk_rows: 2,
@@ -387,12 +432,23 @@ fn assert_exact(world: &CopyFixture, report: &ImportReport, seed: u64) {
 async fn a_group_that_is_copied_by_chunks_equals_the_source_at_its_position() {
     for seed in 0..150 {
         let mut world = CopyFixture::new(seed);
-        let application = &mut world.application;
+        let (application, log) = (&mut world.application, &world.log);
         // Kills among the chunks, and during the refresh.
         let lives =
             [30, 30, 60, 40_000, 90_000].map(|most| Duration::from_millis(application.random.below(most)));
         let writing = async {
             for turn in 0..90 {
+                if seed % 4 == 3 && turn == seed % 70 {
+                    let mut middle = TableSchema::clone(&application.schemas[1]);
+                    let column = Column {
+                        name: "n".into(),
+                        ..middle.columns[2].clone()
+                    };
+                    middle.columns.insert(0, column);
+                    application.source.declare(middle);
+                    application.source.ddl("d", ADD_COLUMN);
+                    *log.added_at.lock().unwrap() = Some(application.source.end());
+                }
                 application.write(false);
                 let most = if turn < 60 { 3 } else { 20_000 };
                 sleep(Duration::from_millis(application.random.below(most))).await;
@@ -406,23 +462,6 @@ async fn a_group_that_is_copied_by_chunks_equals_the_source_at_its_position() {
         );
         assert_eq!(*world.log.warnings.lock().unwrap(), Vec::<String>::new());
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn after_ddl_the_groups_are_copied_in_one_snapshot() {
-    let mut world = CopyFixture::new(0);
-    world
-        .application
-        .source
-        .ddl("d", "ALTER TABLE root DROP PARTITION p");
-    world.application.write(false);
-    let (report, _) = import(&world.sink, &world.log, &[]).await;
-    assert_exact(&world, &report, 0);
-    let warnings = world.log.warnings.lock().unwrap();
-    assert!(
-        warnings.len() == 2 && warnings[0].contains("OMS-IMPORT-0006"),
-        "{warnings:?}"
-    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -493,6 +532,8 @@ async fn text_keys_of_another_collation_are_copied_by_chunks_while_they_are_asci
             start: source.end(),
             source: source.clone(),
             delay: Duration::ZERO,
+            may_lag: false,
+            added_at: Mutex::default(),
             warnings: Mutex::default(),
         });
         let sink = MemorySink::new(theirs.iter().cloned(), 0, 300);

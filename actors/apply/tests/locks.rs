@@ -15,7 +15,7 @@ fn table(name: &str, columns: &[(&str, ColumnType)], keys: &[(&str, &[usize])]) 
     let column = |(name, ty): &(&str, ColumnType)| Column {
         name: (*name).into(),
         ty: ty.clone(),
-        nullable: *name != "id",
+        nullable: !matches!(*name, "id" | "q"),
         generated: None,
         invisible: false,
         declared: Default::default(),

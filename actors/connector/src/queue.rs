@@ -28,7 +28,8 @@ pub trait Queue: Send + Sync {
         false
     }
 
-    /// Returns whether each of these topics is compacted, leaving out those that do not exist. Empty if the queue compacts nothing.
+    /// Returns whether each of these topics is compacted, leaving out those that do not exist or do not show their policy.
+    /// Empty if the queue compacts nothing.
     async fn compaction(&self, _topics: &BTreeSet<String>) -> Result<BTreeMap<String, bool>, Failure> {
         Ok(BTreeMap::new())
     }

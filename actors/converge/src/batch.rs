@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use oms_core::Failure;
 
 use crate::barriers::Barriers;
+use crate::keyless::KeylessTables;
 use crate::orphans::Tombstones;
 use crate::rule::{VersionRank, counter_source};
 use crate::tracked::{KeyId, KeyStage, TrackedKey, TrackedKeys, key_id};
@@ -158,6 +159,7 @@ fn judge(
     read: &KeyRows,
     tracked: &TrackedKeys,
     tombstones: &Tombstones,
+    keyless: &KeylessTables,
 ) -> KeyVerdict {
     let (rows, history, is_equal) = (&read.rows, &key.history, read.is_equal());
     let may_defer = key.deferrals < MAX_DEFERRALS;
@@ -191,7 +193,13 @@ fn judge(
     if !is_equal && key.had_parents && key.written == 0 && key.deferrals == 0 {
         return KeyVerdict::Defer(0);
     }
-    let Some(winner) = rule.winner(history, rows, |_| true) else {
+    // Without a key the rule chooses a site. If it cannot, the most copies win, whose number is the version's precedence.
+    let is_keyless = keyless.contains(key.key.table);
+    let (rule, chosen) = match is_keyless {
+        true => (TableRule::Newest, keyless.winning_site(rule, key)),
+        false => (rule, None),
+    };
+    let Some(winner) = rule.winner(history, rows, |site| chosen.is_none_or(|own| own == site)) else {
         return KeyVerdict::Keep;
     };
     if is_orphan(winner.source()) {
@@ -217,7 +225,8 @@ fn judge(
     let has_trusted_writer = history.writers().any(|site| !history.sites[site].is_distrusted);
     let is_writers_row = winner.is_last_write() && history.sites[winner.source()].has_written;
     let is_explained = has_trusted_writer || is_writers_row || key.had_parents;
-    let cause = if is_explained {
+    // Rows without a key are paired only by their contents, so each correction deserves an alert.
+    let cause = if is_explained && !is_keyless {
         CorrectionCause::Conflict
     } else {
         CorrectionCause::Divergence
@@ -261,6 +270,7 @@ impl Batch {
         &mut self,
         rules: &[TableRule],
         unrepaired: &BTreeSet<u32>,
+        keyless: &KeylessTables,
         tracked: &mut TrackedKeys,
         tombstones: &mut Tombstones,
         next_barrier: u64,
@@ -286,7 +296,7 @@ impl Batch {
             let rule = rules.get(id.0 as usize).copied().unwrap_or(TableRule::Stop);
             let verdict = match tracked.get(&id) {
                 Some(key) if unrepaired.contains(&id.0) && is_unexplained(key) => KeyVerdict::Keep,
-                Some(key) if rule != TableRule::Stop => judge(rule, key, &read, tracked, tombstones),
+                Some(key) if rule != TableRule::Stop => judge(rule, key, &read, tracked, tombstones, keyless),
                 _ => KeyVerdict::Keep,
             };
             let Some(key) = tracked.get_mut(&id) else { continue };

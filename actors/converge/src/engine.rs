@@ -6,6 +6,7 @@ use oms_core::Failure;
 
 use crate::barriers::Barriers;
 use crate::batch::{Batch, KeyRows};
+use crate::keyless::KeylessTables;
 use crate::orphans::Tombstones;
 use crate::tracked::{KeyId, KeyStage, TrackedKeys, TrackingCause, key_id};
 use crate::{Checkpoint, CorrectionCause, RowKey, SiteId, Sites, TableRule};
@@ -84,6 +85,7 @@ pub struct AntiEntropy {
     rules: Vec<TableRule>,
     /// The tables in which a scan's findings are only reported.
     unrepaired: BTreeSet<u32>,
+    keyless: KeylessTables,
     limits: AntiEntropyLimits,
     barriers: Barriers,
     tracked: TrackedKeys,
@@ -98,6 +100,7 @@ impl AntiEntropy {
         Self {
             rules,
             unrepaired: BTreeSet::new(),
+            keyless: KeylessTables::default(),
             limits,
             barriers: Barriers::default(),
             tracked: TrackedKeys::new(sites, limits.memory_bytes),
@@ -180,6 +183,11 @@ impl AntiEntropy {
         }
     }
 
+    /// Says that a table has no key. Its writes are [`crate::KeylessWrite`]s, and its versions [`crate::RowVersion::of_copies`].
+    pub fn set_keyless(&mut self, table: u32) {
+        self.keyless.insert(table);
+    }
+
     /// Takes the tables that need a scan which begins after this call. Checkpoints no longer name them.
     pub fn take_untracked(&mut self) -> Vec<u32> {
         self.tracked.take_untracked(self.barriers.applied())
@@ -197,6 +205,7 @@ impl AntiEntropy {
             batch.decide(
                 &self.rules,
                 &self.unrepaired,
+                &self.keyless,
                 &mut self.tracked,
                 &mut self.tombstones,
                 next,
@@ -222,9 +231,12 @@ impl AntiEntropy {
         let (next, mut has_writes) = (self.barriers.next(), false);
         for _ in 0..READS_PER_ROUND {
             let read = sites.read_logs().await?;
-            has_writes |= !read.writes.is_empty();
+            has_writes |= !read.writes.is_empty() || !read.keyless_writes.is_empty();
             for write in &read.writes {
                 self.tracked.record(write, next);
+            }
+            for write in &read.keyless_writes {
+                self.keyless.record(write, &mut self.tracked, next);
             }
             for key in &read.suspects {
                 if let Some(child) = self.tracked.track(key, next, TrackingCause::Log) {
@@ -358,6 +370,7 @@ impl AntiEntropy {
         }
         report.settled = unsettled.saturating_sub(1);
         self.barriers.settle(report.settled);
+        self.keyless.prune(&self.tracked);
         self.tombstones
             .prune(oldest, self.limits.memory_bytes / 8 / Tombstones::BYTES_EACH);
     }

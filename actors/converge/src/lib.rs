@@ -7,6 +7,7 @@ mod batch;
 mod checkpoint;
 mod engine;
 mod history;
+mod keyless;
 mod orphans;
 mod rule;
 mod sites;
@@ -16,6 +17,6 @@ pub use checkpoint::Checkpoint;
 pub use engine::{AntiEntropy, AntiEntropyLimits, RoundReport};
 pub use rule::TableRule;
 pub use sites::{
-    Correction, CorrectionCause, CorrectionOutcome, LogRead, RowDigest, RowKey, RowVersion, RowWrite, SiteId,
-    Sites,
+    Correction, CorrectionCause, CorrectionOutcome, KeylessWrite, LogRead, RowDigest, RowKey, RowVersion,
+    RowWrite, SiteId, Sites,
 };

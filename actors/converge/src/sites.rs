@@ -10,7 +10,7 @@ pub type SiteId = usize;
 /// The SHA-256 of some of a row's columns. Equal values have equal digests at all sites, in logs and in reads.
 pub type RowDigest = [u8; 32];
 
-/// A row's table and key.
+/// A row's table and key. In a table without a key it names all rows with one content.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowKey {
     /// The table's index in the topology.
@@ -30,6 +30,36 @@ pub struct RowVersion {
     pub counters: RowDigest,
     /// The value of the rule's column, encoded so that bytes compare as the values do. Empty for NULL, or without such a column.
     pub precedence: Vec<u8>,
+}
+
+impl RowVersion {
+    /// The version of a row in a table without a key: the number of its copies. `None` without one.
+    pub fn of_copies(copies: u64) -> Option<Self> {
+        let mut content = RowDigest::default();
+        content[..8].copy_from_slice(&copies.to_be_bytes());
+        (copies > 0).then(|| Self {
+            content,
+            counters: RowDigest::default(),
+            precedence: copies.to_be_bytes().to_vec(),
+        })
+    }
+}
+
+/// An application's committed change of one copy of a row, in a table without a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeylessWrite {
+    /// The site that committed it.
+    pub site: SiteId,
+    /// By that site's clock, in microseconds since 1970.
+    pub commit_time_us: i64,
+    /// `None`: an insert.
+    pub before: Option<RowKey>,
+    /// `None`: a delete.
+    pub after: Option<RowKey>,
+    /// The new row's value of the rule's column, as in [`RowVersion::precedence`].
+    pub precedence: Vec<u8>,
+    /// A unique key or a foreign key applies to the new row, so even its insert can conflict.
+    pub is_constrained: bool,
 }
 
 /// An application's committed change of one row. A change of the key is a delete and an insert.
@@ -52,6 +82,8 @@ pub struct RowWrite {
 pub struct LogRead {
     /// In each site's commit order.
     pub writes: Vec<RowWrite>,
+    /// Those of tables without a key, in the same order.
+    pub keyless_writes: Vec<KeylessWrite>,
     /// Rows that may differ although no write of them is known: children of a parent that was deleted or changed its key.
     pub suspects: Vec<RowKey>,
     /// Tables that changed in ways that no key names, and so need a scan.
@@ -74,6 +106,8 @@ pub enum CorrectionCause {
 }
 
 /// Makes a row of one site like that of another. It refers to the rows of the last [`Sites::read_rows`].
+///
+/// In a table without a key, it inserts or deletes all or some of the copies by which the two sites differed then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Correction {
     /// The row.
@@ -125,7 +159,7 @@ pub trait Sites: Send {
         keys: &[RowKey],
     ) -> Result<Vec<(RowKey, RowKey)>, Failure>;
 
-    /// Applies corrections at one site in one fenced transaction, which no link replicates. Each row is locked and must be as it was read.
+    /// Applies corrections at one site in one fenced transaction, which no link replicates. Each row with a key is locked and must be as it was read.
     /// Rows may exchange values of unique keys. Triggers and the actions of foreign keys do not run.
     async fn correct(
         &mut self,

@@ -219,6 +219,33 @@ impl TrackedKeys {
         }
     }
 
+    /// Notes a write before `barrier` that added or removed a copy of a row without a key. Tracking begins only with one that can
+    /// conflict. Returns whether the key is tracked.
+    pub(crate) fn record_keyless(
+        &mut self,
+        key: &RowKey,
+        site: SiteId,
+        barrier: u64,
+        can_conflict: bool,
+    ) -> bool {
+        if !can_conflict && !self.keys.contains_key(&key_id(key)) {
+            return false;
+        }
+        let Some(tracked) = self.track(key, barrier, TrackingCause::Log) else {
+            return false;
+        };
+        tracked.holds = barrier;
+        tracked.is_suspect = false;
+        // A checkpoint leaves a written key to the log, and reading another write again would not track it.
+        if can_conflict {
+            tracked.written = barrier;
+            if let Some(own) = tracked.history.sites.get_mut(site) {
+                own.has_written = true;
+            }
+        }
+        true
+    }
+
     /// Has `blocker` decided together with the key `id`. Without room for it, both are left to a scan.
     pub(crate) fn add_blocker(&mut self, id: &KeyId, blocker: &RowKey, barrier: u64) {
         let blocker_id = key_id(blocker);

@@ -2,5 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod histories;
+mod keyless;
 mod model;
 mod scenarios;

@@ -16,6 +16,8 @@ pub struct PairedRow {
 /// Replaces a row that is still as it was read. Both rows have the same destination table and the same key, and at least one is given.
 ///
 /// Keys are compared exactly: a row whose key is equal only under a collation is another row.
+///
+/// In a table without a key exactly one row is given, and one copy of it is deleted or inserted.
 #[derive(Clone, Debug)]
 pub struct RowReplacement {
     /// `None`: no row has the key.
@@ -37,7 +39,7 @@ pub enum ReplacementOutcome {
     Blocked {
         /// The replacement that was refused.
         replacement: usize,
-        /// The other row, in the destination's columns. All but its key are [`Value::Absent`](crate::Value::Absent).
+        /// The other row, in the destination's columns. If it has a key, all other values are [`Value::Absent`](crate::Value::Absent).
         by: Row,
     },
 }

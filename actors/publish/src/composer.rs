@@ -227,7 +227,8 @@ impl MessageComposer {
             source,
         };
         append(context, prepared.place(), (change, twin), &metadata, buffer)
-            .map_err(|failure| failure.of_table(&prepared.source))
+            .map_err(|failure| failure.of_table(&prepared.source))?;
+        prepared.check_compaction(std::mem::take(&mut buffer.has_parts))
     }
 
     /// Builds a heartbeat for every partition in use. All changes before its time precede it.
@@ -306,6 +307,7 @@ impl MessageComposer {
                 &mut buffer,
             )
             .map_err(|failure| failure.of_table(&prepared.source))?;
+            prepared.check_compaction(std::mem::take(&mut buffer.has_parts))?;
             let largest = self.largest.entry(table).or_default();
             largest.note(
                 buffer.bytes.len() - start,

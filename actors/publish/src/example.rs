@@ -58,7 +58,7 @@ pub fn example(
 }
 
 /// The insert of an invented row by the first transaction, whose GTID ends in `sequence`.
-fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
+pub(crate) fn insert(table: &TableSchema, sequence: u64) -> Result<RowOp, Failure> {
     let origin = TransactionOrigin {
         number: 1,
         id: Some(Gtid::MariaDb {

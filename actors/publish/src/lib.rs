@@ -6,6 +6,7 @@
 //! `node/docs/design/synchronization-projects.md` for the reasoning.
 
 mod claim_check;
+mod compaction;
 mod composer;
 mod envelope;
 mod example;
@@ -25,6 +26,7 @@ mod topic_sink;
 mod transactions;
 mod verify;
 
+pub use compaction::{CompactionLoss, CompactionProbe, lacks_message_key};
 pub use envelope::EnvelopeOptions;
 pub use example::example;
 pub use note_records::NoteRecords;

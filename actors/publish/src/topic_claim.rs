@@ -62,6 +62,9 @@ impl TopicClaim {
         let partitions = partitions(sink, &*claim, &options, &state_store).await?;
         let find = |topic: &str| partitions.get(topic).copied();
         let mut context = ComposerContext::new(&sink.publication, &options.tables, stream, find)?;
+        if let Some(probe) = &sink.compaction {
+            context.learn_compaction(&**probe).await?;
+        }
         if let Some(registry) = &sink.publication.registry {
             context.register(&**registry).await?;
         }

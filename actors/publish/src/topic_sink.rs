@@ -10,7 +10,8 @@ use oms_core::{
 use parking_lot::Mutex;
 
 use crate::{
-    EnvelopeOptions, Publication, note_records::NoteRecords, state_store::StateStore, topic_claim::TopicClaim,
+    CompactionProbe, EnvelopeOptions, Publication, note_records::NoteRecords, state_store::StateStore,
+    topic_claim::TopicClaim,
 };
 
 /// The time now, in milliseconds since the epoch.
@@ -25,6 +26,8 @@ pub struct TopicSink {
     pub(crate) publication: Arc<Publication>,
     pub(crate) clock: Clock,
     pub(crate) envelope: EnvelopeOptions,
+    /// `None`: topics are written to whether or not they are compacted.
+    pub(crate) compaction: Option<Arc<dyn CompactionProbe>>,
     pub(crate) forerunners: Vec<ComponentId>,
     /// The component that writes to the same topics at the same time.
     pub(crate) peer: Option<ComponentId>,
@@ -48,6 +51,7 @@ impl TopicSink {
             publication: Arc::new(publication),
             clock,
             envelope: EnvelopeOptions::default(),
+            compaction: None,
             forerunners: Vec::new(),
             peer: None,
             is_for_copies: false,
@@ -68,6 +72,12 @@ impl TopicSink {
         Self { envelope, ..self }
     }
 
+    /// Makes it refuse the messages that a compacted topic would lose.
+    #[must_use]
+    pub fn with_compaction(self, compaction: Option<Arc<dyn CompactionProbe>>) -> Self {
+        Self { compaction, ..self }
+    }
+
     /// Returns one sink for the main stream of `main`, and another for the claims of `copies`, which send single tables
     /// beside it. Both use the same partitions, and their messages name one stream.
     pub fn with_copies(self, main: ComponentId, copies: ComponentId) -> (Self, Self) {
@@ -76,6 +86,7 @@ impl TopicSink {
             publication: self.publication.clone(),
             clock: self.clock.clone(),
             envelope: self.envelope.clone(),
+            compaction: self.compaction.clone(),
             forerunners: Vec::new(),
             peer: Some(main),
             is_for_copies: true,

@@ -1,9 +1,10 @@
-//! Finds the tables that a logged DDL statement affects, and whether it only adds indexes. Pure.
+//! Finds the tables that a logged DDL statement affects, and the columns that it adds. Pure.
 
 use std::collections::BTreeSet;
 
+use oms_apply::{ColumnPlace, NewColumn};
 use oms_core::{LoggedDdl, TableName};
-use oms_schema::{AlterClause, DdlStatement, Flavor, StatementContext};
+use oms_schema::{AlterClause, ColumnPosition, DdlStatement, Flavor, StatementContext, TableOption};
 
 use crate::DdlTables;
 
@@ -24,19 +25,47 @@ pub(super) fn affected_by(ddl: &LoggedDdl) -> DdlTables {
     parse(ddl).as_ref().map(tables_of).unwrap_or_default()
 }
 
-/// Whether the statement only adds indexes that are not unique. `false` if it cannot be parsed.
-pub(super) fn only_adds_indexes(ddl: &LoggedDdl) -> bool {
-    match parse(ddl) {
-        Some(DdlStatement::CreateIndex {
+/// The columns that the statement adds, if any. `None` if it cannot be parsed, or may also change a value, a unique key or a
+/// foreign key. A new check may: ALTER IGNORE deletes the rows that fail it.
+pub(super) fn added_columns(ddl: &LoggedDdl) -> Option<Vec<NewColumn>> {
+    let alter = match parse(ddl)? {
+        DdlStatement::CreateIndex {
             index, or_replace, ..
-        }) => !index.is_unique() && !or_replace,
-        Some(DdlStatement::AlterTable(alter)) => alter.clauses.iter().all(|clause| match clause {
-            AlterClause::AddIndex { index, .. } => !index.is_unique(),
-            AlterClause::Algorithm(_) | AlterClause::Lock(_) => true,
-            _ => false,
-        }),
-        _ => false,
+        } => return (!index.is_unique() && !or_replace).then(Vec::new),
+        DdlStatement::AlterTable(alter) => alter,
+        _ => return None,
+    };
+    let mut added = Vec::new();
+    for clause in &alter.clauses {
+        match clause {
+            AlterClause::AddColumn { spec, position, .. }
+                if spec.key.is_none()
+                    && spec.references.is_none()
+                    && spec.checks.is_empty()
+                    && spec.column.check.is_none() =>
+            {
+                added.push(NewColumn {
+                    table: alter.table.clone(),
+                    name: spec.column.name.clone(),
+                    place: match position {
+                        ColumnPosition::Unsaid => ColumnPlace::Last,
+                        ColumnPosition::First => ColumnPlace::First,
+                        ColumnPosition::After(name) => ColumnPlace::After(name.clone()),
+                    },
+                });
+            }
+            AlterClause::AddIndex { index, .. } if !index.is_unique() => {}
+            AlterClause::SetDefault { .. }
+            | AlterClause::DropCheck { .. }
+            | AlterClause::IndexVisibility { .. }
+            | AlterClause::RenameIndex { .. }
+            | AlterClause::Option(TableOption::AutoIncrement(_) | TableOption::Comment(_))
+            | AlterClause::Algorithm(_)
+            | AlterClause::Lock(_) => {}
+            _ => return None,
+        }
     }
+    Some(added)
 }
 
 fn tables_of(statement: &DdlStatement) -> DdlTables {
@@ -76,18 +105,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_indexes_that_are_not_unique_count_as_added() {
+    fn added_columns_are_given_only_if_no_value_or_key_changes() {
         for (statement, expected) in [
-            ("CREATE INDEX i ON a (n)", true),
+            ("CREATE INDEX i ON a (n)", Some("")),
             (
                 "ALTER TABLE a ADD INDEX i (n), ALGORITHM=INPLACE, LOCK=NONE",
-                true,
+                Some(""),
             ),
-            ("CREATE UNIQUE INDEX i ON a (n)", false),
-            ("ALTER TABLE a ADD UNIQUE i (n)", false),
-            ("ALTER TABLE a ADD INDEX i (n), ADD m INT", false),
-            ("ALTER TABLE a DROP PARTITION p", false),
-            ("TRUNCATE a", false),
+            ("ALTER TABLE a ALTER n SET DEFAULT 1, COMMENT 'x'", Some("")),
+            ("ALTER TABLE a ADD INDEX i (n), ADD m INT", Some("m Last")),
+            (
+                "ALTER TABLE a ADD m INT FIRST, ADD o INT AFTER m",
+                Some(r#"m First, o After("m")"#),
+            ),
+            ("ALTER TABLE a ADD m INT UNIQUE", None),
+            ("ALTER TABLE a ADD m INT CHECK (m > 0)", None),
+            ("ALTER TABLE a ADD m INT, DROP n", None),
+            ("CREATE UNIQUE INDEX i ON a (n)", None),
+            ("ALTER TABLE a ADD UNIQUE i (n)", None),
+            ("ALTER TABLE a DROP PARTITION p", None),
+            ("TRUNCATE a", None),
         ] {
             let ddl = LoggedDdl {
                 database: "d".into(),
@@ -102,7 +139,14 @@ mod tests {
                 source_time_us: 0,
                 context: DdlContext::default(),
             };
-            assert_eq!(only_adds_indexes(&ddl), expected, "{statement}");
+            let found = added_columns(&ddl).map(|added| {
+                let texts: Vec<String> = added
+                    .iter()
+                    .map(|c| format!("{} {:?}", c.name, c.place))
+                    .collect();
+                texts.join(", ")
+            });
+            assert_eq!(found.as_deref(), expected, "{statement}");
         }
     }
 

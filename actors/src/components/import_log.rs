@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
-use oms_apply::{EventFeed, EventSource as _, ImportLog};
+use oms_apply::{EventFeed, EventSource as _, ImportLog, NewColumn};
 use oms_core::{Failure, LoggedDdl, Position, Source, TableMap, TableNameMapping};
 use oms_plan::{position, table_name};
 use oms_types::ProjectId;
@@ -19,6 +19,8 @@ pub(crate) struct ImportLogSettings {
     pub(crate) log_project: ProjectId,
     /// The source and the destination are the same database product.
     pub(crate) is_same_product: bool,
+    /// Chunks may come from a standby.
+    pub(crate) may_lag: bool,
     /// A position that precedes the first read of a row.
     pub(crate) start: Position,
 }
@@ -60,6 +62,7 @@ impl ImportLogSettings {
             source,
             log: context.log.clone(),
             is_same_product: self.is_same_product,
+            may_lag: self.may_lag,
             start,
         })
     }
@@ -72,6 +75,7 @@ struct ProjectImportLog {
     source: Arc<dyn Source>,
     log: Arc<ComponentLog>,
     is_same_product: bool,
+    may_lag: bool,
     start: Position,
 }
 
@@ -105,8 +109,12 @@ impl ImportLog for ProjectImportLog {
         events.open(from).await
     }
 
-    fn only_adds_indexes(&self, ddl: &LoggedDdl) -> bool {
-        ddl_tables::only_adds_indexes(ddl)
+    fn added_columns(&self, ddl: &LoggedDdl) -> Option<Vec<NewColumn>> {
+        ddl_tables::added_columns(ddl)
+    }
+
+    fn may_lag(&self) -> bool {
+        self.may_lag
     }
 
     fn warn(&self, text: String) {

@@ -56,11 +56,13 @@ impl AssignedComponent<'_> {
     /// `None` without capture, or while an older node could take the import over.
     fn import_log(&self, start: Option<Position>) -> Result<Option<ImportLogSettings>, Failure> {
         let is_supported = self.factory.metadata.state()?.supports(Feature::TableStates);
+        let connection = self.source.record.connection.as_ref();
         Ok(start.filter(|_| is_supported).map(|start| ImportLogSettings {
             metadata: self.metadata(),
             log_registry: self.factory.log_registry.clone(),
             log_project: shared_log::read_by(self.project).unwrap_or_else(|| self.id.project().clone()),
             is_same_product: self.is_same_product(),
+            may_lag: connection.is_none_or(|c| !c.standby_host.is_empty()),
             start,
         }))
     }

@@ -1,6 +1,7 @@
 //! Builds a project's components from its record.
 
 mod advice;
+mod compaction;
 mod ddl;
 mod full_import;
 mod group_ddl;

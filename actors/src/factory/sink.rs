@@ -10,9 +10,9 @@ use oms_proto::{
     meta::ProjectRecord,
     v1::{DdlSynchronization, ObjectChangeState, StepKind},
 };
-use oms_publish::TopicSink;
+use oms_publish::{CompactionProbe, TopicSink};
 
-use super::AssignedComponent;
+use super::{AssignedComponent, compaction::BrokerCompaction};
 use crate::components::copy_component;
 
 impl AssignedComponent<'_> {
@@ -69,7 +69,10 @@ impl AssignedComponent<'_> {
         let store = facts(self.project, ComponentKind::Store).unwrap_or_default();
         let start = position(Some(&store.store_start))?;
         let snapshot = start.filter(|_| steps_include(self.project, StepKind::FullTransfer));
+        let compaction = BrokerCompaction::new(spec, &options, &self.destination)
+            .map(|probe| Arc::new(probe) as Arc<dyn CompactionProbe>);
         let sink = TopicSink::new(queue.sink(spec), publication, clock)
+            .with_compaction(compaction)
             .with_envelope(envelope_options(spec, &options, snapshot));
         Ok(Some(sink.after(predecessors(self.id, self.project))))
     }

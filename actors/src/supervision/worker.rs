@@ -85,6 +85,10 @@ impl Worker {
         loop {
             match context.reporter.state(state, summary).await {
                 Ok(()) => return true,
+                Err(failure) if is_replaced_stop(state, &failure) => {
+                    tracing::info!(component = %context.id, epoch = %context.epoch, "stopped; fenced by a newer epoch");
+                    return false;
+                }
                 Err(failure) if !failure.is_transient() => {
                     tracing::warn!(component = %context.id, epoch = %context.epoch, "not reported: {failure}");
                     return false;
@@ -96,5 +100,27 @@ impl Worker {
                 }
             }
         }
+    }
+}
+
+/// Whether a report was refused as in every planned restart, which raises the epoch before the former run is stopped.
+fn is_replaced_stop(state: &RunState, refusal: &Failure) -> bool {
+    *state == RunState::Stopped && refusal.is_fenced()
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_core::codes;
+
+    use super::*;
+
+    #[test]
+    fn only_a_stop_is_expected_to_be_fenced() {
+        let fenced = Failure::new(codes::apply::FENCED, "the epoch is 2, not 1");
+        assert!(is_replaced_stop(&RunState::Stopped, &fenced));
+        assert!(!is_replaced_stop(&RunState::Running, &fenced));
+        assert!(!is_replaced_stop(&RunState::Completed, &fenced));
+        let other = Failure::new(codes::api::INTERNAL, "the record is empty");
+        assert!(!is_replaced_stop(&RunState::Stopped, &other));
     }
 }

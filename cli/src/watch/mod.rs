@@ -174,7 +174,13 @@ async fn attempt(
         .map_err(context.failed())?
         .into_inner();
     while let Some(snapshot) = stream.next().await {
-        let snapshot: ProjectSnapshot = snapshot.map_err(context.failed())?;
+        let mut snapshot: ProjectSnapshot = snapshot.map_err(context.failed())?;
+        if until == WatchCondition::Verified
+            && !context.out.is_json()
+            && let Some(project) = &mut snapshot.project
+        {
+            until::hide_previous_differences(project);
+        }
         let Some(project) = &snapshot.project else {
             continue;
         };

@@ -38,6 +38,25 @@ pub(crate) fn lacks_verification(project: &Project) -> bool {
     has(StepKind::IncrTransfer) && !has(StepKind::FullVerifier)
 }
 
+/// Drops a health that only reports the previous run's differences while the next run is awaited: its advice is premature.
+pub(super) fn hide_previous_differences(project: &mut Project) {
+    let is_awaited = project.steps.iter().any(|step| {
+        step.kind() == StepKind::FullVerifier && matches!(step.state(), StepState::Init | StepState::Running)
+    });
+    let Some(previous) = project.verification.filter(|_| is_awaited) else {
+        return;
+    };
+    // The API names a health's cause only in its summary.
+    let finding = format!("Verification {} found differences", previous.run);
+    project.health.take_if(|health| {
+        health.writes_stopped_at_ms == 0
+            && health
+                .summary
+                .as_ref()
+                .is_some_and(|text| text.en.starts_with(&finding))
+    });
+}
+
 /// Whether a watch for `until` is over with the project in this state.
 pub(crate) fn verdict(until: WatchCondition, project: &Project) -> Option<WatchOutcome> {
     let state = project.state();
@@ -291,5 +310,30 @@ mod tests {
             verdict(WatchCondition::Monitoring, &failed),
             Some(WatchOutcome::Failed(error))
         );
+    }
+
+    #[test]
+    fn previous_differences_are_hidden_until_the_next_run_ends() {
+        use oms_proto::v1::{Health, LocalizedText};
+        let is_shown = |state: StepState, summary: &str| {
+            let mut watched = project(
+                ProjectState::Running,
+                &[(StepKind::FullVerifier, state)],
+                Some(false),
+            );
+            watched.health = Some(Health {
+                summary: Some(LocalizedText {
+                    en: summary.to_owned(),
+                    zh: String::new(),
+                }),
+                ..Default::default()
+            });
+            hide_previous_differences(&mut watched);
+            watched.health.is_some()
+        };
+        let differences = "Verification 0 found differences: rows only at the source 1";
+        assert!(!is_shown(StepState::Running, differences));
+        assert!(is_shown(StepState::Finished, differences));
+        assert!(is_shown(StepState::Running, "Adding objects has failed."));
     }
 }

@@ -47,6 +47,7 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Option<Ve
         m::TOO_LARGE,
         m::REGISTRY_REFUSED,
         m::TOPIC_NAME,
+        m::COMPACTED,
     ]) {
         return None;
     }
@@ -65,7 +66,7 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Option<Ve
             && !matches!(step.state(), StepState::Finished | StepState::Skipped)
     });
     if takes_table_requests(record) && !is_importing && !tables.is_empty() && !is(&[m::TOPIC_NAME]) {
-        if is(&[m::VALUE, m::KEY_ABSENT, m::TOO_LARGE]) {
+        if is(&[m::VALUE, m::KEY_ABSENT, m::TOO_LARGE, m::COMPACTED]) {
             actions.push(Action::Rebuild(tables.clone()));
         }
         actions.extend(set(O::ParkTables));

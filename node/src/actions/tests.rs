@@ -147,6 +147,7 @@ fn each_stop_of_a_stream_has_its_option() {
             "remove-table:d.b",
         ),
         ("OMS-MESSAGE-0010", "resume shop", "remove-table:d.b"),
+        ("OMS-MESSAGE-0015", "resume shop", "remove-table:d.b"),
         (
             "OMS-SRC-0008",
             "set shop incremental.lost_changes=reconcile",

@@ -279,6 +279,7 @@ fn differences(state: &MetaState, project: &Project) -> Option<Finding> {
     Some(Finding::new(
         FindingCause::Differences,
         since_ms,
+        // The command line recognizes this finding by the words before the colon.
         format!(
             "Verification {} found differences: rows only at the source {}, only at the destination {}, different {}; tables that failed {}.",
             found.run, found.source_only, found.destination_only, found.mismatched, found.failed_tables

@@ -38,7 +38,10 @@ impl MetaState {
         match step.map(|s| s.state()) {
             None => return refuse(codes::api::WRONG_STATE, "the project has no full import"),
             Some(StepState::Finished | StepState::Skipped) => {
-                return refuse(codes::api::WRONG_STATE, "full import has ended");
+                return refuse(
+                    codes::api::WRONG_STATE,
+                    "full import has ended; it can be tuned while its step is INIT, RUNNING or FAILED",
+                );
             }
             Some(_) => {}
         }
@@ -175,5 +178,32 @@ mod tests {
         }
         assert!(check(C::Unspecified, 64) && check(C::Custom, 64) && !check(C::Custom, 65));
         assert!(!check(C::Custom, 0) && !check(C::Auto, 3) && !check(C::Fast, 8));
+    }
+
+    #[test]
+    fn a_late_tuning_is_told_the_allowed_states() {
+        use oms_proto::{
+            meta::ProjectRecord,
+            v1::{Project, Step},
+        };
+        let record = ProjectRecord {
+            public: Some(Project {
+                steps: vec![Step {
+                    kind: StepKind::FullTransfer as i32,
+                    state: StepState::Finished as i32,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }),
+            ..Default::default()
+        };
+        let mut state = MetaState::default();
+        state.projects.insert("p".to_owned(), record.into());
+        let tuning = TuneProject {
+            id: "p".to_owned(),
+            full: Some(FullTuning::default()),
+        };
+        let (_, message) = state.tune_project(1, &tuning).unwrap_err();
+        assert!(message.ends_with("INIT, RUNNING or FAILED"), "{message}");
     }
 }

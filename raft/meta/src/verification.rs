@@ -18,19 +18,20 @@ pub fn verifies_failed(record: &ProjectRecord) -> bool {
     record.stops.as_ref().is_some_and(|stops| stops.verifies_failed)
 }
 
-/// Begins a verification on request. With `adds_step` also of a project that was made without one, such as a reverse project.
+/// Begins a verification on request. With `is_late` also of a project that has skipped it or was made without one, such as a
+/// reverse project.
 pub(crate) fn begin(
     record: &mut ProjectRecord,
     scope: i32,
-    (fences, adds_step): (bool, bool),
+    (fences, is_late): (bool, bool),
     now: i64,
 ) -> CommandResult {
     let spec = record.public.as_ref().and_then(|project| project.spec.as_ref());
     if spec.is_some_and(|spec| spec.rocketmq.is_some()) {
         return refuse(codes::verify::QUEUE_NOT_VERIFIED, "the project sends to RocketMQ");
     }
-    if !(adds_step && record.public.as_ref().is_some_and(may_add_step)) {
-        return repeat(record, scope, fences, now);
+    if !(is_late && record.public.as_ref().is_some_and(may_add_step)) {
+        return repeat(record, scope, (fences, is_late), now);
     }
     // A refusal must change nothing.
     let mut with_step = record.clone();
@@ -43,7 +44,7 @@ pub(crate) fn begin(
         .public
         .iter_mut()
         .for_each(|project| project.steps.push(ended.clone()));
-    repeat(&mut with_step, VerifyScope::All as i32, fences, now)?;
+    repeat(&mut with_step, VerifyScope::All as i32, (fences, is_late), now)?;
     *record = with_step;
     Ok(0)
 }
@@ -59,7 +60,13 @@ fn may_add_step(project: &Project) -> bool {
 }
 
 /// Begins another verification. A FAILED project stays so. `fences`: the cluster raises the epoch for that.
-fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> CommandResult {
+/// `runs_skipped`: the cluster also runs a verification that was skipped.
+fn repeat(
+    record: &mut ProjectRecord,
+    scope: i32,
+    (fences, runs_skipped): (bool, bool),
+    now: i64,
+) -> CommandResult {
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };
@@ -76,10 +83,15 @@ fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> Com
     if reverifies && !failed && unfinished.is_some() {
         return Ok(0);
     }
-    // A narrower scope would rely on the expired run for all other rows.
-    let scope = match project.verification_expiry {
-        Some(_) => VerifyScope::All as i32,
-        None => scope,
+    let is_skipped = project
+        .steps
+        .iter()
+        .any(|s| is_verifier(s) && s.state() == StepState::Skipped);
+    // A narrower scope would rely on the expired or skipped run for all other rows.
+    let scope = if project.verification_expiry.is_some() || is_skipped && runs_skipped {
+        VerifyScope::All as i32
+    } else {
+        scope
     };
     let Some(step) = project.steps.iter_mut().find(|s| is_verifier(s)) else {
         return refuse(codes::api::WRONG_STATE, "the project has no verification step");
@@ -97,13 +109,22 @@ fn repeat(record: &mut ProjectRecord, scope: i32, fences: bool, now: i64) -> Com
             "the project is FAILED by its verification; resume it",
         );
     }
-    let has_ended = !matches!(
-        step.state(),
-        StepState::Init | StepState::Running | StepState::Skipped
-    );
+    if !failed && is_skipped && !runs_skipped {
+        return refuse(
+            codes::api::WRONG_STATE,
+            "the verification is SKIPPED; upgrade all nodes to run it again",
+        );
+    }
+    let has_ended = !matches!(step.state(), StepState::Init | StepState::Running);
     if !failed && !reverifies && (unfinished.is_some() || !has_ended) {
         let state = step.state().name();
-        let message = format!("the verification is {state}; it can be repeated once it has finished");
+        let message = match unfinished.filter(|_| has_ended) {
+            Some(kind) => format!(
+                "the verification is {state}; it can be repeated after the step {}",
+                kind.name()
+            ),
+            None => format!("the verification is {state}; it can be repeated once it has finished"),
+        };
         return refuse(codes::api::WRONG_STATE, message);
     }
     *step = Step {
@@ -170,5 +191,49 @@ fn next_run(record: &mut ProjectRecord, scope: i32, fences: bool) {
                 component.epoch = component.epoch.saturating_add(1);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn skipped_after(import: StepState) -> ProjectRecord {
+        let step = |kind: StepKind, state: StepState| Step {
+            kind: kind as i32,
+            state: state as i32,
+            ..Default::default()
+        };
+        ProjectRecord {
+            public: Some(Project {
+                state: ProjectState::Finished as i32,
+                steps: vec![
+                    step(StepKind::FullTransfer, import),
+                    step(StepKind::FullVerifier, StepState::Skipped),
+                ],
+                ..Default::default()
+            }),
+            verify_run: 2,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_skipped_verification_runs_again_over_all_rows() {
+        let narrow = VerifyScope::Differences as i32;
+        let mut record = skipped_after(StepState::Finished);
+        let (_, message) = begin(&mut record, narrow, (true, false), 1).unwrap_err();
+        assert!(message.contains("upgrade all nodes"), "{message}");
+        assert_eq!(record, skipped_after(StepState::Finished));
+
+        begin(&mut record, narrow, (true, true), 1).unwrap();
+        assert_eq!((record.verify_run, record.verify_scope()), (3, VerifyScope::All));
+        let project = record.public.unwrap();
+        assert_eq!(project.state(), ProjectState::Running);
+        assert_eq!(project.steps.last().map(Step::state), Some(StepState::Running));
+
+        let (_, message) =
+            begin(&mut skipped_after(StepState::Running), narrow, (true, true), 1).unwrap_err();
+        assert!(message.ends_with(StepKind::FullTransfer.name()), "{message}");
     }
 }

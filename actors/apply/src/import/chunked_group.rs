@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::{
     ExistingPolicy, ImportConfig, ImportLog, TableState,
+    added_columns::is_same_definition,
     group_markers::{GroupMarker, MarkedState},
     groups::SnapshotGroup,
     merged_receipts,
@@ -23,6 +24,8 @@ pub(super) enum RefreshError {
     Failed(Failure),
     /// The chunks cannot be made exact, for this reason.
     Unusable(String),
+    /// The same because of DDL, which the snapshot at this position includes.
+    Redefined(String, Position),
 }
 
 impl From<Failure> for RefreshError {
@@ -195,12 +198,10 @@ impl ChunkedGroup {
                 return Ok(());
             }
             Err(RefreshError::Failed(failure)) => failure,
-            Err(RefreshError::Unusable(reason)) => {
-                mark(&*pass.claim, &pass.tables, &members, GroupMarker::Abandoned).await?;
-                let message = format!("{}: {reason}", names(&pass.tables, &members));
-                let failure = Failure::new(codes::import::COPIED_AGAIN, message);
-                self.log.warn(failure.to_string());
-                failure
+            Err(RefreshError::Unusable(reason)) => Box::pin(self.abandon(pass, &reason, None)).await?,
+            Err(RefreshError::Redefined(reason, snapshot)) => {
+                let from = Box::pin(self.can_restart(pass)).await?.then_some(snapshot);
+                Box::pin(self.abandon(pass, &reason, from)).await?
             }
         };
         let failure = match CopyFailure::from(failure) {
@@ -214,6 +215,56 @@ impl ChunkedGroup {
             pass.work.fail(*first, failure.context(with));
         }
         Ok(())
+    }
+
+    /// Whether a new copy by chunks would be exact. There is only one, so that recurring DDL cannot repeat it for ever.
+    async fn can_restart(&self, pass: &ImportPass) -> Result<bool, Failure> {
+        if self.log.may_lag() || self.states.values().any(|state| state.is_restarted) {
+            return Ok(false);
+        }
+        let present = match pass.source.load_tables(&self.watched).await {
+            Ok(present) => present,
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(_) => return Ok(false),
+        };
+        let numbers = self.plan.watched();
+        let mut pairs = numbers.iter().filter_map(|number| pass.tables.get(*number));
+        Ok(pairs.all(|pair| {
+            let now = present.iter().find(|table| table.name == pair.source.name);
+            now.is_some_and(|now| is_same_definition(now, &pair.source))
+        }))
+    }
+
+    /// Gives the chunks up, and returns the failure that ends the pass. The next one copies the group by chunks and refreshes it
+    /// from this position, or else copies it in one snapshot.
+    async fn abandon(
+        &self,
+        pass: &ImportPass,
+        reason: &str,
+        from: Option<Position>,
+    ) -> Result<Failure, Failure> {
+        let (claim, tables) = (&*pass.claim, pass.tables.as_slice());
+        // Also before a restart, because an interrupted emptying leaves checkpoints without their rows.
+        mark(claim, tables, &self.members, GroupMarker::Abandoned).await?;
+        let group = names(tables, &self.members);
+        let failure = Failure::new(codes::import::COPIED_AGAIN, format!("{group}: {reason}"));
+        let Some(from) = from else {
+            self.log.warn(failure.to_string());
+            return Ok(failure);
+        };
+        self.log
+            .warn(format!("{group}: copied again by chunks, because {reason}"));
+        for &table in &self.members {
+            claim
+                .clear_table(u32::try_from(table).unwrap_or(u32::MAX))
+                .await?;
+            pass.progress.set(table, 0, 0);
+            pass.progress.enter(table, TableState::Waiting);
+            pass.counters.add_transactions(1);
+            mark(claim, tables, &[table], GroupMarker::Restarted).await?;
+            mark(claim, tables, &[table], GroupMarker::Refreshed(from.clone())).await?;
+        }
+        Ok(failure)
     }
 
     /// Follows the log until it reaches the position of the snapshot that rows are read in, and returns that position.
@@ -258,7 +309,7 @@ impl ChunkedGroup {
                 .await?;
                 return Ok(snapshot);
             }
-            let marker = GroupMarker::Refreshed(cursor.reached.clone());
+            let marker = GroupMarker::Refreshed(cursor.checkpoint());
             mark(claim, tables, &self.members, marker).await?;
             if cursor.reached >= round_end {
                 // The source changes rows faster than they are refreshed, so only a snapshot that stays can be reached.

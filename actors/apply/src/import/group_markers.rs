@@ -1,7 +1,11 @@
 //! The checkpoints of a cascade group that is copied by chunks. They are chunk checkpoints without rows, so that emptying a table
 //! removes them too.
 
-use oms_core::{ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, Row, TablePair};
+use oms_core::{
+    ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, Row, TablePair, Value,
+};
+
+use super::row_lookup::build_row;
 
 /// The number of the first marker. No chunk has one as high.
 pub(super) const FIRST_MARKER: u64 = 1 << 60;
@@ -26,6 +30,8 @@ pub(super) enum GroupMarker {
     Scanned(Option<Row>),
     /// The table is copied by chunks and then refreshed.
     Started,
+    /// The same, after DDL has ended a first copy.
+    Restarted,
     /// The table equals the source's at this position.
     Complete(Position),
     /// The group must be emptied and copied in one snapshot.
@@ -44,6 +50,7 @@ impl GroupMarker {
             Self::Refreshed(position) => (REFRESHED, Some(position), None),
             Self::Scanned(key) => (SCANNED, None, key),
             Self::Started => (STARTED, None, None),
+            Self::Restarted => (STARTED, None, Some(build_row([Value::UInt(1)].into_iter())?)),
             Self::Complete(position) => (COMPLETE, Some(position), None),
             Self::Abandoned => (ABANDONED, None, None),
         };
@@ -65,6 +72,7 @@ impl GroupMarker {
 #[derive(Clone, Debug, Default)]
 pub(super) struct MarkedState {
     pub(super) is_started: bool,
+    pub(super) is_restarted: bool,
     pub(super) has_chunks: bool,
     /// It has rows of one snapshot, or must get them.
     pub(super) needs_snapshot: bool,
@@ -85,7 +93,10 @@ impl MarkedState {
                     state.is_scanned = receipt.range.through.is_none();
                     state.scanned_to = receipt.range.through;
                 }
-                STARTED => state.is_started = true,
+                STARTED => {
+                    state.is_started = true;
+                    state.is_restarted = receipt.range.through.is_some();
+                }
                 COMPLETE => state.complete = receipt.snapshot,
                 ABANDONED => state.needs_snapshot = true,
                 _ if receipt.snapshot.is_some() => state.needs_snapshot = true,

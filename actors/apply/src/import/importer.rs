@@ -281,6 +281,7 @@ impl Importer {
                 biased;
                 () = cancel.cancelled() => return Ok(()),
                 never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
+                never = throttle.follow(self.tuning.subscribe()) => match never {},
                 finished = Box::pin(group.finish(&pass)) => finished?,
             }
         }

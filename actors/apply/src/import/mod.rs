@@ -1,5 +1,6 @@
 //! Full import: copies the existing rows of the source.
 
+mod added_columns;
 mod back_pressure;
 mod chunked_group;
 mod config;
@@ -33,6 +34,7 @@ mod tuning;
 mod work;
 mod worker_pool;
 
+pub use added_columns::{ColumnPlace, NewColumn};
 pub use config::{ExistingPolicy, ImportConfig, RetryPolicy};
 pub use copy_remote::{ImportShards, ShardEvent};
 pub use direct_load::DirectLoadPolicy;

@@ -1,6 +1,11 @@
 //! Reads the changes that a cascade group's tables and their parents got during the copy.
 
-use std::{cmp::Ordering, collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -10,6 +15,7 @@ use oms_core::{
 use tokio::time::{Instant, timeout};
 
 use super::{
+    added_columns::{NewColumn, places, project},
     chunked_group::RefreshError,
     pass::ImportPass,
     refresh_plan::RefreshPlan,
@@ -37,10 +43,13 @@ pub trait ImportLog: Send + Sync + std::fmt::Debug {
     /// Opens a feed of these tables' changes after a position. It may begin earlier.
     async fn open(&self, tables: Arc<TableMap>, from: &Position) -> Result<Box<dyn EventFeed>, Failure>;
 
-    /// Whether a statement only adds indexes that are not unique, which changes no row and no lookup.
-    fn only_adds_indexes(&self, ddl: &LoggedDdl) -> bool;
+    /// The columns that a statement adds, if any. `None` if it may also change a value, a unique key or a foreign key.
+    fn added_columns(&self, ddl: &LoggedDdl) -> Option<Vec<NewColumn>>;
 
-    /// Reports to the user why tables are copied in one snapshot.
+    /// Whether chunks may come from a standby, and so lack changes that an earlier snapshot had.
+    fn may_lag(&self) -> bool;
+
+    /// Reports to the user why tables are copied again, or in one snapshot.
     fn warn(&self, text: String);
 }
 
@@ -77,6 +86,10 @@ pub(super) struct LogCursor<'c> {
     tables: Arc<TableMap>,
     /// The import's numbers of those tables.
     numbers: Vec<usize>,
+    /// The places of the import's columns in the logged rows of tables that have got more, by the import's number.
+    places: BTreeMap<usize, Vec<usize>>,
+    /// The position before the first statement that added a column.
+    before_added: Option<Position>,
     feed: Option<Box<dyn EventFeed>>,
     events: VecDeque<LogEvent>,
     /// The failure after which the change log is no longer read.
@@ -107,6 +120,8 @@ impl<'c> LogCursor<'c> {
             plan,
             tables: Arc::new(TableMap::new(pairs.map(|pair| pair.source.clone()).collect())),
             numbers,
+            places: BTreeMap::new(),
+            before_added: None,
             feed: None,
             events: VecDeque::new(),
             change_log_failure: None,
@@ -114,6 +129,11 @@ impl<'c> LogCursor<'c> {
             is_in_transaction: false,
             seen: LoggedActions::default(),
         }
+    }
+
+    /// The position from which a new cursor can go on. It would not know the columns that were added before.
+    pub(super) fn checkpoint(&self) -> Position {
+        self.before_added.as_ref().unwrap_or(&self.reached).clone()
     }
 
     /// Collects the next segment of the log, and returns whether it includes the last change up to `end`.
@@ -125,7 +145,7 @@ impl<'c> LogCursor<'c> {
             if stale.bytes >= SEGMENT_BYTES || (self.events.is_empty() && began.elapsed() >= SEGMENT_TIME) {
                 return Ok((stale, false));
             }
-            let (position, is_redefined) = match self.next().await? {
+            let (position, added) = match self.next(end).await? {
                 LogEvent::Begin { .. } => {
                     self.is_in_transaction = true;
                     continue;
@@ -135,18 +155,21 @@ impl<'c> LogCursor<'c> {
                     self.is_in_transaction = false;
                     continue;
                 }
-                LogEvent::Row(change) => {
+                LogEvent::Row(mut change) => {
                     let unknown =
                         || RefreshError::Unusable("the log has a change of an unknown table".to_owned());
                     let table = *self.numbers.get(change.table as usize).ok_or_else(unknown)?;
+                    if let Some(places) = self.places.get(&table) {
+                        project(&mut change, places)?;
+                    }
                     stale.note(self.plan, (table, &change), &mut self.seen)?;
                     continue;
                 }
-                LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => (position, false),
-                LogEvent::Ddl(ddl) => {
-                    let is_harmless = ddl.context.unrelated || self.log.only_adds_indexes(&ddl);
-                    (ddl.position.clone(), !is_harmless)
+                LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => {
+                    (position, Some(Vec::new()))
                 }
+                LogEvent::Ddl(ddl) if ddl.context.unrelated => (ddl.position.clone(), Some(Vec::new())),
+                LogEvent::Ddl(ddl) => (ddl.position.clone(), self.log.added_columns(&ddl)),
             };
             self.is_in_transaction = false;
             if order(&position, end)?.is_gt() {
@@ -155,10 +178,14 @@ impl<'c> LogCursor<'c> {
                 break;
             }
             if order(&position, &self.reached)?.is_gt() {
-                if is_redefined {
+                let is_followed = match added {
+                    Some(added) => self.add_columns(&added).await?,
+                    None => false,
+                };
+                if !is_followed {
                     let reason =
                         format!("a statement that ends at {position} has changed one of them or a parent");
-                    return Err(RefreshError::Unusable(reason));
+                    return Err(RefreshError::Redefined(reason, end.clone()));
                 }
                 self.reached = position;
             }
@@ -166,12 +193,41 @@ impl<'c> LogCursor<'c> {
         Ok((stale, true))
     }
 
+    /// Decodes the rows after the statement that follows `reached` with its columns. `false` if their definitions are unknown.
+    async fn add_columns(&mut self, added: &[NewColumn]) -> Result<bool, Failure> {
+        let pass = self.pass;
+        for column in added {
+            let Some(at) = self.tables.find(&column.table).map(|at| at as usize) else {
+                continue;
+            };
+            let present = match pass.source.load_tables(std::slice::from_ref(&column.table)).await {
+                Ok(present) => present,
+                Err(failure) if failure.is_transient() => return Err(failure),
+                Err(_) => return Ok(false),
+            };
+            let mut tables: Vec<_> = self.tables.iter().cloned().collect();
+            let widened = self.numbers.get(at).and_then(|number| {
+                let table = tables.get_mut(at)?;
+                *table = Arc::new(column.add_to(table, present.first()?)?);
+                Some((*number, places(&pass.tables.get(*number)?.source, table)?))
+            });
+            let Some((number, found)) = widened else {
+                return Ok(false);
+            };
+            self.places.insert(number, found);
+            self.tables = Arc::new(TableMap::new(tables));
+            self.before_added = Some(self.checkpoint());
+            self.rewind();
+        }
+        Ok(true)
+    }
+
     fn rewind(&mut self) {
         self.feed = None;
         self.events.clear();
     }
 
-    async fn next(&mut self) -> Result<LogEvent, RefreshError> {
+    async fn next(&mut self, end: &Position) -> Result<LogEvent, RefreshError> {
         loop {
             if let Some(event) = self.events.pop_front() {
                 return Ok(event);
@@ -196,6 +252,10 @@ impl<'c> LogCursor<'c> {
                 Some(first) if first.is_transient() && failure.code() == codes::src::LOG_PURGED => {
                     first.into()
                 }
+                _ if failure.code() == codes::schema::DEFINITION_DIFFERS => RefreshError::Redefined(
+                    format!("their changes have other columns ({failure})"),
+                    end.clone(),
+                ),
                 _ => RefreshError::Unusable(format!("their changes cannot be read ({failure})")),
             });
         }

@@ -4,9 +4,9 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use oms_core::{
     AppliedSet, Applier, ApplyMode, ChunkRange, ContinuityProof, Failure, KeyOrder, LaneId, LaneState,
-    Position, Row, RowOp, SnapshotReader, TableName, TableSchema, Watermark,
+    Position, Row, RowOp, SnapshotReader, TableName, TableSchema, Watermark, codes,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{
     chunked_group::RefreshError,
@@ -26,6 +26,10 @@ const READ_AHEAD_KEYS: usize = 5_000;
 const MAX_SOURCE_KEY_BYTES: usize = 48 << 20;
 /// The age at which a snapshot is replaced.
 const MAX_SNAPSHOT_AGE: Duration = Duration::from_secs(30);
+/// The time for which a snapshot is kept after an attempt to replace it has failed, which can take minutes.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(600);
+/// Attempts at the first snapshot, if the source cannot report its position.
+const SNAPSHOT_ATTEMPTS: u32 = 5;
 
 /// A step of a refresh. Steps are taken from a stack, so a page is written after all that was found through it.
 enum RefreshStep<'p> {
@@ -38,8 +42,23 @@ enum RefreshStep<'p> {
     Write(usize, Vec<Row>),
 }
 
-fn pages(values: &[Row]) -> impl Iterator<Item = Vec<Row>> + '_ {
-    values.chunks(PAGE_SIZE).map(<[Row]>::to_vec)
+fn pages(values: &[Row], size: usize) -> impl Iterator<Item = Vec<Row>> + '_ {
+    values.chunks(size).map(<[Row]>::to_vec)
+}
+
+/// Takes a snapshot on a new connection.
+async fn take_snapshot(
+    pass: &ImportPass,
+    watched: &[TableName],
+) -> Result<(Box<dyn SnapshotReader>, Position), Failure> {
+    let mut source = pass.source.open_snapshot().await?;
+    source.mark_json_types();
+    let position = source.begin_consistent(watched).await?;
+    Ok((source, position))
+}
+
+fn is_position_unknown(failure: &Failure) -> bool {
+    failure.code() == codes::import::SNAPSHOT_POSITION_UNKNOWN
 }
 
 /// The connections of a refresh.
@@ -50,7 +69,9 @@ pub(super) struct RowRefresher<'p> {
     source: Box<dyn SnapshotReader>,
     /// The position of the source's snapshot.
     pub(super) snapshot: Position,
-    taken: Instant,
+    renew_at: Instant,
+    /// The mean size of the rows that were written last; at least 1.
+    row_bytes: u64,
     /// Readers of the destination without a query.
     idle: Vec<Box<dyn SnapshotReader>>,
     applier: Box<dyn Applier>,
@@ -63,11 +84,22 @@ impl<'p> RowRefresher<'p> {
         plan: &'p RefreshPlan,
         watched: &'p [TableName],
     ) -> Result<Self, Failure> {
+        let mut attempts = 1;
+        let (source, snapshot) = loop {
+            match take_snapshot(pass, watched).await {
+                Err(failure) if is_position_unknown(&failure) && attempts < SNAPSHOT_ATTEMPTS => {
+                    tracing::warn!(code = %failure.code(), "import waits and tries again: {failure}");
+                    pass.progress.retry(Some(&failure));
+                }
+                taken => break taken?,
+            }
+            // An attempt can take minutes, which is no stall.
+            pass.counters.add_transactions(1);
+            sleep(pass.config.retry.backoff.pause(attempts)).await;
+            attempts += 1;
+        };
         let checkpoint = pass.claim.checkpoint().await?;
         let applier = pass.claim.applier(LaneId(0)).await?;
-        let mut source = pass.source.open_snapshot().await?;
-        source.mark_json_types();
-        let snapshot = source.begin_consistent(watched).await?;
         // A commit needs a checkpoint. One that exists is that of a later catch-up, and must not move.
         let state = match checkpoint {
             Some(checkpoint) => LaneState {
@@ -90,21 +122,39 @@ impl<'p> RowRefresher<'p> {
             watched,
             source,
             snapshot,
-            taken: Instant::now(),
+            renew_at: Instant::now() + MAX_SNAPSHOT_AGE,
+            row_bytes: 1,
             idle: Vec::new(),
             applier,
             state,
         })
     }
 
-    /// Replaces the snapshot if it is old.
+    /// Replaces the snapshot if it is old, and keeps it if the source gives no other now.
     pub(super) async fn renew(&mut self) -> Result<(), Failure> {
-        if self.taken.elapsed() >= MAX_SNAPSHOT_AGE {
-            self.source.end_consistent().await?;
-            self.snapshot = self.source.begin_consistent(self.watched).await?;
-            self.taken = Instant::now();
+        if Instant::now() < self.renew_at {
+            return Ok(());
+        }
+        match take_snapshot(self.pass, self.watched).await {
+            Ok((source, snapshot)) => {
+                let mut old = std::mem::replace(&mut self.source, source);
+                (self.snapshot, self.renew_at) = (snapshot, Instant::now() + MAX_SNAPSHOT_AGE);
+                // If this fails, closing the connection ends the snapshot.
+                let _ = old.end_consistent().await;
+            }
+            Err(failure) if is_position_unknown(&failure) || failure.is_transient() => {
+                tracing::warn!(code = %failure.code(), "the import keeps its snapshot: {failure}");
+                self.renew_at = Instant::now() + RENEWAL_PAUSE;
+            }
+            Err(failure) => return Err(failure),
         }
         Ok(())
+    }
+
+    /// Keys of one transaction: at most a second's worth under the rate limits.
+    fn page_size(&self) -> usize {
+        let (rows, bytes) = self.pass.tuning.borrow().bound_chunk(PAGE_SIZE as u64, u64::MAX);
+        rows.min(bytes / self.row_bytes).max(1) as usize
     }
 
     /// Makes these rows, and the children of those that are gone, equal to the snapshot's.
@@ -114,7 +164,7 @@ impl<'p> RowRefresher<'p> {
         for (by, values) in stale.values {
             let values = Vec::from_iter(values);
             let children = |number: usize| plan.references.get(number).map(|r| &r.children);
-            for page in pages(&values) {
+            for page in pages(&values, self.page_size()) {
                 steps.extend(match by {
                     StaleRowLookup::Key(table) => Some(RefreshStep::Inspect(table, page)),
                     StaleRowLookup::CopiedChildren(n) => {
@@ -143,7 +193,9 @@ impl<'p> RowRefresher<'p> {
                 }
                 RefreshStep::FindPresent(lookup, values) => {
                     let keys = self.present_keys(lookup, &values).await?;
-                    steps.extend(pages(&keys).map(|page| RefreshStep::Inspect(lookup.table, page)));
+                    steps.extend(
+                        pages(&keys, self.page_size()).map(|page| RefreshStep::Inspect(lookup.table, page)),
+                    );
                 }
                 RefreshStep::Inspect(table, mut keys) => {
                     keys.retain(|key| unwritten.insert((table, key.clone())));
@@ -244,7 +296,7 @@ impl<'p> RowRefresher<'p> {
                 break;
             }
         }
-        steps.extend(pages(&keys).map(|page| RefreshStep::Inspect(table, page)));
+        steps.extend(pages(&keys, self.page_size()).map(|page| RefreshStep::Inspect(table, page)));
         Ok(())
     }
 
@@ -323,7 +375,7 @@ impl<'p> RowRefresher<'p> {
             .map(|(_, children, values)| (children, values));
         for (lookup, values) in member.unique.iter().zip(taken).chain(children) {
             let values: Vec<Row> = values.into_iter().filter(|values| !has_null(values)).collect();
-            steps.extend(pages(&values).map(|page| RefreshStep::FindCopied(lookup, page)));
+            steps.extend(pages(&values, PAGE_SIZE).map(|page| RefreshStep::FindCopied(lookup, page)));
         }
         Ok(())
     }
@@ -344,7 +396,10 @@ impl<'p> RowRefresher<'p> {
         for values in keys {
             deletes.push(op(Some(key.partial_row(values)?), None));
         }
+        // Both waits are outside the transaction, so that it holds no locks meanwhile. The bytes are known only afterwards.
+        pass.throttle.pass(keys.len() as u64, 0).await;
         pass.back_pressure.released().await;
+        let (mut rows, mut bytes) = (0_u64, 0_u64);
         self.source.read_keys(source_of(pass, table)?, keys).await?;
         self.applier.begin_writing(&deletes).await?;
         while let Some(batch) = self.source.next_batch(pass.config.batch_bytes).await? {
@@ -355,11 +410,17 @@ impl<'p> RowRefresher<'p> {
             {
                 return Err(RefreshError::Unusable(non_ascii_reason(&key.source.name)));
             }
+            rows += batch.rows.len() as u64;
+            bytes += batch.bytes;
             let inserts: Vec<RowOp> = batch.rows.into_iter().map(|row| op(None, Some(row))).collect();
             self.applier.write(&inserts).await?;
         }
         self.applier.commit(&self.state).await?;
         pass.counters.add_transactions(1);
+        if let Some(mean) = bytes.checked_div(rows) {
+            self.row_bytes = mean.max(1);
+        }
+        pass.throttle.pass(0, bytes).await;
         Ok(())
     }
 }

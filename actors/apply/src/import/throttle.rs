@@ -1,14 +1,17 @@
 //! Rate limits in rows and bytes per second.
 
 use std::{
+    convert::Infallible,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
 
 use tokio::{
-    sync::{Notify, mpsc, oneshot},
+    sync::{Notify, mpsc, oneshot, watch},
     time::{Instant, sleep},
 };
+
+use super::ImportTuning;
 
 /// A token bucket that refills at a constant rate and holds one second's worth of tokens. A caller may overdraw it, and
 /// then waits until the deficit is refilled. Pure: the caller passes the time.
@@ -100,6 +103,17 @@ impl Throttle {
             bytes: bytes.map(TokenBucket::new),
         };
         self.changed.notify_waiters();
+    }
+
+    /// Keeps the limits at those of a tuning.
+    pub(super) async fn follow(&self, mut tuning: watch::Receiver<ImportTuning>) -> Infallible {
+        loop {
+            let now = *tuning.borrow_and_update();
+            self.set(now.rows_per_second, now.bytes_per_second);
+            if tuning.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
     }
 
     /// Waits until so many rows and bytes may be written.

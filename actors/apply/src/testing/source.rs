@@ -48,6 +48,9 @@ struct SourceState {
     reads: u64,
     faults: Vec<Fault>,
     snapshots: Option<SharedSnapshots>,
+    hides_position: bool,
+    /// Definitions that are given in place of the tables' own.
+    declared: HashMap<TableName, TableSchema>,
 }
 
 /// How long captures wait before they say that nothing happened.
@@ -90,6 +93,8 @@ impl MemorySource {
                     reads: 0,
                     faults: Vec::new(),
                     snapshots: None,
+                    hides_position: false,
+                    declared: HashMap::new(),
                 }),
                 grown: Notify::new(),
             }),
@@ -111,6 +116,16 @@ impl MemorySource {
             state.names.len() - 1
         });
         u32::try_from(number).unwrap_or(u32::MAX)
+    }
+
+    /// Gives this definition for the table of its name. Rows keep their columns, as for a query that names the former ones.
+    pub fn declare(&self, schema: TableSchema) {
+        self.state().declared.insert(schema.name.clone(), schema);
+    }
+
+    /// Whether new consistent snapshots fail with `OMS-IMPORT-0002`.
+    pub fn hide_position(&self, hides: bool) {
+        self.state().hides_position = hides;
     }
 
     /// Lets readers read tables without a key in ranges. Snapshots that were shared before expire.
@@ -329,7 +344,10 @@ impl Source for MemorySource {
         let (mut found, mut missing) = (Vec::new(), Vec::new());
         for name in names {
             match state.tables.get(name) {
-                Some(table) => found.push((**table.schema()).clone()),
+                Some(table) => {
+                    let declared = state.declared.get(name).cloned();
+                    found.push(declared.unwrap_or_else(|| (**table.schema()).clone()));
+                }
                 None => missing.push(name.to_string()),
             }
         }
@@ -377,7 +395,7 @@ impl Source for MemorySource {
             let state = look.state();
             MemorySnapshot {
                 tables: state.tables.clone(),
-                position: Some(position(state.log.len())),
+                position: (!state.hides_position).then(|| position(state.log.len())),
             }
         }));
         reader.shared = self.state().snapshots.clone();

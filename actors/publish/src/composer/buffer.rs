@@ -21,6 +21,8 @@ pub(crate) const PARTS_OF_HEADER: &str = "oms-parts-of";
 #[derive(Default)]
 pub(super) struct MessageBuffer {
     pub(super) bytes: Vec<u8>,
+    /// Set when a message is split.
+    pub(super) has_parts: bool,
     messages: Vec<BufferedMessage>,
 }
 
@@ -39,6 +41,7 @@ impl MessageBuffer {
         let all = changes.saturating_mul(usual_bytes);
         Self {
             bytes: Vec::with_capacity(all.saturating_add(all / 8).min(BATCH_BYTES + BATCH_BYTES / 8)),
+            has_parts: false,
             messages: Vec::with_capacity(changes.min(BATCH_BYTES / usual_bytes.max(64))),
         }
     }
@@ -125,6 +128,7 @@ pub(super) fn append(
         return Ok(());
     }
     let parts = parts(middle..end, context.split_bytes);
+    buffer.has_parts |= parts.len() > 1;
     let partitions = match target {
         PartitionTarget::One(partition) => partition..partition.saturating_add(1),
         PartitionTarget::Every => 0..partitions,

@@ -1,6 +1,6 @@
 //! Prepares the tables, encoder and router that all composers of a claim share, and builds the messages about DDL.
 
-use std::{num::NonZeroUsize, sync::Arc};
+use std::{collections::BTreeSet, num::NonZeroUsize, sync::Arc};
 
 use oms_codec::{Change, ChangeMetadata, Ddl, DdlKind, Encoder, PartitionRule, Router, Sequence, TablePlan};
 use oms_core::{
@@ -14,7 +14,8 @@ use super::{
     file, offset,
 };
 use crate::{
-    OversizePolicy, Publication, claim_check::ClaimCheck, envelope::DebeziumEnvelope, registration::register,
+    CompactionLoss, CompactionProbe, OversizePolicy, Publication, claim_check::ClaimCheck,
+    envelope::DebeziumEnvelope, lacks_message_key, registration::register,
 };
 
 /// A table's encoding plan, topic and partition count.
@@ -28,11 +29,25 @@ pub(super) struct PreparedTable {
     key_columns: Vec<String>,
     pub(super) topic: Arc<str>,
     partitions: u32,
+    is_keyless: bool,
+    /// Known only if compaction could destroy its messages.
+    is_compacted: bool,
 }
 
 impl PreparedTable {
     pub(super) fn place(&self) -> (&Arc<str>, u32) {
         (&self.topic, self.partitions)
+    }
+
+    /// Refuses a row's message that compaction would destroy. A table that has no key only between two statements thus
+    /// stops nothing.
+    pub(super) fn check_compaction(&self, is_split: bool) -> Result<(), Failure> {
+        let loss = match (self.is_compacted, self.is_keyless, is_split) {
+            (true, true, _) => CompactionLoss::KeylessRows,
+            (true, false, true) => CompactionLoss::SplitMessages,
+            _ => return Ok(()),
+        };
+        Err(loss.failure(&self.source, &self.topic))
     }
 }
 
@@ -95,6 +110,8 @@ impl ComposerContext {
                 key_columns: table.key_columns.clone(),
                 topic: table.topic.as_str().into(),
                 partitions: count,
+                is_keyless: lacks_message_key(&pair.source, &table.key_columns),
+                is_compacted: false,
             });
         }
         let added = publication
@@ -124,6 +141,23 @@ impl ComposerContext {
     /// From now on large contents of changes and rows are put aside.
     pub(crate) fn put_aside_by(&mut self, aside: ClaimCheck) {
         self.aside = Some(aside);
+    }
+
+    /// Finds the compacted topics among those of tables without a key, or among all if messages may be split.
+    pub(crate) async fn learn_compaction(&mut self, probe: &dyn CompactionProbe) -> Result<(), Failure> {
+        let topics: BTreeSet<String> = self
+            .tables
+            .iter()
+            .filter(|table| table.is_keyless || self.split_bytes.is_some())
+            .map(|table| table.topic.to_string())
+            .collect();
+        if !topics.is_empty() {
+            let compacted = probe.compacted(topics).await?;
+            for table in &mut self.tables {
+                table.is_compacted = compacted.contains(&*table.topic);
+            }
+        }
+        Ok(())
     }
 
     /// Registers the schemas of all messages, before the first of them is written.

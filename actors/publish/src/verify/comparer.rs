@@ -132,11 +132,28 @@ impl TopicComparer {
             });
         }
         let (found, unseen) = (findings.rows.len(), findings.unseen);
-        let cut_off = findings.is_cut_off.then(|| {
+        let undeletable = findings.rows.iter().find_map(|row| table.undeletable(row));
+        let undeletable = undeletable.map(|place| {
             let message = format!(
-                "{name}: more than {found} differences; `omsnode project repair PROJECT` sends all of them"
+                "{name}: the source no longer has the row of the message at offset {} of partition {} of topic `{topic}`; \
+                 a repair cannot delete it, because a column of the key was renamed since",
+                place.offset, place.partition
+            );
+            Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, message)
+        });
+        let cause = table
+            .former_columns
+            .cause(&table.fingerprints.source, &findings.rows);
+        let cut_off = findings.is_cut_off.then(|| {
+            let cause = cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+            let message = format!(
+                "{name}: more than {found} differences{cause}; `omsnode project repair PROJECT` sends all of them"
             );
             Failure::new(codes::verify::TOO_MANY_DIFFERENCES, message)
+        });
+        let renamed = cause.map(|cause| {
+            let message = format!("{name}: {cause}; `omsnode project repair PROJECT` sends these rows again");
+            Failure::new(codes::verify::DIFFERENCES, message)
         });
         let incomplete = (unseen > 0).then(|| {
             let cause = match self.has_snapshot {
@@ -167,7 +184,12 @@ impl TopicComparer {
         Ok(TableComparison {
             rows: table.rows.saturating_sub(unseen) + extra.sum::<u64>(),
             differences: differences.collect::<Result<_, _>>()?,
-            failure: unreadable.or(incomplete).or(cut_off).or(defaulted),
+            failure: unreadable
+                .or(undeletable)
+                .or(incomplete)
+                .or(cut_off)
+                .or(renamed)
+                .or(defaulted),
         })
     }
 }

@@ -17,10 +17,12 @@ use oms_verify::{ReadThrottle, ReplicationBarrier};
 
 use super::{
     avro::AvroSchema,
+    column_history::ColumnHistory,
     decoder::{SchemaCache, json_text},
     envelope::{MessageEffect, MessageEnvelope},
     fingerprint::{RowFingerprint, TableFingerprints},
     fold::{EventKind, FoldedRow, MessagePlace, RowEvent, RowFold},
+    former_columns::FormerColumns,
     spill::{BUCKETS, EventSpill, TOMBSTONE_BUCKET},
     whole_messages::{WholeMessage, WholeMessages},
 };
@@ -31,6 +33,8 @@ const CHUNK_ROWS: u64 = 50_000;
 const BATCH_BYTES: usize = 1 << 20;
 /// Messages that are counted for the rate limit together.
 const COUNTED_TOGETHER: u64 = 500;
+/// Reads of both sides until the topic's renames are known. Two suffice, unless more renames arrive.
+const MAX_READS: usize = 4;
 
 /// Whether messages are bare rows.
 fn names_no_table(settings: &MessageSettings) -> bool {
@@ -91,6 +95,27 @@ pub(super) struct ComparedTable {
     pub(super) failure: Option<Failure>,
     /// By partition: the first message since the last truncation that may be about a row of it, but cannot be folded.
     pub(super) unreadable: BTreeMap<u32, u64>,
+    pub(super) former_columns: FormerColumns,
+    /// The statements by which messages are read.
+    history: ColumnHistory,
+    /// The statements that this read has met.
+    met: ColumnHistory,
+}
+
+impl ComparedTable {
+    /// Whether its messages were read with all of the topic's renames.
+    fn knows_renames(&self) -> bool {
+        self.met == self.history || !(self.met.has_renames() || self.history.has_renames())
+    }
+
+    /// The last message of a row that only the topic has, if a column of the key was renamed since. A delete that is made
+    /// from it would name a key that consumers no longer know.
+    pub(super) fn undeletable(&self, row: &FoldedRow) -> Option<MessagePlace> {
+        let (_, place) = row.last.filter(|_| row.source_count == 0)?;
+        self.history
+            .renames_to(place, &self.fingerprints.key_names())
+            .then_some(place)
+    }
 }
 
 /// The sides and limits of a comparison.
@@ -152,6 +177,9 @@ impl TopicComparison {
                 hidden_nulls: None,
                 failure: None,
                 unreadable: BTreeMap::new(),
+                former_columns: FormerColumns::default(),
+                history: ColumnHistory::default(),
+                met: ColumnHistory::default(),
             });
         }
         let sharing = publication.tables.iter().filter(|table| table.topic == topic);
@@ -176,8 +204,26 @@ impl TopicComparison {
         })
     }
 
-    /// Reads both sides.
+    /// Reads both sides. A rename follows the messages that it concerns, so both are read again if the topic has one.
     pub(super) async fn read(&mut self, input: &ComparisonInput<'_>) -> Result<(), Failure> {
+        for _ in 0..MAX_READS {
+            Box::pin(self.read_once(input)).await?;
+            if self.tables.iter().all(ComparedTable::knows_renames) {
+                return Ok(());
+            }
+            let earlier = std::mem::replace(self, Self::new(input)?);
+            for (table, before) in self.tables.iter_mut().zip(earlier.tables) {
+                table.history = before.met;
+            }
+        }
+        let detail = format!(
+            "the columns of topic `{}` kept changing while it was compared; verify again",
+            self.topic
+        );
+        Err(Failure::new(codes::verify::TOPIC_NOT_COMPARABLE, detail))
+    }
+
+    async fn read_once(&mut self, input: &ComparisonInput<'_>) -> Result<(), Failure> {
         let (queue, publication) = (input.sink.queue.clone(), &input.sink.publication);
         let mut messages = WholeMessages::open(queue, publication, &self.topic).await?;
         if let Some(barrier) = input.barrier {
@@ -337,6 +383,14 @@ impl TopicComparison {
         let table = &mut self.tables[number];
         let (before, after) = match &envelope.effect {
             MessageEffect::Nothing => return Vec::new(),
+            MessageEffect::Statement(statement) => {
+                // The tables' definitions are older than a recent statement.
+                if !is_recent {
+                    let name = &table.fingerprints.source.name;
+                    table.met.record(place, &name.table, statement);
+                }
+                return Vec::new();
+            }
             MessageEffect::Null => {
                 let tombstone = event(EventKind::Tombstone, 0, RowFingerprint::default());
                 return Vec::from_iter((!message.key.is_empty()).then_some(tombstone));
@@ -349,8 +403,16 @@ impl TopicComparison {
         };
         let units = self.schemas.units(envelope.schema);
         let unchanged = message.header(Encoder::UNCHANGED_HEADER);
-        let old = before.and_then(|image| table.fingerprints.of_image(image, &units, None));
-        let new = after.map(|image| table.fingerprints.of_image(image, &units, unchanged));
+        let unchanged = unchanged.map(|names| table.history.present_names(place, names));
+        let before = before.map(|image| table.history.present_image(place, image));
+        let after = after.map(|image| table.history.present_image(place, image));
+        if let Some(image) = after.as_deref()
+            && let Some((names, lacking)) = table.fingerprints.other_columns(image)
+        {
+            table.former_columns.record(place, &names, &lacking);
+        }
+        let old = before.and_then(|image| table.fingerprints.of_image(&image, &units, None));
+        let new = after.map(|image| table.fingerprints.of_image(&image, &units, unchanged.as_deref()));
         match (old, new) {
             (Some(old), None) => vec![event(EventKind::Delete, number, old)],
             (Some(old), Some(Some(new))) if old.identity != new.identity => {

@@ -16,7 +16,9 @@ pub(super) enum MessageEffect<'a> {
     Truncate,
     /// A null value, which counts as a tombstone.
     Null,
-    /// A heartbeat or another statement.
+    /// Another statement, with its text.
+    Statement(String),
+    /// A heartbeat, or a statement without a text.
     Nothing,
 }
 
@@ -68,8 +70,14 @@ fn statement(text: &str) -> MessageEffect<'static> {
     let (first, second) = (next(), next());
     match (first.as_str(), second.as_str()) {
         ("TRUNCATE", _) | ("DROP", "TABLE" | "TABLES") => MessageEffect::Truncate,
-        _ => MessageEffect::Nothing,
+        _ => MessageEffect::Statement(text.to_owned()),
     }
+}
+
+/// The effect of a message that neither changes a row nor empties the table. It is a statement if `holder` has a text `name`.
+fn other(holder: Option<&JsonObject<'_>>, name: &str) -> MessageEffect<'static> {
+    let text = holder.and_then(|holder| holder.string(name));
+    text.map_or(MessageEffect::Nothing, MessageEffect::Statement)
 }
 
 /// Whether the text of a flat message has `schema` and `payload`.
@@ -126,7 +134,7 @@ impl<'a> MessageEnvelope<'a> {
                     "DELETE" => deleted(root.object("prevStruct"))?,
                     _ => match metadata.string("ddlType").as_deref() {
                         Some("TRUNCATE_TABLE" | "DROP_TABLE") => MessageEffect::Truncate,
-                        _ => MessageEffect::Nothing,
+                        _ => other(root.object("postStruct").as_ref(), "ddl"),
                     },
                 };
                 (named(&metadata, "db", "table_name"), effect)
@@ -138,7 +146,7 @@ impl<'a> MessageEnvelope<'a> {
                     "DELETE" | "delete" => deleted(root.object("data"))?,
                     "TRUNCATE" | "ERASE" | "table-drop" => MessageEffect::Truncate,
                     "table-alter" => statement(&root.string("sql")?),
-                    _ => MessageEffect::Nothing,
+                    _ => other(Some(&root), "sql"),
                 };
                 (named(&root, "database", "table"), effect)
             }
@@ -150,7 +158,7 @@ impl<'a> MessageEnvelope<'a> {
                     "UPDATE" => updated(image("before"), image("after"))?,
                     "DELETE" => deleted(image("before"))?,
                     "TRUNCATE" | "ERASE" => MessageEffect::Truncate,
-                    _ => MessageEffect::Nothing,
+                    _ => other(payload.object("ddl").as_ref(), "text"),
                 };
                 let source = root.object("schema")?.object("source")?;
                 (named(&source, "dbName", "table"), effect)

@@ -314,6 +314,21 @@ impl TableFingerprints {
         texts
     }
 
+    /// The members of an image that are no column, and the columns that it lacks. `None` unless there are both.
+    pub(super) fn other_columns<'i>(&self, image: &'i JsonObject<'_>) -> Option<(Vec<&'i str>, Vec<usize>)> {
+        let names = image.0.iter().map(|(name, _)| name.as_str());
+        // Formats begin the names of their own members with two underscores.
+        let others: Vec<&str> = names
+            .filter(|name| !self.columns.contains_key(*name) && !name.starts_with("__"))
+            .collect();
+        if others.is_empty() {
+            return None;
+        }
+        let absent = self.columns.iter().filter(|(name, _)| image.get(name).is_none());
+        let lacking: Vec<usize> = absent.map(|(_, index)| *index).collect();
+        (!lacking.is_empty()).then_some((others, lacking))
+    }
+
     /// The fingerprint of a source row.
     pub(super) fn of_row(&self, row: &Row, schemas: &mut SchemaCache) -> Result<RowFingerprint, Failure> {
         Ok(self.fingerprint(&self.texts_of(row, schemas)?))

@@ -87,6 +87,12 @@ impl FoldedRow {
             && (self.topic_count == 0 || self.source_cells == self.topic_cells)
     }
 
+    /// Whether both sides have the row, with different values in a column. Always false for a table without a key.
+    pub(super) fn differs_in(&self, column: usize) -> bool {
+        let cells = self.source_cells.get(column).zip(self.topic_cells.get(column));
+        self.topic_count > 0 && cells.is_some_and(|(source, topic)| source != topic)
+    }
+
     pub(super) fn difference(&self) -> DifferenceKind {
         match self.source_count.cmp(&self.topic_count) {
             std::cmp::Ordering::Greater => DifferenceKind::SourceOnly,

@@ -1,12 +1,14 @@
 //! Compares topics with their source tables, and repairs them. `node/docs/design/topic-verification.md` has the argument.
 
 mod avro;
+mod column_history;
 mod comparer;
 mod comparison;
 mod decoder;
 mod envelope;
 mod fingerprint;
 mod fold;
+mod former_columns;
 mod json_object;
 mod repair;
 mod spill;

@@ -86,7 +86,10 @@ impl TopicSink {
                     count += 1;
                     if row.source_count > 0 {
                         missing.insert(row.identity);
-                    } else if let Some((kind, place)) = row.last {
+                    } else if let Some((kind, place)) = row.last
+                        // Verification reports the others.
+                        && comparison.tables.iter().all(|table| table.undeletable(&row).is_none())
+                    {
                         let offsets = stale.entry(place.partition).or_default();
                         offsets.insert(place.offset, kind == EventKind::Upsert);
                     }

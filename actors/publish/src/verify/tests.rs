@@ -16,6 +16,7 @@ use super::{
     envelope::{MessageEffect, MessageEnvelope, deletion},
     fingerprint::{RowFingerprint, TableFingerprints, UNCHANGED},
     fold::{EventKind, MessagePlace, RowEvent, RowFold},
+    former_columns::FormerColumns,
     spill::EventSpill,
 };
 
@@ -177,6 +178,8 @@ fn only_truncate_and_drop_empty_a_table() {
                 "{text}"
             );
             assert_eq!(envelope.table.as_deref(), Some("shop.items"), "{text}");
+            let has_text = matches!(&envelope.effect, MessageEffect::Statement(found) if found == statement);
+            assert_eq!(has_text, !empties, "{text}");
         }
         assert!(MessageEnvelope::read(&settings, r#"{"id":1}"#).is_none());
     }
@@ -203,6 +206,33 @@ fn a_message_from_before_ddl_equals_only_the_row_that_the_ddl_made() {
         assert_eq!(sent == trip.source(&now), has_scale, "{settings:?}");
         assert_ne!(sent, trip.source(&row(1, "-1.5000", Value::Null)), "{settings:?}");
     }
+}
+
+#[test]
+fn a_renamed_column_is_named_only_if_rows_differ_in_it() {
+    for settings in every_format() {
+        let trip = RoundTrip::new(settings.clone(), table(2, "old"), table(2, "new"));
+        let (table, sent) = (&trip.plan, &row(1, "1.00", Value::Int(7)));
+        let message = trip.encode(Change::Full { table, row: sent }).unwrap();
+        let text = json_text(&message, trip.avro().as_ref()).unwrap();
+        let envelope = MessageEnvelope::read(&settings, &text).unwrap();
+        let MessageEffect::Row { after, .. } = &envelope.effect else {
+            panic!("{text}");
+        };
+        let others = trip.present.other_columns(after.as_ref().unwrap());
+        assert_eq!(others, Some((vec!["old"], vec![3])), "{text}");
+    }
+    let cause = |column: usize, time: u16| {
+        let mut former = FormerColumns::default();
+        former.record(event(EventKind::Upsert, 0, 0, 5).place, &["old"], &[column]);
+        let mut fold = RowFold::default();
+        fold.add(&event(EventKind::Source, 1, 0, 0));
+        fold.add(&event(EventKind::Upsert, 2, 0, time));
+        former.cause(&table(2, "new"), &fold.differences())
+    };
+    assert!(cause(0, 5).is_some_and(|text| text.contains("`old`") && text.contains("`id`")));
+    assert_eq!(cause(0, 6), None);
+    assert_eq!(cause(1, 5), None);
 }
 
 #[test]

@@ -31,6 +31,7 @@ pub(super) struct AntiEntropyPlan {
     /// Replicated tables whose columns are renamed or added, and so cannot be compared by name.
     pub(super) reshaped: Vec<TableName>,
     pub(super) has_rule: bool,
+    pub(super) is_group: bool,
     /// The sites may differ from before anti-entropy existed, and the user has not asked to watch them. Scans then repair only the
     /// tables that an earlier scan found equal.
     pub(super) keeps_old_differences: bool,
@@ -77,11 +78,12 @@ impl PlannedTable {
         format!("{}.{}", self.name.database, self.name.table)
     }
 
-    pub(super) fn topology_table(&self) -> TopologyTable {
+    pub(super) fn topology_table(&self, may_lack_key: bool) -> TopologyTable {
         TopologyTable {
             names: self.names.clone(),
             counters: self.counters.clone(),
             column: self.column.clone(),
+            may_lack_key,
         }
     }
 }
@@ -215,6 +217,7 @@ impl AntiEntropyPlan {
             tables,
             reshaped,
             has_rule: spec.conflicts.is_some(),
+            is_group: group.is_some(),
             // A two-way project repeats its own verification.
             scan_interval_ms: group.map(|_| i64::from(interval) * 1_000),
             rows_per_second: match verify.max_rows_per_second {
@@ -261,6 +264,11 @@ impl AntiEntropyPlan {
             });
         }
         Ok(connections)
+    }
+
+    /// Whether tables without a key are compared. A polled site cannot tell its own changes of them from corrections.
+    pub(super) fn compares_keyless(&self, sites: &[SiteConnection]) -> bool {
+        self.is_group && self.has_rule && sites.iter().all(|site| !site.is_polled)
     }
 
     /// The tables that have a key at every site where they exist.

@@ -44,7 +44,7 @@ pub(super) struct AntiEntropyRun<'a> {
     /// The metadata with which the plan was last compared.
     metadata: Arc<MetaState>,
     plan: AntiEntropyPlan,
-    /// The planned tables that have a key. The engine's table numbers index this list.
+    /// The planned tables that are compared. The engine's table numbers index this list.
     tables: Vec<PlannedTable>,
     scope: CheckpointScope,
     state: ReportedState,
@@ -99,7 +99,11 @@ impl<'a> AntiEntropyRun<'a> {
         }
 
         let connections = plan.connections(store, &metadata, &context.id)?;
-        let tables = plan.keyed_tables(&connections).await?;
+        let may_lack_key = plan.compares_keyless(&connections);
+        let tables = match may_lack_key {
+            true => plan.tables.clone(),
+            false => plan.keyed_tables(&connections).await?,
+        };
         let mut link_records = Vec::new();
         for link in &plan.links {
             let destination = connections.get(link.destination);
@@ -118,7 +122,10 @@ impl<'a> AntiEntropyRun<'a> {
             component: context.id.clone(),
             epoch: context.epoch,
         };
-        let shared = tables.iter().map(PlannedTable::topology_table).collect();
+        let shared = tables
+            .iter()
+            .map(|table| table.topology_table(may_lack_key))
+            .collect();
         let links = plan.links.iter().map(PlannedLink::checkpoint).collect();
         let mut sites = Box::pin(DatabaseSites::open(
             connections,
@@ -139,6 +146,9 @@ impl<'a> AntiEntropyRun<'a> {
             saved.engine = Checkpoint::at(Some(sites.positions()?));
         }
         let mut engine = AntiEntropy::restore(rules, plan.sites.len(), saved.engine);
+        for table in sites.keyless_tables() {
+            engine.set_keyless(table);
+        }
         let mut unrepaired = BTreeSet::new();
         for table in (0..).take(tables.len()) {
             if plan.keeps_old_differences && !saved.equal_tables.contains(&table) {

@@ -163,9 +163,8 @@ fn table_items(tables: &[TableSchema], is_polled: bool) -> Vec<PrecheckItem> {
         ),
         false => (
             PrecheckStatus::Warning,
-            "tables without a key, which are replicated but neither compared nor repaired, and with which no site \
-             can join two or more active sites",
-            "Inserts are safe at all sites. Update or delete a row only at the site that inserted it,",
+            "tables without a key, in which replicating and comparing a changed row can read the whole table",
+            "Update and delete their rows rarely,",
         ),
     };
     let add_key = format!(

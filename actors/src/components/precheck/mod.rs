@@ -36,6 +36,7 @@ use items::api_item;
 pub use items::precheck_items;
 use retry::PrecheckRetries;
 pub use shared_topics::item as shared_topics;
+pub(crate) use topic_rows::{COMPACTION_KEY, compacts_new_topics};
 
 /// Runs the prechecks of a project and records their items.
 pub(crate) struct Precheck {

@@ -16,9 +16,10 @@ use oms_plan::{MessageOrigin, RemovalMessages, follows_debezium, message_setting
 use oms_proto::v1::{
     KafkaOptions, MessageDialect, MessageFormat, MessagePartition, OversizedMessages, ProjectSpec, StepKind,
 };
+use oms_publish::{CompactionLoss, lacks_message_key};
 
 const REBUILD_KEY: &str = "MQ_REBUILD";
-const COMPACTION_KEY: &str = "MQ_COMPACTION";
+pub(crate) const COMPACTION_KEY: &str = "MQ_COMPACTION";
 
 /// A risk to consumers, and the action that avoids it.
 type ConsumerRisk = (String, String);
@@ -137,7 +138,7 @@ fn message_key(options: &KafkaOptions, table: &TableSchema, chosen: &[String]) -
             .any(|name| table.column_index(name) == Some(*column))
     };
     match table.row_key_columns() {
-        None if chosen.is_empty() => MessageKey::Missing,
+        _ if lacks_message_key(table, chosen) => MessageKey::Missing,
         Some(key) if !is_by_table && (chosen.is_empty() || key.iter().all(is_chosen)) => MessageKey::Unique,
         _ => MessageKey::Shared,
     }
@@ -221,7 +222,8 @@ async fn earlier_messages(
     })
 }
 
-fn compacts_new_topics(options: &KafkaOptions) -> bool {
+/// Whether the topics that the project creates are compacted.
+pub(crate) fn compacts_new_topics(options: &KafkaOptions) -> bool {
     let mut settings = options.topic_config.iter();
     settings.any(|setting| setting.name == "cleanup.policy" && setting.value.contains("compact"))
 }
@@ -240,20 +242,11 @@ fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable])
     };
     let mut losses: Vec<ConsumerRisk> = Vec::new();
     if options.oversized() == OversizedMessages::Split {
-        losses.push((
-            format!(
-                "compaction keeps only the last part of a split message of {}",
-                listed(&named(&|_| true))
-            ),
-            "Set `kafka.oversized: claim_check` with `kafka.oversized_topic`.".to_owned(),
-        ));
+        losses.push(CompactionLoss::SplitMessages.describe(&named(&|_| true)));
     }
     let keyless = named(&|table| table.key == MessageKey::Missing);
     if !keyless.is_empty() {
-        losses.push((
-            format!("a compacted topic refuses or discards the rows of tables without a key: {}", listed(&keyless)),
-            "Name unique columns in `key_columns` of `kafka.topics`, or give these tables topics with cleanup.policy=delete.".to_owned(),
-        ));
+        losses.push(CompactionLoss::KeylessRows.describe(&keyless));
     }
     if !losses.is_empty() {
         let (messages, actions): (Vec<String>, Vec<String>) = losses.into_iter().unzip();

@@ -396,6 +396,8 @@ impl TableWorker {
             log_registry: settings.log_registry.clone(),
             log_project: settings.log_project.clone(),
             is_same_product: settings.is_same_product,
+            // After DDL the batch begins again anyway, with a new source.
+            may_lag: true,
             start: self.batch.from.clone(),
         }
         .open(&self.context, source.clone(), self.batch.from.clone());

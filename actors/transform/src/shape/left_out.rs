@@ -65,17 +65,32 @@ impl FilterCounts {
     /// Summarizes the counts; empty if there are none.
     pub fn words(&self) -> String {
         let parts = [
-            (self.rows, "rows filtered out"),
-            (self.filtered, "changes filtered out"),
-            (self.unwanted, "changes of kinds that are not applied"),
-            (self.entered, "updates that brought a row into the filter"),
-            (self.left, "updates that took a row out of the filter"),
+            (self.rows, "row", "filtered out"),
+            (self.filtered, "change", "filtered out"),
+            (self.unwanted, "change", "of kinds that are not applied"),
+            (self.entered, "update", "that brought a row into the filter"),
+            (self.left, "update", "that took a row out of the filter"),
         ];
         let phrases: Vec<_> = parts
             .iter()
-            .filter(|(n, _)| *n > 0)
-            .map(|(n, what)| format!("{n} {what}"))
+            .filter(|(n, ..)| *n > 0)
+            .map(|(n, noun, what)| format!("{n} {noun}{} {what}", if *n == 1 { "" } else { "s" }))
             .collect();
         phrases.join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_filtered_row_is_singular() {
+        let counts = FilterCounts {
+            rows: 1,
+            filtered: 2,
+            ..Default::default()
+        };
+        assert_eq!(counts.words(), "1 row filtered out, 2 changes filtered out");
     }
 }

@@ -33,7 +33,8 @@ pub(super) fn corrected_row(
             return Ok(CorrectedRow::HasParents);
         };
         // SET NULL goes first, because the other parents may have been missing for long. If not, the row is an orphan again.
-        let keys = broken.iter().filter(|key| key.sets_null);
+        // A row without a key is deleted: with NULL it is another row, which a scan brings from the site where the action ran.
+        let keys = broken.iter().filter(|key| key.sets_null && !table.is_keyless());
         let nulled: Vec<usize> = keys.flat_map(|key| key.columns.clone()).collect();
         return Ok(match nulled.is_empty() {
             true => CorrectedRow::Deleted,

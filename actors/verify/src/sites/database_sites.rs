@@ -21,8 +21,9 @@ use super::{
     correction::{CorrectedRow, corrected_row, recorded_cause},
     definitions::TopologySchemas,
     foreign_keys::{ForeignKey, ParentReference, ReferenceQueue},
+    keyless::{WantedRow, copy_replacements},
     log::SiteLog,
-    reader::{LOOKUP_KEYS, RowId, SiteReader, row_id},
+    reader::{FoundRows, LOOKUP_KEYS, RowId, SiteReader, row_id},
 };
 use crate::VerifyError;
 
@@ -77,6 +78,8 @@ pub struct DatabaseSites {
     follows_references: bool,
     /// The rows of the last [`Sites::read_rows`], by site.
     rows: HashMap<RowId, Vec<Option<Row>>>,
+    /// The numbers of their copies, in tables without a key.
+    copies: HashMap<RowId, Vec<u64>>,
     /// For the next [`Sites::read_logs`].
     untracked: BTreeSet<u32>,
     /// Of the last barrier.
@@ -196,6 +199,7 @@ impl DatabaseSites {
             references: ReferenceQueue::default(),
             follows_references: true,
             rows: HashMap::new(),
+            copies: HashMap::new(),
             serial: from.serial,
             unnamed_writes: HashMap::new(),
             applied: 0,
@@ -251,6 +255,12 @@ impl DatabaseSites {
         self.definitions.left_out()
     }
 
+    /// Returns the tables that are compared as multisets of rows.
+    pub fn keyless_tables(&self) -> Vec<u32> {
+        let keyless = self.definitions.shared().filter(|table| table.is_keyless());
+        keyless.map(|table| table.number).collect()
+    }
+
     /// Returns a scanner of the tables as they are defined in this opening.
     pub fn scanner(&self) -> TableScanner {
         TableScanner {
@@ -282,6 +292,7 @@ impl DatabaseSites {
             }
             has_ddl |= part.has_ddl;
             read.writes.extend(part.writes);
+            read.keyless_writes.extend(part.keyless_writes);
             if self.follows_references {
                 read.suspects.extend(part.checked_children);
                 self.references.extend(part.references);
@@ -375,14 +386,17 @@ impl DatabaseSites {
         definitions: &TopologySchemas,
         keys: &[RowKey],
         most_bytes: usize,
-    ) -> Result<Option<Vec<HashMap<RowId, Row>>>, Failure> {
-        let mut by_table: BTreeMap<u32, Vec<Row>> = BTreeMap::new();
+    ) -> Result<Option<Vec<FoundRows>>, Failure> {
+        let mut by_table: BTreeMap<u32, Vec<WantedRow>> = BTreeMap::new();
         for key in keys {
             let Ok(table) = definitions.table(key.table) else {
                 continue;
             };
             match table.key_values(key) {
-                Some(values) => by_table.entry(key.table).or_default().push(values),
+                Some(values) => by_table
+                    .entry(key.table)
+                    .or_default()
+                    .push((key.identity.clone(), values)),
                 None => {
                     self.untracked.insert(key.table);
                 }
@@ -401,6 +415,7 @@ impl DatabaseSites {
         keys: &[RowKey],
     ) -> Result<Vec<Vec<Option<RowVersion>>>, Failure> {
         self.rows.clear();
+        self.copies.clear();
         self.applied_before_rows = self.applied;
         let count = self.sites.len();
         let (mut versions, mut room, mut together) = (Vec::new(), ROW_BYTES, LOOKUP_KEYS);
@@ -422,8 +437,17 @@ impl DatabaseSites {
                     continue;
                 };
                 let id = row_id(key);
-                let rows: Vec<Option<Row>> = found.iter().map(|rows| rows.get(&id).cloned()).collect();
+                let rows: Vec<Option<Row>> =
+                    found.iter().map(|rows| Some(rows.get(&id)?.0.clone())).collect();
                 room = room.saturating_sub(rows.iter().flatten().map(Row::size).sum());
+                if table.is_keyless() {
+                    let copies = found.iter().map(|rows| rows.get(&id).map_or(0, |row| row.1));
+                    let copies: Vec<u64> = copies.collect();
+                    versions.push(copies.iter().copied().map(RowVersion::of_copies).collect());
+                    self.copies.insert(id.clone(), copies);
+                    self.rows.insert(id, rows);
+                    continue;
+                }
                 let by_site = rows.iter().enumerate();
                 let of_key: Vec<Option<RowVersion>> = by_site
                     .map(|(site, row)| row.as_ref().map(|row| table.version(site, row)))
@@ -538,12 +562,24 @@ impl DatabaseSites {
                 table: u32::try_from(first + from).unwrap_or(u32::MAX),
                 row,
             };
-            replacements.push(RowReplacement {
+            let replacement = RowReplacement {
                 expected: rows[site].clone().map(|row| paired((site, row))),
                 new: new.map(paired),
                 cause: (!definitions.sites[site].is_joining).then_some(recorded_cause(correction.cause)),
-            });
-            keys.push(&correction.key);
+            };
+            match self.copies.get(&id) {
+                Some(copies) => {
+                    replacements.extend(copy_replacements(
+                        replacement,
+                        correction,
+                        site,
+                        copies,
+                        corrections.len(),
+                    ));
+                }
+                None => replacements.push(replacement),
+            }
+            keys.resize(replacements.len(), &correction.key);
         }
         if !changed.is_empty() {
             return Ok(CorrectionOutcome::Changed(changed));
@@ -552,6 +588,14 @@ impl DatabaseSites {
         Ok(
             match outcome.map_err(|failure| failure.context(&definitions.sites[site].name))? {
                 ReplacementOutcome::Committed => {
+                    // Nothing names a row without a key once SET NULL has changed it.
+                    let all = definitions.foreign_keys.all();
+                    let affected = references.iter().map(|reference| &all[reference.0]);
+                    for key in affected.chain(broken.values().flatten().copied()) {
+                        if key.sets_null && definitions.table(key.child)?.is_keyless() {
+                            self.untracked.insert(key.child);
+                        }
+                    }
                     // No action ran, so the children are compared.
                     if self.follows_references {
                         self.references.extend(references);

@@ -145,6 +145,12 @@ impl ForeignKeys {
         numbers.map(|number| (*number, &self.keys[*number]))
     }
 
+    /// The keys by which a table refers to others.
+    pub(super) fn of_child(&self, child: u32) -> impl Iterator<Item = &ForeignKey> {
+        let numbers = self.by_child.get(&child).into_iter().flatten();
+        numbers.map(|number| &self.keys[*number])
+    }
+
     /// The references to a row, which comes with the site whose columns it has.
     pub(super) fn references_to(
         &self,

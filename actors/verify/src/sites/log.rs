@@ -2,10 +2,10 @@
 
 use std::{cmp::Ordering, collections::BTreeSet, sync::Arc, time::Duration};
 
-use oms_converge::{RowKey, RowWrite, SiteId};
+use oms_converge::{KeylessWrite, RowKey, RowWrite, SiteId};
 use oms_core::{
     Capture, CapturedRecord, DecodeProgress, ErrorCode, Failure, LogDecoder, LogEvent, LoggedDdl, Position,
-    RowChange, TableMap, TableName, codes,
+    Row, RowChange, TableMap, TableName, codes,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -13,6 +13,7 @@ use super::{
     SiteConnection,
     definitions::TopologySchemas,
     foreign_keys::{ForeignKeys, ParentReference},
+    keyless,
     table::{SharedTable, completed},
 };
 use crate::track::ddl_targets;
@@ -42,8 +43,9 @@ const UNREADABLE_CODES: [ErrorCode; 5] = [
 #[derive(Debug, Default)]
 pub(super) struct LogPart {
     pub(super) writes: Vec<RowWrite>,
+    pub(super) keyless_writes: Vec<KeylessWrite>,
     pub(super) references: Vec<ParentReference>,
-    /// Rows whose new parents the server has checked.
+    /// Rows whose new parents the server has checked, and those that SET NULL may have made of changed rows without a key.
     pub(super) checked_children: Vec<RowKey>,
     pub(super) untracked: BTreeSet<u32>,
     /// Tables may have been redefined.
@@ -57,6 +59,7 @@ pub(super) struct LogPart {
 #[derive(Debug, Default)]
 pub(super) struct OpenTransaction {
     writes: Vec<RowWrite>,
+    keyless_writes: Vec<KeylessWrite>,
     references: Vec<ParentReference>,
     checked_children: Vec<RowKey>,
     untracked: BTreeSet<u32>,
@@ -100,6 +103,9 @@ impl OpenTransaction {
                 .sum::<usize>();
             self.references.extend(references);
         }
+        if table.is_keyless() {
+            return self.add_keyless(site, table, foreign_keys, change.before.as_ref(), after.as_ref());
+        }
         let mut images = [None, None];
         for (image, row) in images.iter_mut().zip([&change.before, &after]) {
             let Some(row) = row else { continue };
@@ -135,7 +141,54 @@ impl OpenTransaction {
         Ok(())
     }
 
+    fn add_keyless(
+        &mut self,
+        site: SiteId,
+        table: &SharedTable,
+        foreign_keys: &ForeignKeys,
+        before: Option<&Row>,
+        after: Option<&Row>,
+    ) -> Result<(), Failure> {
+        let mut keys = [None, None];
+        for (slot, row) in keys.iter_mut().zip([before, after]) {
+            let Some(row) = row else { continue };
+            let Some(key) = table.key_of(site, row) else {
+                self.untracked.insert(table.number);
+                return Ok(());
+            };
+            let bytes = size_of::<KeylessWrite>() + key.identity.len() + key.values.len();
+            self.bytes += bytes;
+            *slot = Some(key);
+            // If the change crosses the parent's deletion, the sites set NULL in different rows.
+            for reference in foreign_keys.of_child(table.number) {
+                if reference.sets_null && before.is_some() {
+                    let nulled = table.with_nulls(site, row, &reference.columns)?;
+                    self.checked_children.extend(table.key_of(site, &nulled));
+                    self.bytes += bytes;
+                }
+            }
+        }
+        let [old, new] = keys;
+        self.keyless_writes.push(KeylessWrite {
+            site,
+            commit_time_us: 0,
+            before: old,
+            after: new,
+            precedence: after
+                .map(|row| table.precedence_of(site, row))
+                .unwrap_or_default(),
+            is_constrained: after.is_some_and(|row| keyless::is_constrained(table, foreign_keys, site, row)),
+        });
+        Ok(())
+    }
+
     pub(super) fn commit(self, commit_time_us: i64, part: &mut LogPart) {
+        for write in self.keyless_writes {
+            part.keyless_writes.push(KeylessWrite {
+                commit_time_us,
+                ..write
+            });
+        }
         part.writes.extend(self.writes.into_iter().map(|write| RowWrite {
             commit_time_us,
             ..write
@@ -301,7 +354,10 @@ impl SiteLog {
             self.end = Some(end);
         }
         let deadline = Instant::now() + MAX_READ_TIME;
-        while !self.is_at_end() && part.writes.len() < WRITES_PER_READ && Instant::now() < deadline {
+        while !self.is_at_end()
+            && part.writes.len() + part.keyless_writes.len() < WRITES_PER_READ
+            && Instant::now() < deadline
+        {
             if self.stream.is_none() {
                 self.connect(definitions).await?;
             }

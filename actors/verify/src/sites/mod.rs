@@ -4,6 +4,8 @@ mod correction;
 mod database_sites;
 mod definitions;
 mod foreign_keys;
+mod keyless;
+mod keyless_scan;
 mod log;
 mod precedence;
 mod reader;
@@ -34,7 +36,7 @@ pub struct SiteConnection {
     pub is_joining: bool,
 }
 
-/// A table with a key that all sites replicate.
+/// A table that all sites replicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopologyTable {
     /// Its name, by site.
@@ -43,6 +45,8 @@ pub struct TopologyTable {
     pub counters: Vec<String>,
     /// The column whose greater value wins.
     pub column: Option<String>,
+    /// If no site has a key for it, it is compared as a multiset of rows. Otherwise it needs one.
+    pub may_lack_key: bool,
 }
 
 /// The location of a link's checkpoint.

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use oms_converge::{RowKey, SiteId};
 use oms_core::{Failure, Row, SnapshotReader};
 use tokio::time::Instant;
@@ -14,6 +15,7 @@ use super::{
     SiteConnection,
     definitions::TopologySchemas,
     foreign_keys::{ForeignKey, ParentReference},
+    keyless::{self, WantedRow},
     table::SharedTable,
 };
 use crate::{
@@ -35,6 +37,9 @@ pub(super) type RowId = (u32, Vec<u8>);
 pub(super) fn row_id(key: &RowKey) -> RowId {
     (key.table, key.identity.clone())
 }
+
+/// Rows that were found, each with the number of its copies.
+pub(super) type FoundRows = HashMap<RowId, (Row, u64)>;
 
 /// The rows that refer to some parents, and the references to those rows.
 #[derive(Default)]
@@ -62,7 +67,8 @@ impl SiteReader {
         }
     }
 
-    /// Passes on the rows that the server finds for common values of some columns. Returns `false` as soon as `take` does.
+    /// Passes on the rows that the server finds for common values of some columns; without columns, all rows. Returns
+    /// `false` as soon as `take` does.
     async fn find(
         &mut self,
         table: &SharedTable,
@@ -75,7 +81,7 @@ impl SiteReader {
             .iter()
             .filter_map(|v| table.at_site(site, columns, v))
             .collect();
-        if keys.is_empty() {
+        if keys.is_empty() && !columns.is_empty() {
             return Ok(true);
         }
         let (name, sink) = (&self.connection.name, &self.connection.sink);
@@ -91,10 +97,17 @@ impl SiteReader {
                 reader
             }
         };
-        reader
-            .read_keys(table.view(site, columns), &keys)
-            .await
-            .map_err(at_site)?;
+        if columns.is_empty() {
+            reader
+                .read_all(table.schema(site).clone())
+                .await
+                .map_err(at_site)?;
+        } else {
+            reader
+                .read_keys(table.view(site, columns), &keys)
+                .await
+                .map_err(at_site)?;
+        }
         {
             let pace = ReadThrottle::new(ReadRateLimit::default(), Arc::default());
             let mut rows = RowStream::new(
@@ -118,20 +131,44 @@ impl SiteReader {
     pub(super) async fn rows(
         &mut self,
         definitions: &TopologySchemas,
-        keys: &BTreeMap<u32, Vec<Row>>,
+        keys: &BTreeMap<u32, Vec<WantedRow>>,
         most_bytes: usize,
-    ) -> Result<Option<HashMap<RowId, Row>>, Failure> {
-        let (site, mut found, mut bytes) = (self.site, HashMap::new(), 0usize);
-        for (number, values) in keys {
+    ) -> Result<Option<FoundRows>, Failure> {
+        let (site, mut found, mut bytes) = (self.site, FoundRows::new(), 0usize);
+        for (number, wanted) in keys {
             let table = definitions.table(*number)?;
+            if table.is_keyless() {
+                for part in wanted.chunks(keyless::ROWS_PER_LOOKUP) {
+                    let (columns, values) = keyless::lookup(table, &definitions.foreign_keys, part);
+                    let identities: HashSet<Vec<u8>> = part.iter().map(|row| row.0.clone()).collect();
+                    let mut take = |row: Row| {
+                        let identity = table.row_digest(site, &row).to_vec();
+                        if identities.contains(&identity) {
+                            let entry = found.entry((table.number, identity)).or_insert_with(|| {
+                                bytes = bytes.saturating_add(row.size());
+                                // The row shares its memory with others, which are not wanted.
+                                let copy = Row::from_bytes(Bytes::copy_from_slice(row.as_bytes()));
+                                (copy.unwrap_or(row), 0)
+                            });
+                            entry.1 += 1;
+                        }
+                        bytes <= most_bytes
+                    };
+                    if !self.find(table, &columns, &values, &mut take).await? {
+                        return Ok(None);
+                    }
+                }
+                continue;
+            }
+            let values: Vec<Row> = wanted.iter().map(|row| row.1.clone()).collect();
             let mut take = |row: Row| {
                 bytes = bytes.saturating_add(row.size());
                 if let Some(key) = table.key_of(site, &row) {
-                    found.insert((key.table, key.identity), row);
+                    found.insert((key.table, key.identity), (row, 1));
                 }
                 bytes <= most_bytes
             };
-            if !self.find(table, &table.key, values, &mut take).await? {
+            if !self.find(table, &table.key, &values, &mut take).await? {
                 return Ok(None);
             }
         }

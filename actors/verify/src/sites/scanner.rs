@@ -7,7 +7,7 @@ use oms_converge::{RowKey, SiteId};
 use oms_core::{Failure, Sink, SnapshotReader};
 use tokio::sync::mpsc;
 
-use super::{definitions::TopologySchemas, table::SharedTable};
+use super::{definitions::TopologySchemas, keyless_scan, table::SharedTable};
 use crate::{DifferenceKey, ReadRateLimit, ReaderFactory, Reconciler, Side, VerifyError, VerifyOptions};
 
 /// Reads site 0 as the source and another site as the destination.
@@ -65,13 +65,17 @@ impl TableScanner {
         found: &mpsc::Sender<Vec<RowKey>>,
     ) -> Result<u64, Failure> {
         let (rule, sites) = (table.rule(site), &self.definitions.sites);
+        let pacing = ReadRateLimit {
+            // The limit counts both sides.
+            rows_per_second: (rows_per_second > 0).then_some(rows_per_second.saturating_mul(2)),
+            bytes_per_second: None,
+        };
+        if table.is_keyless() {
+            return Box::pin(keyless_scan::compare(sites, table, site, pacing, found)).await;
+        }
         let readers = Arc::new(SitePair([sites[0].sink.clone(), sites[site].sink.clone()]));
         let options = VerifyOptions {
-            pacing: ReadRateLimit {
-                // The limit counts both sides.
-                rows_per_second: (rows_per_second > 0).then_some(rows_per_second.saturating_mul(2)),
-                bytes_per_second: None,
-            },
+            pacing,
             ..VerifyOptions::default()
         };
         let reconciler = Reconciler::new(rule.pair.clone(), readers, rule.charsets.clone(), true);

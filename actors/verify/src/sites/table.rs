@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use oms_converge::{RowKey, RowVersion, SiteId};
+use oms_converge::{RowDigest, RowKey, RowVersion, SiteId};
 use oms_core::{
     ColumnType, Failure, Key, KeyPart, Row, RowBuilder, StorageEngineClass, TablePair, TableSchema, Value,
 };
 use ring::digest;
 
-use super::{TopologyTable, precedence};
+use super::{TopologyTable, keyless, precedence};
 use crate::{
     Charsets, Side, VerifyError,
     compare::{ColumnRule, ComparisonForm, TableRule},
@@ -31,7 +31,10 @@ struct SiteTable {
 /// A table whose definitions agree at all sites. Column numbers count its columns that are not generated.
 pub(super) struct SharedTable {
     pub(super) number: u32,
+    /// Empty without a key.
     pub(super) key: Vec<usize>,
+    /// Without a key: the columns whose values a [`RowKey`] keeps, to narrow the search for its rows.
+    pub(super) lookup_columns: Vec<usize>,
     sites: Vec<SiteTable>,
     precedence: Option<usize>,
     /// Of the key's definition, so that a key saved before DDL is not looked up as another.
@@ -43,6 +46,7 @@ fn site_rule(
     first: &Arc<TableSchema>,
     own: &Arc<TableSchema>,
     charsets: &Arc<dyn Charsets>,
+    is_keyless: bool,
 ) -> Result<TableRule, String> {
     if StorageEngineClass::of(&own.engine) == StorageEngineClass::TableLocks {
         return Err(format!("its engine {} has no transactions", own.engine));
@@ -55,6 +59,9 @@ fn site_rule(
     let stored = |table: &TableSchema| table.columns.iter().filter(|c| c.generated.is_none()).count();
     if rule.columns.len() != stored(first) || rule.columns.len() != stored(own) {
         return Err("its columns are not the same at all sites".to_owned());
+    }
+    if is_keyless {
+        return Ok(rule);
     }
     let key = rule.key.as_ref().ok_or("it has no key that finds its rows")?;
     let own_key = own.row_key_columns().unwrap_or_default();
@@ -104,7 +111,10 @@ impl SharedTable {
         charsets: &Arc<dyn Charsets>,
     ) -> Result<Self, String> {
         let first = schemas.first().ok_or("it has no site")?;
-        let rules = schemas.iter().map(|own| site_rule(first, own, charsets));
+        let is_keyless = table.may_lack_key && schemas.iter().all(|own| own.row_key().is_none());
+        let rules = schemas
+            .iter()
+            .map(|own| site_rule(first, own, charsets, is_keyless));
         let mut rules: Vec<TableRule> = rules.collect::<Result<_, _>>()?;
         for column in 0..rules[0].columns.len() {
             unify(&mut rules, column)?;
@@ -115,8 +125,21 @@ impl SharedTable {
         let key: Option<Vec<usize>> = first
             .row_key_columns()
             .and_then(|key| key.into_iter().map(place).collect());
+        let key = key.or(is_keyless.then(Vec::new));
         let key = key.ok_or("its key has a generated column")?;
-        let counters: Vec<usize> = table.counters.iter().filter_map(named).collect();
+        let mut counters: Vec<usize> = table.counters.iter().filter_map(named).collect();
+        let mut lookup_columns: Vec<usize> = Vec::new();
+        if is_keyless {
+            counters.clear();
+            let is_lookup = |column: &usize| {
+                rules.iter().all(|rule| {
+                    let own = &rule.columns[*column];
+                    own.form == ComparisonForm::Same && keyless::is_lookup_type(&own.destination_type)
+                })
+            };
+            let usable = (0..columns.len()).filter(is_lookup);
+            lookup_columns.extend(usable.take(keyless::MAX_LOOKUP_COLUMNS));
+        }
         if let Some(counter) = counters
             .iter()
             .find(|c| columns[**c].form != ComparisonForm::Same)
@@ -138,12 +161,13 @@ impl SharedTable {
         let precedence = deciding.transpose()?;
         let key_types: Vec<_> = key
             .iter()
+            .chain(&lookup_columns)
             .map(|c| (&columns[*c].name, &columns[*c].source_type))
             .collect();
-        let fingerprint = digest::digest(
-            &digest::SHA256,
-            &serde_json::to_vec(&key_types).unwrap_or_default(),
-        );
+        let mut definition = serde_json::to_vec(&key_types).unwrap_or_default();
+        // The lookup columns may become the key.
+        definition.extend(is_keyless.then_some(0u8));
+        let fingerprint = digest::digest(&digest::SHA256, &definition);
         let site = |rule: TableRule| {
             let part = |is_counter: bool| -> Vec<ColumnRule> {
                 let numbered = rule.columns.iter().enumerate();
@@ -160,10 +184,15 @@ impl SharedTable {
         Ok(Self {
             number,
             key,
+            lookup_columns,
             sites: rules.into_iter().map(site).collect(),
             precedence,
             fingerprint: fingerprint.as_ref().iter().take(4).copied().collect(),
         })
+    }
+
+    pub(super) fn is_keyless(&self) -> bool {
+        self.key.is_empty()
     }
 
     pub(super) fn rule(&self, site: SiteId) -> &TableRule {
@@ -285,8 +314,39 @@ impl SharedTable {
         }
     }
 
+    /// The digest of all stored columns of a site's row, which is its identity in a table without a key.
+    pub(super) fn row_digest(&self, site: SiteId, row: &Row) -> RowDigest {
+        self.rule(site).digest(Side::Destination, row, &mut Vec::new())
+    }
+
+    /// `None` if a log left a column out. A long value of a lookup column is kept as NULL.
+    fn key_of_content(&self, site: SiteId, row: &Row) -> Option<RowKey> {
+        let mut columns = self.rule(site).columns.iter();
+        if columns.any(|column| row.get(column.destination).is_absent()) {
+            return None;
+        }
+        let values = self.lookup_columns.iter().map(|column| {
+            let index = self.column(site, *column).destination;
+            match row.cell(index).len() <= keyless::MAX_LOOKUP_VALUE_BYTES {
+                true => row.get(index),
+                false => Value::Null,
+            }
+        });
+        let values = RowBuilder::build(values).ok()?;
+        let mut encoded = self.fingerprint.clone();
+        encoded.extend_from_slice(values.as_bytes());
+        Some(RowKey {
+            table: self.number,
+            identity: self.row_digest(site, row).to_vec(),
+            values: encoded,
+        })
+    }
+
     /// The key of a site's row.
     pub(super) fn key_of(&self, site: SiteId, row: &Row) -> Option<RowKey> {
+        if self.is_keyless() {
+            return self.key_of_content(site, row);
+        }
         self.values(site, &self.key, row)
             .map(|values| self.key_with(&values))
     }
@@ -306,7 +366,6 @@ impl SharedTable {
     /// The digests of a partial image equal those of no row that is read.
     pub(super) fn version(&self, site: SiteId, row: &Row) -> RowVersion {
         let (own, mut scratch) = (&self.sites[site], Vec::new());
-        let deciding = self.precedence.map(|c| row.get(self.column(site, c).destination));
         RowVersion {
             content: own
                 .rule
@@ -314,8 +373,14 @@ impl SharedTable {
             counters: own
                 .rule
                 .digest_of(&own.counters, Side::Destination, row, &mut scratch),
-            precedence: deciding.map(precedence::encode).unwrap_or_default(),
+            precedence: self.precedence_of(site, row),
         }
+    }
+
+    /// A site's row's value of the rule's column, as in [`RowVersion::precedence`].
+    pub(super) fn precedence_of(&self, site: SiteId, row: &Row) -> Vec<u8> {
+        let deciding = self.precedence.map(|c| row.get(self.column(site, c).destination));
+        deciding.map(precedence::encode).unwrap_or_default()
     }
 
     pub(super) fn has_counters(&self) -> bool {

@@ -14,6 +14,7 @@ use super::{
     correction::{CorrectedRow, corrected_row},
     definitions::shared_table,
     foreign_keys::ForeignKeys,
+    keyless::lookup,
     log::{LogPart, OpenTransaction},
     precedence,
     table::SharedTable,
@@ -41,6 +42,7 @@ fn shared(by_site: Vec<TableSchema>) -> Result<(SharedTable, ForeignKeys), Strin
         names: by_site.iter().map(|schema| schema.name.clone()).collect(),
         counters: vec!["u".into()],
         column: None,
+        may_lack_key: true,
     };
     let schemas: Vec<Vec<Option<TableSchema>>> = by_site.into_iter().map(|s| vec![Some(s)]).collect();
     let charsets: Arc<dyn Charsets> = Arc::new(ServerCharsets::default());
@@ -190,6 +192,42 @@ fn a_correction_takes_content_and_counters_from_their_sites() {
         orphan,
         CorrectedRow::Written(1, TableShape::row(1, None, Some("second")))
     );
+}
+
+#[test]
+fn rows_without_a_key_are_named_by_their_content() {
+    let mut keyless = schema();
+    keyless.keys.clear();
+    keyless.cascades.clear();
+    let (table, keys) = shared(vec![keyless.clone(), keyless]).unwrap();
+    let key = |row: &Row| table.key_of(0, row).unwrap();
+    let (old, new) = (row(1, 5, "x"), row(1, 5, "X"));
+    assert_eq!(table.key_of(1, &old), Some(key(&old)));
+    assert_ne!(key(&old).identity, key(&new).identity);
+    let partial = row_of([Value::Int(1), Value::Absent, Value::Null]);
+    assert_eq!(table.key_of(0, &partial), None);
+
+    let change = RowChange {
+        before: Some(old.clone()),
+        after: Some(new.clone()),
+        ..RowChange::EMPTY
+    };
+    let (mut transaction, mut part) = (OpenTransaction::default(), LogPart::default());
+    transaction.add(1, &table, &keys, change, None).unwrap();
+    transaction.commit(7, &mut part);
+    let write = &part.keyless_writes[0];
+    assert!(part.writes.is_empty() && !write.is_constrained && write.commit_time_us == 7);
+    assert_eq!(
+        (&write.before, &write.after),
+        (&Some(key(&old)), &Some(key(&new)))
+    );
+
+    let columns = |rows: [Row; 2]| {
+        let wanted = rows.map(|row| (Vec::new(), table.key_values(&key(&row)).unwrap()));
+        lookup(&table, &keys, &wanted).0
+    };
+    assert_eq!(columns([old.clone(), new]), [2]);
+    assert_eq!(columns([old, TableShape::row(1, None, None)]), [0]);
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub struct TableComparison {
     pub rows: u64,
     /// The proven differences.
     pub differences: Vec<Difference>,
-    /// Why the comparison is incomplete.
+    /// Why the comparison is incomplete. With the code `OMS-VERIFY-0001` it is complete, and this is the cause of its differences.
     pub failure: Option<Failure>,
 }
 
@@ -62,6 +62,12 @@ fn result_of(pair: &TablePair, compared: &TableComparison) -> TableResult {
         ..TableResult::unfinished(pair.source.name.clone(), pair.destination.name.clone())
     };
     match &compared.failure {
+        Some(cause) if cause.code() == oms_core::codes::verify::DIFFERENCES && result.differences() > 0 => {
+            TableResult {
+                verdict: TableVerdict::Different,
+                ..failed(result, cause)
+            }
+        }
         Some(failure) => failed(result, failure),
         None => result,
     }

@@ -244,6 +244,15 @@ async fn decide(
     report_change(context, &project)
 }
 
+/// The state with its auxiliary verb.
+fn state_phrase(state: ObjectChangeState) -> String {
+    let auxiliary = match state {
+        ObjectChangeState::Succeeded | ObjectChangeState::Failed => "has",
+        _ => "is",
+    };
+    format!("{auxiliary} {}", state.name())
+}
+
 fn report_change(context: &Context, project: &Project) -> Result<Exit, CliError> {
     let change = project.changes.last();
     let message = change.map_or_else(String::new, |c| {
@@ -252,9 +261,9 @@ fn report_change(context: &Context, project: &Project) -> Result<Exit, CliError>
             ObjectChangeKind::Add | ObjectChangeKind::Unspecified => "addition",
         };
         format!(
-            ": {verb} of {} is {}",
+            ": {verb} of {} {}",
             amount(c.objects.len() as u64, "object"),
-            c.state().name()
+            state_phrase(c.state())
         )
     });
     let message = format!(
@@ -338,5 +347,11 @@ mod tests {
         for bad in ["shop", "a.b.c", "a.=x", ".b", "`a.b", "a=b.c", "a.b=c=d", ""] {
             assert!(read(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn a_change_has_succeeded_or_is_running() {
+        assert_eq!(state_phrase(ObjectChangeState::Succeeded), "has succeeded");
+        assert_eq!(state_phrase(ObjectChangeState::Running), "is running");
     }
 }

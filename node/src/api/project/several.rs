@@ -9,8 +9,8 @@ use oms_proto::{
     v1::{
         BatchOperation, BatchProjectsRequest, BatchProjectsResponse, BatchResult, CopyProjectRequest,
         ErrorInfo, HealthState, IncrementalOptions, Label, ListLabelsResponse, ListProjectsRequest,
-        ListProjectsResponse, Project, ProjectSpec, ProjectState, PutTemplateRequest, StepKind, StepState,
-        Template,
+        ListProjectsResponse, Project, ProjectSpec, ProjectState, PutTemplateRequest, SchemaOptions,
+        StepKind, StepState, Template,
     },
 };
 
@@ -26,6 +26,33 @@ fn error(failure: &Failure) -> ErrorInfo {
 
 fn spec_of(project: &Project) -> ProjectSpec {
     project.spec.clone().unwrap_or_default()
+}
+
+/// The settings of a spec that other projects can reuse.
+fn template_spec(spec: ProjectSpec) -> ProjectSpec {
+    ProjectSpec {
+        name: String::new(),
+        labels: Vec::new(),
+        source: String::new(),
+        destination: String::new(),
+        databases: Vec::new(),
+        rules: None,
+        merge_tables: false,
+        share_log: false,
+        reverse_of: String::new(),
+        start_position: String::new(),
+        values: None,
+        incremental: spec.incremental.map(|i| IncrementalOptions { start_at: 0, ..i }),
+        // A new project gets the conversions of its own release.
+        schema: spec
+            .schema
+            .map(|s| SchemaOptions {
+                conversion_level: 0,
+                ..s
+            })
+            .filter(|s| *s != SchemaOptions::default()),
+        ..spec
+    }
 }
 
 /// Why the operation cannot be done to the project now, if so.
@@ -266,21 +293,7 @@ impl ProjectApi {
         };
         let template = Template {
             name: r.name.clone(),
-            spec: Some(ProjectSpec {
-                name: String::new(),
-                labels: Vec::new(),
-                source: String::new(),
-                destination: String::new(),
-                databases: Vec::new(),
-                rules: None,
-                merge_tables: false,
-                share_log: false,
-                reverse_of: String::new(),
-                start_position: String::new(),
-                values: None,
-                incremental: spec.incremental.map(|i| IncrementalOptions { start_at: 0, ..i }),
-                ..spec
-            }),
+            spec: Some(template_spec(spec)),
             ..Default::default()
         };
         let body = MetaCommand::PutTemplate(PutTemplate {
@@ -350,5 +363,23 @@ mod tests {
         };
         assert!(operation_obstacle(&project, BatchOperation::Resume).is_some());
         assert!(operation_obstacle(&project, BatchOperation::Release).is_none());
+    }
+
+    #[test]
+    fn a_template_has_no_conversion_level() {
+        let schema = |conversion_level, omit_foreign_keys| SchemaOptions {
+            conversion_level,
+            omit_foreign_keys,
+            ..Default::default()
+        };
+        let saved = |options| {
+            let spec = ProjectSpec {
+                schema: Some(options),
+                ..Default::default()
+            };
+            template_spec(spec).schema
+        };
+        assert_eq!(saved(schema(7, true)), Some(schema(0, true)));
+        assert_eq!(saved(schema(8, false)), None);
     }
 }

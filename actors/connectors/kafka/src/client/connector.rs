@@ -99,10 +99,8 @@ impl Queue for KafkaDatabase {
                 let settings = client.topic_settings(topic).await?;
                 let policy = settings.iter().find(|entry| entry.name == "cleanup.policy");
                 let policy = policy.and_then(|entry| entry.value.as_deref());
-                existing.insert(
-                    topic.clone(),
-                    policy.is_some_and(|policy| policy.contains("compact")),
-                );
+                // A broker that has not learned of a new topic yet shows no settings.
+                existing.extend(policy.map(|policy| (topic.clone(), policy.contains("compact"))));
             }
         }
         Ok(existing)

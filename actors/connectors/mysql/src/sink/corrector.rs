@@ -14,7 +14,7 @@ use tokio::{sync::Mutex, time::Instant};
 
 use super::{
     collision,
-    conflict_log::{ConflictLog, cells},
+    conflict_log::{ConflictLog, cells, no_single_row},
     fence::{ClaimHolder, Fence},
     invalid_dates,
     journal::Journal,
@@ -126,8 +126,15 @@ impl MysqlCorrector {
         for image in [&replacement.expected, &replacement.new].into_iter().flatten() {
             self.plans.get(image.table)?.check_shape(&image.row)?;
         }
-        if plan.key.is_none() || !plan.transactional {
-            return Err(impossible(format!("{} needs a key and transactions", plan.name)).into());
+        if !plan.transactional {
+            return Err(impossible(format!("{} needs transactions", plan.name)).into());
+        }
+        if plan.key.is_none() {
+            // Copies are only added or removed, which commutes with other writes. A DELETE shows whether there is one.
+            return match replacement.expected.is_some() && replacement.new.is_some() {
+                true => Err(impossible(format!("{} needs a key for an update", plan.name)).into()),
+                false => Ok(true),
+            };
         }
         let mut sql = b"SELECT ".to_vec();
         if replacement.expected.is_some() {
@@ -167,6 +174,14 @@ impl MysqlCorrector {
 
     async fn delete(&self, session: &mut Session, number: usize, old: &PairedRow) -> Result<(), AbortReason> {
         let plan = self.plans.get(old.table)?;
+        if plan.key.is_none() {
+            let made = statement::delete_identical(plan, &old.row)?;
+            return match session.run_alone(&made).await {
+                Ok(outcome) if outcome.affected == 1 => Ok(()),
+                Ok(_) => Err(AbortReason::changed(number)),
+                Err(error) => Err(AbortReason::from_error(error, number)),
+            };
+        }
         let made = statement::delete_keys(plan, std::iter::once(&old.row), false)?;
         match Self::write(session, number, &made).await? {
             true => Ok(()),
@@ -227,13 +242,16 @@ impl MysqlCorrector {
         Ok(())
     }
 
-    /// The key of a row that shares a unique value with this one; `None` if it is gone.
+    /// The key of a row that shares a unique value with this one, or without a key all its stored columns; `None` if it is gone.
     async fn blocker(&self, session: &mut Session, new: &PairedRow) -> Result<Option<Row>, Failure> {
         let plan = self.plans.get(new.table)?;
         let pair = self.pairs.get(new.table as usize);
         let pair = pair.ok_or_else(|| impossible("a table plan without its pair"))?;
         let columns = &pair.destination.columns;
-        let is_key = |column: &&Column| plan.key_plans().any(|part| part.label == column.name);
+        let is_key = |column: &&Column| match plan.key {
+            Some(_) => plan.key_plans().any(|part| part.label == column.name),
+            None => column.generated.is_none(),
+        };
         let key: Vec<Column> = columns.iter().filter(is_key).cloned().collect();
         let list: Vec<Vec<u8>> = key.iter().map(stored_value).collect();
         let mut unsearched = None;
@@ -333,6 +351,12 @@ fn conflict(plans: &TablePlans, replacement: &RowReplacement) -> Result<Option<R
         let plan = plans.get(image.table);
         plan.map(|plan| cells(plan.columns.iter(), &image.row))
     };
+    let key = match (&plan.key, &replacement.new) {
+        (Some(_), _) => cells(plan.key_plans(), &found_by.row),
+        // A removed copy is restored by an insert. An added one replaced nothing.
+        (None, None) => Vec::new(),
+        (None, Some(_)) => vec![no_single_row("the table has no key")],
+    };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Ok(Some(RowConflict {
         at_us: u64::try_from(now.as_micros()).unwrap_or_default(),
@@ -343,7 +367,7 @@ fn conflict(plans: &TablePlans, replacement: &RowReplacement) -> Result<Option<R
             _ => ChangeKind::Update,
         },
         source_won: true,
-        key: cells(plan.key_plans(), &found_by.row),
+        key,
         lost: replacement.expected.as_ref().map(shown).transpose()?,
         kept: replacement.new.as_ref().map(shown).transpose()?,
         cause,

@@ -17,7 +17,7 @@ const ENCODED_TWICE: &str = "X'5F62696E61727927";
 /// The statements that restore a row.
 #[derive(Debug, PartialEq, Eq)]
 struct Restoration {
-    /// The UPDATE or DELETE.
+    /// The UPDATE or DELETE; for a row without a key, the INSERT.
     change: String,
     /// For a row that is not found.
     insert: Option<String>,
@@ -69,7 +69,7 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
     }
     let equals = |(column, value): &(String, String)| format!("{}={value}", quote_identifier(column));
     let key: Vec<String> = conflict.key.iter().map(equals).collect();
-    if key.is_empty() {
+    if key.is_empty() && conflict.lost.is_none() {
         return Err("the record has no key".to_owned());
     }
     let (table, key) = (&conflict.table, key.join(" AND "));
@@ -83,13 +83,21 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
     let assigned: Vec<String> = lost.iter().filter(|c| !is_counter(&c.0)).map(equals).collect();
     let columns: Vec<String> = lost.iter().map(|c| quote_identifier(&c.0)).collect();
     let values: Vec<&str> = lost.iter().map(|c| c.1.as_str()).collect();
+    let insert = format!(
+        "INSERT INTO {table}({})VALUES({})",
+        columns.join(","),
+        values.join(",")
+    );
+    // Anti-entropy removed a copy of a row without a key.
+    if key.is_empty() {
+        return Ok(Restoration {
+            change: insert,
+            insert: None,
+        });
+    }
     Ok(Restoration {
         change: format!("UPDATE {table} SET {} WHERE {key}", assigned.join(",")),
-        insert: Some(format!(
-            "INSERT INTO {table}({})VALUES({})",
-            columns.join(","),
-            values.join(",")
-        )),
+        insert: Some(insert),
     })
 }
 

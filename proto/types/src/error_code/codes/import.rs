@@ -16,7 +16,7 @@ area! {
     KEYS_COLLIDE = "OMS-IMPORT-0005", StopAndAsk, "keys that differ at the source are equal at the destination",
         "The destination's collation does not tell two values of a unique key apart, so one row would replace the other. Nothing was replaced.",
         "Give the column a collation that keeps the values apart, such as utf8mb4_bin (ALTER TABLE at the destination, or `schema.collations` in a new project), then resume. Values that differ only in trailing spaces need a NO PAD collation; without one, change one of them at the source and run `omsnode project recopy PROJECT --table DB.TABLE`.";
-    COPIED_AGAIN = "OMS-IMPORT-0006", Retry, "tables with cascading foreign keys are copied again, in one snapshot",
+    COPIED_AGAIN = "OMS-IMPORT-0006", Retry, "tables with cascading foreign keys are copied again",
         "The rows that changed during their copy cannot be found, for example because one of the tables was altered meanwhile.",
         "Nothing: the import empties and copies them. Avoid pausing it until they are complete.";
     NO_DIRECT_LOAD = "OMS-IMPORT-0008", StopAndAsk, "direct load is not possible",

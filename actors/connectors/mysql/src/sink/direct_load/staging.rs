@@ -105,7 +105,8 @@ impl MysqlStagingTable {
         let count = format!("SELECT COUNT(*) FROM {staging}");
         let stored: Vec<(u64,)> = self.session.rows(count).await?;
         let stored = stored.first().map_or(0, |row| row.0);
-        if stored != self.rows || !usize::try_from(self.rows).is_ok_and(|rows| load::clean(&outcome, rows)) {
+        // Not `load::clean`: OceanBase puts a space before its summary, which the driver takes for a length of 32.
+        if stored != self.rows || outcome.affected != self.rows || outcome.warnings != 0 {
             return Err(unavailable(format!(
                 "the server stored {stored} of {} rows, with {} warnings",
                 self.rows, outcome.warnings

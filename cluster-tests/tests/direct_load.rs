@@ -94,6 +94,7 @@ async fn loads_survive_pause_and_kill() {
     // As a former owner leaves it that creates its staging table too late.
     let late = format!("CREATE TABLE omsnode_meta.{} (id INT)", first[0]);
     to.query_drop(&late).await.unwrap();
+    project.pause(node).await.unwrap().unwrap();
     project.release(node).await.unwrap().unwrap();
     project.wait_released(node).await.unwrap();
     assert!(staging_tables(&scenario).await.is_empty());

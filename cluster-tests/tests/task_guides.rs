@@ -292,12 +292,11 @@ async fn repair_by_hand_and_skip(user: GuideUser<'_>) {
     user.run("omsnode project set shop verify.recheck_rounds=20 verify.max_rows_per_second=1")
         .await;
     user.run("omsnode project verify shop").await;
-    user.confirm(&user.commands(VERIFY, "Skip a verification", 0))
-        .await;
+    let skip = user.commands(VERIFY, "Skip a verification", 0);
+    user.confirm(&skip).await;
     // It runs again on request: only a running one can be skipped.
     user.run("omsnode project verify shop").await;
-    user.confirm(&user.commands(VERIFY, "Skip a verification", 0))
-        .await;
+    user.confirm(&skip).await;
 }
 
 async fn change_tables_and_settings(user: GuideUser<'_>) {

@@ -196,7 +196,7 @@ fn judge(
     // Without a key the rule chooses a site. If it cannot, the most copies win, whose number is the version's precedence.
     let is_keyless = keyless.contains(key.key.table);
     let (rule, chosen) = match is_keyless {
-        true => (TableRule::Newest, keyless.winning_site(rule, key)),
+        true => (TableRule::Newest, keyless.winning_site(rule, key, rows)),
         false => (rule, None),
     };
     let Some(winner) = rule.winner(history, rows, |site| chosen.is_none_or(|own| own == site)) else {
@@ -339,6 +339,7 @@ impl Batch {
     pub(crate) async fn correct(
         &mut self,
         sites: &mut dyn Sites,
+        keyless: &KeylessTables,
         tracked: &mut TrackedKeys,
         next_barrier: u64,
         report: &mut RoundReport,
@@ -372,7 +373,12 @@ impl Batch {
                 CorrectionOutcome::Changed(keys) => {
                     let before = self.decisions.len();
                     for key in &keys {
-                        self.postpone(&key_id(key), tracked, next_barrier);
+                        let id = key_id(key);
+                        if self.postpone(&id, tracked, next_barrier) {
+                            for other in keyless.lineage_keys(&id) {
+                                self.postpone(other, tracked, next_barrier);
+                            }
+                        }
                     }
                     self.decisions.len() < before
                 }

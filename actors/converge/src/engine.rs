@@ -201,6 +201,7 @@ impl AntiEntropy {
         self.forget_equal();
 
         let (read, next) = (self.barriers.read(), self.barriers.next());
+        self.keyless.align_stages(&mut self.tracked, next);
         if let Some(batch) = self.batch.as_mut().filter(|batch| batch.confirmed_by <= read) {
             batch.decide(
                 &self.rules,
@@ -211,7 +212,10 @@ impl AntiEntropy {
                 next,
                 &mut report,
             );
-            if batch.correct(sites, &mut self.tracked, next, &mut report).await? {
+            if batch
+                .correct(sites, &self.keyless, &mut self.tracked, next, &mut report)
+                .await?
+            {
                 self.batch = None;
             }
         }
@@ -219,6 +223,7 @@ impl AntiEntropy {
         let mut has_work = false;
         if self.batch.is_none() {
             has_work = self.compare(sites).await?;
+            self.keyless.align_stages(&mut self.tracked, next);
             self.start_batch(sites).await?;
         }
         report.is_idle = !is_behind && !has_work && self.batch.is_none();
@@ -322,7 +327,7 @@ impl AntiEntropy {
         Ok(done < total)
     }
 
-    /// Reads the next keys to decide, each followed by the rows that blocked it.
+    /// Reads the next keys to decide, each followed by the rows that blocked it and by the rest of its lineage.
     async fn start_batch(&mut self, sites: &mut dyn Sites) -> Result<(), Failure> {
         let due = self.due_keys(|stage| {
             if let KeyStage::Decide(barrier) = stage {
@@ -336,7 +341,18 @@ impl AntiEntropy {
             if keys.len() >= self.limits.corrected_keys.max(1) {
                 break;
             }
-            let mut open: Vec<KeyId> = vec![key_id(first)];
+            let first = key_id(first);
+            if seen.contains(&first) {
+                continue;
+            }
+            let is_differing = |id: &&KeyId| {
+                self.tracked
+                    .get(id)
+                    .is_some_and(|key| matches!(key.stage, KeyStage::Decide(_)))
+            };
+            let lineage = self.keyless.lineage_keys(&first).iter();
+            let mut open: Vec<KeyId> = lineage.filter(is_differing).cloned().collect();
+            open.push(first);
             while let Some(id) = open.pop().filter(|_| keys.len() < self.limits.batch_keys.max(1)) {
                 let Some(key) = self.tracked.get(&id) else {
                     continue;

@@ -1,13 +1,13 @@
 //! Tables without a key, as multisets of rows: a row's content is its key, and the number of its copies is its version.
 //!
 //! An update makes one key from another. The keys that updates connect form a lineage, all of which takes its copies from one site, so
-//! that one of two crossing updates stays.
+//! that one of two crossing updates stays. It is corrected as a whole, or an application could update both versions of a row.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::tracked::{KeyId, TrackedKey, TrackedKeys, key_id};
-use crate::{KeylessWrite, SiteId, TableRule};
+use crate::tracked::{KeyId, KeyStage, TrackedKey, TrackedKeys, key_id};
+use crate::{KeylessWrite, RowVersion, SiteId, TableRule};
 
 /// A site's last update or delete in a lineage. Rows are named by their identities.
 #[derive(Debug)]
@@ -110,7 +110,12 @@ impl KeylessTables {
 
     /// The trusted site whose change of the key's lineage wins by the rule. It has every row that was inserted anywhere and that no
     /// change took from it.
-    pub(crate) fn winning_site(&self, rule: TableRule, key: &TrackedKey) -> Option<SiteId> {
+    pub(crate) fn winning_site(
+        &self,
+        rule: TableRule,
+        key: &TrackedKey,
+        rows: &[Option<RowVersion>],
+    ) -> Option<SiteId> {
         let lineage = self.lineages.get(self.lineage_of.get(&key_id(&key.key))?)?;
         let is_trusted = |site: SiteId| key.history.sites.get(site).is_some_and(|own| !own.is_distrusted);
         let changes = lineage.changes.iter().filter(|(site, _)| is_trusted(**site));
@@ -119,7 +124,46 @@ impl KeylessTables {
             let time = (rule == TableRule::LastWriter).then_some(change.commit_time_us);
             (value, time, Reverse(*site))
         });
-        best.map(|(site, _)| *site)
+        let (site, change) = best?;
+        // No logged change took the row that the site wrote. A cascade did, whose parent may be restored.
+        let is_taken = change.after.as_ref() == Some(&key.key.identity) && rows.get(*site)?.is_none();
+        (!is_taken).then_some(*site)
+    }
+
+    /// The keys of a key's lineage, itself included. Empty without one.
+    pub(crate) fn lineage_keys(&self, id: &KeyId) -> &[KeyId] {
+        let lineage = self
+            .lineage_of
+            .get(id)
+            .and_then(|number| self.lineages.get(number));
+        lineage.map(|lineage| lineage.keys.as_slice()).unwrap_or_default()
+    }
+
+    /// Has the differing keys of each lineage wait until all of its keys can be decided, and takes them out of the batch if one
+    /// was written since.
+    pub(crate) fn align_stages(&self, tracked: &mut TrackedKeys, next_barrier: u64) {
+        for lineage in self.lineages.values() {
+            let (mut due, mut holds, mut is_written) = (0u64, 0u64, false);
+            for key in lineage.keys.iter().filter_map(|id| tracked.get(id)) {
+                holds = holds.max(key.holds);
+                match key.stage {
+                    KeyStage::Compare(_) => (due, is_written) = (due.max(next_barrier), true),
+                    KeyStage::Decide(barrier) => due = due.max(barrier),
+                    KeyStage::Equal { .. } | KeyStage::InBatch => {}
+                }
+            }
+            for id in &lineage.keys {
+                let Some(key) = tracked.get_mut(id) else { continue };
+                if matches!(key.stage, KeyStage::Decide(_)) || (is_written && key.stage == KeyStage::InBatch)
+                {
+                    key.stage = KeyStage::Decide(due);
+                    // It waits for a row that was written after it was read, and so holds no earlier barrier back.
+                    if key.seen.is_some_and(|(_, first_seen)| holds >= first_seen) {
+                        key.holds = holds;
+                    }
+                }
+            }
+        }
     }
 
     /// Forgets the keys that are no longer tracked.

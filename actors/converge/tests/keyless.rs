@@ -210,6 +210,49 @@ fn a_chain_of_updates_loses_as_a_whole() {
 }
 
 #[test]
+fn a_row_that_keeps_changing_at_the_losing_site_is_not_doubled() {
+    for rounds_between in 1..12 {
+        let mut group = KeylessGroup::new(TableRule::Priority, 2, &[1]);
+        group.write(0, Some(1), Some(100));
+        for _ in 0..30 {
+            for row in group.sites.rows[1].clone() {
+                group.write(1, Some(row), Some(row + 1));
+            }
+            for _ in 0..rounds_between {
+                group.apply(0, usize::MAX);
+                group.apply(1, usize::MAX);
+                group.round();
+                assert_eq!(group.sites.rows[1].len(), 1, "{rounds_between}");
+            }
+        }
+        assert_eq!(group.result().len(), 1, "{rounds_between}");
+    }
+}
+
+#[test]
+fn a_lineage_that_keeps_changing_holds_no_barrier_back() {
+    let mut group = KeylessGroup::new(TableRule::Priority, 2, &[1]);
+    group.write(0, Some(1), Some(100));
+    let mut settled = 0;
+    for row in 1..40 {
+        group.write(1, Some(row), Some(row + 1));
+        group.apply(0, usize::MAX);
+        group.apply(1, usize::MAX);
+        let report = group.engine.round(&mut group.sites).now_or_never();
+        settled = report.unwrap().unwrap().settled;
+    }
+    assert!(settled > 30, "{settled}");
+}
+
+#[test]
+fn an_updated_row_that_a_cascade_took_at_one_site_is_restored() {
+    let mut group = KeylessGroup::new(TableRule::Priority, 2, &[1]);
+    group.write(0, Some(1), Some(2));
+    group.sites.rows[0].clear();
+    assert_eq!(group.result(), [2]);
+}
+
+#[test]
 fn stop_corrects_nothing() {
     let mut group = KeylessGroup::new(TableRule::Stop, 2, &[1]);
     group.write(0, Some(1), Some(2));

@@ -596,6 +596,10 @@ impl DatabaseSites {
                             self.untracked.insert(key.child);
                         }
                     }
+                    // Where the action ran, an orphan has another key, which the lookup may have been too early to find.
+                    for key in broken.values().flatten().filter(|key| key.moves_keys) {
+                        self.untracked.insert(key.child);
+                    }
                     // No action ran, so the children are compared.
                     if self.follows_references {
                         self.references.extend(references);

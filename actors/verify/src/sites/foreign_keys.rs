@@ -23,6 +23,10 @@ pub(super) struct ForeignKey {
     pub(super) has_action: bool,
     /// It has ON DELETE SET NULL at some site.
     pub(super) sets_null: bool,
+    /// It has an ON UPDATE action at some site, and the child has no key.
+    moves_keyless_rows: bool,
+    /// It has an ON UPDATE action at some site, which changes the child's key.
+    pub(super) moves_keys: bool,
     /// All sites have it. Otherwise it makes no orphans.
     pub(super) is_everywhere: bool,
     sites: BTreeSet<SiteId>,
@@ -57,6 +61,8 @@ impl ForeignKey {
             referenced,
             has_action: false,
             sets_null: false,
+            moves_keyless_rows: false,
+            moves_keys: false,
             is_everywhere: false,
             sites: BTreeSet::new(),
         })
@@ -111,6 +117,9 @@ impl ForeignKeys {
                         let key = all.entry(key);
                         key.has_action |= defined.on_delete.or(defined.on_update).is_some();
                         key.sets_null |= defined.on_delete == Some(CascadeAction::SetNull);
+                        key.moves_keyless_rows |= defined.on_update.is_some() && child.is_keyless();
+                        let is_in_key = key.columns.iter().any(|column| child.key.contains(column));
+                        key.moves_keys |= defined.on_update.is_some() && is_in_key;
                         key.sites.insert(site);
                         key.is_everywhere = key.sites.len() == schemas.len();
                     }
@@ -191,7 +200,7 @@ impl ForeignKeys {
     }
 
     /// The references that a change of a row may have broken or moved. Each image comes with the site whose columns it has. A child
-    /// table is added to `untracked` if an image lacks the values.
+    /// table is added to `untracked` if an image lacks the values, or if an action updates its rows and it has no key.
     pub(super) fn changed_by(
         &self,
         table: &SharedTable,
@@ -215,6 +224,10 @@ impl ForeignKeys {
             }
             let (old, new) = (values(before), after.and_then(values));
             if old.is_some() && old != new {
+                // The action makes other rows of them, which a lookup misses at a site that has yet to apply the change.
+                if key.moves_keyless_rows && after.is_some() {
+                    untracked.insert(key.child);
+                }
                 // Children that one site moved to the new values may be gone at all others.
                 references.extend(old.into_iter().chain(new).map(|values| (number, values)));
             }

@@ -231,6 +231,36 @@ fn rows_without_a_key_are_named_by_their_content() {
 }
 
 #[test]
+fn a_table_without_a_key_is_scanned_after_an_on_update_action() {
+    for (has_key, on_update, is_scanned) in [
+        (false, Some(CascadeAction::SetNull), true),
+        (false, None, false),
+        (true, Some(CascadeAction::SetNull), false),
+    ] {
+        let mut child = schema();
+        child.keys.retain(|_| has_key);
+        child.cascades[0].on_update = on_update;
+        let (table, keys) = shared(vec![child.clone(), child]).unwrap();
+        let (old, new, mut untracked) = (row(1, 5, "x"), row(2, 5, "x"), BTreeSet::new());
+        keys.changed_by(&table, (0, &old), None, &mut untracked);
+        assert!(untracked.is_empty());
+        keys.changed_by(&table, (0, &old), Some((0, &new)), &mut untracked);
+        assert_eq!(untracked.contains(&0), is_scanned);
+    }
+}
+
+#[test]
+fn an_on_update_action_moves_keys_only_through_a_column_of_the_key() {
+    for (column, moves_keys) in [("id", true), ("u", false)] {
+        let mut child = schema();
+        child.cascades[0].columns = vec![column.into()];
+        child.cascades[0].on_update = Some(CascadeAction::SetNull);
+        let (_, keys) = shared(vec![child.clone(), child]).unwrap();
+        assert_eq!(keys.all()[0].moves_keys, moves_keys, "{column}");
+    }
+}
+
+#[test]
 fn precedence_is_ordered_as_the_values_are() {
     let ascending = [
         Value::Null,

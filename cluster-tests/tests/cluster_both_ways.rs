@@ -23,9 +23,13 @@ fn bank(database: &str) -> BankOptions {
 
 /// Waits until a transfer that began after this call is at the other end.
 async fn crosses(d: &Deployment, bank: &Bank, to: &Server) {
-    let (mark, end) = (bank.begun(), Instant::now() + TIMEOUT);
+    let (mark, end) = (bank.last_started_transfer(), Instant::now() + TIMEOUT);
     let mut client = to.client().await.unwrap();
-    while Bank::highest(&mut client, bank.database()).await.unwrap() <= mark {
+    while Bank::max_transfer_number(&mut client, bank.database())
+        .await
+        .unwrap()
+        <= mark
+    {
         assert!(
             Instant::now() < end,
             "nothing of {} arrives\n{}\n{}",
@@ -121,7 +125,9 @@ async fn a_node_dies_in_each_region() {
     for server in [&d.source, &d.destination] {
         let mut client = server.client().await.unwrap();
         for (database, total) in totals {
-            Bank::judge(&mut client, database, Some(total)).await.unwrap();
+            Bank::check_invariants(&mut client, database, Some(total))
+                .await
+                .unwrap();
         }
     }
     for database in ["north", "south"] {

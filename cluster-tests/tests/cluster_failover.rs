@@ -259,7 +259,7 @@ async fn frozen_owner(destination: ServerKind) {
         );
         let log = d.cluster.node(former).log().len();
         d.cluster.node_mut(former).thaw().unwrap();
-        bank.more(100).await;
+        bank.wait_for_commits(100).await;
         let cluster = &d.cluster;
         let log_line = cluster
             .wait("the end of the former owner", async || {
@@ -304,7 +304,10 @@ async fn frozen_owner(destination: ServerKind) {
         .await
         .unwrap();
     let mut client = d.destination.client().await.unwrap();
-    assert_eq!(Bank::judge(&mut client, "bank", None).await.unwrap(), transfers);
+    assert_eq!(
+        Bank::check_invariants(&mut client, "bank", None).await.unwrap(),
+        transfers
+    );
 }
 
 /// With a lease that does not run out, only the destination can stop a former owner: its component is given to another node
@@ -336,13 +339,13 @@ async fn the_destination_refuses_a_former_owner() {
         let (former, next) = (followers[round % 2], followers[(round + 1) % 2]);
         d.cluster.node_mut(former).freeze().unwrap();
         // It wakes with changes to apply, and without news of its successor, which would stop it before it writes.
-        bank.more(50).await;
+        bank.wait_for_commits(50).await;
         d.cluster.lan().cut_from_peers(former).unwrap();
         give(&d, "incr-sync", leader, next).await;
         d.flows(&bank, TIMEOUT).await.unwrap();
         let log = d.cluster.node(former).log().len();
         d.cluster.node_mut(former).thaw().unwrap();
-        bank.more(600).await;
+        bank.wait_for_commits(600).await;
         d.cluster.lan().heal().unwrap();
         let ended = d.cluster.wait("the end of the former owner", async || {
             let said = d.cluster.node(former).log().split_off(log);

@@ -95,7 +95,7 @@ async fn everybody_is_alone() {
     let mut last = (0, Instant::now());
     let start = Instant::now();
     while last.1.elapsed() < Duration::from_secs(2) {
-        let highest = oms_testbed::Bank::highest(&mut client, bank.database())
+        let highest = oms_testbed::Bank::max_transfer_number(&mut client, bank.database())
             .await
             .unwrap();
         if highest > last.0 {

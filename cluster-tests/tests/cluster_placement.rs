@@ -319,7 +319,9 @@ async fn components_spread_after_a_join() {
     let committed = other_bank.stop().await.unwrap();
     second.wait_caught_up(d.cluster.node(2)).await.unwrap();
     let mut there = d.destination.client().await.unwrap();
-    Bank::judge(&mut there, "other", Some(committed)).await.unwrap();
+    Bank::check_invariants(&mut there, "other", Some(committed))
+        .await
+        .unwrap();
     d.assert_equal("other", &Bank::TABLES).await.unwrap();
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");

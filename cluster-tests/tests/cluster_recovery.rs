@@ -53,8 +53,8 @@ async fn one_survivor_goes_on_and_the_majority_that_returns_is_fenced() {
         d.cluster.node_mut(*number).thaw().unwrap();
     }
     // Both clusters believe that the project is theirs; the destination knows better.
-    let mark = bank.begun();
-    while bank.begun() < mark + 500 {
+    let mark = bank.last_started_transfer();
+    while bank.last_started_transfer() < mark + 500 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     for number in lost {

@@ -84,7 +84,7 @@ async fn the_log_crosses_a_bad_link() {
     }
     // Shorter than a lease, so nothing has to move.
     d.cluster.lan().links().cut(north, south, true);
-    bank.more(50).await;
+    bank.wait_for_commits(50).await;
     d.cluster.lan().links().cut(north, south, false);
     d.flows(&bank, TIMEOUT).await.unwrap();
     settles(&d, 3, "north", "south").await;

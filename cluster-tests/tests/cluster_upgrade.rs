@@ -42,7 +42,7 @@ impl StallWatcher {
         let work = tokio::spawn(async move {
             let (mut longest, mut last, mut seen) = (Duration::ZERO, Instant::now(), 0);
             while !*stopped.borrow() {
-                let highest = Bank::highest(&mut client, &database).await.unwrap();
+                let highest = Bank::max_transfer_number(&mut client, &database).await.unwrap();
                 longest = longest.max(last.elapsed());
                 if highest > seen {
                     (seen, last) = (highest, Instant::now());

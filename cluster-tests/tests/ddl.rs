@@ -429,14 +429,16 @@ async fn kills_around_statements_under_load() {
         scenario.node.restart().await.unwrap();
     }
     monitoring(&scenario).await;
-    bank.more(100).await;
+    bank.wait_for_commits(100).await;
     let total = bank.stop().await.unwrap();
     // A task whose client was killed before it was scheduled lies until the server looks for such, once a minute.
     caught_up_within(&scenario, 2 * TIMEOUT).await;
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 10, "{audit:?}");
     let mut to = scenario.destination.client().await.unwrap();
-    Bank::judge(&mut to, "bank", Some(total)).await.unwrap();
+    Bank::check_invariants(&mut to, "bank", Some(total))
+        .await
+        .unwrap();
     let mut tables: Vec<String> = Bank::TABLES.iter().map(|t| (*t).to_owned()).collect();
     tables.extend((0..10).map(|n| format!("old{n}")));
     let tables: Vec<&str> = tables.iter().map(String::as_str).collect();

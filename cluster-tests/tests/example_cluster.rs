@@ -170,9 +170,13 @@ fn register(port: u16, name: &str, server: &Server) {
 
 /// Waits until a transfer that began after this call is at the destination.
 async fn flows(bank: &Bank, destination: &Server, logs: &dyn Fn() -> String) {
-    let (mark, end) = (bank.begun(), Instant::now() + TIMEOUT);
+    let (mark, end) = (bank.last_started_transfer(), Instant::now() + TIMEOUT);
     let mut client = destination.client().await.unwrap();
-    while Bank::highest(&mut client, bank.database()).await.unwrap() <= mark {
+    while Bank::max_transfer_number(&mut client, bank.database())
+        .await
+        .unwrap()
+        <= mark
+    {
         assert!(Instant::now() < end, "no new row arrives\n{}", logs());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -260,7 +264,7 @@ async fn three_nodes_on_one_machine() {
     });
     said(port(1), &["project", "wait", "example", "--caught-up"]);
     let mut there = destination.client().await.unwrap();
-    Bank::judge(&mut there, &options.database, Some(committed))
+    Bank::check_invariants(&mut there, &options.database, Some(committed))
         .await
         .unwrap();
     let mut here = source.client().await.unwrap();

@@ -226,14 +226,16 @@ async fn tables_join_under_load(destination: ServerKind, existing: OnExistingRow
     assert!(!joined.changes.last().unwrap().position.is_empty());
     // From now on the tables are consistent at all times.
     let auditor = Auditor::start(&scenario.destination, "bank").await.unwrap();
-    bank.more(300).await;
+    bank.wait_for_commits(300).await;
     let total = bank.stop().await.unwrap();
     load.stop().await.unwrap();
     project.wait_caught_up(&scenario.node).await.unwrap();
     let audit = auditor.stop().await.unwrap();
     assert!(audit.findings.is_empty() && audit.looks > 0, "{audit:?}");
     let mut there = scenario.destination.client().await.unwrap();
-    Bank::judge(&mut there, "bank", Some(total)).await.unwrap();
+    Bank::check_invariants(&mut there, "bank", Some(total))
+        .await
+        .unwrap();
     scenario.assert_equal("load", &LOAD_TABLES).await.unwrap();
     scenario.assert_equal("bank", &Bank::TABLES).await.unwrap();
     // Verification covers all of them, and the sub-project leaves nothing behind.

@@ -47,7 +47,7 @@ async fn assert_changed(scenario: &Scenario, bank: Bank) {
     }
     for end in [&scenario.source, &scenario.destination] {
         let mut client = end.client().await.unwrap();
-        let judged = Bank::judge(&mut client, "bank", Some(total)).await;
+        let judged = Bank::check_invariants(&mut client, "bank", Some(total)).await;
         judged.unwrap_or_else(|e| panic!("{}: {e}", end.kind()));
     }
     scenario.assert_equal("bank", &Bank::TABLES).await.unwrap();
@@ -101,7 +101,7 @@ async fn pt_online_schema_change() {
         let printed =
             String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{printed}");
-        bank.more(50).await;
+        bank.wait_for_commits(50).await;
     }
     assert_changed(&scenario, bank).await;
 }
@@ -149,7 +149,7 @@ async fn the_statements_of_gh_ost() {
              ((`id` < {last}) or ((`id` = {last})))) lock in share mode)"
         );
         run(&mut tool, &copy).await;
-        bank.more(10).await;
+        bank.wait_for_commits(10).await;
     }
     let sentry = "create /* gh-ost */ table `bank`.`_accounts_del` (id int auto_increment primary key) engine=InnoDB \
                   comment='ghost-cut-over-sentry'";
@@ -184,7 +184,7 @@ async fn the_statements_of_gh_ost() {
     renaming_waits_for(&mut tool, "accounts").await;
     run(&mut locker, "unlock tables").await;
     renaming.await.unwrap();
-    bank.more(50).await;
+    bank.wait_for_commits(50).await;
     run(
         &mut tool,
         "drop /* gh-ost */ table if exists `bank`.`_accounts_ghc`",

@@ -112,7 +112,7 @@ async fn switch(scenario: &mut Scenario, project: &ProjectClient, writer: Bank, 
 
 async fn write_at(server: &Server, bank: &str) -> Bank {
     let writer = Bank::start(server, &options_of(bank)).await.unwrap();
-    writer.more(60).await;
+    writer.wait_for_commits(60).await;
     writer
 }
 
@@ -136,7 +136,9 @@ async fn there_and_back(destination: ServerKind) {
     let writer = write_at(&scenario.source, BANKS[0]).await;
     let first = switch(&mut scenario, &forward, writer, false).await;
     let mut there = scenario.destination.client().await.unwrap();
-    Bank::judge(&mut there, BANKS[0], Some(first)).await.unwrap();
+    Bank::check_invariants(&mut there, BANKS[0], Some(first))
+        .await
+        .unwrap();
 
     // OceanBase gives the default by a trigger.
     sql(
@@ -149,7 +151,9 @@ async fn there_and_back(destination: ServerKind) {
     let writer = write_at(&scenario.destination, BANKS[1]).await;
     let second = switch(&mut scenario, &back, writer, false).await;
     let mut here = scenario.source.client().await.unwrap();
-    Bank::judge(&mut here, BANKS[1], Some(second)).await.unwrap();
+    Bank::check_invariants(&mut here, BANKS[1], Some(second))
+        .await
+        .unwrap();
 
     // That trigger has not come back, and is not left to change replicated rows.
     let triggers = "SELECT COUNT(*) FROM information_schema.triggers WHERE trigger_schema = 'first' AND event_object_table = 'notes'";
@@ -166,7 +170,7 @@ async fn there_and_back(destination: ServerKind) {
     again.wait_caught_up(&scenario.node).await.unwrap();
     for client in [&mut here, &mut there] {
         for (bank, total) in BANKS.iter().zip([first, second, third]) {
-            Bank::judge(client, bank, Some(total)).await.unwrap();
+            Bank::check_invariants(client, bank, Some(total)).await.unwrap();
         }
     }
     for bank in BANKS {
@@ -278,7 +282,9 @@ async fn a_source_that_was_set_read_only_is_written_by_the_way_back_alone() {
     let writer = write_at(&scenario.destination, BANKS[1]).await;
     let second = switch(&mut scenario, &back, writer, true).await;
     let mut here = scenario.source.client().await.unwrap();
-    Bank::judge(&mut here, BANKS[1], Some(second)).await.unwrap();
+    Bank::check_invariants(&mut here, BANKS[1], Some(second))
+        .await
+        .unwrap();
     assert!(!is_read_only(&scenario.source).await);
     assert!(is_read_only(&scenario.destination).await);
 

@@ -200,7 +200,7 @@ async fn switches_over_under_load(destination: ServerKind) {
     );
     // Somebody says so although the bank continues.
     decide(&scenario.node, confirmation()).await.unwrap();
-    bank.more(20).await;
+    bank.wait_for_commits(20).await;
     let found = wait_at(&scenario, K::WritesStopped, S::Failed).await;
     let error = present(&found).unwrap().error.clone().unwrap();
     assert_eq!(error.code, "OMS-SWITCH-0002");
@@ -247,7 +247,9 @@ async fn switches_over_under_load(destination: ServerKind) {
         "{switchover:#?}"
     );
 
-    Bank::judge(&mut there, "bank", Some(total)).await.unwrap();
+    Bank::check_invariants(&mut there, "bank", Some(total))
+        .await
+        .unwrap();
     scenario.assert_equal("bank", &Bank::TABLES).await.unwrap();
     scenario.assert_equal("shop", &SHOP).await.unwrap();
     // The constraints that waited are there and work.

@@ -264,7 +264,9 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
         "{verified}"
     );
     assert!(project.verification.unwrap().rows > 500, "{verified}");
-    Bank::judge(&mut there, "bank", Some(total)).await.unwrap();
+    Bank::check_invariants(&mut there, "bank", Some(total))
+        .await
+        .unwrap();
     scenario.assert_equal("shop", &PLAIN).await.unwrap();
     scenario
         .assert_equal("shop", &["named", "bare", "parents", "children"])

@@ -194,10 +194,10 @@ async fn within(
     bank: &Bank,
     patience: Duration,
 ) -> anyhow::Result<Option<Duration>> {
-    let (start, mark) = (Instant::now(), bank.begun());
+    let (start, mark) = (Instant::now(), bank.last_started_transfer());
     let mut client = deployment.destination.client().await?;
     while start.elapsed() < patience {
-        if Bank::highest(&mut client, bank.database()).await? > mark {
+        if Bank::max_transfer_number(&mut client, bank.database()).await? > mark {
             return Ok(Some(start.elapsed()));
         }
         sleep(Duration::from_millis(20)).await;

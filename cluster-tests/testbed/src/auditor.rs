@@ -63,7 +63,7 @@ async fn look(
     let (mut known, mut since) = (0, Instant::now());
     while !*stop.borrow() {
         let begin = Instant::now();
-        match Bank::judge(&mut client, &database, None).await {
+        match Bank::check_invariants(&mut client, &database, None).await {
             Ok(entries) => {
                 audit.looks += 1;
                 if entries > known {

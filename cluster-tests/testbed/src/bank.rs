@@ -24,13 +24,13 @@ const TRANSFER_TABLE: &str = "entries";
 pub struct BankOptions {
     /// The database of the tables.
     pub database: String,
-    /// Accounts.
+    /// The number of accounts.
     pub accounts: u32,
-    /// How many write at a time.
+    /// The number of concurrent writers.
     pub connections: u32,
     /// Transfers per second over all connections.
     pub rate: u32,
-    /// Which accounts are chosen.
+    /// The random seed for accounts and amounts.
     pub seed: u64,
 }
 
@@ -49,8 +49,8 @@ impl Default for BankOptions {
 /// Transfers in the background. Each is one transaction: two balances change, and a row with the transfer's number,
 /// both accounts and the amount goes to a table that has no key.
 ///
-/// Numbers have no holes: a transaction that failed is tried again under its number, after a look whether it is there
-/// when nobody knows. So at the end every number from 1 is at the source exactly once, whatever happened to it.
+/// Numbers have no gaps: a failed transaction is retried under its number, and one with an unknown outcome is looked
+/// up first. So at the end the source holds every number from 1 exactly once, even after failures.
 #[derive(Debug)]
 pub struct Bank {
     writers: JoinSet<Result<()>>,
@@ -69,7 +69,7 @@ impl Bank {
     /// The tables, for comparisons.
     pub const TABLES: [&'static str; 2] = ["accounts", TRANSFER_TABLE];
 
-    /// Makes database, tables and accounts.
+    /// Creates the database, tables and accounts.
     pub async fn prepare(server: &Server, options: &BankOptions) -> Result<()> {
         let mut client = server.client().await?;
         let rows: Vec<String> = (0..options.accounts)
@@ -109,7 +109,7 @@ impl Bank {
             };
             let client = teller.connect().await?;
             let pause = Duration::from_secs(1) * connections / options.rate.max(1);
-            writers.spawn(teller.work(client, pause, stopped.clone()));
+            writers.spawn(teller.run_transfers(client, pause, stopped.clone()));
         }
         Ok(Self {
             writers,
@@ -124,32 +124,32 @@ impl Bank {
         &self.database
     }
 
-    /// The highest number that was given to a transaction. A higher one at a destination was written after this call.
-    pub fn begun(&self) -> u64 {
+    /// The number of the last transfer started. A higher one at a destination was written after this call.
+    pub fn last_started_transfer(&self) -> u64 {
         self.shared.begun.load(Ordering::SeqCst)
     }
 
-    /// Transfers that were committed.
-    pub fn committed(&self) -> u64 {
+    /// The number of committed transfers.
+    pub fn committed_count(&self) -> u64 {
         self.shared.committed.load(Ordering::SeqCst)
     }
 
-    /// Waits until so many more transfers were committed.
-    pub async fn more(&self, count: u64) {
-        let goal = self.committed() + count;
-        while self.committed() < goal {
+    /// Waits until `count` more transfers have committed.
+    pub async fn wait_for_commits(&self, count: u64) {
+        let goal = self.committed_count() + count;
+        while self.committed_count() < goal {
             sleep(Duration::from_millis(5)).await;
         }
     }
 
-    /// Lets every transfer end; how many there are. An error if a writer ended by one.
+    /// Stops the writers after their current transfers and returns the number committed. Fails if a writer failed.
     pub async fn stop(mut self) -> Result<u64> {
         // No receiver is left when all writers have ended with an error, which is reported below.
         let _ = self.stop.send(true);
         while let Some(ended) = self.writers.join_next().await {
             ended.map_err(|e| TestbedError::program("bank", e))??;
         }
-        let (begun, committed) = (self.begun(), self.committed());
+        let (begun, committed) = (self.last_started_transfer(), self.committed_count());
         if begun != committed {
             let detail = format!("{begun} transfers began and {committed} were committed");
             return Err(TestbedError::program("bank", detail));
@@ -157,8 +157,8 @@ impl Bank {
         Ok(committed)
     }
 
-    /// The highest number in a copy of the table.
-    pub async fn highest(client: &mut Client, database: &str) -> Result<u64> {
+    /// The highest transfer number in `database`, or 0 if it has no transfers.
+    pub async fn max_transfer_number(client: &mut Client, database: &str) -> Result<u64> {
         client
             .query_count(&format!(
                 "SELECT COALESCE(MAX(n), 0) FROM `{database}`.{TRANSFER_TABLE}"
@@ -166,10 +166,14 @@ impl Bank {
             .await
     }
 
-    /// Looks at both tables in one consistent read (a single statement) and says what is wrong: money that appeared or
-    /// vanished, an account that does not agree with the transfers, a transfer that is there more than once, and with
-    /// `total` one that is missing.
-    pub async fn judge(client: &mut Client, database: &str, total: Option<u64>) -> anyhow::Result<u64> {
+    /// Checks both tables in one consistent read (a single statement): the total balance is unchanged, each balance
+    /// matches the transfers, no transfer is duplicated and, given `total`, none is missing. Returns the number of
+    /// transfers.
+    pub async fn check_invariants(
+        client: &mut Client,
+        database: &str,
+        total: Option<u64>,
+    ) -> anyhow::Result<u64> {
         let d = format!("`{database}`");
         let row = client
             .query_strings(&format!(
@@ -229,7 +233,12 @@ impl TransferWriter {
         Ok(client)
     }
 
-    async fn work(mut self, mut client: Client, pause: Duration, stop: watch::Receiver<bool>) -> Result<()> {
+    async fn run_transfers(
+        mut self,
+        mut client: Client,
+        pause: Duration,
+        stop: watch::Receiver<bool>,
+    ) -> Result<()> {
         let mut next = Instant::now();
         while !*stop.borrow() {
             let n = self.shared.begun.fetch_add(1, Ordering::SeqCst) + 1;

@@ -11,7 +11,7 @@ use crate::{ChangeLogError, EncodedPosition, LogRecord, LogSeq, Result};
 use super::engine::{ReadableSegment, SegmentEngine};
 use super::frame::{FrameHead, HEAD_BYTES, checksum};
 
-/// Bytes up to which a cursor is near the end.
+/// The most unread bytes with which a cursor counts as near the end.
 const NEAR_END_BYTES: u64 = 32 << 10;
 
 /// A read position in the durable part of the log. Blocking; modifies nothing but itself.
@@ -19,7 +19,7 @@ const NEAR_END_BYTES: u64 = 32 << 10;
 pub(crate) struct SegmentCursor {
     next: LogSeq,
     open: Option<OpenSegment>,
-    /// How many records to make room for.
+    /// The initial capacity of the next batch, estimated from the previous one.
     usual: usize,
 }
 
@@ -50,7 +50,7 @@ impl SegmentCursor {
         }
     }
 
-    /// Whether what is left to read is a little, at the end of the file that is open. No I/O.
+    /// Whether the open segment is the last one and has at most `NEAR_END_BYTES` unread. No I/O.
     pub(crate) fn is_near_end(&self, engine: &SegmentEngine) -> bool {
         let state = engine.state();
         let (Some(open), Some(last)) = (&self.open, state.segments.back()) else {
@@ -59,7 +59,7 @@ impl SegmentCursor {
         open.segment.first == last.first() && last.len.saturating_sub(open.offset) <= NEAR_END_BYTES
     }
 
-    /// Reads on. Nothing comes back at the durable end, and where `amount` says so.
+    /// Reads the next records. Returns none at the durable end, or when the next record exceeds `amount`.
     pub(crate) fn read(&mut self, engine: &SegmentEngine, amount: ReadLimit) -> Result<Vec<LogRecord>> {
         let mut records = Vec::with_capacity(self.usual);
         while records.is_empty() {
@@ -98,7 +98,7 @@ impl OpenSegment {
         })
     }
 
-    /// Reads one buffer and takes the records from `wanted` on out of it. Returns the next wanted number.
+    /// Reads one buffer and appends its records from `wanted` on to `out`. Returns the next sequence number to read.
     fn read(
         &mut self,
         seed: u32,
@@ -108,16 +108,16 @@ impl OpenSegment {
         out: &mut Vec<LogRecord>,
     ) -> Result<LogSeq> {
         let left = self.segment.len.saturating_sub(self.offset);
-        let mut bytes = self.fetch(left.min(buffer))?;
+        let mut bytes = self.read_bytes(left.min(buffer))?;
         let mut next = wanted;
         loop {
             let mut used = 0;
-            while let Some(head) = self.head(&bytes, used)? {
+            while let Some(head) = self.parse_frame_head(&bytes, used)? {
                 let rest = bytes.len() - used;
                 let Some(len) = usize::try_from(head.frame_len()).ok().filter(|len| *len <= rest) else {
                     break;
                 };
-                let record = self.record(seed, &head, &bytes, used..used + len)?;
+                let record = self.decode_record(seed, &head, &bytes, used..used + len)?;
                 used += len;
                 self.offset += len as u64;
                 self.seq = self.seq.next();
@@ -129,34 +129,40 @@ impl OpenSegment {
             if used > 0 {
                 return Ok(next);
             }
-            let Some(head) = self.head(&bytes, 0)? else {
-                return Err(self.damaged("the record is incomplete"));
+            let Some(head) = self.parse_frame_head(&bytes, 0)? else {
+                return Err(self.corruption_error("the record is incomplete"));
             };
             if amount == ReadLimit::Buffer && self.seq >= wanted {
                 return Ok(next);
             }
-            bytes = self.fetch(head.frame_len())?;
+            bytes = self.read_bytes(head.frame_len())?;
         }
     }
 
-    /// The head at a place in the buffer, checked against what must be there; `None` when it is cut off.
-    fn head(&self, bytes: &Bytes, at: usize) -> Result<Option<FrameHead>> {
+    /// Parses the frame head at offset `at` and validates its sequence number and length; `None` when it is truncated.
+    fn parse_frame_head(&self, bytes: &Bytes, at: usize) -> Result<Option<FrameHead>> {
         let Some(bytes) = bytes.get(at..).filter(|bytes| bytes.len() >= HEAD_BYTES) else {
             return Ok(None);
         };
-        let head = FrameHead::decode(bytes).map_err(|reason| self.damaged(reason))?;
+        let head = FrameHead::decode(bytes).map_err(|reason| self.corruption_error(reason))?;
         if head.seq != self.seq {
-            return Err(self.damaged("another record is in its place"));
+            return Err(self.corruption_error("another record is in its place"));
         }
         if head.frame_len() > self.segment.len.saturating_sub(self.offset) {
-            return Err(self.damaged("the record is incomplete"));
+            return Err(self.corruption_error("the record is incomplete"));
         }
         Ok(Some(head))
     }
 
-    fn record(&self, seed: u32, head: &FrameHead, bytes: &Bytes, frame: Range<usize>) -> Result<LogRecord> {
+    fn decode_record(
+        &self,
+        seed: u32,
+        head: &FrameHead,
+        bytes: &Bytes,
+        frame: Range<usize>,
+    ) -> Result<LogRecord> {
         if checksum(seed, bytes.get(frame.start + 4..frame.end).unwrap_or_default()) != head.crc {
-            return Err(self.damaged("the record does not pass its check"));
+            return Err(self.corruption_error("the record does not pass its check"));
         }
         let head_end = frame.start + HEAD_BYTES;
         let body = head_end + head.position_len as usize;
@@ -171,19 +177,19 @@ impl OpenSegment {
         })
     }
 
-    fn fetch(&self, len: u64) -> Result<Bytes> {
+    fn read_bytes(&self, len: u64) -> Result<Bytes> {
         let io = |error| ChangeLogError::io(&self.segment.path, error);
         let mut bytes = Vec::with_capacity(len as usize);
         let mut file = &self.file;
         file.seek(SeekFrom::Start(self.offset)).map_err(io)?;
         file.take(len).read_to_end(&mut bytes).map_err(io)?;
         if bytes.len() as u64 != len {
-            return Err(self.damaged("the file is shorter than it was"));
+            return Err(self.corruption_error("the file is shorter than it was"));
         }
         Ok(Bytes::from(bytes))
     }
 
-    fn damaged(&self, reason: &'static str) -> ChangeLogError {
+    fn corruption_error(&self, reason: &'static str) -> ChangeLogError {
         ChangeLogError::Corrupt {
             file: self.segment.path.clone(),
             offset: self.offset,

@@ -23,7 +23,7 @@ pub(crate) struct SegmentReader {
     /// The next record that is not in `ready`.
     fetch_next: LogSeq,
     cursor: Option<SegmentCursor>,
-    /// The read under way. Kept here so that a dropped call loses nothing.
+    /// The pending read. Kept here so that `next_batch` is cancel-safe.
     running: Option<JoinHandle<(SegmentCursor, Result<Vec<LogRecord>>)>>,
 }
 
@@ -42,7 +42,7 @@ impl SegmentReader {
         }
     }
 
-    fn start(&mut self, amount: ReadLimit) {
+    fn start_read(&mut self, amount: ReadLimit) {
         let mut cursor = self
             .cursor
             .take()
@@ -54,17 +54,17 @@ impl SegmentReader {
         }));
     }
 
-    async fn settle(&mut self) -> Result<()> {
+    async fn await_pending_read(&mut self) -> Result<()> {
         let Some(running) = &mut self.running else {
             return Ok(());
         };
         let result = running.await;
         self.running = None;
         let (cursor, records) = result.map_err(|error| interrupted(&error))?;
-        self.accept(cursor, records)
+        self.store_read_result(cursor, records)
     }
 
-    fn accept(&mut self, cursor: SegmentCursor, records: Result<Vec<LogRecord>>) -> Result<()> {
+    fn store_read_result(&mut self, cursor: SegmentCursor, records: Result<Vec<LogRecord>>) -> Result<()> {
         // After an error the next attempt begins with a fresh cursor at the same record.
         let records = records?;
         self.cursor = Some(cursor);
@@ -76,7 +76,7 @@ impl SegmentReader {
         Ok(())
     }
 
-    fn take(&mut self, max_bytes: usize) -> Vec<LogRecord> {
+    fn take_batch(&mut self, max_bytes: usize) -> Vec<LogRecord> {
         if self.ready_bytes <= max_bytes {
             self.ready_bytes = 0;
             return Vec::from(std::mem::take(&mut self.ready));
@@ -110,17 +110,17 @@ impl LogReader for SegmentReader {
                 // What was just written is in the system's cache: another thread would take longer to wake than this to read.
                 if let Some(mut cursor) = self.cursor.take_if(|cursor| cursor.is_near_end(&self.engine)) {
                     let records = cursor.read(&self.engine, ReadLimit::Buffer);
-                    self.accept(cursor, records)?;
+                    self.store_read_result(cursor, records)?;
                     if !self.ready.is_empty() {
                         break;
                     }
                 }
-                self.start(ReadLimit::AtLeastOne);
+                self.start_read(ReadLimit::AtLeastOne);
             }
-            self.settle().await?;
+            self.await_pending_read().await?;
         }
         let buffered = self.ready_bytes;
-        let batch = self.take(max_bytes);
+        let batch = self.take_batch(max_bytes);
         if let Some(last) = batch.last() {
             self.pin.move_to(last.seq.next());
         }
@@ -128,7 +128,7 @@ impl LogReader for SegmentReader {
         let ahead =
             self.ready.is_empty() && self.running.is_none() && buffered <= self.engine.config.read_ahead;
         if ahead && self.published.borrow().last >= self.fetch_next {
-            self.start(ReadLimit::Buffer);
+            self.start_read(ReadLimit::Buffer);
         }
         Ok(batch)
     }

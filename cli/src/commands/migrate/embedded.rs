@@ -7,7 +7,7 @@ use oms_node::Daemon;
 use oms_proto::v1::ProjectSpec;
 use oms_telemetry::TelemetryGuard;
 
-use super::{plan::MigrationPlan, project::register};
+use super::{plan::MigrationPlan, project::register_data_source};
 use crate::{
     client::Context,
     commands::start::{ShutdownSignals, message_of, start_logging},
@@ -61,7 +61,7 @@ pub(crate) async fn with_temporary_node(
     let (_telemetry, daemon, node) = Box::pin(start(directory.path(), context)).await?;
     let working = async {
         for end in ends {
-            register(&node, end, false).await?;
+            register_data_source(&node, end, false).await?;
         }
         work(&node, spec).await
     };

@@ -34,7 +34,7 @@ pub(super) async fn run_migration(
     let (mut stored, reverse): (Vec<_>, Vec<_>) = all.into_iter().partition(|p| p.reverse_of.is_empty());
     let is_ours = |project: &Project| project.spec.as_ref().is_some_and(|spec| spec.name == PROJECT);
     if !stored.iter().all(is_ours) {
-        return Err(another_migration("other projects"));
+        return Err(migration_conflict_error("other projects"));
     }
     let mut stored = stored.pop();
     if arguments.release && stored.is_none() {
@@ -44,16 +44,18 @@ pub(super) async fn run_migration(
     }
     // Nothing has been written before the precheck has passed, so the arguments may still change.
     if let Some(project) = stored.take_if(|project| !arguments.release && is_before_schema(project)) {
-        discard(context, &project).await?;
+        discard_project(context, &project).await?;
     }
     if stored
         .as_ref()
-        .is_some_and(|project| !is_same(project, &migration.spec))
+        .is_some_and(|project| !matches_spec(project, &migration.spec))
     {
-        return Err(another_migration("a migration of other databases or steps"));
+        return Err(migration_conflict_error(
+            "a migration of other databases or steps",
+        ));
     }
     for end in migration.ends {
-        register(context, end, stored.is_some()).await?;
+        register_data_source(context, end, stored.is_some()).await?;
     }
     let mut project = match stored {
         Some(project) if arguments.release => {
@@ -86,11 +88,11 @@ pub(super) async fn run_migration(
             project = started.map_err(context.failed())?.into_inner();
         }
         ProjectState::Suspend | ProjectState::Failed => {
-            retry_objects(context, &project).await?;
+            retry_failed_objects(context, &project).await?;
             project = resume_confirmed(context, PROJECT.to_owned(), ResumeDecisionArgs::default()).await?;
         }
         ProjectState::Releasing | ProjectState::Released => {
-            return Err(another_migration("a released migration"));
+            return Err(migration_conflict_error("a released migration"));
         }
         _ => {}
     }
@@ -104,7 +106,7 @@ pub(super) async fn run_migration(
     }
     let mut exit = Exit::Ok;
     if switchover.is_none() {
-        let ended = follow_resumed(context, &project, &until(WatchCondition::Verified)).await;
+        let ended = follow_resumed(context, &project, &follow_args(WatchCondition::Verified)).await;
         exit = explain_prechecks(context, &project.id, ended).await?;
         print_warnings(context, &project.id).await?;
     }
@@ -119,7 +121,7 @@ pub(super) async fn run_migration(
         return Ok(exit);
     }
     if arguments.keep_running {
-        return follow(context, &project.id, 0, &until(WatchCondition::Finished)).await;
+        return follow(context, &project.id, 0, &follow_args(WatchCondition::Finished)).await;
     }
     if !context.out.is_json() {
         context.out.note(
@@ -129,8 +131,8 @@ pub(super) async fn run_migration(
     Ok(exit)
 }
 
-/// The project as it is now.
-pub(super) async fn current(context: &Context, name: &str) -> Result<Project, CliError> {
+/// Fetches a project by name or ID.
+pub(super) async fn get_project(context: &Context, name: &str) -> Result<Project, CliError> {
     let request = GetProjectRequest {
         project: name.to_owned(),
     };
@@ -138,7 +140,7 @@ pub(super) async fn current(context: &Context, name: &str) -> Result<Project, Cl
     Ok(found.map_err(context.failed())?.into_inner())
 }
 
-/// After the switchover: reports, and applies the destination's changes to the source.
+/// Prints the report and runs reverse replication after the switchover.
 async fn run_reverse_replication(
     context: &Context,
     id: &str,
@@ -162,25 +164,25 @@ async fn run_reverse_replication(
             context,
             &reverse.id,
             reverse.version,
-            &until(WatchCondition::Finished),
+            &follow_args(WatchCondition::Finished),
         )
         .await;
     }
-    let exit = follow_resumed(context, &reverse, &until(WatchCondition::Monitoring)).await?;
+    let exit = follow_resumed(context, &reverse, &follow_args(WatchCondition::Monitoring)).await?;
     context.out.warning(
         "reverse replication runs only with this command; add --keep-running for as long as you need the fallback",
     )?;
     Ok(exit)
 }
 
-fn until(until: WatchCondition) -> FollowArgs {
+fn follow_args(until: WatchCondition) -> FollowArgs {
     FollowArgs {
         until,
         ..FollowArgs::default()
     }
 }
 
-fn another_migration(what: &str) -> CliError {
+fn migration_conflict_error(what: &str) -> CliError {
     CliError::Usage(format!(
         "the data directory holds {what}; name another with --data-dir"
     ))
@@ -192,14 +194,14 @@ fn is_before_schema(project: &Project) -> bool {
         && project.state() == ProjectState::Failed
 }
 
-fn is_same(project: &Project, wanted: &ProjectSpec) -> bool {
+fn matches_spec(project: &Project, wanted: &ProjectSpec) -> bool {
     let stored = project.spec.as_ref();
     stored.is_some_and(|stored| stored.databases == wanted.databases && stored.steps == wanted.steps)
 }
 
-/// Stores a data source. One that a migration uses may get another account, but stays the same server: the checkpoints mean
-/// nothing at another.
-pub(super) async fn register(
+/// Creates or updates a data source. One that is in use may change its credentials but not its server, because
+/// checkpoints are valid only on the server that they came from.
+pub(super) async fn register_data_source(
     context: &Context,
     end: MigrationEndpoint,
     is_used: bool,
@@ -233,7 +235,9 @@ pub(super) async fn register(
     };
     if let Some(stored) = stored {
         if is_used && server(&stored) != server(&end.connection) {
-            return Err(another_migration(&format!("a migration with another {name}")));
+            return Err(migration_conflict_error(&format!(
+                "a migration with another {name}"
+            )));
         }
         if is_used {
             let request = UpdateDataSourceRequest {
@@ -268,8 +272,8 @@ pub(super) async fn register(
         .map_err(naming_the_end)
 }
 
-/// Lets schema migration try the objects again at which it has failed; resuming alone would stop at them.
-async fn retry_objects(context: &Context, project: &Project) -> Result<(), CliError> {
+/// Marks the objects that failed in schema migration for retry; resuming alone would stop at them again.
+async fn retry_failed_objects(context: &Context, project: &Project) -> Result<(), CliError> {
     if project
         .error
         .as_ref()
@@ -291,7 +295,7 @@ async fn retry_objects(context: &Context, project: &Project) -> Result<(), CliEr
 }
 
 /// Removes a project that has written nothing.
-async fn discard(context: &Context, project: &Project) -> Result<(), CliError> {
+async fn discard_project(context: &Context, project: &Project) -> Result<(), CliError> {
     let mut client = context.projects().await?;
     let request = ReleaseProjectRequest {
         project: project.id.clone(),
@@ -343,5 +347,11 @@ async fn release(context: &Context, project: &Project) -> Result<Exit, CliError>
             .into_inner()
             .version;
     }
-    follow(context, &project.id, version, &until(WatchCondition::Released)).await
+    follow(
+        context,
+        &project.id,
+        version,
+        &follow_args(WatchCondition::Released),
+    )
+    .await
 }

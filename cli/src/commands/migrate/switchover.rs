@@ -6,7 +6,7 @@ use oms_proto::v1::{
     SwitchoverDecision, SwitchoverState,
 };
 
-use super::{plan::PROJECT, project::current};
+use super::{plan::PROJECT, project::get_project};
 use crate::{
     client::Context,
     commands::project::{SwitchoverGoal, current_step, follow_switchover, print_switchover_plan},
@@ -135,7 +135,7 @@ fn refuse_new_options(arguments: &SwitchoverArgs, switchover: &Switchover) -> Re
 
 /// Begins or resumes the switchover. `Exit::Ok` only when it is done.
 pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -> Result<Exit, CliError> {
-    let project = current(context, PROJECT).await?;
+    let project = get_project(context, PROJECT).await?;
     if let Some(switchover) = switchover_of(&project) {
         refuse_new_options(arguments, switchover)?;
     }
@@ -150,7 +150,7 @@ pub(super) async fn switch_over(context: &Context, arguments: &SwitchoverArgs) -
     let mut has_confirmed = false;
     loop {
         let exit = follow_switchover(context, PROJECT.to_owned(), Some(SwitchoverGoal::Done)).await?;
-        let project = current(context, PROJECT).await?;
+        let project = get_project(context, PROJECT).await?;
         let Some(switchover) = switchover_of(&project).filter(|_| exit == Exit::NeedsUser) else {
             return Ok(exit);
         };

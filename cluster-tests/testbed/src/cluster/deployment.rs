@@ -196,10 +196,10 @@ impl Deployment {
 
     /// Waits until a transaction of the bank that began after this call is at the destination. How long that took.
     pub async fn flows(&self, bank: &Bank, patience: Duration) -> anyhow::Result<Duration> {
-        let (start, mark) = (Instant::now(), bank.begun());
+        let (start, mark) = (Instant::now(), bank.last_started_transfer());
         let mut client = self.destination.client().await?;
         loop {
-            let highest = Bank::highest(&mut client, bank.database()).await?;
+            let highest = Bank::max_transfer_number(&mut client, bank.database()).await?;
             if highest > mark {
                 return Ok(start.elapsed());
             }
@@ -208,7 +208,7 @@ impl Deployment {
                 "entry {} did not arrive within {} s (the highest there is {highest}, begun are {})\n{}\n{}",
                 mark + 1,
                 patience.as_secs(),
-                bank.begun(),
+                bank.last_started_transfer(),
                 self.describe().await,
                 self.cluster.logs()
             );
@@ -224,7 +224,7 @@ impl Deployment {
         let caught_up = self.project.wait_caught_up(self.cluster.node(asked)).await;
         caught_up.with_context(|| self.cluster.logs())?;
         let mut client = self.destination.client().await?;
-        Bank::judge(&mut client, &database, Some(committed)).await?;
+        Bank::check_invariants(&mut client, &database, Some(committed)).await?;
         self.assert_equal(&database, &Bank::TABLES).await?;
         Ok(committed)
     }

@@ -153,13 +153,16 @@ impl Server {
                 let mut parameters = Vec::new();
                 if kind == ServerKind::SeekDb12 {
                     let data = self.data_folder();
-                    let made = seekdb12::made(&data, START_BOUND).await;
+                    let made = seekdb12::wait_for_system_tables(&data, START_BOUND).await;
                     if !made.map_err(TestbedError::file(&data))? {
                         return Err(self.timeout_error(format!("the system tables of {kind}")));
                     }
-                    parameters = seekdb12::parameters(&self.options);
+                    parameters = seekdb12::parameter_statements(&self.options);
                 }
-                for statement in parameters.into_iter().chain(seekdb::accounts(&accounts)) {
+                for statement in parameters
+                    .into_iter()
+                    .chain(seekdb::account_statements(&accounts))
+                {
                     client.query_drop(&statement).await?;
                 }
                 client.close().await?;
@@ -323,7 +326,7 @@ impl Server {
             return Ok(());
         }
         let data = self.data_folder();
-        let loaded = seekdb::loaded(&data, START_BOUND).await;
+        let loaded = seekdb::wait_for_packages(&data, START_BOUND).await;
         if loaded.map_err(TestbedError::file(&data))? {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use super::launch::{LaunchSettings, TestAccounts, privileges};
 /// The state of the data directory at a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StartMode {
-    /// Nothing.
+    /// Empty.
     Bootstrap,
     /// The data of the server's previous run.
     Restart,
@@ -65,17 +65,17 @@ pub(crate) fn command(launch: &LaunchSettings<'_>, start: StartMode) -> Command 
 
 /// The line that the server logs every three seconds once it has loaded its packages.
 const LOADED: &[u8] = b"sys package already loaded\n";
-/// More than it logs in that time.
+/// Bytes of the log's tail to search; more than the server logs in three seconds.
 const LOOK_BACK: u64 = 16 << 20;
 
-/// Waits until the server has loaded its packages, which it begins some seconds after its first start. If it ends meanwhile, the
-/// lock of that definition is there again after the next start, and other definitions wait for it (for more than five minutes, seen once).
-pub(crate) async fn loaded(data: &Path, bound: Duration) -> std::io::Result<bool> {
-    logged(data, LOADED, bound).await
+/// Waits until the server has loaded its packages, which begins some seconds after its first start. If it exits meanwhile,
+/// that DDL's lock is restored at the next start and blocks other DDL (for more than five minutes, seen once).
+pub(crate) async fn wait_for_packages(data: &Path, bound: Duration) -> std::io::Result<bool> {
+    wait_for_log_line(data, LOADED, bound).await
 }
 
-/// Waits until the server, which runs, has logged a line that ends so. False when it has not within the bound.
-pub(super) async fn logged(data: &Path, words: &[u8], bound: Duration) -> std::io::Result<bool> {
+/// Waits until the running server has logged a line that ends with `words`. Returns false after `bound`.
+pub(super) async fn wait_for_log_line(data: &Path, words: &[u8], bound: Duration) -> std::io::Result<bool> {
     let end = Instant::now() + bound;
     let mut log = BufReader::new(File::open(data.join("log/seekdb.log"))?);
     let length = log.get_ref().metadata()?.len();
@@ -96,8 +96,8 @@ pub(super) async fn logged(data: &Path, words: &[u8], bound: Duration) -> std::i
     }
 }
 
-/// Has a server without a password write its memtables to disk, so that a start need not replay its whole redo log.
-pub(super) async fn flush(port: u16) -> crate::Result<()> {
+/// Flushes the memtables of a server without a password, so that a start need not replay its whole redo log.
+pub(super) async fn flush_memtables(port: u16) -> crate::Result<()> {
     let mut client = crate::Client::connect_to("127.0.0.1", port, "root", "").await?;
     client.query_drop("ALTER SYSTEM MINOR FREEZE").await?;
     // The flush runs in the background. What it has not written by then is replayed.
@@ -106,7 +106,7 @@ pub(super) async fn flush(port: u16) -> crate::Result<()> {
 }
 
 /// Statements that set the passwords, to be run by `root` with an empty one; the last sets `root`'s.
-pub(crate) fn accounts(accounts: &TestAccounts<'_>) -> Vec<String> {
+pub(crate) fn account_statements(accounts: &TestAccounts<'_>) -> Vec<String> {
     let TestAccounts { password, role } = accounts;
     // No binlog, hence no replication privileges to give. TRIGGER and EXECUTE show triggers and routines.
     let privileges = match role {
@@ -114,7 +114,7 @@ pub(crate) fn accounts(accounts: &TestAccounts<'_>) -> Vec<String> {
         super::Role::Destination => privileges(*role),
     };
     vec![
-        // The first definition after the start takes long to be made known, and a client that is killed meanwhile jams the
+        // The first DDL statement after the start is slow to be published, and a client that is killed meanwhile jams the
         // server (3 of 127 tries, 0 of 167 after these statements): tests that kill clients shall not find the server's
         // defect instead of ours.
         "CREATE DATABASE IF NOT EXISTS first_definitions".to_owned(),

@@ -28,7 +28,7 @@ pub(crate) fn command(launch: &LaunchSettings<'_>) -> Command {
 }
 
 /// Statements that set its parameters, to be run by `root` before any other.
-pub(crate) fn parameters(launch: &super::ServerOptions) -> Vec<String> {
+pub(crate) fn parameter_statements(launch: &super::ServerOptions) -> Vec<String> {
     let own = launch.variables.iter();
     let own = own.map(|(name, value)| (name.as_str(), value.as_deref().unwrap_or("true")));
     // It takes 1 GB unless told otherwise, too little for a source that is written to.
@@ -43,8 +43,8 @@ pub(crate) fn parameters(launch: &super::ServerOptions) -> Vec<String> {
 /// The line that it logs when it has created its system tables.
 const BOOTSTRAP_DONE: &[u8] = b"] cluster bootstrap success.\n";
 
-/// Waits until a server that answers takes definitions, after its first start: this release answers queries before it has made its system
-/// tables, refuses definitions for different reasons until then, and ended at one of them (in one of three starts).
-pub(crate) async fn made(data: &Path, bound: Duration) -> std::io::Result<bool> {
-    seekdb::logged(data, BOOTSTRAP_DONE, bound).await
+/// Waits until the server accepts DDL after its first start. This release answers queries before it has created its system
+/// tables; until then it rejects DDL with various errors, and it exited on one such statement (in one of three starts).
+pub(crate) async fn wait_for_system_tables(data: &Path, bound: Duration) -> std::io::Result<bool> {
+    seekdb::wait_for_log_line(data, BOOTSTRAP_DONE, bound).await
 }

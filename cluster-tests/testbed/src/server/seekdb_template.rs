@@ -18,7 +18,7 @@ const LIFETIME: Duration = Duration::from_secs(3600);
 /// Tests' tables have no statistics, nor have the system's, so the optimizer would sample them for every new statement.
 const SETTINGS: [&str; 1] = ["SET GLOBAL optimizer_dynamic_sampling = 0"];
 
-/// The system views that most tests read. The first use of one stores its columns, by a definition that also discards its plans.
+/// The system views that most tests read. The first use of one stores its columns, by a DDL statement that also discards its plans.
 const VIEWS: [(&str, &str); 16] = [
     ("information_schema", "CHARACTER_SETS"),
     ("information_schema", "CHECK_CONSTRAINTS"),
@@ -100,7 +100,7 @@ async fn prepare(launch: &LaunchSettings<'_>, ready: &Path) -> Result<()> {
         &data,
         &log,
     )?;
-    if !seekdb::loaded(&data, START_BOUND)
+    if !seekdb::wait_for_packages(&data, START_BOUND)
         .await
         .map_err(TestbedError::file(&data))?
     {
@@ -111,7 +111,7 @@ async fn prepare(launch: &LaunchSettings<'_>, ready: &Path) -> Result<()> {
         });
     }
     Box::pin(configure(launch.port, &log)).await?;
-    seekdb::flush(launch.port).await?;
+    seekdb::flush_memtables(launch.port).await?;
     process.stop(STOP_BOUND).await?;
     for name in ["log", "run"] {
         std::fs::remove_dir_all(data.join(name)).map_err(TestbedError::file(&data))?;
@@ -119,7 +119,7 @@ async fn prepare(launch: &LaunchSettings<'_>, ready: &Path) -> Result<()> {
     std::fs::rename(&data, ready).map_err(TestbedError::file(ready))
 }
 
-/// Applies [`SETTINGS`], reads [`VIEWS`], and waits until their columns are stored: the server must not end during a definition.
+/// Applies [`SETTINGS`], reads [`VIEWS`], and waits until their columns are stored: the server must not end during DDL.
 async fn configure(port: u16, log: &Path) -> Result<()> {
     let mut client = Client::connect_to("127.0.0.1", port, "root", "").await?;
     client.run_all(&SETTINGS).await?;

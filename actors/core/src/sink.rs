@@ -343,7 +343,7 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
     fn expect_no_rows(&self, _table: u32) {}
 
     /// Returns a page of a table's chunk checkpoints: the lowest `limit` numbers from `first` on, in order. A shorter page is
-    /// the last.
+    /// the last. A destination whose claims have no delegation may have [merged](crate::append_merged_receipts) them.
     async fn receipts(
         &self,
         table: &TableName,

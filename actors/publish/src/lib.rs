@@ -16,6 +16,7 @@ mod largest_row;
 mod note_records;
 mod publication;
 mod receipt_note;
+mod receipt_store;
 mod registration;
 mod snapshot_markers;
 mod state_store;

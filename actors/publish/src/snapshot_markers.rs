@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use oms_codec::SnapshotMarker;
 use oms_core::{ChunkReceipt, Row, TableName};
 
+use crate::receipt_store::ReceiptMerge;
+
 /// The progress of a full import, as far as Debezium's `source.snapshot` reports it.
 #[derive(Debug)]
 pub(crate) struct SnapshotMarkers {
@@ -112,6 +114,23 @@ impl SnapshotMarkers {
             _ if is_complete => SnapshotMarker::LastInTable,
             marker => marker,
         })
+    }
+
+    /// Applies a committed merge of a table's checkpoints, which covers the same ranges as before.
+    pub(crate) fn merge(&mut self, table: u32, merge: &ReceiptMerge) {
+        if let Some(progress) = self.tables.get_mut(table as usize) {
+            for number in &merge.removed {
+                progress.chunks.remove(number);
+            }
+            for receipt in &merge.extended {
+                progress.chunks.insert(receipt.number, receipt.clone());
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn chunk_count(&self) -> usize {
+        self.tables.iter().map(|table| table.chunks.len()).sum()
     }
 
     /// The row that the table's next chunk begins with.

@@ -1,21 +1,21 @@
 //! Publishes full import chunks to their topics.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_codec::SnapshotMarker;
 use oms_core::{
-    ChunkReceipt, ChunkWriter, ExistingRows, Failure, LaneId, MessageProducer, Row, TableName, WriteOutcome,
+    ChunkReceipt, ChunkWriter, ExistingRows, Failure, LaneId, MessageProducer, Row, WriteOutcome,
 };
 use parking_lot::Mutex;
 
-use crate::{composer::MessageComposer, receipt_note, snapshot_markers::SnapshotMarkers};
+use crate::{composer::MessageComposer, receipt_store::ReceiptStore, snapshot_markers::SnapshotMarkers};
 
 /// The state that a claim's chunk writers share: the free lanes and the current chunk checkpoints.
 #[derive(Debug, Default)]
 pub(crate) struct ImportState {
     pub(crate) free: Mutex<Vec<LaneId>>,
-    pub(crate) receipts: Mutex<BTreeMap<(TableName, u64), ChunkReceipt>>,
+    pub(crate) receipts: Mutex<ReceiptStore>,
     /// Where messages mark the first and last rows.
     pub(crate) markers: Option<Mutex<SnapshotMarkers>>,
 }
@@ -113,16 +113,21 @@ impl ChunkWriter for TopicChunkWriter {
             let last = self.held.take();
             self.send(last.as_slice(), marker).await?;
         }
-        let name = receipt_note::name(&receipt.table, receipt.number);
-        let note = receipt_note::note(receipt)?;
-        let committed = self.producer()?.commit_notes(&[(name, Some(note))]).await;
-        committed.map_err(|failure| self.composer.with_table(failure))?;
-        self.open = false;
-        if let Some(markers) = &self.import.markers {
-            markers.lock().carry(self.table, self.held.take());
+        let merge = self.import.receipts.lock().begin(receipt);
+        let notes = merge.notes(receipt)?;
+        let committed = self.producer()?.commit_notes(&notes).await;
+        if let Err(failure) = committed {
+            self.import.receipts.lock().abort(receipt, &merge, &failure);
+            return Err(self.composer.with_table(failure));
         }
-        let key = (receipt.table.clone(), receipt.number);
-        self.import.receipts.lock().insert(key, receipt.clone());
+        self.open = false;
+        // Before the store allows the next merge, so that the markers get merges in their order.
+        if let Some(markers) = &self.import.markers {
+            let mut markers = markers.lock();
+            markers.carry(self.table, self.held.take());
+            markers.merge(self.table, &merge);
+        }
+        self.import.receipts.lock().commit(receipt, &merge);
         Ok(())
     }
 }

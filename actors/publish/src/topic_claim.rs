@@ -16,6 +16,7 @@ use crate::{
     composer::{ComposerContext, MessageComposer},
     note_records::NoteRecordWriter,
     receipt_note,
+    receipt_store::ReceiptStore,
     snapshot_markers::SnapshotMarkers,
     state_store::StateStore,
     topic_applier::TopicApplier,
@@ -79,15 +80,14 @@ impl TopicClaim {
             let run = format!("{run}.{}", claim.number());
             context.put_aside_by(ClaimCheck::new(topic, partitions, *most, run));
         }
-        let mut receipts = BTreeMap::new();
-        for (name, note) in claim.notes() {
-            if let Some(receipt) = receipt_note::read(name, note)? {
-                receipts.insert((receipt.table.clone(), receipt.number), receipt);
-            }
-        }
+        let receipts = ReceiptStore::from_notes(claim.notes())?;
         // Tables that are sent again beside the stream are no snapshot that could begin or end.
-        let markers = (context.envelope.is_some() && !sink.is_for_copies)
-            .then(|| SnapshotMarkers::new(options.tables.iter().map(|pair| &pair.source.name), &receipts));
+        let markers = (context.envelope.is_some() && !sink.is_for_copies).then(|| {
+            SnapshotMarkers::new(
+                options.tables.iter().map(|pair| &pair.source.name),
+                receipts.all(),
+            )
+        });
         let import = ImportState {
             markers: markers.map(parking_lot::Mutex::new),
             free: (0..lanes).rev().map(LaneId).collect::<Vec<_>>().into(),
@@ -368,9 +368,7 @@ impl Claim for TopicClaim {
         first: u64,
         limit: usize,
     ) -> Result<Vec<ChunkReceipt>, Failure> {
-        let receipts = self.import.receipts.lock();
-        let page = receipts.range((table.clone(), first)..=(table.clone(), u64::MAX));
-        Ok(page.take(limit).map(|(_, receipt)| receipt.clone()).collect())
+        Ok(self.import.receipts.lock().page(table, first, limit))
     }
 
     /// Messages stay where they are; the receipts go, so that the table is read again.
@@ -401,7 +399,7 @@ impl Claim for TopicClaim {
         producer.commit_notes(&gone).await?;
         drop(producer);
         self.import.free.lock().push(lane);
-        self.import.receipts.lock().retain(|(t, _), _| t != name);
+        self.import.receipts.lock().clear(name);
         Ok(())
     }
 }

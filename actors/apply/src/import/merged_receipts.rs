@@ -1,14 +1,11 @@
 //! Reads a table's chunk checkpoints in pages and merges adjacent ones, so that memory does not grow with the table.
 
-use oms_core::{ChunkRange, ChunkReceipt, Claim, Failure, TableName};
+use oms_core::{ChunkReceipt, Claim, Failure, TableName, append_merged_receipts};
 
 /// Checkpoints per query.
 const PAGE_SIZE: usize = 4096;
 
-/// Reads a table's checkpoints, ordered by number. No writer may commit one meanwhile.
-///
-/// A run of adjacent checkpoints becomes two: its first, and one for all others with the last number and their totals. The
-/// first is kept because [`super::ChunkPlan`] checks that a gap before it has a free number.
+/// Reads a table's checkpoints, merged and ordered by number. No writer may commit one meanwhile.
 pub(super) async fn read(claim: &dyn Claim, table: &TableName) -> Result<Vec<ChunkReceipt>, Failure> {
     let mut merged = Vec::new();
     let mut next = Some(0);
@@ -22,33 +19,13 @@ pub(super) async fn read(claim: &dyn Claim, table: &TableName) -> Result<Vec<Chu
 pub(super) fn add_page(merged: &mut Vec<ChunkReceipt>, page: Vec<ChunkReceipt>) -> Option<u64> {
     let last_of_full_page = page.last().filter(|_| page.len() >= PAGE_SIZE);
     let next = last_of_full_page.and_then(|last| last.number.checked_add(1));
-    for receipt in page {
-        if let [.., before, last] = merged.as_mut_slice()
-            && are_adjacent(before, last)
-            && are_adjacent(last, &receipt)
-        {
-            last.number = receipt.number;
-            last.range.through = receipt.range.through;
-            last.rows += receipt.rows;
-            last.bytes += receipt.bytes;
-        } else {
-            merged.push(receipt);
-        }
-    }
+    append_merged_receipts(merged, page);
     next
-}
-
-/// Whether two checkpoints are ranges that meet, or batches of one snapshot. Markers and the checkpoint that ends a snapshot
-/// have neither a lower bound nor rows, so they are never merged into another.
-fn are_adjacent(earlier: &ChunkReceipt, later: &ChunkReceipt) -> bool {
-    let is_batch = |r: &ChunkReceipt| r.snapshot.is_some() && r.rows > 0 && r.range == ChunkRange::default();
-    let ranges_meet = later.range.after.is_some() && later.range.after == earlier.range.through;
-    earlier.snapshot == later.snapshot && (ranges_meet || (is_batch(earlier) && is_batch(later)))
 }
 
 #[cfg(test)]
 mod tests {
-    use oms_core::{BinlogPosition, ContinuityProof, GtidState, Position, RowBuilder, Value};
+    use oms_core::{BinlogPosition, ChunkRange, ContinuityProof, GtidState, Position, RowBuilder, Value};
 
     use super::*;
     use crate::import::{ChunkPlan, group_markers::FIRST_MARKER};
@@ -103,6 +80,23 @@ mod tests {
             ChunkPlan::after(merged).unwrap(),
             ChunkPlan::after(stored).unwrap()
         );
+    }
+
+    #[test]
+    fn checkpoints_that_are_stored_merged_plan_exactly_the_missing_chunks() {
+        let missing = [0, 70_000, 150_001];
+        let mut stored: Vec<ChunkReceipt> = Vec::new();
+        for number in (0..200_000u64).map(|n| n ^ 3).filter(|n| !missing.contains(n)) {
+            let at = stored.partition_point(|r| r.number < number);
+            stored.insert(at, chunk(number));
+            let unmerged = std::mem::take(&mut stored);
+            append_merged_receipts(&mut stored, unmerged);
+        }
+        assert_eq!(stored.len(), 6);
+        let mut plan = ChunkPlan::after(read_pages(&stored)).unwrap();
+        let gaps: Vec<_> = std::iter::from_fn(|| plan.take_gap()).collect();
+        assert_eq!(gaps, missing.map(|n| (n, chunk(n).range)));
+        assert_eq!(plan.advance(None).map(|(number, _)| number), Some(200_000));
     }
 
     #[test]

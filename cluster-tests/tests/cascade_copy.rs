@@ -7,10 +7,10 @@ use oms_testbed::{Client, Scenario, ServerKind};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::sync::watch;
 
-const TABLES: [&str; 5] = ["customer", "orders", "item", "reply", "journal"];
+const TABLES: [&str; 6] = ["customer", "orders", "item", "reply", "journal", "trace"];
 
-/// Two levels of CASCADE, a second unique key, a self reference, SET NULL, and a table without a key.
-const SHOP: [&str; 12] = [
+/// Two levels of CASCADE, a second unique key, a self reference, SET NULL, and tables without a key in the group and outside it.
+const SHOP: [&str; 14] = [
     "CREATE DATABASE shop",
     "USE shop",
     "CREATE TABLE customer (id INT PRIMARY KEY, email VARCHAR(80) NOT NULL UNIQUE)",
@@ -21,10 +21,12 @@ const SHOP: [&str; 12] = [
     "CREATE TABLE reply (id INT PRIMARY KEY, up INT, orders INT, FOREIGN KEY (up) REFERENCES reply (id) ON DELETE CASCADE, \
      FOREIGN KEY (orders) REFERENCES orders (id) ON DELETE SET NULL ON UPDATE CASCADE)",
     "CREATE TABLE journal (orders INT NOT NULL)",
+    "CREATE TABLE trace (orders INT, FOREIGN KEY (orders) REFERENCES orders (id) ON DELETE CASCADE ON UPDATE SET NULL)",
     "INSERT INTO customer SELECT seq, CONCAT(seq, '@example.org') FROM seq_1_to_500",
     "INSERT INTO orders SELECT seq, 1 + seq % 500, MD5(seq) FROM seq_1_to_2000",
     "INSERT INTO item SELECT 1 + seq DIV 3, seq % 3, MD5(seq) FROM seq_0_to_5999",
     "INSERT INTO reply SELECT seq, IF(seq > 250, seq - 250, NULL), seq FROM seq_1_to_1000",
+    "INSERT INTO trace SELECT 1 + seq DIV 2 * 8 FROM seq_0_to_499",
     "ANALYZE TABLE customer, orders, item, reply",
 ];
 
@@ -54,6 +56,7 @@ async fn write(mut client: Client, stop: watch::Receiver<bool>) {
                 format!("REPLACE INTO orders VALUES ({order}, {customer}, MD5({order}))"),
                 format!("INSERT INTO item VALUES ({order}, 7, 'new')"),
                 format!("INSERT INTO journal VALUES ({order})"),
+                format!("INSERT INTO trace VALUES ({order})"),
             ],
         };
         for statement in statements {

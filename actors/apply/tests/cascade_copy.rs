@@ -1,5 +1,6 @@
 //! Tables are copied by chunks while foreign keys change them without a log. Each group must end equal to the source at its position.
 
+mod keyless_members;
 mod long_copy;
 
 use std::{
@@ -29,14 +30,18 @@ const ADD_COLUMN: &str = "ALTER TABLE middle ADD n INT FIRST";
 const COLUMNS: [&str; 3] = ["a", "b", "c"];
 
 /// Names and unique keys. The first key is the primary one.
-const TABLES: [(&str, &[&[usize]]); 6] = [
+const TABLES: [(&str, &[&[usize]]); 8] = [
     ("root", &[&[0]]),
     ("middle", &[&[0], &[1, 2]]),
     ("leaf", &[&[0]]),
     ("tree", &[&[0]]),
     ("pair", &[&[0, 1]]),
     ("part", &[&[0, 1, 2]]),
+    ("note", &[]),
+    ("link", &[]),
 ];
+/// The number of tables with a key. Most tests have only these.
+const KEYED: usize = 6;
 
 /// Child, its columns, parent, and the actions on delete and on update. Each refers to the parent's primary key.
 type ForeignKey = (
@@ -47,7 +52,7 @@ type ForeignKey = (
     Option<CascadeAction>,
 );
 
-const FOREIGN_KEYS: [ForeignKey; 7] = [
+const FOREIGN_KEYS: [ForeignKey; 11] = [
     (1, &[1], 0, CASCADE, CASCADE),
     (2, &[1], 1, CASCADE, CASCADE),
     (2, &[2], 0, SET_NULL, SET_NULL),
@@ -55,20 +60,32 @@ const FOREIGN_KEYS: [ForeignKey; 7] = [
     (3, &[2], 1, CASCADE, CASCADE),
     (4, &[0], 0, CASCADE, CASCADE),
     (5, &[0, 1], 4, CASCADE, CASCADE),
+    (6, &[1], 1, CASCADE, CASCADE),
+    (6, &[2], 0, SET_NULL, SET_NULL),
+    (7, &[0], 2, CASCADE, CASCADE),
+    (7, &[1], 3, SET_NULL, CASCADE),
 ];
 
 type ModelRow = [Option<i64>; 3];
 type ModelTables = Vec<Vec<ModelRow>>;
 
+fn primary_key(table: usize) -> &'static [usize] {
+    TABLES[table].1.first().copied().unwrap_or_default()
+}
+
 fn schemas() -> Vec<Arc<TableSchema>> {
+    schemas_of(KEYED)
+}
+
+fn schemas_of(count: usize) -> Vec<Arc<TableSchema>> {
     let names =
         |columns: &[usize]| -> Vec<String> { columns.iter().map(|c| COLUMNS[*c].to_owned()).collect() };
     let mut all = Vec::new();
-    for (number, (name, keys)) in TABLES.into_iter().enumerate() {
+    for (number, (name, keys)) in TABLES.into_iter().enumerate().take(count) {
         let column = |at: usize| Column {
             name: COLUMNS[at].into(),
             ty: int(),
-            nullable: !keys[0].contains(&at),
+            nullable: !primary_key(number).contains(&at),
             generated: None,
             invisible: false,
             declared: Default::default(),
@@ -116,17 +133,26 @@ fn put(rows: &mut Vec<ModelRow>, before: Option<ModelRow>, after: Option<ModelRo
     rows.extend(after);
 }
 
+/// The rows that remain when one is removed for each of `others`.
+fn surplus(rows: &[ModelRow], others: &[ModelRow]) -> Vec<ModelRow> {
+    let mut rows = rows.to_vec();
+    for other in others {
+        put(&mut rows, Some(*other), None);
+    }
+    rows
+}
+
 /// Changes a row as the storage engine does.
 fn change(tables: &mut ModelTables, table: usize, before: Option<ModelRow>, after: Option<ModelRow>) {
     put(&mut tables[table], before, after);
-    let key = TABLES[table].1[0];
+    let key = primary_key(table);
     let (old, new) = (
         before.and_then(|r| values(&r, key)),
         after.and_then(|r| values(&r, key)),
     );
     for (child, columns, parent, on_delete, on_update) in FOREIGN_KEYS {
         let action = if after.is_none() { on_delete } else { on_update };
-        if parent != table || old.is_none() || old == new || action.is_none() {
+        if parent != table || child >= tables.len() || old.is_none() || old == new || action.is_none() {
             continue;
         }
         while let Some(row) = tables[child]
@@ -158,7 +184,8 @@ fn obeys_keys(tables: &ModelTables) -> bool {
             let parents = tables[*parent].iter();
             let parents: BTreeSet<Vec<i64>> =
                 parents.filter_map(|r| values(r, TABLES[*parent].1[0])).collect();
-            let mut children = tables[*child].iter().filter_map(|row| values(row, columns));
+            let rows = tables.get(*child).into_iter().flatten();
+            let mut children = rows.filter_map(|row| values(row, columns));
             children.all(|key| parents.contains(&key))
         })
 }
@@ -200,7 +227,7 @@ impl ModelApplication {
     /// Commits one change and its actions. `only_inserts` fills the tables.
     fn write(&mut self, only_inserts: bool) {
         for _ in 0..20 {
-            let table = self.random.below(6) as usize;
+            let table = self.random.below(self.tables.len() as u64) as usize;
             let kind = if only_inserts { 0 } else { self.random.below(8) };
             let rows = &self.tables[table];
             let before = rows.get(self.random.below(rows.len().max(1) as u64) as usize);
@@ -208,7 +235,7 @@ impl ModelApplication {
             let (mut after, column) = (before.unwrap_or_default(), self.random.below(3) as usize);
             for (at, value) in after.iter_mut().enumerate() {
                 if before.is_none() || at == column {
-                    let is_null = !TABLES[table].1[0].contains(&at) && self.random.below(5) == 0;
+                    let is_null = !primary_key(table).contains(&at) && self.random.below(5) == 0;
                     *value = (!is_null).then_some(self.random.below(6) as i64);
                 }
             }
@@ -221,10 +248,9 @@ impl ModelApplication {
             }
             let mut changes = vec![row_change(table, before, after)];
             for (table, (old, new)) in logged.iter().zip(&next).enumerate() {
-                let gone = old.iter().filter(|row| !new.contains(row));
-                changes.extend(gone.map(|row| row_change(table, Some(*row), None)));
-                let added = new.iter().filter(|row| !old.contains(row));
-                changes.extend(added.map(|row| row_change(table, None, Some(*row))));
+                let (gone, added) = (surplus(old, new).into_iter(), surplus(new, old).into_iter());
+                changes.extend(gone.map(|row| row_change(table, Some(row), None)));
+                changes.extend(added.map(|row| row_change(table, None, Some(row))));
             }
             assert_eq!(self.source.commit(changes.clone()).len(), changes.len());
             self.tables = next;
@@ -340,13 +366,17 @@ struct CopyFixture {
 
 impl CopyFixture {
     fn new(seed: u64) -> Self {
-        let schemas = schemas();
+        Self::with_tables(seed, KEYED)
+    }
+
+    fn with_tables(seed: u64, count: usize) -> Self {
+        let schemas = schemas_of(count);
         let source = MemorySource::new(schemas.iter().cloned());
         let mut application = ModelApplication {
             random: SeededRandom(seed),
             source: source.clone(),
             schemas: schemas.clone(),
-            tables: vec![Vec::new(); TABLES.len()],
+            tables: vec![Vec::new(); count],
             history: Vec::new(),
         };
         for _ in 0..60 {
@@ -482,7 +512,12 @@ fn a_group_needs_one_snapshot_if_a_changed_row_could_not_be_found() {
         snapshot_reason(&pairs(&schemas), &[1, 2, 3], true)
     };
     assert_eq!(reason(|_| {}), None);
-    assert!(reason(|leaf| leaf.keys.clear()).unwrap().contains("has no key"));
+    assert_eq!(reason(|leaf| leaf.keys.clear()), None);
+    let mut keyless = schemas_of(TABLES.len());
+    Arc::make_mut(&mut keyless[1]).keys.clear();
+    let of_group = |group: &[usize]| snapshot_reason(&pairs(&keyless), group, true).unwrap();
+    assert!(of_group(&[1, 2, 3]).contains("has no key and is a parent"));
+    assert!(of_group(&[6]).ends_with("has no key"));
     let unique = reason(|leaf| {
         let mut key = leaf.keys[0].clone();
         (key.primary, key.parts[0].column) = (false, Some(2));

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use oms_core::{Claim, Failure, Position, Sink, TableName, TablePair, codes, listed};
+use oms_core::{Claim, Failure, Position, Sink, SnapshotReader, TableName, TablePair, codes, listed};
 use tokio::time::Instant;
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
     refresh_log::LogCursor,
     refresh_plan::RefreshPlan,
     refresh_rows::RowRefresher,
+    retries::RetryState,
     stale_rows::LoggedActions,
 };
 
@@ -26,6 +27,8 @@ pub(super) enum RefreshError {
     Unusable(String),
     /// The same because of DDL, which the snapshot at this position includes.
     Redefined(String, Position),
+    /// This table without a key cannot be copied, and no retry is left.
+    Keyless(usize, Failure),
 }
 
 impl From<Failure> for RefreshError {
@@ -34,11 +37,13 @@ impl From<Failure> for RefreshError {
     }
 }
 
-/// A cascade group whose tables are copied like others with a key.
+/// A cascade group whose tables with a key are copied like others.
 pub(super) struct ChunkedGroup {
     log: Arc<dyn ImportLog>,
     pub(super) plan: RefreshPlan,
     members: Vec<usize>,
+    /// The members with a key. Only they have markers.
+    keyed: Vec<usize>,
     watched: Vec<TableName>,
     /// All changes up to here are in the copy.
     from: Position,
@@ -76,22 +81,27 @@ impl ChunkedGroup {
         (sink, claim): (&dyn Sink, &dyn Claim),
     ) -> Result<Option<Self>, Failure> {
         let members = group.tables.as_slice();
-        let mut states = BTreeMap::new();
+        let (mut states, mut has_keyless_receipts) = (BTreeMap::new(), false);
         for &table in members {
             if let Some(pair) = tables.get(table) {
-                states.insert(
-                    table,
-                    MarkedState::from_receipts(merged_receipts::read(claim, &pair.source.name).await?),
-                );
+                let receipts = merged_receipts::read(claim, &pair.source.name).await?;
+                if pair.key.is_some() {
+                    states.insert(table, MarkedState::from_receipts(receipts));
+                } else {
+                    has_keyless_receipts |= !receipts.is_empty();
+                }
             }
         }
+        let keyed: Vec<usize> = states.keys().copied().collect();
+        let is_started = states.values().any(|state| state.is_started);
         let complete = states.values().next().and_then(|state| state.complete.clone());
+        // Without markers, the rows of a table without a key are from a copy in one snapshot.
         if states.values().any(|state| state.needs_snapshot)
+            || (has_keyless_receipts && !is_started)
             || (complete.is_some() && states.values().all(|state| state.complete == complete))
         {
             return Ok(None);
         }
-        let is_started = states.values().any(|state| state.is_started);
         let has_chunks = states.values().any(|state| state.has_chunks);
         let positions: Option<Vec<Position>> = states.values().map(|state| state.refreshed.clone()).collect();
         let earliest = positions.and_then(|all| all.into_iter().reduce(|a, b| if b < a { b } else { a }));
@@ -112,7 +122,7 @@ impl ChunkedGroup {
         }
         let Some((log, plan)) = log.zip(planned.and_then(Result::ok)) else {
             if is_started {
-                mark(claim, tables, members, GroupMarker::Abandoned).await?;
+                mark(claim, tables, &keyed, GroupMarker::Abandoned).await?;
             }
             return Ok(None);
         };
@@ -120,6 +130,7 @@ impl ChunkedGroup {
             // The copy in one snapshot reports rows that are not the import's.
             if let Some(pair) = tables.get(table)
                 && !is_started
+                && (pair.key.is_some() || config.check_empty)
                 && sink.has_rows(&pair.destination.name).await?
             {
                 return Ok(None);
@@ -138,8 +149,8 @@ impl ChunkedGroup {
         let from = match earliest {
             Some(position) => position,
             None => {
-                mark(claim, tables, members, GroupMarker::Started).await?;
-                mark(claim, tables, members, GroupMarker::Refreshed(log.start())).await?;
+                mark(claim, tables, &keyed, GroupMarker::Started).await?;
+                mark(claim, tables, &keyed, GroupMarker::Refreshed(log.start())).await?;
                 log.start()
             }
         };
@@ -147,6 +158,7 @@ impl ChunkedGroup {
             log: log.clone(),
             plan,
             members: group.tables.clone(),
+            keyed,
             watched: group.watched.clone(),
             from,
             states,
@@ -164,14 +176,14 @@ impl ChunkedGroup {
                 pair.source.name.database == fields.database && pair.source.name.table == fields.table
             });
         if is_own && failure.code() == codes::import::COPIED_AGAIN {
-            mark(&*pass.claim, &pass.tables, &self.members, GroupMarker::Abandoned).await?;
+            mark(&*pass.claim, &pass.tables, &self.keyed, GroupMarker::Abandoned).await?;
             self.log.warn(failure.to_string());
         }
         Ok(())
     }
 
     /// Completes the group once all workers have ended. A failure of its own tables goes into the report.
-    pub(super) async fn finish(mut self, pass: &ImportPass) -> Result<(), Failure> {
+    pub(super) async fn finish(mut self, pass: &Arc<ImportPass>) -> Result<(), Failure> {
         let members = self.members.clone();
         let enter = |state: TableState| {
             for table in &members {
@@ -184,17 +196,28 @@ impl ChunkedGroup {
             enter(TableState::Waiting);
             return Ok(());
         }
-        if !members.iter().all(|table| pass.work.is_copied(*table)) {
+        if !self.keyed.iter().all(|table| pass.work.is_copied(*table)) {
             let message = format!("{}: the workers have left chunks", names(&pass.tables, &members));
             return Err(Failure::new(codes::apply::INTERNAL, message));
         }
         enter(TableState::Running);
-        let failure = match Box::pin(self.refresh(pass)).await {
+        let failure = match Box::pin(self.complete(pass)).await {
             Ok(snapshot) => {
                 for table in &members {
                     pass.work.set_snapshot(*table, snapshot.clone());
                 }
                 enter(TableState::Finished);
+                return Ok(());
+            }
+            Err(RefreshError::Keyless(table, failure)) => {
+                enter(TableState::Waiting);
+                pass.progress.enter(table, TableState::Failed);
+                let failure = match pass.tables.get(table) {
+                    Some(pair) => failure.context(&pair.source.name).about_table(&pair.source.name),
+                    None => failure,
+                };
+                tracing::warn!(code = %failure.code(), "the import of a table failed: {failure}");
+                pass.work.fail(table, failure);
                 return Ok(());
             }
             Err(RefreshError::Failed(failure)) => failure,
@@ -209,7 +232,7 @@ impl ChunkedGroup {
             CopyFailure::Table(failure) | CopyFailure::Pass(failure) => return Err(failure),
         };
         enter(TableState::Waiting);
-        if let Some(first) = members.first() {
+        if let Some(first) = self.keyed.first() {
             pass.progress.enter(*first, TableState::Failed);
             let with = format!("reading changed rows of {} again", names(&pass.tables, &members));
             pass.work.fail(*first, failure.context(with));
@@ -245,7 +268,7 @@ impl ChunkedGroup {
     ) -> Result<Failure, Failure> {
         let (claim, tables) = (&*pass.claim, pass.tables.as_slice());
         // Also before a restart, because an interrupted emptying leaves checkpoints without their rows.
-        mark(claim, tables, &self.members, GroupMarker::Abandoned).await?;
+        mark(claim, tables, &self.keyed, GroupMarker::Abandoned).await?;
         let group = names(tables, &self.members);
         let failure = Failure::new(codes::import::COPIED_AGAIN, format!("{group}: {reason}"));
         let Some(from) = from else {
@@ -254,7 +277,8 @@ impl ChunkedGroup {
         };
         self.log
             .warn(format!("{group}: copied again by chunks, because {reason}"));
-        for &table in &self.members {
+        // The tables without a key were emptied before the refresh.
+        for &table in &self.keyed {
             claim
                 .clear_table(u32::try_from(table).unwrap_or(u32::MAX))
                 .await?;
@@ -267,8 +291,44 @@ impl ChunkedGroup {
         Ok(failure)
     }
 
-    /// Follows the log until it reaches the position of the snapshot that rows are read in, and returns that position.
-    async fn refresh(&mut self, pass: &ImportPass) -> Result<Position, RefreshError> {
+    /// Makes all tables equal to one snapshot, records that, and returns its position.
+    async fn complete(&mut self, pass: &Arc<ImportPass>) -> Result<Position, RefreshError> {
+        let keyless = self.plan.keyless.clone();
+        // The retries of the pass would never end, because each refresh counts as progress.
+        let mut retries = RetryState::new(&pass.config.retry);
+        loop {
+            // Emptying can take long, so no snapshot is open yet.
+            let (table, failure) = match Box::pin(pass.empty_keyless(&keyless)).await {
+                Ok(()) => {
+                    let (reader, snapshot) = Box::pin(self.refresh(pass)).await?;
+                    match Box::pin(pass.copy_keyless(&keyless, reader, &snapshot)).await {
+                        Ok(()) => {
+                            let marker = GroupMarker::Complete(snapshot.clone());
+                            mark(&*pass.claim, &pass.tables, &self.keyed, marker).await?;
+                            return Ok(snapshot);
+                        }
+                        Err(failed) => failed,
+                    }
+                }
+                Err(failed) => failed,
+            };
+            let waited = match failure {
+                CopyFailure::Table(failure) => pass.wait_for_retry(&mut retries, failure).await,
+                ended => Err(ended),
+            };
+            match waited {
+                Ok(()) => {}
+                Err(CopyFailure::Table(failure)) => return Err(RefreshError::Keyless(table, failure)),
+                Err(CopyFailure::Pass(failure)) => return Err(RefreshError::Failed(failure)),
+            }
+        }
+    }
+
+    /// Follows the log until it reaches the position of the snapshot that rows are read in. Returns its reader and that position.
+    async fn refresh(
+        &mut self,
+        pass: &ImportPass,
+    ) -> Result<(Box<dyn SnapshotReader>, Position), RefreshError> {
         let (claim, tables) = (&*pass.claim, pass.tables.as_slice());
         let mut cursor = LogCursor::new(pass, &*self.log, &self.plan, self.from.clone());
         let mut rows = RowRefresher::open(pass, &self.plan, &self.watched).await?;
@@ -300,17 +360,21 @@ impl ChunkedGroup {
                 }
             }
             if is_last && rows.snapshot == snapshot {
-                mark(
-                    claim,
-                    tables,
-                    &self.members,
-                    GroupMarker::Complete(snapshot.clone()),
-                )
-                .await?;
-                return Ok(snapshot);
+                // If the tables without a key are interrupted, the refresh goes on from here.
+                if !self.plan.keyless.is_empty() {
+                    self.from = cursor.checkpoint();
+                    mark(
+                        claim,
+                        tables,
+                        &self.keyed,
+                        GroupMarker::Refreshed(self.from.clone()),
+                    )
+                    .await?;
+                }
+                return Ok((rows.into_source(), snapshot));
             }
             let marker = GroupMarker::Refreshed(cursor.checkpoint());
-            mark(claim, tables, &self.members, marker).await?;
+            mark(claim, tables, &self.keyed, marker).await?;
             if cursor.reached >= round_end {
                 // The source changes rows faster than they are refreshed, so only a snapshot that stays can be reached.
                 let took = began.elapsed();

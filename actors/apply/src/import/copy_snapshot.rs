@@ -125,7 +125,12 @@ impl ImportPass {
     }
 
     /// Removes the table's rows from an earlier snapshot.
-    async fn empty_table(&self, table: usize, pair: &TablePair, begun: bool) -> Result<(), CopyFailure> {
+    pub(super) async fn empty_table(
+        &self,
+        table: usize,
+        pair: &TablePair,
+        begun: bool,
+    ) -> Result<(), CopyFailure> {
         let mut clear = begun;
         if !clear && self.sink.has_rows(&pair.destination.name).await? {
             if pair.key.is_some() {
@@ -146,7 +151,7 @@ impl ImportPass {
     }
 
     /// Copies all rows of a table from the snapshot that the reader is in.
-    async fn copy_rows(
+    pub(super) async fn copy_rows(
         self: &Arc<Self>,
         table: usize,
         pair: &TablePair,

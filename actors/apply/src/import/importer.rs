@@ -245,6 +245,10 @@ impl Importer {
             work.hold(*table, &member.follows);
             work.require_ascii(*table, &member.ascii_columns);
         }
+        // No worker takes these: their group reads them after its refresh.
+        for table in chunked.iter().flat_map(|group| &group.plan.keyless) {
+            work.exhaust(*table);
+        }
         let pass = Arc::new(ImportPass {
             component: self.token.component.clone(),
             groups,

@@ -14,6 +14,7 @@ mod group_markers;
 mod groups;
 mod importer;
 mod key_collations;
+mod keyless_members;
 mod load;
 mod merged_receipts;
 mod pass;

@@ -77,6 +77,15 @@ pub(super) struct WorkerConnections {
 }
 
 impl WorkerConnections {
+    /// Connections that begin with a reader which is already open.
+    pub(super) fn with_reader(pass: &ImportPass, mut reader: Box<dyn SnapshotReader>) -> Self {
+        reader.share_room(pass.room.clone(), LARGE_ROW_BUDGET_KIB);
+        Self {
+            reader: Some(reader),
+            ..Self::default()
+        }
+    }
+
     pub(super) async fn reader(
         &mut self,
         pass: &ImportPass,

@@ -25,7 +25,7 @@ pub(super) struct ParentReference {
     pub(super) is_displaceable: bool,
 }
 
-/// A table of the group.
+/// A table of the group that has a key.
 #[derive(Debug)]
 pub(super) struct GroupMember {
     pub(super) key: RowLookup,
@@ -42,9 +42,12 @@ pub(super) struct GroupMember {
 pub(super) struct RefreshPlan {
     pub(super) members: BTreeMap<usize, GroupMember>,
     pub(super) references: Vec<ParentReference>,
+    /// The group's tables without a key. They are not refreshed, but read from the last snapshot.
+    pub(super) keyless: Vec<usize>,
 }
 
-/// The reason why a group of [`CascadeGraph::groups`] must be copied in one snapshot, for people. `None`: it can be copied by chunks.
+/// The reason why a group of [`CascadeGraph::groups`] must be copied in one snapshot, for people. `None`: its tables with a key can be
+/// copied by chunks.
 ///
 /// `is_same_product`: both ends are the same database product.
 pub fn snapshot_reason(tables: &[TablePair], group: &[usize], is_same_product: bool) -> Option<String> {
@@ -55,9 +58,10 @@ impl RefreshPlan {
     /// Fails with the reason, for people, if some changed rows could not be found.
     pub(super) fn new(tables: &[TablePair], group: &[usize], is_same_product: bool) -> Result<Self, String> {
         let graph = CascadeGraph::of(tables);
+        let (keyed, keyless) = split_by_key(tables, group, &graph)?;
         let edges = graph
             .edges()
-            .filter(|edge| group.contains(&(edge.child as usize)));
+            .filter(|edge| keyed.contains(&(edge.child as usize)));
         let planner = GroupPlanner {
             tables,
             graph: &graph,
@@ -67,8 +71,9 @@ impl RefreshPlan {
         let mut plan = Self {
             members: BTreeMap::new(),
             references: Vec::new(),
+            keyless,
         };
-        for &table in group {
+        for &table in &keyed {
             plan.members.insert(table, planner.member(table)?);
         }
         for edge in &planner.edges {
@@ -100,18 +105,50 @@ impl RefreshPlan {
         Ok(plan)
     }
 
-    /// The group's tables and their parents, ascending.
+    /// The group's tables, and the parents of those with a key, ascending.
     pub(super) fn watched(&self) -> Vec<usize> {
         let parents = self.references.iter().map(|reference| reference.parent);
-        let all: BTreeSet<usize> = self.members.keys().copied().chain(parents).collect();
+        let own = self.members.keys().chain(&self.keyless).copied();
+        let all: BTreeSet<usize> = own.chain(parents).collect();
         Vec::from_iter(all)
     }
+}
+
+/// A group's tables with a key, and those without. Fails if none has a key, or if one depends on a table without.
+fn split_by_key(
+    tables: &[TablePair],
+    group: &[usize],
+    graph: &CascadeGraph,
+) -> Result<(Vec<usize>, Vec<usize>), String> {
+    let (mut keyed, mut keyless) = (Vec::new(), BTreeMap::new());
+    for &table in group {
+        if let Some(pair) = tables.get(table).filter(|pair| pair.key.is_none()) {
+            keyless.insert(table, &pair.source.name);
+        } else {
+            keyed.push(table);
+        }
+    }
+    if let Some(name) = keyless.values().next().filter(|_| keyed.is_empty()) {
+        return Err(format!("{name} has no key"));
+    }
+    for edge in graph.edges() {
+        let child = edge.child as usize;
+        if let Some(name) = keyless.get(&(edge.parent as usize))
+            && let Some(pair) = tables.get(child).filter(|_| keyed.contains(&child))
+        {
+            return Err(format!(
+                "{name} has no key and is a parent of {}",
+                pair.source.name
+            ));
+        }
+    }
+    Ok((keyed, keyless.into_keys().collect()))
 }
 
 struct GroupPlanner<'p> {
     tables: &'p [TablePair],
     graph: &'p CascadeGraph,
-    /// The keys of the group's tables.
+    /// The foreign keys of the group's tables that have a key.
     edges: Vec<&'p CascadeEdge>,
     is_same_product: bool,
 }

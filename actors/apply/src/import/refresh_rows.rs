@@ -151,6 +151,11 @@ impl<'p> RowRefresher<'p> {
         Ok(())
     }
 
+    /// Closes the destination's connections, and gives the reader that is in the snapshot.
+    pub(super) fn into_source(self) -> Box<dyn SnapshotReader> {
+        self.source
+    }
+
     /// Keys of one transaction: at most a second's worth under the rate limits.
     fn page_size(&self) -> usize {
         let (rows, bytes) = self.pass.tuning.borrow().bound_chunk(PAGE_SIZE as u64, u64::MAX);

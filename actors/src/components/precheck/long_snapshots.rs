@@ -64,15 +64,18 @@ fn large_snapshots(tables: Vec<TableSchema>, is_same_product: bool, resumes_rang
         let group: Vec<usize> = group.into_iter().map(|number| number as usize).collect();
         let members = || group.iter().filter_map(|number| pairs.get(*number));
         let bytes: u64 = members().map(|pair| pair.source.estimated_bytes).sum();
-        if bytes >= LARGE_BYTES
-            && let Some(reason) = snapshot_reason(&pairs, &group, is_same_product)
-        {
-            let names: Vec<String> = members().map(|pair| pair.source.name.to_string()).collect();
-            found.push((
-                bytes,
-                names.join(", "),
-                format!("foreign keys cascade, and {reason}"),
-            ));
+        if bytes >= LARGE_BYTES {
+            // Of a group that is copied by chunks, only the tables without a key need one snapshot.
+            let (is_whole, reason) = match snapshot_reason(&pairs, &group, is_same_product) {
+                Some(reason) => (true, format!("foreign keys cascade, and {reason}")),
+                None => (false, "no key, and foreign keys cascade".to_owned()),
+            };
+            let read = || members().filter(|pair| is_whole || pair.key.is_none());
+            let bytes: u64 = read().map(|pair| pair.source.estimated_bytes).sum();
+            if bytes >= LARGE_BYTES {
+                let names: Vec<String> = read().map(|pair| pair.source.name.to_string()).collect();
+                found.push((bytes, names.join(", "), reason));
+            }
         }
         for number in &group {
             if let Some(is_grouped) = grouped.get_mut(*number) {
@@ -146,12 +149,16 @@ mod tests {
             table("log", 2, false, None),
             table("middle", 3, true, Some("root")),
             table("leaf", 1, false, Some("middle")),
+            table("tags", 0, false, Some("chunked")),
+            table("hub", 1, false, Some("root")),
+            table("spoke", 3, true, Some("hub")),
         ];
         let expected = [
-            "`d`.`middle`, `d`.`leaf` (4 GiB, foreign keys cascade, and `d`.`leaf` has no key)",
+            "`d`.`hub`, `d`.`spoke` (4 GiB, foreign keys cascade, and `d`.`hub` has no key and is a parent of `d`.`spoke`)",
             "`d`.`log` (2 GiB, no key)",
+            "`d`.`leaf` (1 GiB, no key, and foreign keys cascade)",
         ];
         assert_eq!(large_snapshots(tables.clone(), true, false), expected);
-        assert_eq!(large_snapshots(tables, true, true), expected[..1]);
+        assert_eq!(large_snapshots(tables, true, true), [expected[0], expected[2]]);
     }
 }

@@ -1,6 +1,6 @@
 //! Topics are verified against their tables and repaired.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use oms_proto::v1::{ListDifferencesRequest, ProjectRequest, ProjectSpec, VerifiedTable};
 use oms_testbed::{Postgres, ProjectClient};
@@ -177,6 +177,10 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade() {
         project.wait_caught_up(&bed.node).await.unwrap();
         assert_verified(&bed, project, &[]).await;
     }
+
+    // Each verification reads all of a topic, so a fast load would make each one longer than the one before.
+    counting.end().await;
+    let counting = bed.count_every(Duration::from_millis(500), &["counters"]).await;
 
     // Only `tv-split` and `tv-aside` have DDL messages, which tell consumers of the new name.
     sql(

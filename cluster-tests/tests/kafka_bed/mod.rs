@@ -170,6 +170,12 @@ impl KafkaFixture {
 
     /// Counts up the rows 0 to 4 of these tables of `shop` until it is told to stop.
     pub(crate) async fn count(&self, tables: &'static [&'static str]) -> CounterLoad {
+        // Leaves the processors to those that are tested.
+        self.count_every(Duration::from_millis(20), tables).await
+    }
+
+    /// Like [`Self::count`], with this pause between steps.
+    pub(crate) async fn count_every(&self, pause: Duration, tables: &'static [&'static str]) -> CounterLoad {
         let mut client = self.source.client().await.unwrap();
         let (stop, mut stopped) = oneshot::channel::<()>();
         let work = tokio::spawn(async move {
@@ -181,8 +187,7 @@ impl KafkaFixture {
                     client.query_drop(&sql).await.unwrap();
                 }
                 step += 1;
-                // Leaves the processors to those that are tested.
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                tokio::time::sleep(pause).await;
             }
         });
         CounterLoad { stop, work }

@@ -17,7 +17,8 @@ fn command() -> Command {
         .arg_required_else_help(true);
     for bench in benches() {
         let json = Arg::new("json").long("json").action(ArgAction::SetTrue);
-        let one = BenchOptions::augment_args(Command::new(bench.name).about(bench.about))
+        let one = BenchOptions::augment_args(Command::new(bench.name))
+            .about(bench.about)
             .mut_arg("rows", |arg| arg.required(false).default_value(bench.rows))
             .mut_arg("rounds", |arg| arg.required(false).default_value(bench.rounds))
             .arg(json.help("One JSON line per result"));

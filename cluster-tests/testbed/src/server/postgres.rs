@@ -100,6 +100,12 @@ impl Postgres {
             } else {
                 ""
             },
+            // An unoptimized client spends more time on the default 4,096 than on all else in a short connection.
+            if release >= 16 {
+                "scram_iterations = 16"
+            } else {
+                ""
+            },
         ];
         server.write("data/postgresql.conf", &[&own, settings].concat().join("\n"))?;
         server.spawn().await?;

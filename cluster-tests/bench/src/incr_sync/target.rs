@@ -22,6 +22,10 @@ use oms_testbed::{Role, Server, ServerKind, data_source_kind};
 
 /// The name of the node among the processes.
 pub(super) const NODE: &str = "omsnode";
+/// The node's warning about a restored destination.
+const RESTORE_WARNING: &str = "the destination went back";
+/// The node's idle time before that warning (`RECHECK_DELAY` of its destination guard). Only the reset between turns causes it.
+const RESTORE_WAIT: Duration = Duration::from_secs(2);
 
 /// Between turns its project is paused and its server has ended, so that it takes nothing from the others.
 #[derive(Debug)]
@@ -134,19 +138,29 @@ impl ApplyTarget {
                 self.server.pid().context("the destination has ended")?,
             ),
         ])?;
+        let warnings = self.restore_warnings();
         let begun = Instant::now();
         self.project.resume(&self.node).await?.context("resuming")?;
         if self.link.is_some() {
             first_purchase(&self.server).await?;
-            self.start_seconds = begun.elapsed().as_secs_f64();
         }
+        let start = begun.elapsed();
         self.project.wait_caught_up(&self.node).await?;
-        let seconds = begun.elapsed().as_secs_f64();
+        let total = begun.elapsed();
         self.used.extend(meter.stop()?);
+        let wait = match self.restore_warnings() > warnings {
+            true => RESTORE_WAIT,
+            false => Duration::ZERO,
+        };
+        self.start_seconds = start.saturating_sub(wait).as_secs_f64();
         pause(&self.project, &self.node).await?;
         wanted.ensure_at(&self.server).await?;
         self.server.kill()?;
-        Ok(seconds)
+        Ok(total.saturating_sub(wait).as_secs_f64())
+    }
+
+    fn restore_warnings(&self) -> usize {
+        self.node.log().matches(RESTORE_WARNING).count()
     }
 
     /// A turn of the ready statements; its seconds.

@@ -1,6 +1,7 @@
 //! Tests that ordinary names, values, sizes and DDL do not stop a stream to Kafka, and that options can change while it
 //! runs.
 
+use futures::future::join_all;
 use oms_proto::{
     error_of,
     v1::{ErrorInfo, KafkaOptions, Project, ProjectSpec, SetProjectRequest, Setting, TakeActionRequest},
@@ -125,6 +126,21 @@ async fn streams_get_past_names_values_sizes_and_ddl() {
         set(&bed, &odd, "kafka.format", "canal").await.as_deref(),
         Some("OMS-API-0001")
     );
+
+    // The project's version rises while the brokers are checked.
+    let concurrent = [
+        ("kafka.compression", "lz4"),
+        ("kafka.split_key_change", "true"),
+        ("full.workers", "3"),
+        ("verify.recheck_rounds", "4"),
+    ];
+    let refusals = join_all(concurrent.map(|(key, value)| set(&bed, &odd, key, value))).await;
+    assert_eq!(refusals, [None, None, None, None]);
+    let spec = serde_json::to_value(odd.get(&bed.node).await.unwrap().spec).unwrap();
+    for (key, value) in concurrent {
+        let stored = key.split('.').fold(&spec, |at, part| &at[part]);
+        assert_eq!(stored.to_string().trim_matches('"'), value, "{key}");
+    }
 
     let counting = bed.count(&["counters"]).await;
     for (key, value) in [("kafka.compression", "lz4"), ("kafka.split_key_change", "true")] {

@@ -63,6 +63,9 @@ use super::{Backend, status};
 
 type Streaming<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
+/// How often a change is checked and proposed when its project or group changes concurrently.
+const MAX_CONFLICT_ATTEMPTS: u32 = 10;
+
 /// The project service.
 #[derive(Clone)]
 pub(crate) struct ProjectApi(pub(crate) Backend);

@@ -1,8 +1,8 @@
 //! Changes the options of an existing project.
 
-use oms_core::{Failure, codes};
+use oms_core::{Failure, TableNameMapping, codes};
 use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
-use oms_plan::{check_ends, check_link_ends, check_spec, message_options};
+use oms_plan::{check_ends, check_link_ends, check_spec, mappings, message_options};
 use oms_proto::{
     Feature,
     meta::SetProject,
@@ -12,13 +12,39 @@ use oms_types::ComponentKind;
 use serde_json::{Map, Value};
 
 use super::{
-    ProjectApi, conflict_settings,
+    MAX_CONFLICT_ATTEMPTS, ProjectApi, conflict_settings,
     create::{capabilities, check_combination_level},
     find, message_settings, public,
 };
 
+/// The parts of a project on which the check of the brokers depends.
+#[derive(PartialEq)]
+struct QueueCheckInput {
+    spec: ProjectSpec,
+    tables: Vec<TableNameMapping>,
+    state: ProjectState,
+}
+
 impl ProjectApi {
+    /// Starts again if the project changes between the checks and the write: its components raise its version too.
+    /// A version that the caller names is compared in every attempt.
     pub(super) async fn set(&self, request: SetProjectRequest) -> Result<SetProjectResponse, Failure> {
+        let mut prepared = None;
+        for _ in 1..MAX_CONFLICT_ATTEMPTS {
+            match Box::pin(self.try_set(&request, &mut prepared)).await {
+                Err(failure) if failure.code() == codes::api::CONFLICT => {}
+                result => return result,
+            }
+        }
+        Box::pin(self.try_set(&request, &mut prepared)).await
+    }
+
+    /// `prepared` keeps an attempt from repeating the slow check of the brokers, during which the version could rise again.
+    async fn try_set(
+        &self,
+        request: &SetProjectRequest,
+        prepared: &mut Option<QueueCheckInput>,
+    ) -> Result<SetProjectResponse, Failure> {
         let state = self.0.visible().await?;
         let project = public(find(&state, &request.project)?)?;
         if request.expected_version != 0 && request.expected_version != project.version {
@@ -67,7 +93,15 @@ impl ProjectApi {
         }
         check_combination_level(&state, &new, ends.0)?;
         if message_options(&old) != message_options(&new) || old.rocketmq != new.rocketmq {
-            Box::pin(self.prepare_queue(&state, record, &new, request.dry_run)).await?;
+            let input = QueueCheckInput {
+                spec: old.clone(),
+                tables: mappings(record),
+                state: project.state(),
+            };
+            if prepared.as_ref() != Some(&input) {
+                Box::pin(self.prepare_queue(&state, record, &new, request.dry_run)).await?;
+                *prepared = Some(input);
+            }
             if ends.0.omits_unchanged && changes.iter().any(|change| change.key.ends_with(".topics")) {
                 // The Store checks that the log has the old values of key columns.
                 restart.push(ComponentKind::Store);

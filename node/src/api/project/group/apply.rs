@@ -23,15 +23,12 @@ use crate::{
     api::{
         group_checks,
         project::{
-            ProjectApi,
+            MAX_CONFLICT_ATTEMPTS, ProjectApi,
             create::{ResolvedSelection, capabilities, new_id},
         },
         status,
     },
 };
-
-/// How often a spec is checked again when the group changes concurrently.
-const MAX_ATTEMPTS: u32 = 5;
 
 /// A spec that has passed all checks but the prechecks.
 struct GroupPlan {
@@ -93,7 +90,7 @@ impl GroupApi {
             let proposed = Box::pin(self.0.metadata.propose(MetaCommand::PutGroup(plan.command))).await;
             match proposed {
                 Ok(_) => break,
-                Err(failure) if failure.code() == codes::api::CONFLICT && attempt < MAX_ATTEMPTS => {
+                Err(failure) if failure.code() == codes::api::CONFLICT && attempt < MAX_CONFLICT_ATTEMPTS => {
                     plan = Box::pin(self.plan(&asked, request.force)).await.map_err(status)?;
                 }
                 Err(failure) => return Err(status(failure)),

@@ -212,8 +212,7 @@ async fn from_type(
     found
 }
 
-/// Changes the old types that `is_wanted` to every target type. Returns the number of changes that are replicated.
-async fn change_types(source: ServerKind, flavor: Flavor, is_wanted: impl Fn(&str) -> bool) -> usize {
+async fn all(source: ServerKind, flavor: Flavor) {
     let from = Server::start(source, ServerOptions::source()).await.unwrap();
     let to = Server::start(ServerKind::SeekDb, ServerOptions::destination())
         .await
@@ -222,7 +221,7 @@ async fn change_types(source: ServerKind, flavor: Flavor, is_wanted: impl Fn(&st
     run(&mut from, "CREATE DATABASE d CHARACTER SET utf8mb4").await;
     run(&mut to, "CREATE DATABASE dest CHARACTER SET utf8mb4").await;
     let (mut same, mut refused, mut differ) = (0, 0, Vec::new());
-    for (old, values) in TYPES.iter().filter(|(old, _)| is_wanted(old)) {
+    for (old, values) in TYPES {
         // Comparing changes the sessions.
         for client in [&mut from, &mut to] {
             run(client, "SET time_zone = '+00:00', sql_mode = 'STRICT_ALL_TABLES'").await;
@@ -249,25 +248,10 @@ async fn change_types(source: ServerKind, flavor: Flavor, is_wanted: impl Fn(&st
     }
     println!("{same} as at the source, {refused} refused");
     assert!(differ.is_empty(), "{}", differ.join("\n"));
-    same
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_type_of_each_family_keeps_its_values() {
-    let types = [
-        "int",
-        "decimal(9,3)",
-        "longtext",
-        "varbinary(20)",
-        "datetime(3)",
-        "json",
-    ];
-    let same = change_types(ServerKind::Mysql97, Flavor::MySql, |old| types.contains(&old)).await;
-    assert!(same > 20, "{same}");
+    assert!(same > 100, "{same}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn values_stay_those_of_mysql() {
-    let same = change_types(ServerKind::Mysql97, Flavor::MySql, |_| true).await;
-    assert!(same > 100, "{same}");
+    all(ServerKind::Mysql97, Flavor::MySql).await;
 }

@@ -1,5 +1,5 @@
 //! Tests that Raft's memory usage stays bounded, however many commands are committed. Alone in its process, because it
-//! looks at what the process holds.
+//! looks at what the process holds; `.config/nextest.toml` limits glibc to one arena for it.
 #![allow(clippy::print_stdout)]
 
 use crate::testbed;

@@ -11,26 +11,26 @@ use oms_mysql::{
 /// OceanBase in MySQL mode, seekdb included.
 ///
 /// seekdb may keep the transaction of a client that was killed, without any session that could be ended;
-/// nobody gets its locks before it times out. So every transaction of a writer has a bound.
+/// nobody gets its locks before it times out. So every transaction of a writer has a timeout.
 #[derive(Clone, Copy, Debug)]
 pub struct OceanBaseDialect {
-    /// How long an ordinary transaction may take.
-    pub ordinary: Duration,
-    /// How long one may take that is streamed. Within the hour for which a component retries.
-    pub streamed: Duration,
+    /// The timeout of an ordinary transaction.
+    pub ordinary_timeout: Duration,
+    /// The timeout of a streamed transaction. It is below the hour for which a component retries.
+    pub streamed_timeout: Duration,
 }
 
 impl Default for OceanBaseDialect {
     fn default() -> Self {
         Self {
-            ordinary: Duration::from_secs(150),
-            streamed: Duration::from_secs(3_000),
+            ordinary_timeout: Duration::from_secs(150),
+            streamed_timeout: Duration::from_secs(3_000),
         }
     }
 }
 
 impl Dialect for OceanBaseDialect {
-    fn accept(&self, server: &ServerInfo) -> Result<(), Failure> {
+    fn check_flavor(&self, server: &ServerInfo) -> Result<(), Failure> {
         if server.flavor == Flavor::OceanBase {
             return Ok(());
         }
@@ -44,7 +44,7 @@ impl Dialect for OceanBaseDialect {
         ))
     }
 
-    fn session(&self, _server: &SessionFacts) -> Vec<String> {
+    fn session_statements(&self, _server: &SessionFacts) -> Vec<String> {
         vec![
             // With REPEATABLE READ an UPDATE that meets a row changed since the transaction's snapshot
             // fails with 6235; with READ COMMITTED it waits and reads the row again, as the fence needs.
@@ -53,12 +53,12 @@ impl Dialect for OceanBaseDialect {
             // throttles writes. 20 s between two statements, in any transaction.
             format!(
                 "SET SESSION ob_query_timeout = 3600000000, ob_trx_timeout = {}, ob_trx_idle_timeout = 20000000",
-                self.ordinary.as_micros()
+                self.ordinary_timeout.as_micros()
             ),
         ]
     }
 
-    fn lock_wait(&self, seconds: u32) -> String {
+    fn lock_wait_statement(&self, seconds: u32) -> String {
         // The server may continue a transaction whose client was killed while it waited for a lock. It is
         // the server that has to end it then, or nobody gets these locks for a day.
         let micros = u64::from(seconds) * 1_000_000;
@@ -68,8 +68,12 @@ impl Dialect for OceanBaseDialect {
         )
     }
 
-    fn transaction_bound(&self, streamed: bool) -> Option<String> {
-        let bound = if streamed { self.streamed } else { self.ordinary };
+    fn transaction_timeout_statement(&self, streamed: bool) -> Option<String> {
+        let bound = if streamed {
+            self.streamed_timeout
+        } else {
+            self.ordinary_timeout
+        };
         // A value of 64 MB is under way for longer than 20 s where the network is slow, and the server takes that for idleness.
         let idle = if streamed { 120 } else { 20 };
         Some(format!(
@@ -78,7 +82,7 @@ impl Dialect for OceanBaseDialect {
         ))
     }
 
-    fn meaning(&self, number: u16, _: &str) -> Option<ErrorCode> {
+    fn error_code(&self, number: u16, _: &str) -> Option<ErrorCode> {
         // Spatial reference systems that are not loaded, and geometries of them. All sessions know the transient errors.
         matches!(number, 1416 | 3548).then_some(codes::dst::VALUE_NOT_REPRESENTABLE)
     }
@@ -101,7 +105,7 @@ impl Dialect for OceanBaseDialect {
         96
     }
 
-    fn keys_named(&self, rows: usize) -> Option<usize> {
+    fn padded_key_count(&self, rows: usize) -> Option<usize> {
         // A statement takes two to seven times as long when a plan has to be made. So there are few lengths: 1, 2, 3, 4, 6, 8, 12, …
         let power = rows.next_power_of_two();
         let between = power / 4 * 3;
@@ -122,7 +126,7 @@ impl Dialect for OceanBaseDialect {
         200
     }
 
-    fn row_constructors(&self) -> bool {
+    fn indexes_row_constructors(&self) -> bool {
         true
     }
 
@@ -130,7 +134,7 @@ impl Dialect for OceanBaseDialect {
         true
     }
 
-    fn longest_literal(&self) -> Option<usize> {
+    fn max_literal_bytes(&self) -> Option<usize> {
         // A statement takes some sixteen times its length of memory: 64 MB in one statement exceed
         // what a tenant of 2 GB gives a query (11049). Appending in pieces takes a tenth of it.
         Some(8 << 20)
@@ -155,14 +159,14 @@ mod tests {
         let dialect = OceanBaseDialect::default();
         let mut lengths = std::collections::BTreeSet::new();
         for rows in 1..=dialect.keys_per_delete() {
-            let length = dialect.keys_named(rows).unwrap();
+            let length = dialect.padded_key_count(rows).unwrap();
             assert!(length >= rows && length < rows * 3 / 2 + 1, "{length} for {rows}");
             lengths.insert(length);
         }
         assert!(lengths.len() <= 20, "{lengths:?}");
         for most in [dialect.rows_per_update(), dialect.keys_per_delete()] {
             assert_eq!(
-                dialect.keys_named(most),
+                dialect.padded_key_count(most),
                 Some(most),
                 "full statements need no filling"
             );

@@ -28,8 +28,8 @@ const ORDINARY: Duration = Duration::from_secs(6);
 
 fn bounded(endpoint: Endpoint) -> Arc<dyn Sink> {
     let dialect = OceanBaseDialect {
-        ordinary: ORDINARY,
-        streamed: Duration::from_secs(60),
+        ordinary_timeout: ORDINARY,
+        streamed_timeout: Duration::from_secs(60),
     };
     Arc::new(MysqlSink::with_dialect(
         endpoint,

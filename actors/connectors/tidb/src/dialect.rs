@@ -16,7 +16,7 @@ fn release(version: &str) -> Option<(u32, u32)> {
 }
 
 impl Dialect for TidbDialect {
-    fn accept(&self, server: &ServerInfo) -> Result<(), Failure> {
+    fn check_flavor(&self, server: &ServerInfo) -> Result<(), Failure> {
         if server.flavor == Flavor::TiDb {
             return Ok(());
         }
@@ -28,7 +28,7 @@ impl Dialect for TidbDialect {
         Err(Failure::new(codes::dst::STATEMENT_FAILED, message))
     }
 
-    fn session(&self, _: &SessionFacts) -> Vec<String> {
+    fn session_statements(&self, _: &SessionFacts) -> Vec<String> {
         let statements = [
             // The fence is a row lock, which optimistic transactions do not take.
             "SET SESSION tidb_txn_mode = 'pessimistic'",
@@ -38,11 +38,11 @@ impl Dialect for TidbDialect {
         statements.map(str::to_owned).into()
     }
 
-    fn lock_wait(&self, seconds: u32) -> String {
-        MysqlDialect.lock_wait(seconds)
+    fn lock_wait_statement(&self, seconds: u32) -> String {
+        MysqlDialect.lock_wait_statement(seconds)
     }
 
-    fn meaning(&self, _: u16, _: &str) -> Option<ErrorCode> {
+    fn error_code(&self, _: u16, _: &str) -> Option<ErrorCode> {
         None
     }
 
@@ -62,7 +62,7 @@ impl Dialect for TidbDialect {
         MysqlDialect.statements_per_packet()
     }
 
-    fn row_constructors(&self) -> bool {
+    fn indexes_row_constructors(&self) -> bool {
         true
     }
 
@@ -70,7 +70,7 @@ impl Dialect for TidbDialect {
         true
     }
 
-    fn longest_literal(&self) -> Option<usize> {
+    fn max_literal_bytes(&self) -> Option<usize> {
         None
     }
 

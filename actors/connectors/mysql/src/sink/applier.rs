@@ -149,7 +149,7 @@ impl MysqlApplier {
             self.session.run(DESTINATION_LOCK_WAITS.as_bytes()).await?;
         }
         if self.streamed != streamed
-            && let Some(bound) = self.session.dialect().transaction_bound(streamed)
+            && let Some(bound) = self.session.dialect().transaction_timeout_statement(streamed)
         {
             self.session.run(bound.as_bytes()).await?;
         }
@@ -425,10 +425,10 @@ async fn delete(
 ) -> Result<(), Failure> {
     let (most, constructors) = (
         session.dialect().keys_per_delete(),
-        session.dialect().row_constructors(),
+        session.dialect().indexes_row_constructors(),
     );
     for part in rows.chunks(most) {
-        let named = padded(part, session.dialect().keys_named(part.len()));
+        let named = padded(part, session.dialect().padded_key_count(part.len()));
         let made = statement::delete_keys(plan, named.map(|r| &r.1), constructors)?;
         let there = part.iter().filter(|r| r.2).count() as u64;
         let expect = if strict {
@@ -498,14 +498,14 @@ async fn updates(
     }
     let (most, constructors) = (
         session.dialect().rows_per_update().max(1),
-        session.dialect().row_constructors(),
+        session.dialect().indexes_row_constructors(),
     );
     for (columns, members) in &sets {
         for part in members.chunks(most) {
             let together = match part {
                 [_] => None,
                 _ => {
-                    let length = session.dialect().keys_named(part.len());
+                    let length = session.dialect().padded_key_count(part.len());
                     let named = padded(part, length).copied();
                     statement::update_together(plan, columns, named, constructors, length.is_some())?
                 }

@@ -73,7 +73,7 @@ pub(crate) async fn take(
         journal::check(&plans)?;
     }
     session
-        .run(shared.dialect.lock_wait(LOCK_WAIT_SECONDS).as_bytes())
+        .run(shared.dialect.lock_wait_statement(LOCK_WAIT_SECONDS).as_bytes())
         .await?;
     let component = fence::component_literal(&token.component);
     let locker = LockAnnouncement::announce(session, &component, token.epoch).await?;

@@ -104,10 +104,10 @@ impl MysqlCorrector {
         let mut session = Session::open_known(&self.shared, &self.server).await?;
         let dialect = &self.shared.dialect;
         session
-            .run(dialect.lock_wait(LOCK_WAIT_SECONDS).as_bytes())
+            .run(dialect.lock_wait_statement(LOCK_WAIT_SECONDS).as_bytes())
             .await?;
         // At OceanBase that has also shortened the transaction's time limit.
-        if let Some(bound) = dialect.transaction_bound(false) {
+        if let Some(bound) = dialect.transaction_timeout_statement(false) {
             session.run(bound.as_bytes()).await?;
         }
         let fence = Fence::open(&mut session, &self.holder, i64::from(LANE.0)).await?;

@@ -158,7 +158,7 @@ impl DdlExecutor for MysqlDefiner {
         let changes_rows = ["UPDATE", "DELETE", "INSERT", "REPLACE"]
             .iter()
             .any(|w| word.eq_ignore_ascii_case(w));
-        if changes_rows && let Some(bound) = self.session.dialect().transaction_bound(true) {
+        if changes_rows && let Some(bound) = self.session.dialect().transaction_timeout_statement(true) {
             self.session.run(bound.as_bytes()).await?;
         }
         let opening = self.fence.opening(&mut self.session).await?;

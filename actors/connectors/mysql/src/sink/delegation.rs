@@ -31,7 +31,7 @@ pub(super) async fn revoke(
             .replace('\\', "\\\\")
             .replace('\'', "''")
     );
-    let set_lock_wait = session.dialect().lock_wait(LOCK_WAIT_SECONDS);
+    let set_lock_wait = session.dialect().lock_wait_statement(LOCK_WAIT_SECONDS);
     session.run(set_lock_wait.as_bytes()).await?;
     let mut attempt = 1;
     while let Err(error) = session.run(update.as_bytes()).await {

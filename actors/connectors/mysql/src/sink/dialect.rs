@@ -10,23 +10,23 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     ///
     /// # Errors
     /// `OMS-DST-0006` naming both.
-    fn accept(&self, server: &ServerInfo) -> Result<(), Failure>;
+    fn check_flavor(&self, server: &ServerInfo) -> Result<(), Failure>;
 
     /// Returns the statements to run on every new connection, after the common session settings.
-    fn session(&self, server: &SessionFacts) -> Vec<String>;
+    fn session_statements(&self, server: &SessionFacts) -> Vec<String>;
 
     /// The statement that shortens lock waits of a session to `seconds`.
-    fn lock_wait(&self, seconds: u32) -> String;
+    fn lock_wait_statement(&self, seconds: u32) -> String;
 
     /// Returns the statement that sets the time limit of the session's next transactions: long enough for a streamed
     /// transaction, or the ordinary limit. `None` if the server has no such limit. Sessions start with the ordinary
     /// limit.
-    fn transaction_bound(&self, _streamed: bool) -> Option<String> {
+    fn transaction_timeout_statement(&self, _streamed: bool) -> Option<String> {
         None
     }
 
     /// Returns the error code for a server error, if it differs from the MySQL family's usual mapping.
-    fn meaning(&self, number: u16, message: &str) -> Option<ErrorCode>;
+    fn error_code(&self, number: u16, message: &str) -> Option<ErrorCode>;
 
     /// The maximum number of rows in one INSERT or REPLACE.
     fn rows_per_insert(&self) -> usize;
@@ -46,7 +46,7 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
     /// Returns how many keys an UPDATE or DELETE of this many rows must list, which is at least the number of rows. The
     /// list is padded by repeating the last key, which has no effect. This is for servers that plan slowly and cache
     /// plans by the number and types of literals. `None` if no padding is needed.
-    fn keys_named(&self, _rows: usize) -> Option<usize> {
+    fn padded_key_count(&self, _rows: usize) -> Option<usize> {
         None
     }
 
@@ -55,14 +55,14 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
 
     /// Whether `(a, b) IN ((1, 2), …)` finds rows by index. Otherwise keys are listed as
     /// `(a = 1 AND b = 2) OR …`.
-    fn row_constructors(&self) -> bool;
+    fn indexes_row_constructors(&self) -> bool;
 
     /// Whether FLOAT and DOUBLE columns keep the sign of zero.
     fn keeps_negative_zero(&self, server: &ServerInfo) -> bool;
 
     /// The maximum length of a value in one statement; `None` for no limit. In a table with a key, a longer value is
     /// written as a prefix and then appended to within the same transaction.
-    fn longest_literal(&self) -> Option<usize>;
+    fn max_literal_bytes(&self) -> Option<usize>;
 
     /// Whether the info message of an `INSERT … ON DUPLICATE KEY UPDATE` counts the rows that already existed.
     fn counts_duplicates(&self) -> bool;
@@ -127,7 +127,7 @@ pub struct SessionFacts {
 pub struct MysqlDialect;
 
 impl Dialect for MysqlDialect {
-    fn accept(&self, server: &ServerInfo) -> Result<(), Failure> {
+    fn check_flavor(&self, server: &ServerInfo) -> Result<(), Failure> {
         match server.flavor {
             Flavor::Mysql | Flavor::MariaDb => Ok(()),
             other => Err(Failure::new(
@@ -141,7 +141,7 @@ impl Dialect for MysqlDialect {
         }
     }
 
-    fn session(&self, server: &SessionFacts) -> Vec<String> {
+    fn session_statements(&self, server: &SessionFacts) -> Vec<String> {
         // READ COMMITTED takes no gap locks, so lanes do not block each other beside their rows. With
         // REPEATABLE READ the fence holds as well: InnoDB's UPDATE reads the latest committed row.
         let level = if server.statement_log {
@@ -152,11 +152,11 @@ impl Dialect for MysqlDialect {
         vec![format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}")]
     }
 
-    fn lock_wait(&self, seconds: u32) -> String {
+    fn lock_wait_statement(&self, seconds: u32) -> String {
         format!("SET SESSION innodb_lock_wait_timeout = {seconds}")
     }
 
-    fn meaning(&self, _number: u16, _message: &str) -> Option<ErrorCode> {
+    fn error_code(&self, _number: u16, _message: &str) -> Option<ErrorCode> {
         None
     }
 
@@ -176,7 +176,7 @@ impl Dialect for MysqlDialect {
         256
     }
 
-    fn row_constructors(&self) -> bool {
+    fn indexes_row_constructors(&self) -> bool {
         // MySQL 5.6 answers them with a scan of the whole table.
         false
     }
@@ -186,7 +186,7 @@ impl Dialect for MysqlDialect {
         server.flavor != Flavor::MariaDb
     }
 
-    fn longest_literal(&self) -> Option<usize> {
+    fn max_literal_bytes(&self) -> Option<usize> {
         None
     }
 

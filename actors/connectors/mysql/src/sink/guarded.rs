@@ -56,7 +56,7 @@ pub(super) async fn add(
 /// because the shape depends on the values of all images.
 fn max_rows_per_statement(session: &Session, plan: &TablePlan) -> usize {
     let most = session.dialect().rows_per_update().max(1);
-    match plan.listed_key && session.dialect().keys_named(most).is_none() {
+    match plan.listed_key && session.dialect().padded_key_count(most).is_none() {
         true => most,
         false => 1,
     }

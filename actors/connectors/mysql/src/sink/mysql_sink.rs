@@ -196,7 +196,7 @@ impl Sink for MysqlSink {
         let mut conn = connection::connect(&self.shared.endpoint, Side::Destination).await?;
         let asked = async {
             let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
-            self.shared.dialect.accept(&server)?;
+            self.shared.dialect.check_flavor(&server)?;
             Catalog::new(&mut conn, server.flavor, Side::Destination)
                 .find_tables(names)
                 .await
@@ -246,7 +246,7 @@ impl Sink for MysqlSink {
         let session = &mut lease.connection;
         self.prepare(session).await?;
         let claim = claim::take(session, &self.shared, &self.reads, token, options).await?;
-        let set_lock_wait = self.shared.dialect.lock_wait(LOCK_WAIT);
+        let set_lock_wait = self.shared.dialect.lock_wait_statement(LOCK_WAIT);
         session.run(set_lock_wait.as_bytes()).await?;
         self.reads.keep(lease);
         // Under every claim, also after direct load was turned off: a former owner's swap must not follow what this one writes.

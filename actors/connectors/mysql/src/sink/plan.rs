@@ -53,7 +53,7 @@ pub(crate) struct TablePlan {
     /// Number of the source's columns.
     pub(crate) source_columns: usize,
     /// Longest value of one statement.
-    pub(crate) longest_literal: Option<usize>,
+    pub(crate) max_literal_bytes: Option<usize>,
     /// The statement that loads a text of rows, where that is exact.
     pub(crate) load: Option<Vec<u8>>,
     /// How many rows are inserted at once, where that is exact.
@@ -197,7 +197,7 @@ impl TablePlan {
             other_unique_keys: !pair.destination.keys.iter().all(is_the_key),
             source_columns: pair.source.columns.len(),
             // Appending needs a key to find the row by.
-            longest_literal: dialect.longest_literal().filter(|_| pair.key.is_some()),
+            max_literal_bytes: dialect.max_literal_bytes().filter(|_| pair.key.is_some()),
         })
     }
 

@@ -135,7 +135,7 @@ impl Session {
         shared: &Arc<SinkContext>,
         server: Arc<ServerInfo>,
     ) -> Result<Self, Failure> {
-        shared.dialect.accept(&server)?;
+        shared.dialect.check_flavor(&server)?;
         let mut session = Self {
             conn,
             shared: shared.clone(),
@@ -172,7 +172,7 @@ impl Session {
         let logged_by_row = value("log_bin") != Some("ON") || value("binlog_format") == Some("ROW");
         session.loads = shared.dialect.loads_text() && value("local_infile") == Some("ON") && logged_by_row;
         session.in_bulk = session.conn.inserts_in_bulk() && logged_by_row;
-        for statement in shared.dialect.session(&facts) {
+        for statement in shared.dialect.session_statements(&facts) {
             session.run(statement.as_bytes()).await?;
         }
         Ok(session)
@@ -427,7 +427,7 @@ impl Session {
         };
         let number = server.code;
         let state = server.state.clone();
-        let override_code = self.shared.dialect.meaning(number, &server.message);
+        let override_code = self.shared.dialect.error_code(number, &server.message);
         let failure = match (override_code, number) {
             (Some(code), _) => {
                 let cause = connection::failure(error, Side::Destination);

@@ -147,14 +147,14 @@ impl RowsStatement {
                 self.sql.push(b',');
             }
             let value = row.get(column.source);
-            if plan.longest_literal.is_none()
+            if plan.max_literal_bytes.is_none()
                 && let Some(long) = value::long(column, value).map_err(|e| unfit_in(plan, row, column, e))?
             {
                 self.sql.push(b'?');
                 values.push(row.as_bytes().slice_ref(long));
                 continue;
             }
-            let (lax, pieces) = value::write_beginning(&mut self.sql, column, value, plan.longest_literal)
+            let (lax, pieces) = value::write_beginning(&mut self.sql, column, value, plan.max_literal_bytes)
                 .map_err(|e| unfit_in(plan, row, column, e))?;
             relaxed |= lax;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));
@@ -443,7 +443,7 @@ pub(super) fn set(
         if changed && counters.contains(&column.source) {
             counter::assigned(&mut sql, plan, column, before, after)?;
         } else if changed {
-            let (lax, pieces) = value::write_beginning(&mut sql, column, new, plan.longest_literal)
+            let (lax, pieces) = value::write_beginning(&mut sql, column, new, plan.max_literal_bytes)
                 .map_err(|e| unfit_in(plan, before, column, e))?;
             relaxed |= lax;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));

@@ -33,7 +33,10 @@ pub(super) fn statements(
         return Ok(None);
     }
     let mut action = action.clone();
-    if let (Some(length), Some(last)) = (dialect.keys_named(action.keys.len()), action.keys.last().cloned()) {
+    if let (Some(length), Some(last)) = (
+        dialect.padded_key_count(action.keys.len()),
+        action.keys.last().cloned(),
+    ) {
         action.keys.resize(length.max(action.keys.len()), last);
     }
     let mut all = Vec::new();

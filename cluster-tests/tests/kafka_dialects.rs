@@ -552,11 +552,61 @@ async fn the_registry_knows_every_schema() {
     bed.run(&sql.map(str::to_owned)).await;
     project.wait_caught_up(&bed.node).await.unwrap();
 
-    let raw = messages_of(&bed.bootstrap(), "items", |bytes| json!(bytes));
-    let mut rows = Vec::new();
-    let mut numbers = BTreeSet::new();
-    for message in &raw {
-        let bytes: Vec<u8> = serde_json::from_value(message.value.clone()).unwrap();
+    let (values, numbers) = avro_values(&bed, &registry).await;
+    let marks = |value: &String| (value.contains("\"op\", String(\"r\")"), value.contains("näme"));
+    let rows: Vec<_> = values.iter().map(marks).collect();
+    assert_eq!(rows, [(true, false), (false, false), (false, true)]);
+    assert_eq!(numbers.len(), 2);
+    let subjects = registry.get("/subjects").await.unwrap();
+    for subject in ["items-key", "items-value"] {
+        assert!(subjects.contains(subject), "{subjects}");
+    }
+    bed.node.client(&["project", "verify", "avro", "--wait"]).unwrap();
+
+    // The registry refuses a required field, and takes an optional one.
+    registry
+        .set_compatibility("items-value", "BACKWARD")
+        .await
+        .unwrap();
+    let sql = [
+        "ALTER TABLE shop.items ADD COLUMN stock INT NOT NULL",
+        "INSERT INTO shop.items VALUES (3, NULL, NULL, 7)",
+    ];
+    bed.run(&sql.map(str::to_owned)).await;
+    project.wait_caught_up(&bed.node).await.unwrap();
+
+    // No schema with text can read the numbers.
+    let sql = [
+        "ALTER TABLE shop.items MODIFY stock VARCHAR(9) NOT NULL",
+        "INSERT INTO shop.items VALUES (4, NULL, NULL, 'many')",
+    ];
+    bed.run(&sql.map(str::to_owned)).await;
+    let (code, message) = project.wait_failed(&bed.node).await.unwrap();
+    assert_eq!(code, "OMS-MESSAGE-0010");
+    assert!(message.contains("items-value"), "{message}");
+    registry.set_compatibility("items-value", "NONE").await.unwrap();
+    project.resume(&bed.node).await.unwrap().unwrap();
+    project.wait_caught_up(&bed.node).await.unwrap();
+
+    let (values, numbers) = avro_values(&bed, &registry).await;
+    assert_eq!((values.len(), numbers.len()), (5, 4), "{values:?}");
+    assert!(
+        values[3].contains(r#"("stock", Union(1, Int(7)))"#),
+        "{}",
+        values[3]
+    );
+    assert!(
+        values[4].contains(r#"("stock", String("many"))"#),
+        "{}",
+        values[4]
+    );
+}
+
+/// The values of the topic `items`, decoded with the registry's schemas, and the ids of those.
+async fn avro_values(bed: &DialectFixture, registry: &SchemaRegistry) -> (Vec<String>, BTreeSet<u32>) {
+    let (mut values, mut numbers) = (Vec::new(), BTreeSet::new());
+    for message in messages_of(&bed.bootstrap(), "items", |bytes| json!(bytes)) {
+        let bytes: Vec<u8> = serde_json::from_value(message.value).unwrap();
         let (head, mut datum) = bytes.split_at(5);
         assert_eq!(head[0], 0);
         let number = u32::from_be_bytes(head[1..].try_into().unwrap());
@@ -567,17 +617,10 @@ async fn the_registry_knows_every_schema() {
         let reader = apache_avro::reader::datum::GenericDatumReader::builder(&schema)
             .build()
             .unwrap();
-        let value = format!("{:?}", reader.read_value(&mut datum).unwrap());
+        values.push(format!("{:?}", reader.read_value(&mut datum).unwrap()));
         assert!(datum.is_empty());
-        rows.push((value.contains("\"op\", String(\"r\")"), value.contains("näme")));
     }
-    assert_eq!(rows, [(true, false), (false, false), (false, true)]);
-    assert_eq!(numbers.len(), 2);
-    let subjects = registry.get("/subjects").await.unwrap();
-    for subject in ["items-key", "items-value"] {
-        assert!(subjects.contains(subject), "{subjects}");
-    }
-    bed.node.client(&["project", "verify", "avro", "--wait"]).unwrap();
+    (values, numbers)
 }
 
 /// Names every place where two values differ.

@@ -80,10 +80,7 @@ impl SchemaRegistry {
                     r#"{"error_code":401,"message":"Unauthorized"}"#.to_owned(),
                 );
             }
-            let request = format!(
-                "{method} {API}{uri} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-                body.len()
-            );
+            let request = json_request(&method, &uri.to_string(), &body);
             match exchange(port, &request).await {
                 Ok(body) => (StatusCode::OK, body),
                 Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()),
@@ -96,6 +93,13 @@ impl SchemaRegistry {
     pub async fn get(&self, path: &str) -> Result<String> {
         let request = format!("GET {API}{path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
         exchange(self.port.port(), &request).await
+    }
+
+    /// Sets a subject's compatibility level, such as `BACKWARD` or `NONE`.
+    pub async fn set_compatibility(&self, subject: &str, level: &str) -> Result<()> {
+        let body = format!(r#"{{"compatibility":"{level}"}}"#);
+        let request = json_request(&Method::PUT, &format!("/config/{subject}"), &body);
+        exchange(self.port.port(), &request).await.map(drop)
     }
 
     async fn wait_ready(&mut self) -> Result<()> {
@@ -117,6 +121,13 @@ impl SchemaRegistry {
         }
         Ok(())
     }
+}
+
+fn json_request(method: &Method, path: &str, body: &str) -> String {
+    format!(
+        "{method} {API}{path} HTTP/1.0\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
 }
 
 /// The body of the answer to a request, if that is a success.

@@ -15,10 +15,18 @@ const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 /// shows doubled rows at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn twenty_kills_during_one_project() {
-    for _ in 0..5 {
+    until_destination_recovers(async || {
         let seed = rand::rng().random();
         println!("seed {seed}");
-        match Box::pin(twenty_kills(StdRng::seed_from_u64(seed))).await {
+        twenty_kills(StdRng::seed_from_u64(seed)).await
+    })
+    .await;
+}
+
+/// Repeats a run that ended because its destination did not recover from its own crash.
+async fn until_destination_recovers(run: impl AsyncFn() -> DestinationRecovery) {
+    for _ in 0..5 {
+        match Box::pin(run()).await {
             DestinationRecovery::Sound => return,
             DestinationRecovery::KeepsTransaction => {
                 println!("the server keeps a transaction of before its crash: once more")
@@ -141,6 +149,7 @@ async fn held_locks(scenario: &Scenario) -> String {
         "SHOW FULL PROCESSLIST",
         "SELECT lane, epoch, claim, turn, connection FROM omsnode_meta.fence_v1",
         "SELECT * FROM oceanbase.GV$OB_TRANSACTION_PARTICIPANTS",
+        "SELECT * FROM oceanbase.__all_virtual_trans_stat",
         "SELECT * FROM oceanbase.GV$OB_LOCKS",
     ] {
         text.push_str(&format!("{query}\n"));
@@ -162,6 +171,10 @@ fn running(project: &Project) -> String {
 /// Source and destination are restarted under load; the project continues by itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn both_databases_are_restarted() {
+    until_destination_recovers(restart_both_databases).await;
+}
+
+async fn restart_both_databases() -> DestinationRecovery {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();
@@ -184,6 +197,10 @@ async fn both_databases_are_restarted() {
     }
     scenario.destination.kill().unwrap();
     scenario.destination.restart().await.unwrap();
+    if let kept @ DestinationRecovery::KeepsTransaction = after_crash(&scenario).await {
+        load.stop().await.unwrap();
+        return kept;
+    }
     let before = load.counters().commits;
     while load.counters().commits < before + 50 {
         tokio::task::yield_now().await;
@@ -197,8 +214,11 @@ async fn both_databases_are_restarted() {
     }
     load.stop().await.unwrap();
 
-    project.wait_caught_up(&scenario.node).await.unwrap();
+    if let Err(error) = project.wait_caught_up(&scenario.node).await {
+        panic!("{error}\n{}", held_locks(&scenario).await);
+    }
     let result = project.verify(&scenario.node).await.unwrap();
     assert!(result.consistent, "{result:?}");
     scenario.assert_equal("load", &LOAD_TABLES).await.unwrap();
+    DestinationRecovery::Sound
 }

@@ -15,18 +15,10 @@ const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 /// shows doubled rows at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn twenty_kills_during_one_project() {
-    until_destination_recovers(async || {
+    for _ in 0..5 {
         let seed = rand::rng().random();
         println!("seed {seed}");
-        twenty_kills(StdRng::seed_from_u64(seed)).await
-    })
-    .await;
-}
-
-/// Repeats a run that ended because its destination did not recover from its own crash.
-async fn until_destination_recovers(run: impl AsyncFn() -> DestinationRecovery) {
-    for _ in 0..5 {
-        match Box::pin(run()).await {
+        match Box::pin(twenty_kills(StdRng::seed_from_u64(seed))).await {
             DestinationRecovery::Sound => return,
             DestinationRecovery::KeepsTransaction => {
                 println!("the server keeps a transaction of before its crash: once more")
@@ -171,10 +163,6 @@ fn running(project: &Project) -> String {
 /// Source and destination are restarted under load; the project continues by itself.
 #[tokio::test(flavor = "multi_thread")]
 async fn both_databases_are_restarted() {
-    until_destination_recovers(restart_both_databases).await;
-}
-
-async fn restart_both_databases() -> DestinationRecovery {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();
@@ -197,10 +185,6 @@ async fn restart_both_databases() -> DestinationRecovery {
     }
     scenario.destination.kill().unwrap();
     scenario.destination.restart().await.unwrap();
-    if let kept @ DestinationRecovery::KeepsTransaction = after_crash(&scenario).await {
-        load.stop().await.unwrap();
-        return kept;
-    }
     let before = load.counters().commits;
     while load.counters().commits < before + 50 {
         tokio::task::yield_now().await;
@@ -220,5 +204,4 @@ async fn restart_both_databases() -> DestinationRecovery {
     let result = project.verify(&scenario.node).await.unwrap();
     assert!(result.consistent, "{result:?}");
     scenario.assert_equal("load", &LOAD_TABLES).await.unwrap();
-    DestinationRecovery::Sound
 }

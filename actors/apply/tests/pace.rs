@@ -151,3 +151,29 @@ async fn behind_a_failure_lanes_are_fewer_for_a_while() {
     });
     assert_eq!(again.await, Some(true));
 }
+
+#[tokio::test(start_paused = true)]
+async fn fixed_lanes_apply_transactions_that_have_deadlocked_twice_serially() {
+    let backlog = Backlog::with_transactions(1_000);
+    let deadlock = async |engine: &Synchronizer| {
+        sleep(Duration::from_millis(50)).await;
+        let lanes = engine.progress().borrow().lanes;
+        assert_eq!(lanes, 4, "one deadlock may be chance");
+        backlog.sink.set_faults(vec![Fault {
+            at_step: backlog.sink.steps(),
+            after_effect: false,
+            code: codes::dst::TRANSIENT,
+        }]);
+        lanes_after(10, engine).await
+    };
+    assert_eq!(backlog.watched(fixed(4, 2), &deadlock).await, None);
+    assert_eq!(backlog.watched(fixed(4, 2), &deadlock).await, None);
+    let serial = backlog.watched(fixed(4, 2), async |engine| {
+        assert_eq!(lanes_after(1, engine).await, 1);
+        let mut progress = engine.progress();
+        let parallel = progress.wait_for(|now| now.lanes == 4).await.unwrap();
+        parallel.watermark.as_ref().unwrap().applied
+    });
+    // The window of 400 transactions was under way.
+    assert!((400..420).contains(&serial.await.unwrap()));
+}

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use oms_apply::FailureMemory;
 use oms_connector::{ColumnChanges, SourceOptions};
 use oms_core::{Failure, LoopFilter, LoopPrevention, Sink, TableName};
 use oms_plan::{
@@ -76,6 +77,7 @@ impl AssignedComponent<'_> {
             merges: spec.merge_tables,
             cascades: cascade_scope(spec, &project.selection),
             is_same_product: self.is_same_product(),
+            failure_memory: FailureMemory::default(),
             always_safe: sync.always_safe.clone(),
             replays_onto_backup: incremental::replays_onto_backup(spec),
             // A sub-project takes no requests, so its tables could not come back.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_core::Failure;
+use oms_core::{Failure, codes};
 use tokio::time::Instant;
 
 use super::{FailureMemory, SyncConfig};
@@ -25,6 +25,10 @@ pub(super) struct LaneScaler<'a> {
     config: &'a SyncConfig,
     failure_memory: &'a FailureMemory,
     controller: Option<AdaptiveConcurrency>,
+    /// The watermark at which the run began.
+    start: u64,
+    /// Without a controller, one lane works until the watermark has reached this transaction.
+    serial_through: Option<u64>,
     /// How many lanes have work, and since when that is not counted.
     busy: (usize, Instant),
     stretch: SampleWindow,
@@ -47,7 +51,7 @@ struct SampleWindow {
 }
 
 impl<'a> LaneScaler<'a> {
-    pub(super) fn new(config: &'a SyncConfig, failure_memory: &'a FailureMemory) -> Self {
+    pub(super) fn new(config: &'a SyncConfig, failure_memory: &'a FailureMemory, start: u64) -> Self {
         let controller = config.adaptive.as_ref().map(|adaptive| {
             let failed = failure_memory.lanes();
             let mut controller = AdaptiveConcurrency::new(AdaptiveConfig {
@@ -64,6 +68,8 @@ impl<'a> LaneScaler<'a> {
             config,
             failure_memory,
             controller,
+            start,
+            serial_through: failure_memory.serial_through(start),
             busy: (0, Instant::now()),
             stretch: SampleWindow::default(),
             brisk: None,
@@ -78,9 +84,16 @@ impl<'a> LaneScaler<'a> {
 
     /// How many lanes are to be given work; at least 1.
     pub(super) fn lanes(&self) -> usize {
-        self.controller
-            .as_ref()
-            .map_or(self.config.lanes.max(1) as usize, AdaptiveConcurrency::level)
+        match (&self.controller, self.serial_through) {
+            (Some(controller), _) => controller.level(),
+            (None, Some(_)) => 1,
+            (None, None) => self.config.lanes.max(1) as usize,
+        }
+    }
+
+    /// Notes the watermark.
+    pub(super) fn applied(&mut self, applied: u64) {
+        self.serial_through = self.serial_through.filter(|last| applied < *last);
     }
 
     /// Until when source transactions are committed one by one ([`SyncConfig::shares_rows`]).
@@ -96,6 +109,14 @@ impl<'a> LaneScaler<'a> {
             self.failure_memory.note(self.lanes());
         }
         failure
+    }
+
+    /// The same for the failure of a lane, while the transactions after the watermark and up to `latest` were under way.
+    pub(super) fn lane_failed(&self, failure: Failure, applied: u64, latest: u64) -> Failure {
+        if failure.code() == codes::dst::TRANSIENT {
+            self.failure_memory.note_contention(self.start..latest, applied);
+        }
+        self.failed(failure)
     }
 
     /// So many lanes have work from now on.

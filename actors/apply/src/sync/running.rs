@@ -156,7 +156,7 @@ impl<'a> RunDispatcher<'a> {
             claim,
             reselector,
             lanes: Vec::new(),
-            pace: LaneScaler::new(config, failure_memory),
+            pace: LaneScaler::new(config, failure_memory, watermark.applied),
             permits: Arc::new(WritePermits::new(count as usize)),
             looks: config.adaptive.as_ref().map(|_| every(config.adapt_interval)),
             latest: (0, 0),
@@ -319,6 +319,7 @@ impl<'a> RunDispatcher<'a> {
                 }
                 self.count_occupied();
                 if moved {
+                    self.pace.applied(self.tracker.watermark().applied);
                     self.publish();
                 }
                 self.report_progress();
@@ -335,7 +336,8 @@ impl<'a> RunDispatcher<'a> {
     fn on_lane_ended(&mut self, ended: Option<Result<(), tokio::task::JoinError>>) -> RunInterruption {
         self.halt.cancel();
         if let Some(failure) = self.reason.take() {
-            return RunInterruption::Failed(self.pace.failed(failure));
+            let applied = self.tracker.watermark().applied;
+            return RunInterruption::Failed(self.pace.lane_failed(failure, applied, self.latest.1));
         }
         match ended {
             Some(Err(error)) => ApplyError::Protocol(format!("a lane broke off: {error}")).into(),

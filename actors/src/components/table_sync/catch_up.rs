@@ -173,6 +173,7 @@ impl CatchUp {
             snapshots: self.snapshots.clone(),
         });
         let engine = Synchronizer::new(plan.clone(), config.clone()).following(ddl.clone());
+        let engine = engine.remembering(settings.failure_memory.clone());
         let watched = self.states.watching_cascades(log());
         let failure = match Box::pin(engine.run(&*held, &*watched, checkpoint, &self.context.cancel)).await {
             Ok(SyncEnd::Reached(reached)) => return Ok(reached.position),

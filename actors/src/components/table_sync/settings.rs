@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_apply::{CascadeScope, ImportConfig, ImportTuning, SyncConfig};
+use oms_apply::{CascadeScope, FailureMemory, ImportConfig, ImportTuning, SyncConfig};
 use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_core::{
     ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableName, codes,
@@ -39,6 +39,8 @@ pub(crate) struct TableSyncSettings {
     pub(crate) import: ImportConfig,
     pub(crate) tuning: LiveOption<ImportTuning>,
     pub(crate) apply: SyncConfig,
+    /// Of the workers that catch up, one after the other.
+    pub(crate) failure_memory: FailureMemory,
     pub(crate) cascades: CascadeScope,
     /// The source and the destination are the same database product.
     pub(crate) is_same_product: bool,

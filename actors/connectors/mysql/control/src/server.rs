@@ -128,10 +128,20 @@ impl ServerSession {
         if let Err(refusal) = self.execute_all(&program.session).await? {
             return Ok(Err(refusal));
         }
-        if definer.is_some() && self.execute(&program.statement(definer)).await?.is_ok() {
-            return Ok(Ok(true));
-        }
-        Ok(self.execute(&program.statement(None)).await?.map(|()| false))
+        let first = match self.execute(&program.statement(definer)).await? {
+            Err(refusal) if definer.is_some() => refusal,
+            created => return Ok(created.map(|()| definer.is_some())),
+        };
+        Ok(match self.execute(&program.statement(None)).await? {
+            Ok(()) => Ok(false),
+            Err(mut second) => {
+                // The first refusal may have caused the second.
+                if second.code != first.code {
+                    second.message += &format!(" (with its definer: {first})");
+                }
+                Err(second)
+            }
+        })
     }
 
     /// The accounts as (user, host).

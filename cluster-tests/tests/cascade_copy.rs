@@ -1,11 +1,13 @@
-//! Tests that a copy of tables with cascading foreign keys resumes after a pause and a kill.
+//! Tests that a copy of tables with cascading foreign keys, or without a key, resumes after a pause, a kill and DDL.
 
 use std::{collections::BTreeSet, time::Duration};
 
-use oms_proto::v1::{FullOptions, ProjectSpec, StepKind, StepState};
+use oms_proto::v1::{DdlSynchronization, FullOptions, IncrementalOptions, ProjectSpec, StepKind, StepState};
 use oms_testbed::{Client, Scenario, ServerKind};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::sync::watch;
+
+use crate::wording::{GROUP_HANDED_OVER, GROUP_RESTARTS, SCAN_RESTARTS, SCAN_RESUMES};
 
 const TABLES: [&str; 6] = ["customer", "orders", "item", "reply", "journal", "trace"];
 
@@ -120,6 +122,117 @@ async fn no_chunk_is_copied_twice() {
     assert!(copied.len() < all.len(), "the copy had ended before the kill");
     stop.send(true).unwrap();
     writer.await.unwrap();
+    project.wait_caught_up(node).await.unwrap();
+    assert!(scenario.assert_equal("shop", &TABLES).await.unwrap() > 1_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_growing_log_resumes_and_an_altered_group_needs_no_snapshot() {
+    const RESUMABLE: &str = "SELECT source_table FROM omsnode_meta.receipt_v1 \
+         WHERE source_table IN ('history', 'purged') AND row_total = 0";
+    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let mut client = scenario.source.client().await.unwrap();
+    client.run_all(&SHOP).await.unwrap();
+    // Each has about twelve batches, and equal rows.
+    let logs = [
+        "CREATE TABLE history (n INT, note TEXT)",
+        "INSERT INTO history SELECT seq DIV 2, REPEAT('x', 4000) FROM seq_1_to_3000",
+        "CREATE TABLE purged AS SELECT * FROM history",
+    ];
+    client.run_all(&logs).await.unwrap();
+    let (stop, stopped) = watch::channel(false);
+    let writer = tokio::spawn(write(client, stopped));
+    let spec = ProjectSpec {
+        full: Some(FullOptions {
+            workers: 8,
+            chunk_rows: 100,
+            max_rows_per_second: 400,
+            ..Default::default()
+        }),
+        incremental: Some(IncrementalOptions {
+            ddl: DdlSynchronization::Follow.into(),
+            ..Default::default()
+        }),
+        ..scenario.spec(&["shop"])
+    };
+    scenario.launch(spec).await.unwrap();
+    let mut there = scenario.destination.client().await.unwrap();
+    let mut poll = tokio::time::interval(Duration::from_millis(50));
+    while there.query_strings(RESUMABLE).await.unwrap_or_default().len() < 2 {
+        poll.tick().await;
+    }
+
+    scenario.node.kill().unwrap();
+    let mut here = scenario.source.client().await.unwrap();
+    let changes = [
+        "INSERT INTO shop.history SELECT * FROM shop.history LIMIT 500",
+        "DELETE FROM shop.purged LIMIT 1",
+        "ALTER TABLE shop.orders MODIFY number CHAR(40) NOT NULL, ADD UNIQUE (customer, number)",
+    ];
+    here.run_all(&changes).await.unwrap();
+    scenario.node.restart().await.unwrap();
+    let (project, node) = (&scenario.project, &scenario.node);
+    let unlimited = ["project", "set", &project.name, "full.max_rows_per_second=0"];
+    tokio::task::block_in_place(|| node.client(&unlimited)).unwrap();
+    let monitoring = project.wait_step(node, StepKind::IncrTransfer, &[StepState::Monitoring]);
+    monitoring.await.unwrap();
+    stop.send(true).unwrap();
+    writer.await.unwrap();
+    project.wait_caught_up(node).await.unwrap();
+    let tables = [&TABLES[..], &["history", "purged"]].concat();
+    assert!(scenario.assert_equal("shop", &tables).await.unwrap() > 7_000);
+
+    let log = node.log();
+    let has = |table: &str, phrase: &str| {
+        log.lines()
+            .any(|line| line.contains(table) && line.contains(phrase))
+    };
+    assert!(
+        has("`history`", SCAN_RESUMES) && !has("`history`", SCAN_RESTARTS),
+        "{log}"
+    );
+    assert!(has("`purged`", SCAN_RESTARTS), "{log}");
+    assert!(
+        has("`orders`", GROUP_HANDED_OVER) && !log.contains("OMS-IMPORT-0006"),
+        "{log}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ddl_that_is_applied_by_hand_restarts_a_group_by_chunks() {
+    const ALTER: &str =
+        "ALTER TABLE shop.orders MODIFY number CHAR(40) NOT NULL, ADD UNIQUE (customer, number)";
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
+        .await
+        .unwrap();
+    let mut here = scenario.source.client().await.unwrap();
+    here.run_all(&SHOP).await.unwrap();
+    let spec = ProjectSpec {
+        full: Some(FullOptions {
+            chunk_rows: 100,
+            max_rows_per_second: 100,
+            ..Default::default()
+        }),
+        ..scenario.spec(&["shop"])
+    };
+    scenario.launch(spec).await.unwrap();
+    let mut there = scenario.destination.client().await.unwrap();
+    chunks_with(&mut there, "orders").await;
+    let changes = [ALTER, "DELETE FROM customer WHERE id % 7 = 0"];
+    here.run_all(&changes).await.unwrap();
+    let (project, node) = (&scenario.project, &scenario.node);
+    let command = |verb: &str, argument: &str| {
+        tokio::task::block_in_place(|| node.client(&["project", verb, &project.name, argument])).unwrap()
+    };
+    command("set", "full.max_rows_per_second=0");
+
+    assert_eq!(project.wait_failed(node).await.unwrap().0, "OMS-APPLY-0003");
+    let log = node.log();
+    assert!(log.contains(GROUP_RESTARTS), "{log}");
+    there.query_drop(ALTER).await.unwrap();
+    command("resume", "--ddl-applied");
     project.wait_caught_up(node).await.unwrap();
     assert!(scenario.assert_equal("shop", &TABLES).await.unwrap() > 1_000);
 }

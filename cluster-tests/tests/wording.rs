@@ -24,6 +24,14 @@ phrases! {
         NO_REPLICAS = "lists no replica",
         REPLICA_LAGS = "lags",
     }
+    "actors/apply/src/import/chunked_group.rs" {
+        GROUP_HANDED_OVER = "left to incremental synchronization",
+        GROUP_RESTARTS = "copied again by chunks",
+    }
+    "actors/apply/src/import/copy_snapshot.rs" {
+        SCAN_RESTARTS = "is copied from its start",
+        SCAN_RESUMES = "resumes in a new snapshot",
+    }
     "actors/connector/src/registry.rs" {
         NOT_A_PORT = "not a port",
     }

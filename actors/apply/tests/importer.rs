@@ -145,7 +145,7 @@ fn ranges_of_a_table_without_a_key_are_copied_exactly_once() {
                 _ => {}
             }
             let config = ImportConfig {
-                range_copies: true,
+                resumes_snapshots: true,
                 ..small()
             };
             let (mut copied, cancel) = (0, CancellationToken::new());
@@ -173,6 +173,94 @@ fn ranges_of_a_table_without_a_key_are_copied_exactly_once() {
         });
     }
     assert!(resumed > 0);
+}
+
+#[test]
+fn one_query_resumes_in_a_new_snapshot_unless_a_copied_row_has_changed() {
+    let (mut resumed, mut gaps, mut restarts) = (0, 0, 0);
+    for seed in 0..240 {
+        runtime().block_on(async {
+            let mut world = ImportFixture::new(seed);
+            world.tables.retain(|table| table.name.table == "keyless");
+            world.source = MemorySource::new(world.tables.iter().cloned());
+            world.fill(60);
+            let fault = |code| Fault {
+                at_step: seed / 4,
+                after_effect: false,
+                code,
+            };
+            match seed % 4 {
+                0 => world.sink.set_faults(vec![fault(codes::dst::TRANSIENT)]),
+                1 => world.source.set_faults(vec![fault(codes::src::TRANSIENT)]),
+                _ => {}
+            }
+            let config = ImportConfig {
+                resumes_snapshots: true,
+                chunk_bytes: 100,
+                ..small()
+            };
+            let (mut copied, cancel, deletes) = (0, CancellationToken::new(), seed % 3 == 0);
+            let table = &world.tables[0];
+            for (epoch, life) in [(1, 1 + seed / 5), (2, 1 + seed % 17), (3, 60_000)] {
+                let importer = world.importer(epoch, config.clone());
+                let run = Box::pin(importer.run(&cancel));
+                let end = tokio::time::timeout(Duration::from_millis(life), run).await;
+                copied += importer.counters().read().rows;
+                for line in importer.progress().take_log_lines() {
+                    resumed += u64::from(line.contains("resumes"));
+                    restarts += u64::from(line.contains("from its start"));
+                    assert!(deletes || line.contains("resumes"), "seed {seed}: {line}");
+                }
+                let claim = world
+                    .sink
+                    .claim(token("full-import", epoch), options(&pairs(&world.tables), 1));
+                let receipts = claim
+                    .await
+                    .unwrap()
+                    .receipts(&table.name, 0, 1_000)
+                    .await
+                    .unwrap();
+                // With its last checkpoint the copy has its position, so the source stays as it is.
+                if receipts
+                    .last()
+                    .is_some_and(|r| r.rows == 0 && r.snapshot.is_some())
+                {
+                    break;
+                }
+                assert!(end.is_err() && epoch < 3, "seed {seed}: {end:?}");
+                let mut chunks = receipts.windows(2).filter(|pair| pair[1].rows > 0);
+                gaps += u64::from(chunks.any(|pair| pair[0].range.through != pair[1].range.after));
+                // The new rows equal the first ones.
+                world.fill(5);
+                if deletes {
+                    let a = (5 + seed % 20 + epoch * 20 - 20) as i64;
+                    let change = RowChange {
+                        table: 0,
+                        before: Some(row(table, a, a as u8, 0)),
+                        after: None,
+                        cascades: false,
+                    };
+                    assert_eq!(world.source.commit(vec![change]).len(), 1);
+                }
+            }
+            assert!(world.is_equal(), "seed {seed}");
+            let ImportEnd::Finished(report) = world.importer(4, config).run(&cancel).await.unwrap() else {
+                unreachable!()
+            };
+            let rows = world.source.table(&table.name).unwrap().len() as u64;
+            assert_eq!(report.tables[0].rows, rows, "seed {seed}");
+            assert_eq!(report.tables[0].snapshot, Some(world.source.end()));
+            // Only a first batch that has no marker yet may be written again, once for each interruption.
+            assert!(
+                deletes || copied <= rows + 3 * 2,
+                "seed {seed}: {copied} of {rows}"
+            );
+        });
+    }
+    assert!(
+        resumed > 100 && gaps > 5 && restarts > 10,
+        "{resumed} {gaps} {restarts}"
+    );
 }
 
 #[derive(Clone, Debug)]
@@ -212,6 +300,7 @@ proptest! {
             append(&world.source, &world.tables, entry);
         }
         let start = world.source.end();
+        let small = || ImportConfig { resumes_snapshots: seed % 2 == 0, ..small() };
         runtime().block_on(async {
             let writing = async {
                 for (entry, pause) in &during {

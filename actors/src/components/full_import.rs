@@ -142,6 +142,11 @@ impl FullImport {
         ImportConfig {
             tuning: self.settings.tuning.now(),
             optional_snapshots: self.cascades.as_ref().is_some_and(|scope| scope.accepted),
+            rebuildable: self
+                .handover
+                .as_ref()
+                .map(|h| h.rebuildable.clone())
+                .unwrap_or_default(),
             ..self.settings.config.clone()
         }
     }
@@ -202,7 +207,7 @@ fn tuning_summary(tuning: &ImportTuning) -> String {
 }
 
 fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCounters>) {
-    for line in importer.take_direct_load_lines() {
+    for line in importer.progress().take_log_lines() {
         context.log.info(line);
     }
     let tables = importer.progress().read();

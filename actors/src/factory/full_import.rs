@@ -173,7 +173,7 @@ impl AssignedComponent<'_> {
             config: ImportConfig {
                 check_empty: !project.existing_rows_accepted,
                 direct_load: full::direct_load(spec),
-                range_copies: self.factory.metadata.state()?.supports(Feature::TableStates),
+                resumes_snapshots: self.factory.metadata.state()?.supports(Feature::TableStates),
                 ..full::config(spec)
             },
             tuning: self.import_tuning(),

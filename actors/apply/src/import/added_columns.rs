@@ -65,15 +65,14 @@ pub(super) fn project(change: &mut RowChange, places: &[usize]) -> Result<(), Fa
     Ok(())
 }
 
-/// Whether two definitions have the same columns, unique keys and cascades. Defaults and comments do not count.
-pub(super) fn is_same_definition(a: &TableSchema, b: &TableSchema) -> bool {
+/// Whether two definitions have the same columns and unique keys. Defaults and comments do not count.
+pub(super) fn has_same_columns_and_keys(a: &TableSchema, b: &TableSchema) -> bool {
     let mut columns = a.columns.iter().zip(&b.columns);
     a.columns.len() == b.columns.len()
         && columns.all(|(x, y)| {
             x.name == y.name && x.ty == y.ty && x.nullable == y.nullable && x.generated == y.generated
         })
         && a.keys == b.keys
-        && a.cascades == b.cascades
 }
 
 #[cfg(test)]

@@ -1,13 +1,18 @@
 //! Copies a cascade group by chunks, and then refreshes the rows that changed meanwhile until it equals one snapshot.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use oms_core::{Claim, Failure, Position, Sink, SnapshotReader, TableName, TablePair, codes, listed};
 use tokio::time::Instant;
 
 use super::{
     ExistingPolicy, ImportConfig, ImportLog, TableState,
-    added_columns::is_same_definition,
+    added_columns::has_same_columns_and_keys,
+    copy_snapshot::SnapshotOutcome,
     group_markers::{GroupMarker, MarkedState},
     groups::SnapshotGroup,
     merged_receipts,
@@ -35,6 +40,14 @@ impl From<Failure> for RefreshError {
     fn from(failure: Failure) -> Self {
         Self::Failed(failure)
     }
+}
+
+/// How a group is copied again after DDL.
+enum RestartMethod {
+    Chunks,
+    /// By chunks, in the next run of the import, because it needs the new definition of this table. Its failure is transient.
+    NextRun(usize),
+    Snapshot,
 }
 
 /// A cascade group whose tables with a key are copied like others.
@@ -116,7 +129,7 @@ impl ChunkedGroup {
         });
         if let Some((log, Err(reason))) = log.zip(planned.as_ref()) {
             log.warn(format!(
-                "{}: copied in one snapshot, and from the start after an interruption, because {reason}",
+                "{}: copied in one snapshot, and read from the start after an interruption, because {reason}",
                 names(tables, members)
             ));
         }
@@ -222,9 +235,32 @@ impl ChunkedGroup {
             }
             Err(RefreshError::Failed(failure)) => failure,
             Err(RefreshError::Unusable(reason)) => Box::pin(self.abandon(pass, &reason, None)).await?,
+            // The statement causes a rebuild after the import, so a copy before it would be in vain.
+            Err(RefreshError::Redefined(reason, _))
+                if self
+                    .watched
+                    .iter()
+                    .all(|table| pass.config.rebuildable.contains(table)) =>
+            {
+                let group = names(&pass.tables, &members);
+                self.log.warn(format!(
+                    "{group}: left to incremental synchronization, because {reason}"
+                ));
+                enter(TableState::Waiting);
+                return Ok(());
+            }
             Err(RefreshError::Redefined(reason, snapshot)) => {
-                let from = Box::pin(self.can_restart(pass)).await?.then_some(snapshot);
-                Box::pin(self.abandon(pass, &reason, from)).await?
+                match Box::pin(self.restart_method(pass)).await? {
+                    RestartMethod::Chunks => Box::pin(self.abandon(pass, &reason, Some(snapshot))).await?,
+                    RestartMethod::Snapshot => Box::pin(self.abandon(pass, &reason, None)).await?,
+                    RestartMethod::NextRun(table) => {
+                        enter(TableState::Waiting);
+                        pass.progress.enter(table, TableState::Failed);
+                        pass.work
+                            .fail(table, Failure::new(codes::import::COPIED_AGAIN, reason));
+                        return Ok(());
+                    }
+                }
             }
         };
         let failure = match CopyFailure::from(failure) {
@@ -240,22 +276,31 @@ impl ChunkedGroup {
         Ok(())
     }
 
-    /// Whether a new copy by chunks would be exact. There is only one, so that recurring DDL cannot repeat it for ever.
-    async fn can_restart(&self, pass: &ImportPass) -> Result<bool, Failure> {
+    /// Chooses how to copy the group after DDL. There is only one new copy by chunks, so that recurring DDL cannot repeat it for ever.
+    async fn restart_method(&self, pass: &ImportPass) -> Result<RestartMethod, Failure> {
         if self.log.may_lag() || self.states.values().any(|state| state.is_restarted) {
-            return Ok(false);
+            return Ok(RestartMethod::Snapshot);
         }
         let present = match pass.source.load_tables(&self.watched).await {
             Ok(present) => present,
             Err(failure) if failure.is_transient() => return Err(failure),
-            Err(_) => return Ok(false),
+            Err(_) => return Ok(RestartMethod::Snapshot),
         };
-        let numbers = self.plan.watched();
-        let mut pairs = numbers.iter().filter_map(|number| pass.tables.get(*number));
-        Ok(pairs.all(|pair| {
-            let now = present.iter().find(|table| table.name == pair.source.name);
-            now.is_some_and(|now| is_same_definition(now, &pair.source))
-        }))
+        let mut method = RestartMethod::Chunks;
+        for number in self.plan.watched() {
+            let Some(read) = pass.tables.get(number).map(|pair| &pair.source) else {
+                continue;
+            };
+            match present.iter().find(|table| table.name == read.name) {
+                Some(now) if !has_same_columns_and_keys(now, read) => {
+                    return Ok(RestartMethod::NextRun(number));
+                }
+                // The import leaves out some cascades, so the next run could differ again.
+                Some(now) if now.cascades == read.cascades => {}
+                _ => method = RestartMethod::Snapshot,
+            }
+        }
+        Ok(method)
     }
 
     /// Gives the chunks up, and returns the failure that ends the pass. The next one copies the group by chunks and refreshes it
@@ -277,7 +322,7 @@ impl ChunkedGroup {
         };
         self.log
             .warn(format!("{group}: copied again by chunks, because {reason}"));
-        // The tables without a key were emptied before the refresh.
+        // The tables without a key are compared with the next snapshot, or emptied, anyway.
         for &table in &self.keyed {
             claim
                 .clear_table(u32::try_from(table).unwrap_or(u32::MAX))
@@ -296,13 +341,18 @@ impl ChunkedGroup {
         let keyless = self.plan.keyless.clone();
         // The retries of the pass would never end, because each refresh counts as progress.
         let mut retries = RetryState::new(&pass.config.retry);
+        let mut changed = BTreeSet::new();
         loop {
             // Emptying can take long, so no snapshot is open yet.
-            let (table, failure) = match Box::pin(pass.empty_keyless(&keyless)).await {
-                Ok(()) => {
+            let (table, failure) = match Box::pin(pass.prepare_keyless(&keyless, &changed)).await {
+                Ok(members) => {
                     let (reader, snapshot) = Box::pin(self.refresh(pass)).await?;
-                    match Box::pin(pass.copy_keyless(&keyless, reader, &snapshot)).await {
-                        Ok(()) => {
+                    match Box::pin(pass.copy_keyless(&members, reader, &snapshot)).await {
+                        Ok(SnapshotOutcome::Changed(table)) => {
+                            changed.insert(table);
+                            continue;
+                        }
+                        Ok(_) => {
                             let marker = GroupMarker::Complete(snapshot.clone());
                             mark(&*pass.claim, &pass.tables, &self.keyed, marker).await?;
                             return Ok(snapshot);
@@ -317,7 +367,7 @@ impl ChunkedGroup {
                 ended => Err(ended),
             };
             match waited {
-                Ok(()) => {}
+                Ok(()) => changed.clear(),
                 Err(CopyFailure::Table(failure)) => return Err(RefreshError::Keyless(table, failure)),
                 Err(CopyFailure::Pass(failure)) => return Err(RefreshError::Failed(failure)),
             }

@@ -1,8 +1,8 @@
 //! Configuration of a full import.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use oms_core::Backoff;
+use oms_core::{Backoff, TableName};
 
 use super::ImportTuning;
 
@@ -50,9 +50,12 @@ pub struct ImportConfig {
     pub listed_conflicts: usize,
     /// Whether empty tables are loaded whole, by the destination's direct load.
     pub direct_load: super::DirectLoadPolicy,
-    /// Whether a large table without a key is copied in ranges, where the source can. Needs feature level 8: an older node that
-    /// begins to empty such a table leaves checkpoints of rows that are gone.
-    pub range_copies: bool,
+    /// Whether a table that is read from a snapshot can be resumed, and is read in ranges where the source can. Needs feature
+    /// level 8: an older node that begins to empty such a table leaves checkpoints of rows that are gone.
+    pub resumes_snapshots: bool,
+    /// The tables that are rebuilt after the import if DDL has changed them. A cascade group of these that meets such DDL ends as
+    /// [waiting](super::TableState::Waiting), without a failure, and the caller must have it copied.
+    pub rebuildable: BTreeSet<TableName>,
     /// Repetition of transient failures.
     pub retry: RetryPolicy,
 }
@@ -70,7 +73,8 @@ impl Default for ImportConfig {
             max_conflicts: 10_000,
             listed_conflicts: 100,
             direct_load: super::DirectLoadPolicy::Off,
-            range_copies: false,
+            resumes_snapshots: false,
+            rebuildable: BTreeSet::new(),
             retry: RetryPolicy {
                 backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(10)),
                 window: Duration::from_secs(3_600),

@@ -5,8 +5,7 @@
 use std::sync::Arc;
 
 use oms_core::{
-    ChunkRange, ChunkReceipt, ErrorCode, ExistingRows, Failure, Position, RangeReader, Row, RowBatch,
-    StorageEngineClass, TablePair, codes,
+    ChunkRange, ChunkReceipt, ErrorCode, ExistingRows, Failure, Position, RangeReader, Row, TablePair, codes,
 };
 use tracing::Instrument as _;
 
@@ -17,6 +16,7 @@ use super::{
     groups::SnapshotGroup,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     retries::RetryState,
+    snapshot_markers::stored_handle,
     snapshot_writers::SnapshotWriters,
 };
 
@@ -46,26 +46,6 @@ struct RangeCopy {
     position: Position,
 }
 
-/// The table's marker. With a handle the copy can be resumed, with a position it is complete, and with neither it is abandoned.
-fn marker(pair: &TablePair, handle: Option<&Row>, position: Option<&Position>) -> ChunkReceipt {
-    ChunkReceipt {
-        table: pair.source.name.clone(),
-        number: RANGES,
-        range: ChunkRange {
-            after: None,
-            through: handle.cloned(),
-        },
-        rows: 0,
-        bytes: 0,
-        snapshot: position.cloned(),
-    }
-}
-
-fn stored_handle(receipts: &[ChunkReceipt]) -> Option<&Row> {
-    let marker = receipts.iter().find(|receipt| receipt.number == RANGES)?;
-    marker.range.through.as_ref()
-}
-
 /// Gives up the snapshot, and the connections that are in it.
 fn abandon_snapshot(
     pair: &TablePair,
@@ -84,13 +64,9 @@ impl ImportPass {
             [table] => self.tables.get(*table),
             _ => None,
         };
-        self.config.range_copies
-            && !self.sink.announces()
-            && pair.is_some_and(|pair| {
-                pair.key.is_none()
-                    && pair.source.cascades.is_empty()
-                    && StorageEngineClass::of(&pair.destination.engine) != StorageEngineClass::TableLocks
-            })
+        pair.is_some_and(|pair| {
+            pair.key.is_none() && pair.source.cascades.is_empty() && self.has_exact_checkpoints(pair)
+        })
     }
 
     /// Copies an empty table from the snapshot that the worker's reader has begun.
@@ -112,7 +88,7 @@ impl ImportPass {
             Err(failure) if failure.is_transient() => return Err(failure.into()),
             Err(failure) => return Ok(abandon_snapshot(pair, &failure, connections)),
         };
-        self.write_marker((table, pair), &marker(pair, Some(&handle), None), connections)
+        self.write_marker((table, pair), (RANGES, Some(&handle), None), connections)
             .await?;
         let copy = RangeCopy {
             table,
@@ -131,7 +107,7 @@ impl ImportPass {
         connections: &mut WorkerConnections,
     ) -> Result<RangeOutcome, CopyFailure> {
         let position = receipts.iter().find_map(|receipt| receipt.snapshot.clone());
-        let Some((handle, position)) = stored_handle(receipts).cloned().zip(position) else {
+        let Some((handle, position)) = stored_handle(receipts, RANGES).cloned().zip(position) else {
             return Ok(RangeOutcome::NotBegun);
         };
         let ranges = connections.reader(self).await?.range_reader();
@@ -150,33 +126,6 @@ impl ImportPass {
         };
         self.copy_ranges(Arc::new(copy), receipts.to_vec(), connections)
             .await
-    }
-
-    /// Removes the handle before the table is emptied. Emptying deletes checkpoints last, so an interrupted one could be resumed.
-    pub(super) async fn abandon_ranges(
-        &self,
-        (table, pair): (usize, &TablePair),
-        receipts: &[ChunkReceipt],
-        connections: &mut WorkerConnections,
-    ) -> Result<(), CopyFailure> {
-        if stored_handle(receipts).is_none() {
-            return Ok(());
-        }
-        self.write_marker((table, pair), &marker(pair, None, None), connections)
-            .await
-    }
-
-    async fn write_marker(
-        &self,
-        table: (usize, &TablePair),
-        marker: &ChunkReceipt,
-        connections: &mut WorkerConnections,
-    ) -> Result<(), CopyFailure> {
-        let no_rows = RowBatch::default();
-        Box::pin(self.write_batch(table, &no_rows, marker, connections)).await?;
-        // It could time out before the next marker.
-        connections.drop_writer();
-        Ok(())
     }
 
     async fn copy_ranges(
@@ -200,8 +149,8 @@ impl ImportPass {
         }
         // Closing the connection ends the snapshot.
         connections.drop_reader();
-        let complete = marker(&copy.pair, None, Some(&copy.position));
-        self.write_marker((copy.table, &copy.pair), &complete, connections)
+        let complete = (RANGES, None, Some(&copy.position));
+        self.write_marker((copy.table, &copy.pair), complete, connections)
             .await?;
         self.work.set_snapshot(copy.table, copy.position.clone());
         Ok(RangeOutcome::Complete)

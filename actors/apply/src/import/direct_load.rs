@@ -44,31 +44,11 @@ struct LoadDecisions {
     /// The server or the project has no direct load.
     is_unavailable: bool,
     fallen_back: BTreeSet<usize>,
-    /// Lines for the project's log that were not taken yet: one for each table at most.
-    lines: Vec<String>,
 }
 
 impl DirectLoadLog {
     fn decisions(&self) -> MutexGuard<'_, LoadDecisions> {
         self.decisions.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn take_lines(&self) -> Vec<String> {
-        std::mem::take(&mut self.decisions().lines)
-    }
-
-    fn unavailable(&self, reason: &str) {
-        let mut decisions = self.decisions();
-        decisions.is_unavailable = true;
-        let line = format!("all tables are copied without direct load: {reason}");
-        decisions.lines.push(line);
-    }
-
-    fn fall_back(&self, table: usize, name: &TableName, reason: &str) {
-        let mut decisions = self.decisions();
-        decisions.fallen_back.insert(table);
-        let line = format!("{name} is copied without direct load: {reason}");
-        decisions.lines.push(line);
     }
 }
 
@@ -87,6 +67,12 @@ pub(super) struct DirectLoadPhase<'a> {
 }
 
 impl DirectLoadPhase<'_> {
+    fn fall_back(&self, table: usize, name: &TableName, reason: &str) {
+        self.log.decisions().fallen_back.insert(table);
+        self.progress
+            .log(format!("{name} is copied without direct load: {reason}"));
+    }
+
     /// Loads one table after the other; the server works on each with several threads.
     ///
     /// # Errors
@@ -110,9 +96,9 @@ impl DirectLoadPhase<'_> {
                 continue;
             }
             if cascading.contains(&table) || !pair.source.cascades.is_empty() {
-                self.log.fall_back(table, name, "foreign keys change its rows");
+                self.fall_back(table, name, "foreign keys change its rows");
             } else if sources.get(&pair.destination.name) != Some(&1) {
-                self.log.fall_back(table, name, "it is merged with other tables");
+                self.fall_back(table, name, "it is merged with other tables");
             } else {
                 self.attempt(&*loader, table, pair).await?;
             }
@@ -134,7 +120,9 @@ impl DirectLoadPhase<'_> {
         let loader = self.claim.direct_loader().filter(|_| obstacle.is_none());
         if loader.is_none() {
             let reason = obstacle.as_deref().unwrap_or("this copy cannot use it");
-            self.log.unavailable(reason);
+            self.log.decisions().is_unavailable = true;
+            self.progress
+                .log(format!("all tables are copied without direct load: {reason}"));
         }
         Ok(loader)
     }
@@ -155,7 +143,7 @@ impl DirectLoadPhase<'_> {
                 self.counters.add_transactions(1);
                 self.progress.enter(table, TableState::Finished);
                 let line = format!("{name} was copied by direct load");
-                self.log.decisions().lines.push(line);
+                self.progress.log(line);
                 Ok(())
             }
             Err(failure) if failure.is_fenced() => {
@@ -168,7 +156,7 @@ impl DirectLoadPhase<'_> {
             Err(failure) => {
                 self.progress.set(table, 0, 0);
                 self.progress.enter(table, TableState::Waiting);
-                self.log.fall_back(table, name, &failure.text());
+                self.fall_back(table, name, &failure.text());
                 loader.settle().await
             }
         }

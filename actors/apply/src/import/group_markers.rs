@@ -17,6 +17,8 @@ const COMPLETE: u64 = FIRST_MARKER + 3;
 const ABANDONED: u64 = FIRST_MARKER + 4;
 /// The one marker of a table without a key that is copied in ranges. Such a table is in no cascade group.
 pub(super) const RANGES: u64 = FIRST_MARKER + 5;
+/// The one marker of a table that one query reads, if it has several batches.
+pub(super) const SCAN: u64 = FIRST_MARKER + 6;
 
 /// A fact about one table of a group.
 ///
@@ -98,7 +100,7 @@ impl MarkedState {
                     state.is_restarted = receipt.range.through.is_some();
                 }
                 COMPLETE => state.complete = receipt.snapshot,
-                ABANDONED => state.needs_snapshot = true,
+                ABANDONED | SCAN => state.needs_snapshot = true,
                 _ if receipt.snapshot.is_some() => state.needs_snapshot = true,
                 _ => state.has_chunks = true,
             }

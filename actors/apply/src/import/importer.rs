@@ -111,11 +111,6 @@ impl Importer {
         self.back_pressure.reason()
     }
 
-    /// Takes the new lines about tables that were loaded directly, and about those that were not and why.
-    pub fn take_direct_load_lines(&self) -> Vec<String> {
-        self.direct_loads.take_lines()
-    }
-
     /// Whether the server is finishing a direct load, which shows no progress for long.
     pub fn is_finishing_load(&self) -> bool {
         self.direct_loads.finishing.now() > 0

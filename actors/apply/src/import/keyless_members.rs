@@ -2,52 +2,68 @@
 //!
 //! `node/docs/design/cascade-copy.md` has the argument.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{Position, SnapshotReader};
 
 use super::{
     TableState,
+    copy_snapshot::SnapshotOutcome,
+    merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
+    scan_checkpoints::InterruptedScan,
 };
 
 /// A failure, and the number of the table that it is about.
 pub(super) type MemberFailure = (usize, CopyFailure);
 
+/// A table's number, and its rows from an earlier snapshot if they are kept.
+pub(super) type KeylessMember = (usize, Option<InterruptedScan>);
+
 impl ImportPass {
-    /// Removes the rows of an earlier snapshot from these tables, even if they are complete.
-    pub(super) async fn empty_keyless(&self, tables: &[usize]) -> Result<(), MemberFailure> {
+    /// Removes the rows of an earlier snapshot that have `changed` or cannot be checked, even if their table is complete.
+    pub(super) async fn prepare_keyless(
+        &self,
+        tables: &[usize],
+        changed: &BTreeSet<usize>,
+    ) -> Result<Vec<KeylessMember>, MemberFailure> {
+        let (mut members, mut connections) = (Vec::new(), WorkerConnections::default());
         for &table in tables {
             let Some(pair) = self.tables.get(table) else {
                 continue;
             };
             self.progress.enter(table, TableState::Waiting);
-            let receipts = self.claim.receipts(&pair.source.name, 0, 1).await;
+            let receipts = merged_receipts::read(&*self.claim, &pair.source.name).await;
             let receipts = receipts.map_err(|failure| (table, CopyFailure::from(failure)))?;
-            let emptied = self.empty_table(table, pair, !receipts.is_empty()).await;
-            emptied.map_err(|failure| (table, failure))?;
+            let kept = self
+                .keep_or_empty((table, pair), &receipts, changed, &mut connections)
+                .await;
+            members.push((table, kept.map_err(|failure| (table, failure))?));
         }
-        Ok(())
+        Ok(members)
     }
 
-    /// Copies these empty tables from the snapshot that the reader is in. Each ends with a checkpoint that has its position.
+    /// Copies these tables from the snapshot that the reader is in. Each ends with a checkpoint that has its position.
     pub(super) async fn copy_keyless(
         self: &Arc<Self>,
-        tables: &[usize],
+        members: &[KeylessMember],
         reader: Box<dyn SnapshotReader>,
         snapshot: &Position,
-    ) -> Result<(), MemberFailure> {
+    ) -> Result<SnapshotOutcome, MemberFailure> {
         let mut connections = WorkerConnections::with_reader(self, reader);
-        for &table in tables {
-            let Some(pair) = self.tables.get(table) else {
+        for (table, scan) in members {
+            let Some(pair) = self.tables.get(*table) else {
                 continue;
             };
-            self.progress.enter(table, TableState::Running);
+            self.progress.enter(*table, TableState::Running);
             // A failure ends the copy, because a new connection would not be in the snapshot.
-            let copied = Box::pin(self.copy_rows(table, pair, snapshot, &mut connections)).await;
-            copied.map_err(|failure| (table, failure))?;
+            let copying = self.copy_rows((*table, pair), (scan.as_ref(), snapshot), &mut connections);
+            let outcome = Box::pin(copying).await.map_err(|failure| (*table, failure))?;
+            if outcome != SnapshotOutcome::Complete {
+                return Ok(outcome);
+            }
         }
         // Closing the connection ends the snapshot.
-        Ok(())
+        Ok(SnapshotOutcome::Complete)
     }
 }

@@ -7,6 +7,9 @@ use std::sync::{
 
 use oms_core::{ErrorCode, ErrorFields, Failure, TableName, TablePair};
 
+/// Lines for the project's log that may wait to be taken.
+const MAX_LOG_LINES: usize = 10_000;
+
 /// The import state of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableState {
@@ -40,6 +43,7 @@ pub struct TableProgress {
 pub struct ImportProgress {
     tables: Vec<TableGauges>,
     retrying: Mutex<Option<(ErrorCode, String, ErrorFields)>>,
+    log_lines: Mutex<Vec<String>>,
     /// Calls that wait for the source.
     pub reading: InFlightCalls,
     /// Calls that wait for the destination.
@@ -91,6 +95,7 @@ impl ImportProgress {
         Self {
             tables: tables.iter().map(gauges).collect(),
             retrying: Mutex::default(),
+            log_lines: Mutex::default(),
             reading: InFlightCalls::default(),
             writing: InFlightCalls::default(),
         }
@@ -121,6 +126,18 @@ impl ImportProgress {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
+    }
+
+    /// Takes the new lines for the project's log. They say how tables are copied, and why.
+    pub fn take_log_lines(&self) -> Vec<String> {
+        std::mem::take(&mut self.log_lines.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn log(&self, line: String) {
+        let mut lines = self.log_lines.lock().unwrap_or_else(PoisonError::into_inner);
+        if lines.len() < MAX_LOG_LINES {
+            lines.push(line);
+        }
     }
 
     pub(super) fn retry(&self, failure: Option<&Failure>) {

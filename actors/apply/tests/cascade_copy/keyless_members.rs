@@ -10,6 +10,15 @@ const GROUP: [usize; 5] = [1, 2, 3, 6, 7];
 
 /// An import in which the tables without a key have the lowest numbers, so that one snapshot begins with them.
 fn importer(sink: &MemorySink, log: &Arc<LogWithoutActions>, epoch: u64) -> Importer {
+    importer_with(sink, log, epoch, ImportConfig::default())
+}
+
+fn importer_with(
+    sink: &MemorySink,
+    log: &Arc<LogWithoutActions>,
+    epoch: u64,
+    config: ImportConfig,
+) -> Importer {
     let mut tables = schemas_of(TABLES.len());
     tables.reverse();
     let config = ImportConfig {
@@ -19,7 +28,7 @@ fn importer(sink: &MemorySink, log: &Arc<LogWithoutActions>, epoch: u64) -> Impo
         },
         chunk_rows: 2,
         batch_bytes: 1,
-        ..ImportConfig::default()
+        ..config
     };
     let shared: Arc<dyn ImportLog> = log.clone();
     let (source, sink) = (Arc::new(log.source.clone()), Arc::new(sink.clone()));
@@ -195,4 +204,85 @@ async fn a_copy_that_began_in_one_snapshot_or_meets_ddl_stays_exact() {
         assert_eq!(own.len(), restarts, "{warnings:?}");
         assert!(own.iter().all(|text| text.contains("copied again by chunks")));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshots_of_a_group_resume_and_end_at_one_position() {
+    let config = ImportConfig {
+        resumes_snapshots: true,
+        chunk_bytes: 40,
+        ..ImportConfig::default()
+    };
+    let (mut resumed, mut restarts) = (0, 0);
+    for seed in 0..60 {
+        let (has_log, writes) = (seed % 2 == 0, seed % 3 * 3);
+        let mut world = fixture(seed);
+        let importer = |epoch: u64| {
+            let importer = importer_with(&world.sink, &world.log, epoch, config.clone());
+            if has_log {
+                importer
+            } else {
+                importer.with_log(None)
+            }
+        };
+        let mut lines = Vec::new();
+        for epoch in 1..4 {
+            let killed = importer(epoch);
+            let life = Duration::from_millis(world.application.random.below(60));
+            let killing = async {
+                keyless_begun(&killed).await;
+                sleep(life).await;
+            };
+            tokio::select! {
+                biased;
+                () = killing => {}
+                _ = finish(&killed) => {}
+            }
+            lines.extend(killed.progress().take_log_lines());
+            for _ in 0..writes {
+                world.application.write(false);
+            }
+        }
+        let last = importer(4);
+        let report = finish(&last).await;
+        lines.extend(last.progress().take_log_lines());
+        assert_one_position(&world, &report, seed);
+        let count = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
+        assert!(
+            writes > 0 || count("from its start") == 0,
+            "seed {seed}: {lines:?}"
+        );
+        resumed += count("resumes");
+        restarts += count("from its start");
+    }
+    assert!(resumed > restarts + 30 && restarts > 5, "{resumed} {restarts}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_rebuilt_after_ddl_is_not_copied_again_before() {
+    let mut world = fixture(0);
+    world
+        .application
+        .source
+        .ddl("d", "ALTER TABLE middle ADD UNIQUE (c)");
+    world.application.write(false);
+    let config = ImportConfig {
+        rebuildable: world
+            .application
+            .schemas
+            .iter()
+            .map(|table| table.name.clone())
+            .collect(),
+        ..ImportConfig::default()
+    };
+    let importer = importer_with(&world.sink, &world.log, 1, config);
+    let report = finish(&importer).await;
+    let mut states = importer.progress().read();
+    states.reverse();
+    for table in GROUP {
+        assert_eq!(states[table].state, TableState::Waiting);
+        assert_eq!(report.tables[table].snapshot, None);
+    }
+    let rows: u64 = report.tables.iter().map(|table| table.rows).sum();
+    assert_eq!(importer.counters().read().rows, rows);
 }

@@ -10,7 +10,7 @@ async fn after_other_ddl_the_groups_are_copied_again_by_chunks_where_that_is_exa
         ("once", 2, 0),
         ("recurring", 2, 2),
         ("standby", 0, 2),
-        ("redefined", 0, 2),
+        ("redefined", 2, 0),
     ] {
         let mut world = CopyFixture::new(0);
         Arc::get_mut(&mut world.log).unwrap().may_lag = case == "standby";
@@ -22,6 +22,15 @@ async fn after_other_ddl_the_groups_are_copied_again_by_chunks_where_that_is_exa
         }
         application.source.ddl("d", "ALTER TABLE root DROP PARTITION p");
         application.write(false);
+        if case == "redefined" {
+            // The import asks for another run, which has the source's definitions.
+            let (report, _) = import(&world.sink, &world.log, &[]).await;
+            let failure = report.tables[0].failure.as_ref().unwrap();
+            assert!(failure.code() == oms_core::codes::import::COPIED_AGAIN && failure.is_transient());
+            application
+                .source
+                .declare(TableSchema::clone(&application.schemas[0]));
+        }
         let writing = async {
             for _ in 0..300 {
                 sleep(Duration::from_millis(10)).await;

@@ -38,7 +38,7 @@ pub(super) async fn item(
         skippable: true,
         code: Some(code),
         message: format!(
-            "copied in one snapshot, and from the start after an interruption: {}",
+            "copied in one snapshot, and read from the start after an interruption: {}",
             listed(&found)
         ),
         action: code.action().to_owned(),

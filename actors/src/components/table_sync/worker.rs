@@ -388,7 +388,7 @@ impl TableWorker {
         let config = ImportConfig {
             tuning: settings.tuning.now(),
             optional_snapshots: settings.cascades.accepted,
-            range_copies: true,
+            resumes_snapshots: true,
             ..settings.import.clone()
         };
         let log = ImportLogSettings {
@@ -414,6 +414,9 @@ impl TableWorker {
                 () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
             }
             importer.tune(settings.tuning.now());
+            for line in importer.progress().take_log_lines() {
+                self.context.log.info(line);
+            }
             self.progress.lock().rows = importer.progress().read().iter().map(|table| table.rows).sum();
         }
     }

@@ -174,7 +174,7 @@ fn keys(tables: &[TableSchema], info: &ServerInfo, plan: &PrecheckPlan, ledger: 
             "DB_UK_INDEX",
             side,
             format!("tables without a key: {}", listed(&keyless)),
-            "They are read in one consistent snapshot, by one connection, and start over after an interruption. A key \
+            "They are read in one consistent snapshot, by one connection, and from the start after an interruption. A key \
              makes them faster.",
         );
     }

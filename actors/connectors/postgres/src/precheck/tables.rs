@@ -90,7 +90,7 @@ pub(super) async fn check(
     items.push(match keyless.is_empty() {
 true => PrecheckItem::passed("DB_UK_INDEX", SIDE, "every table has a key"),
 false => warning("DB_UK_INDEX", format!("tables without a usable key: {}", listed(&keyless)),
-"They are read in one consistent snapshot, by one connection, and start over after an interruption. A key makes them faster."),
+"They are read in one consistent snapshot, and from the start after an interruption. A key makes them faster."),
 });
     Ok(tables)
 }

@@ -55,6 +55,29 @@ impl ImportFixture {
         }
     }
 
+    /// Only the table without a key, with 60 rows.
+    fn keyless(seed: u64) -> Self {
+        let mut world = Self::new(seed);
+        world.tables.retain(|table| table.name.table == "keyless");
+        world.source = MemorySource::new(world.tables.iter().cloned());
+        world.fill(60);
+        world
+    }
+
+    /// Fails a step of the destination for a quarter of the seeds, and of the source for another quarter.
+    fn set_fault(&self, seed: u64, at_step: u64) {
+        let fault = |code| Fault {
+            at_step,
+            after_effect: false,
+            code,
+        };
+        match seed % 4 {
+            0 => self.sink.set_faults(vec![fault(codes::dst::TRANSIENT)]),
+            1 => self.source.set_faults(vec![fault(codes::src::TRANSIENT)]),
+            _ => {}
+        }
+    }
+
     fn importer(&self, epoch: u64, config: ImportConfig) -> Importer {
         let (source, sink) = (Arc::new(self.source.clone()), Arc::new(self.sink.clone()));
         Importer::new(
@@ -102,10 +125,7 @@ impl ImportFixture {
 fn idle_workers_write_a_table_without_a_key_exactly_once() {
     for at_step in 0..60 {
         runtime().block_on(async {
-            let mut world = ImportFixture::new(at_step);
-            world.tables.retain(|table| table.name.table == "keyless");
-            world.source = MemorySource::new(world.tables.iter().cloned());
-            world.fill(60);
+            let world = ImportFixture::keyless(at_step);
             let fault = Fault {
                 at_step,
                 after_effect: false,
@@ -129,21 +149,9 @@ fn ranges_of_a_table_without_a_key_are_copied_exactly_once() {
     let mut resumed = 0;
     for seed in 0..120 {
         runtime().block_on(async {
-            let mut world = ImportFixture::new(seed);
-            world.tables.retain(|table| table.name.table == "keyless");
-            world.source = MemorySource::new(world.tables.iter().cloned());
+            let world = ImportFixture::keyless(seed);
             world.source.renew_shared_snapshots();
-            world.fill(60);
-            let fault = |code| Fault {
-                at_step: seed / 2,
-                after_effect: false,
-                code,
-            };
-            match seed % 4 {
-                0 => world.sink.set_faults(vec![fault(codes::dst::TRANSIENT)]),
-                1 => world.source.set_faults(vec![fault(codes::src::TRANSIENT)]),
-                _ => {}
-            }
+            world.set_fault(seed, seed / 2);
             let config = ImportConfig {
                 resumes_snapshots: true,
                 ..small()
@@ -180,20 +188,8 @@ fn one_query_resumes_in_a_new_snapshot_unless_a_copied_row_has_changed() {
     let (mut resumed, mut gaps, mut restarts) = (0, 0, 0);
     for seed in 0..240 {
         runtime().block_on(async {
-            let mut world = ImportFixture::new(seed);
-            world.tables.retain(|table| table.name.table == "keyless");
-            world.source = MemorySource::new(world.tables.iter().cloned());
-            world.fill(60);
-            let fault = |code| Fault {
-                at_step: seed / 4,
-                after_effect: false,
-                code,
-            };
-            match seed % 4 {
-                0 => world.sink.set_faults(vec![fault(codes::dst::TRANSIENT)]),
-                1 => world.source.set_faults(vec![fault(codes::src::TRANSIENT)]),
-                _ => {}
-            }
+            let world = ImportFixture::keyless(seed);
+            world.set_fault(seed, seed / 4);
             let config = ImportConfig {
                 resumes_snapshots: true,
                 chunk_bytes: 100,

@@ -284,7 +284,7 @@ async fn foreign_and_malformed_requests_are_refused() {
         .unwrap();
     let good = pb::PeerRequest {
         version: 1,
-        cluster_id: "test-cluster".to_owned(),
+        cluster_id: testbed::cluster_id(),
         from: 2,
         to: 1,
         payload: Vec::new().into(),
@@ -355,7 +355,7 @@ async fn an_operation_is_not_handed_on_for_ever() {
         let request = pb::ForwardRequest { hops, operation };
         pb::PeerRequest {
             version: 1,
-            cluster_id: "test-cluster".to_owned(),
+            cluster_id: testbed::cluster_id(),
             from: 9,
             to: follower.raft.node_id(),
             payload: prost::Message::encode_to_vec(&request).into(),

@@ -33,7 +33,7 @@ async fn one_survivor_of_three_gives_everything_that_was_acknowledged() {
         let disk: Arc<dyn KvEngine> = Arc::new(engine.after_power_loss(0).unwrap());
         let found = salvage(&disk, Journal::default()).unwrap();
         assert_eq!(*found.machine.view(), expected, "node {id}");
-        assert_eq!((found.node_id, found.cluster_id.as_str()), (id, "test-cluster"));
+        assert_eq!((found.node_id, &found.cluster_id), (id, &testbed::cluster_id()));
         assert!(found.last_index >= found.committed_index);
     }
 }

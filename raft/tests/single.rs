@@ -118,7 +118,7 @@ async fn a_power_cut_loses_no_acknowledged_command() {
 async fn a_folder_of_another_node_or_cluster_is_refused() {
     let disk = MemoryEngine::new();
     single(Arc::new(disk.clone()), |_| ()).await.unwrap().stop().await;
-    for (id, cluster) in [(2, "test-cluster"), (1, "other")] {
+    for (id, cluster) in [(2, testbed::cluster_id().as_str()), (1, "other")] {
         let refused = Node::start(id, 0, Arc::new(disk.clone()), |config| {
             config.cluster_id = cluster.to_owned()
         })

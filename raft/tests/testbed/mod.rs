@@ -61,13 +61,18 @@ impl StateMachine for Journal {
     }
 }
 
+/// Each test has its own, because a node of another test may get the port of a stopped one and would answer in its place.
+pub(crate) fn cluster_id() -> String {
+    std::env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| "test-cluster".to_owned())
+}
+
 pub(crate) fn config(id: u64, port: u16) -> RaftConfig {
     let node = NodeInfo {
         address: format!("127.0.0.1:{port}"),
         region: "here".to_owned(),
         zone: format!("z{id}"),
     };
-    let mut config = RaftConfig::new("test-cluster", id, node);
+    let mut config = RaftConfig::new(cluster_id(), id, node);
     config.timings.heartbeat = Duration::from_millis(100);
     config.timings.election_base = Duration::from_millis(400);
     config.timings.election_step = Duration::from_millis(100);

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod capture;
+mod concurrent_ddl;
 mod login;
 mod net_changes;
 mod page_ranges;

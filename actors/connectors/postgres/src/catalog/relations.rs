@@ -106,6 +106,10 @@ async fn query(
     );
     let mut found = Vec::new();
     for row in &session.rows(&query, &[value]).await? {
+        // Its privileges are NULL if it was dropped during the query.
+        if session.get::<Option<bool>>(row, 11)?.is_none() {
+            continue;
+        }
         let letter = |at| session.get::<i8>(row, at).map(i8::cast_unsigned);
         let flag = |at| {
             session

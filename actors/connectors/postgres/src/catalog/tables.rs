@@ -1,6 +1,6 @@
 //! Reads tables with their columns and keys from the catalogue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{
     Column, ColumnDeclaration, Failure, GeneratedKind, Key, KeyPart, PostgresColumn, TableName, TableSchema,
@@ -14,7 +14,7 @@ use super::{
     relations_by_name,
     types::{ResolvedType, TypeCatalog},
 };
-use crate::connection::Session;
+use crate::connection::{Session, concurrent_ddl};
 
 /// A column.
 #[derive(Clone, Debug)]
@@ -199,6 +199,9 @@ pub(crate) async fn load(session: &Session, names: &[TableName]) -> Result<Vec<T
 }
 
 /// Completes relations, in their order.
+///
+/// # Errors
+/// A transient one if a relation is dropped meanwhile. It would seem to have lost its columns or its keys.
 pub(crate) async fn load_relations(
     session: &Session,
     relations: Vec<Relation>,
@@ -217,7 +220,20 @@ pub(crate) async fn load_relations(
             relation,
         });
     }
-    Ok(tables)
+    let mut left: BTreeSet<u32> = oids.iter().copied().collect();
+    for row in &session
+        .rows("SELECT oid FROM pg_class WHERE oid = ANY ($1::oid[])", &[&oids])
+        .await?
+    {
+        left.remove(&session.get(row, 0)?);
+    }
+    match tables.iter().find(|table| left.contains(&table.relation.oid)) {
+        Some(dropped) => Err(concurrent_ddl(
+            session.side,
+            &format!("{} is gone", dropped.name()),
+        )),
+        None => Ok(tables),
+    }
 }
 
 /// The value of the column `a` in rows that are older than it. Of a partitioned table, only its partitions have it.
@@ -246,12 +262,7 @@ folds = session.since(120_000, "EXISTS (SELECT 1 FROM pg_collation c WHERE c.oid
     let mut found: BTreeMap<u32, Vec<Attribute>> = BTreeMap::new();
     for row in &rows {
         let (type_oid, modifier) = (session.get(row, 3)?, session.get(row, 4)?);
-        let dropped = || {
-            Failure::new(
-                codes::src::TRANSIENT,
-                "a type was dropped while the catalogue was read",
-            )
-        };
+        let dropped = || concurrent_ddl(session.side, "a type is gone");
         let ty = types.resolve(type_oid, modifier).ok_or_else(dropped)?;
         found.entry(session.get(row, 0)?).or_default().push(Attribute {
             number: session.get(row, 1)?,

@@ -20,15 +20,38 @@ pub(super) fn unreachable(side: Side, detail: impl Into<String>) -> Failure {
     Failure::new(code_for_side(side, src::UNREACHABLE, dst::UNREACHABLE), detail)
 }
 
+/// The internal errors of functions such as `pg_get_indexdef`, which see a later catalogue than their query. They are never translated.
+const CONCURRENT_DDL: [&str; 6] = [
+    "could not open relation with OID",
+    "cache lookup failed",
+    "could not find tuple for",
+    "invalid attnum",
+    "tuple concurrently",
+    "bogus varattno",
+];
+
+/// DDL has committed while the catalogue was read, so reading it again succeeds.
+pub(crate) fn concurrent_ddl(side: Side, symptom: &str) -> Failure {
+    let detail = format!("an object was dropped or altered while the catalogue was read: {symptom}");
+    Failure::new(code_for_side(side, src::TRANSIENT, dst::TRANSIENT), detail)
+}
+
 /// The failure of an error of the driver.
 pub(crate) fn failure(error: tokio_postgres::Error, side: Side) -> Failure {
     if let Some(refusal) = error.as_db_error() {
-        return refused(refusal.code().code(), refusal.message(), side)
-            .about_column(refusal.column().unwrap_or_default());
+        let (state, message) = (refusal.code().code(), refusal.message());
+        if state == "XX000" && CONCURRENT_DDL.iter().any(|start| message.starts_with(start)) {
+            return concurrent_ddl(side, message).with_server_error(state, message);
+        }
+        return refused(state, message, side).about_column(refusal.column().unwrap_or_default());
     }
     let cause = std::error::Error::source(&error);
     if error.is_closed() || cause.is_some_and(|cause| cause.is::<std::io::Error>()) {
         return unreachable(side, "the connection broke").with_source(error);
+    }
+    // Other such functions return NULL for an object that is gone.
+    if cause.is_some_and(|cause| cause.is::<tokio_postgres::types::WasNull>()) {
+        return concurrent_ddl(side, "a definition is NULL").with_source(error);
     }
     Failure::new(
         code_for_side(side, src::STATEMENT_FAILED, dst::STATEMENT_FAILED),

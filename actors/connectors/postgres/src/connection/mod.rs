@@ -10,7 +10,7 @@ use std::sync::Arc;
 use oms_core::Secret;
 pub(crate) use oms_mysql::connection::{Side, TlsMode};
 
-pub(crate) use failure::failure;
+pub(crate) use failure::{concurrent_ddl, failure};
 pub(crate) use replication::{ReplicationConnection, WalMessage};
 pub(crate) use session::Session;
 

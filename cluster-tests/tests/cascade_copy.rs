@@ -1,4 +1,4 @@
-//! Tests that a copy of tables with cascading foreign keys, or without a key, resumes after a pause, a kill and DDL.
+//! Tests that a copy of tables with cascading foreign keys, and of logs beside them, resumes after a pause, a kill and DDL.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -7,7 +7,10 @@ use oms_testbed::{Client, Scenario, ServerKind};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tokio::sync::watch;
 
-use crate::wording::{GROUP_HANDED_OVER, GROUP_RESTARTS, SCAN_RESTARTS, SCAN_RESUMES};
+use crate::{
+    snapshot_resume::{begun, lift_limit, resumed},
+    wording::{GROUP_HANDED_OVER, GROUP_RESTARTS},
+};
 
 const TABLES: [&str; 6] = ["customer", "orders", "item", "reply", "journal", "trace"];
 
@@ -127,9 +130,7 @@ async fn no_chunk_is_copied_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_growing_log_resumes_and_an_altered_group_needs_no_snapshot() {
-    const RESUMABLE: &str = "SELECT source_table FROM omsnode_meta.receipt_v1 \
-         WHERE source_table IN ('history', 'purged') AND row_total = 0";
+async fn logs_resume_and_an_altered_group_needs_no_snapshot() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
@@ -158,11 +159,7 @@ async fn a_growing_log_resumes_and_an_altered_group_needs_no_snapshot() {
         ..scenario.spec(&["shop"])
     };
     scenario.launch(spec).await.unwrap();
-    let mut there = scenario.destination.client().await.unwrap();
-    let mut poll = tokio::time::interval(Duration::from_millis(50));
-    while there.query_strings(RESUMABLE).await.unwrap_or_default().len() < 2 {
-        poll.tick().await;
-    }
+    begun(&scenario.destination, &["history", "purged"]).await;
 
     scenario.node.kill().unwrap();
     let mut here = scenario.source.client().await.unwrap();
@@ -174,8 +171,7 @@ async fn a_growing_log_resumes_and_an_altered_group_needs_no_snapshot() {
     here.run_all(&changes).await.unwrap();
     scenario.node.restart().await.unwrap();
     let (project, node) = (&scenario.project, &scenario.node);
-    let unlimited = ["project", "set", &project.name, "full.max_rows_per_second=0"];
-    tokio::task::block_in_place(|| node.client(&unlimited)).unwrap();
+    lift_limit(node, project);
     let monitoring = project.wait_step(node, StepKind::IncrTransfer, &[StepState::Monitoring]);
     monitoring.await.unwrap();
     stop.send(true).unwrap();
@@ -189,11 +185,8 @@ async fn a_growing_log_resumes_and_an_altered_group_needs_no_snapshot() {
         log.lines()
             .any(|line| line.contains(table) && line.contains(phrase))
     };
-    assert!(
-        has("`history`", SCAN_RESUMES) && !has("`history`", SCAN_RESTARTS),
-        "{log}"
-    );
-    assert!(has("`purged`", SCAN_RESTARTS), "{log}");
+    let ((added, none), (rest, purged)) = (resumed(node, "history"), resumed(node, "purged"));
+    assert!(added < 3_100 && rest < 2_600 && (none, purged) == (0, 1), "{log}");
     assert!(
         has("`orders`", GROUP_HANDED_OVER) && !log.contains("OMS-IMPORT-0006"),
         "{log}"

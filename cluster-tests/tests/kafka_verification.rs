@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use oms_proto::v1::{ListDifferencesRequest, ProjectRequest, ProjectSpec, VerifiedTable};
+use oms_proto::v1::{
+    ListComponentsRequest, ListDifferencesRequest, ProjectRequest, ProjectSpec, VerifiedTable,
+};
 use oms_testbed::{Postgres, ProjectClient};
 use rdkafka::{
     ClientConfig, Offset, TopicPartitionList,
@@ -12,7 +14,9 @@ use rdkafka::{
 
 use crate::{
     kafka_bed::{KafkaFixture, committed},
+    snapshot_resume::{lift_limit, resumed},
     stop_advice::sql,
+    table_states::until,
 };
 
 const FOLLOW: &str = "incremental: {ddl: follow, on_table_error: park}";
@@ -276,4 +280,61 @@ async fn a_topic_without_all_rows_says_so_and_a_repair_sends_them() {
         assert_verified(&bed, project, &[("film", [0; 3], "OMS-VERIFY-0012")]).await;
         assert_repaired(&bed, project).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_table_without_a_key_is_not_sent_again() {
+    let mut bed = KafkaFixture::shared(&[
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.visits (n INT, note TEXT)",
+        "INSERT INTO shop.visits SELECT seq DIV 2, REPEAT('x', 4000) FROM shop.seq_0_to_1999",
+    ])
+    .await;
+    let mut projects = Vec::new();
+    for (name, kafka) in [
+        ("tr-canal", "format: canal, topic: tr-canal"),
+        (
+            "tr-debezium",
+            "format: debezium, dialect: debezium_3, debezium: {topic_prefix: trd}",
+        ),
+    ] {
+        let more = format!(
+            "source: src, databases: [{{name: shop}}], full: {{max_rows_per_second: 60}}, kafka: {{{kafka}, partitions: 2}}"
+        );
+        projects.push(launch(&bed, name, &more).await);
+    }
+    let mut client = bed.node.components().await.unwrap();
+    until("the first rows", async || {
+        let listed = client
+            .list_components(ListComponentsRequest::default())
+            .await
+            .unwrap();
+        let mut components = listed.into_inner().components;
+        components.retain(|c| c.kind == "full-import" && c.progress.as_ref().is_some_and(|p| p.rows > 0));
+        components.len() == projects.len()
+    })
+    .await;
+    bed.node.kill().unwrap();
+    let changes = [
+        "DELETE FROM shop.visits LIMIT 3",
+        "INSERT INTO shop.visits VALUES (5, 'new')",
+    ];
+    sql(&bed.source, &changes).await;
+    bed.node.restart().await.unwrap();
+    for (project, topic) in projects.iter().zip(["tr-canal", "trd.shop.visits"]) {
+        lift_limit(&bed.node, project);
+        bed.following(project).await;
+        assert_verified(&bed, project, &[]).await;
+        // Each row once, and three deletes.
+        let messages: Vec<_> = committed(&bed.bootstrap(), topic)
+            .into_values()
+            .flatten()
+            .collect();
+        assert_eq!(messages.len(), 2_004, "{topic}");
+        let last = messages
+            .iter()
+            .filter(|m| m["payload"]["source"]["snapshot"] == "last");
+        assert_eq!(last.count(), usize::from(topic != "tr-canal"));
+    }
+    assert_eq!(resumed(&bed.node, "visits").1, 3);
 }

@@ -109,6 +109,7 @@ mod schema_history;
 mod schema_kinds;
 mod selection;
 mod servers;
+mod snapshot_resume;
 mod source_replicas;
 mod source_rewound;
 mod source_sessions;

@@ -28,9 +28,9 @@ phrases! {
         GROUP_HANDED_OVER = "left to incremental synchronization",
         GROUP_RESTARTS = "copied again by chunks",
     }
-    "actors/apply/src/import/copy_snapshot.rs" {
-        SCAN_RESTARTS = "is copied from its start",
-        SCAN_RESUMES = "resumes in a new snapshot",
+    "actors/apply/src/import/resume_snapshot.rs" {
+        SNAPSHOT_RESTARTS = "is copied from its start",
+        SNAPSHOT_RESUMED = "stale ones deleted",
     }
     "actors/connector/src/registry.rs" {
         NOT_A_PORT = "not a port",

@@ -25,7 +25,7 @@ pub use import::{
     ImportTuning, ImportWorkers, Importer, InFlightCalls, RetryPolicy, TableProgress, TableReport,
     TableState, TokenBucket,
 };
-pub use import::{ColumnPlace, NewColumn};
+pub use import::{ColumnPlace, NewColumn, SnapshotResume};
 pub use import::{ImportLog, ImportShard, ImportShardSettings, ImportShards, ShardEvent, snapshot_reason};
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,

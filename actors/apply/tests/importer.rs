@@ -87,6 +87,7 @@ impl ImportFixture {
             pairs(&self.tables),
             config,
         )
+        .with_resume(Some(snapshot_resume(&self.sink)))
     }
 
     async fn import(&self, config: ImportConfig) -> ImportReport {
@@ -158,7 +159,7 @@ fn ranges_of_a_table_without_a_key_are_copied_exactly_once() {
             };
             let (mut copied, cancel) = (0, CancellationToken::new());
             let expires = seed % 4 == 2;
-            // Owners are killed while they copy, and while they empty the table after the snapshot has expired.
+            // Owners are killed while they copy, and while they compare the table after the snapshot has expired.
             for (epoch, life) in [(1, 1 + seed / 3), (2, 1 + seed % 17), (3, 60_000)] {
                 let importer = world.importer(epoch, config.clone());
                 let run = Box::pin(importer.run(&cancel));
@@ -171,41 +172,52 @@ fn ranges_of_a_table_without_a_key_are_copied_exactly_once() {
                     break;
                 }
                 assert!(epoch < 3, "seed {seed}: the import does not end");
-                resumed += u64::from(copied > 0 && !expires);
+                resumed += u64::from(copied > 0);
                 if expires {
                     world.source.renew_shared_snapshots();
                 }
             }
             assert!(world.is_equal(), "seed {seed}");
-            assert!(expires || copied <= 60, "seed {seed}: {copied} rows were copied");
+            assert!(copied <= 60, "seed {seed}: {copied} rows were copied");
         });
     }
     assert!(resumed > 0);
 }
 
 #[test]
-fn one_query_resumes_in_a_new_snapshot_unless_a_copied_row_has_changed() {
-    let (mut resumed, mut gaps, mut restarts) = (0, 0, 0);
+fn a_new_snapshot_writes_only_missing_rows_and_deletes_stale_ones() {
+    let (mut resumed, mut with_deletes) = (0, 0);
     for seed in 0..240 {
         runtime().block_on(async {
             let world = ImportFixture::keyless(seed);
+            // The first owner reads ranges of a snapshot that does not outlive it.
+            let by_ranges = seed % 5 == 0;
             world.set_fault(seed, seed / 4);
             let config = ImportConfig {
                 resumes_snapshots: true,
                 chunk_bytes: 100,
                 ..small()
             };
-            let (mut copied, cancel, deletes) = (0, CancellationToken::new(), seed % 3 == 0);
-            let table = &world.tables[0];
-            for (epoch, life) in [(1, 1 + seed / 5), (2, 1 + seed % 17), (3, 60_000)] {
+            let (mut copied, mut inserted, cancel) = (0, 60, CancellationToken::new());
+            let (table, mut history) = (&world.tables[0], Vec::new());
+            for (epoch, life) in [
+                (1, 1 + seed / 5),
+                (2, 1 + seed % 17),
+                (3, 1 + seed % 41),
+                (4, 60_000),
+            ] {
+                history.push((world.source.end(), source_contents(&world.tables, &world.source)));
+                if by_ranges {
+                    world.source.renew_shared_snapshots();
+                }
                 let importer = world.importer(epoch, config.clone());
                 let run = Box::pin(importer.run(&cancel));
                 let end = tokio::time::timeout(Duration::from_millis(life), run).await;
                 copied += importer.counters().read().rows;
                 for line in importer.progress().take_log_lines() {
+                    assert!(!line.contains("from its start"), "seed {seed}: {line}");
                     resumed += u64::from(line.contains("resumes"));
-                    restarts += u64::from(line.contains("from its start"));
-                    assert!(deletes || line.contains("resumes"), "seed {seed}: {line}");
+                    with_deletes += u64::from(line.contains("is complete") && !line.contains(" 0 stale"));
                 }
                 let claim = world
                     .sink
@@ -223,40 +235,62 @@ fn one_query_resumes_in_a_new_snapshot_unless_a_copied_row_has_changed() {
                 {
                     break;
                 }
-                assert!(end.is_err() && epoch < 3, "seed {seed}: {end:?}");
-                let mut chunks = receipts.windows(2).filter(|pair| pair[1].rows > 0);
-                gaps += u64::from(chunks.any(|pair| pair[0].range.through != pair[1].range.after));
-                // The new rows equal the first ones.
+                assert!(end.is_err() && epoch < 4, "seed {seed}: {end:?}");
+                // The new rows equal the first ones, and one of these is deleted again.
                 world.fill(5);
-                if deletes {
-                    let a = (5 + seed % 20 + epoch * 20 - 20) as i64;
-                    let change = RowChange {
-                        table: 0,
-                        before: Some(row(table, a, a as u8, 0)),
-                        after: None,
-                        cascades: false,
-                    };
-                    assert_eq!(world.source.commit(vec![change]).len(), 1);
-                }
+                let (a, b) = (epoch as i64, (5 + seed % 15 + epoch * 15 - 15) as i64);
+                let change = |a: i64, after: Option<oms_core::Row>| RowChange {
+                    table: 0,
+                    before: Some(row(table, a, a as u8, 0)),
+                    after,
+                    cascades: false,
+                };
+                let changes = vec![change(a, None), change(b, Some(row(table, b + 100, b as u8, 0)))];
+                assert_eq!(world.source.commit(changes).len(), 2);
+                inserted += 6;
             }
-            assert!(world.is_equal(), "seed {seed}");
-            let ImportEnd::Finished(report) = world.importer(4, config).run(&cancel).await.unwrap() else {
+            let ImportEnd::Finished(report) = world.importer(5, config).run(&cancel).await.unwrap() else {
                 unreachable!()
             };
-            let rows = world.source.table(&table.name).unwrap().len() as u64;
-            assert_eq!(report.tables[0].rows, rows, "seed {seed}");
-            assert_eq!(report.tables[0].snapshot, Some(world.source.end()));
-            // Only a first batch that has no marker yet may be written again, once for each interruption.
+            // A copy that had all its ranges keeps their position.
+            let position = report.tables[0].snapshot.as_ref().unwrap();
+            let (_, contents) = history.iter().find(|(at, _)| at == position).unwrap();
             assert!(
-                deletes || copied <= rows + 3 * 2,
-                "seed {seed}: {copied} of {rows}"
+                sink_contents(&world.tables, &world.sink) == *contents,
+                "seed {seed}"
+            );
+            assert!(by_ranges || *position == world.source.end(), "seed {seed}");
+            assert_eq!(report.tables[0].rows, contents[0].len() as u64, "seed {seed}");
+            assert!(
+                copied <= inserted,
+                "seed {seed}: {copied} rows were written, of {inserted}"
             );
         });
     }
-    assert!(
-        resumed > 100 && gaps > 5 && restarts > 10,
-        "{resumed} {gaps} {restarts}"
-    );
+    assert!(resumed > 100 && with_deletes > 50, "{resumed} {with_deletes}");
+}
+
+#[test]
+fn a_table_is_emptied_if_its_copied_rows_cannot_be_compared() {
+    runtime().block_on(async {
+        let world = ImportFixture::keyless(0);
+        let config = ImportConfig {
+            resumes_snapshots: true,
+            ..small()
+        };
+        let (first, cancel) = (world.importer(1, config.clone()), CancellationToken::new());
+        let killed = tokio::time::timeout(Duration::from_millis(20), Box::pin(first.run(&cancel))).await;
+        assert!(killed.is_err() && first.counters().read().rows > 0);
+        let without_disk = oms_apply::SnapshotResume {
+            spill_dir: "/dev/null/spill".into(),
+            ..snapshot_resume(&world.sink)
+        };
+        let second = world.importer(2, config).with_resume(Some(without_disk));
+        Box::pin(second.run(&cancel)).await.unwrap();
+        let lines = second.progress().take_log_lines();
+        assert!(lines[0].contains("from its start: a temporary file"), "{lines:?}");
+        assert!(world.is_equal());
+    });
 }
 
 #[derive(Clone, Debug)]

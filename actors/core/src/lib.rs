@@ -19,6 +19,7 @@ mod chunk_ends;
 mod condition;
 mod conflict_rule;
 mod coordinates;
+mod copied_rows;
 mod corrector;
 mod declaration;
 mod delegation;
@@ -80,6 +81,7 @@ pub use conflict_rule::{
     RowMatch, TableResolution,
 };
 pub use coordinates::EventCoordinates;
+pub use copied_rows::{CopiedRow, CopiedRows, CopyReader};
 pub use corrector::{PairedRow, ReplacementOutcome, RowCorrector, RowReplacement};
 pub use declaration::{ColumnDeclaration, ColumnDefault};
 pub use delegation::{WriterDelegation, WriterSlot};

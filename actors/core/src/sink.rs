@@ -358,6 +358,19 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
     /// are the component's own. A completely imported table still looks complete after such an interruption, so the
     /// caller needs another way to know that it is not.
     async fn clear_table(&self, table: u32) -> Result<(), Failure>;
+
+    /// Deletes one row of a table for each [`CopiedRow::handle`](crate::CopiedRow::handle), under the fence. A database's handle is
+    /// the row in the destination's columns. Foreign keys do not act, and a lookup index may be added. After an error some rows
+    /// may be deleted.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004` when the claim is no longer the latest; one that is not transient if a row is missing.
+    async fn delete_rows(&self, _table: u32, _handles: &[Row]) -> Result<(), Failure> {
+        Err(Failure::new(
+            codes::apply::INTERNAL,
+            "this destination deletes no single rows",
+        ))
+    }
 }
 
 /// How a change is applied when the destination row is not in the expected state.
@@ -392,6 +405,20 @@ pub struct RowOp {
     /// whose columns equal those that `before` carries is deleted, or gets the values that `after` carries and no others, and the keys that refer to
     /// these rows act in turn. It is no error if there is none. Under [`ConflictRules`] it is left out with the change that it follows.
     pub cascades: bool,
+}
+
+impl RowOp {
+    /// The deletion of exactly one row.
+    pub fn strict_delete(table: u32, row: Row) -> Self {
+        Self {
+            table,
+            mode: ApplyMode::Strict,
+            before: Some(row),
+            after: None,
+            origin: None,
+            cascades: false,
+        }
+    }
 }
 
 /// The source transaction that a change belongs to.

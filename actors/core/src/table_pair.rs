@@ -137,6 +137,18 @@ impl TablePair {
         })
     }
 
+    /// Pairs the destination table with itself, without its foreign keys, so that a row that was read there finds itself.
+    ///
+    /// # Errors
+    /// As [`TablePair::by_name`].
+    pub fn destination_with_itself(&self) -> Result<Self, Failure> {
+        let table = Arc::new(TableSchema {
+            cascades: Vec::new(),
+            ..TableSchema::clone(&self.destination)
+        });
+        Self::by_name(table.clone(), table)
+    }
+
     /// Source column indexes of the key.
     pub fn source_key(&self) -> Option<Vec<usize>> {
         self.key.as_ref().map(|key| {

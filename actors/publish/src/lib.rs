@@ -35,4 +35,4 @@ pub use publication::{
     NewTableTopics, OversizePolicy, Publication, PublishedTable, TopicPlanner, TopicResolver,
 };
 pub use topic_sink::{Clock, TopicSink};
-pub use verify::{TopicComparer, topic_key};
+pub use verify::{TopicComparer, TopicCopyReader, topic_key};

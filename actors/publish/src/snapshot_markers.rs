@@ -23,7 +23,7 @@ struct TableProgress {
     /// The chunks that are committed, or about to be.
     chunks: BTreeMap<u64, ChunkReceipt>,
     /// The unsent last row of the latest chunk of a table that is read in one snapshot. Only an empty chunk shows the end of such
-    /// a table, and without that chunk it is read again from its start, so the row cannot be lost.
+    /// a table, and without that chunk it is read again, so the row cannot be lost.
     carried: Option<Row>,
 }
 

@@ -1,13 +1,20 @@
 //! A claim on a [`crate::TopicSink`]: the fenced right to write a component's messages.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, DdlAnnouncement, Failure,
-    LaneId, LaneState, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, SinkOptions, TableName,
-    TopicPlan, codes,
+    LaneId, LaneState, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, Row, SinkOptions, TableName,
+    TablePair, TopicPlan, codes,
 };
 
 use crate::{
@@ -22,6 +29,7 @@ use crate::{
     topic_applier::TopicApplier,
     topic_chunk_writer::{ImportState, TopicChunkWriter},
     topic_sink::{Clock, TopicSink},
+    verify::DeleteSender,
 };
 
 /// The name prefix of the notes that record whose partition counts were adopted.
@@ -41,6 +49,9 @@ pub(crate) struct TopicClaim {
     queue: Arc<dyn MessageSink>,
     publication: Arc<Publication>,
     state_store: Arc<StateStore>,
+    /// A name that no other claim has, and the number of its calls of `delete_rows`.
+    run: String,
+    deletions: AtomicU64,
 }
 
 impl std::fmt::Debug for TopicClaim {
@@ -72,13 +83,13 @@ impl TopicClaim {
         if let Some(envelope) = &mut context.envelope {
             Box::pin(envelope.open(sink)).await?;
         }
+        let run = format!("{run}.{}", claim.number());
         if let OversizePolicy::PutAside { most, topic } = &sink.publication.oversized {
             let partitions = sink.queue.partitions(topic).await?.ok_or_else(|| {
                 let what = format!("topic `{topic}`, into which large contents are put");
                 Failure::new(codes::message::TOPIC_MISSING, what)
             })?;
-            let run = format!("{run}.{}", claim.number());
-            context.put_aside_by(ClaimCheck::new(topic, partitions, *most, run));
+            context.put_aside_by(ClaimCheck::new(topic, partitions, *most, run.clone()));
         }
         let receipts = ReceiptStore::from_notes(claim.notes())?;
         // Tables that are sent again beside the stream are no snapshot that could begin or end.
@@ -102,6 +113,30 @@ impl TopicClaim {
             queue: sink.queue.clone(),
             publication: sink.publication.clone(),
             state_store,
+            run,
+            deletions: AtomicU64::new(0),
+        })
+    }
+
+    fn pair(&self, table: u32) -> Result<&TablePair, Failure> {
+        let missing = || {
+            Failure::new(
+                codes::apply::INTERNAL,
+                format!("there is no table number {table}"),
+            )
+        };
+        self.options.tables.get(table as usize).ok_or_else(missing)
+    }
+
+    /// Takes a lane of the import. The caller returns it unless a transaction's end is unknown.
+    fn take_lane(&self) -> Result<LaneId, Failure> {
+        let free = self.import.free.lock().pop();
+        // Lanes on which something failed are settled by the next claim.
+        free.ok_or_else(|| {
+            Failure::new(
+                codes::apply::COMMIT_UNKNOWN,
+                "every lane has a transaction whose end is not known",
+            )
         })
     }
 
@@ -285,14 +320,7 @@ impl Claim for TopicClaim {
     }
 
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {
-        let free = self.import.free.lock().pop();
-        // Lanes on which something failed are settled by the next claim.
-        let lane = free.ok_or_else(|| {
-            Failure::new(
-                codes::apply::COMMIT_UNKNOWN,
-                "every lane has a transaction whose end is not known",
-            )
-        })?;
+        let lane = self.take_lane()?;
         Ok(Box::new(TopicChunkWriter {
             import: self.import.clone(),
             lane,
@@ -373,12 +401,7 @@ impl Claim for TopicClaim {
 
     /// Messages stay where they are; the receipts go, so that the table is read again.
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {
-        let pair = self.options.tables.get(table as usize).ok_or_else(|| {
-            Failure::new(
-                codes::apply::INTERNAL,
-                format!("there is no table number {table}"),
-            )
-        })?;
+        let pair = self.pair(table)?;
         if let Some(markers) = &self.import.markers {
             markers.lock().clear(table);
         }
@@ -392,14 +415,28 @@ impl Claim for TopicClaim {
         if gone.is_empty() {
             return Ok(());
         }
-        let free = self.import.free.lock().pop();
-        let lane = free.ok_or_else(|| Failure::new(codes::apply::COMMIT_UNKNOWN, "no lane is free"))?;
+        let lane = self.take_lane()?;
         let mut producer = self.claim.producer(lane)?;
         producer.begin().await?;
         producer.commit_notes(&gone).await?;
         drop(producer);
         self.import.free.lock().push(lane);
         self.import.receipts.lock().clear(name);
+        Ok(())
+    }
+
+    async fn delete_rows(&self, table: u32, handles: &[Row]) -> Result<(), Failure> {
+        let deletes = DeleteSender {
+            queue: &self.queue,
+            publication: &self.publication,
+            clock: &self.clock,
+            run: format!("{}.d{}", self.run, self.deletions.fetch_add(1, Ordering::Relaxed)),
+        };
+        let (pair, lane) = (self.pair(table)?, self.take_lane()?);
+        let mut producer = self.claim.producer(lane)?;
+        deletes.send_for_handles(&mut *producer, pair, handles).await?;
+        drop(producer);
+        self.import.free.lock().push(lane);
         Ok(())
     }
 }

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_apply::{
-    CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, TableState,
+    CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
+    SnapshotResume, TableState,
 };
 use oms_core::{
     Claim, ClaimToken, Failure, Position, Sink, SinkOptions, Source, TableName, TableNameMapping,
@@ -57,6 +58,7 @@ pub struct FullImport {
     baseline: Option<(BaselineReader, Vec<TableName>)>,
     handover: Option<ImportHandover>,
     shards: Option<ShardAccess>,
+    resume: Option<SnapshotResume>,
 }
 
 impl FullImport {
@@ -73,6 +75,7 @@ impl FullImport {
             baseline: None,
             handover: None,
             shards: None,
+            resume: None,
         }
     }
 
@@ -116,6 +119,15 @@ impl FullImport {
     #[must_use]
     pub(crate) fn with_shards(self, shards: Option<ShardAccess>) -> Self {
         Self { shards, ..self }
+    }
+
+    /// Keeps the copied rows of a table whose snapshot was lost.
+    #[must_use]
+    pub(crate) fn with_resume(self, resume: SnapshotResume) -> Self {
+        Self {
+            resume: Some(resume),
+            ..self
+        }
     }
 
     async fn claim(&self, token: ClaimToken) -> Result<Arc<dyn Claim>, Failure> {
@@ -251,7 +263,7 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
         p.work = held_back
             .is_none()
             .then_some(p.rows.wrapping_add(p.objects).wrapping_add(p.commits));
-        p.work = p.work.filter(|_| !importer.is_finishing_load());
+        p.work = p.work.filter(|_| !importer.is_in_long_call());
         p.retrying = importer
             .progress()
             .retrying()
@@ -356,6 +368,7 @@ impl Behavior for FullImport {
             self.config(),
         )
         .with_shards(shards)
+        .with_resume(self.resume.clone())
         .with_log(log);
         let end = tokio::select! {
             end = importer.run(&context.cancel) => end,

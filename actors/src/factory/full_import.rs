@@ -186,6 +186,7 @@ impl AssignedComponent<'_> {
         let sink = self.sink()?;
         let import = FullImport::new(source.clone(), sink.clone(), settings)
             .with_baseline(baseline)
+            .with_resume(self.snapshot_resume()?)
             .with_shards(self.import_shard_access()?)
             .cascading(cascade_scope(spec, &project.selection))
             .with_change_log(self.import_log(position(Some(&store.store_start))?)?)

@@ -2,15 +2,20 @@
 
 use std::sync::Arc;
 
+use oms_apply::SnapshotResume;
 use oms_connector::SinkSettings;
-use oms_core::{ComponentId, ComponentKind, Failure, ProjectId, Sink};
-use oms_plan::{envelope_options, facts, mappings, message_options, position, publication, steps_include};
+use oms_core::{ComponentId, ComponentKind, CopyReader, Failure, ProjectId, Sink};
+use oms_plan::{
+    envelope_options, facts, mappings, message_options, position, publication, server_charsets,
+    steps_include, transforms,
+};
 use oms_proto::{
     Feature,
     meta::ProjectRecord,
     v1::{DdlSynchronization, ObjectChangeState, StepKind},
 };
-use oms_publish::{CompactionProbe, TopicSink};
+use oms_publish::{CompactionProbe, TopicCopyReader, TopicSink};
+use oms_verify::DatabaseCopyReader;
 
 use super::{AssignedComponent, compaction::BrokerCompaction};
 use crate::components::copy_component;
@@ -32,6 +37,27 @@ impl AssignedComponent<'_> {
             return Ok(self.destination.as_destination()?.sink(settings));
         };
         Ok(Arc::new(topics))
+    }
+
+    /// The reader of the rows that an interrupted copy has left at the destination.
+    pub(super) fn snapshot_resume(&self) -> Result<SnapshotResume, Failure> {
+        let spill_dir = self.factory.logs_dir.clone();
+        let reader: Arc<dyn CopyReader> = match self.topic_sink()? {
+            Some(topics) => {
+                let mut filtered = transforms(&self.spec, &self.project.selection);
+                filtered.retain(|_, transform| !transform.changes.delete);
+                Arc::new(TopicCopyReader {
+                    sink: Arc::new(topics),
+                    without_deletes: filtered.into_keys().collect(),
+                    spill_dir: spill_dir.clone(),
+                })
+            }
+            None => Arc::new(DatabaseCopyReader {
+                sink: self.sink()?,
+                charsets: server_charsets(),
+            }),
+        };
+        Ok(SnapshotResume { reader, spill_dir })
     }
 
     /// The sinks of the main stream and of the copies of single tables beside it.

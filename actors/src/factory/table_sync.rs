@@ -69,6 +69,7 @@ impl AssignedComponent<'_> {
             topics: topics.map(|sink| (sink, self.factory.logs_dir.clone())),
             rebuilder,
             import: full::config(spec),
+            resume: self.snapshot_resume()?,
             tuning: self.import_tuning(),
             apply: match spec.publishes() {
                 true => sync.config.clone().for_messages(None),

@@ -11,11 +11,13 @@
 //! * [`Inspector`] reads recorded differences again, with values and correction statements.
 //! * [`ChangeTracker`] verifies the rows that change after a verification, so that few are left when writes stop;
 //! * [`Reconciler`] gives the changes that repair a table;
+//! * [`DatabaseCopyReader`] gives an interrupted import the checksums of the rows that it has copied;
 //! * [`DatabaseSites`] reads and corrects the sites of active-active replication for anti-entropy.
 //!
 //! The crate knows databases only through the traits of [`oms_core`].
 
 mod compare;
+mod copied_rows;
 mod error;
 mod inspect;
 
@@ -33,6 +35,7 @@ mod track;
 mod verifier;
 
 pub use compare::{Charsets, Utf8Charsets};
+pub use copied_rows::DatabaseCopyReader;
 pub use error::VerifyError;
 pub use inspect::{ColumnValues, InspectedDifference, Inspector, KeyValue};
 

@@ -14,6 +14,7 @@ mod rewound;
 mod schema;
 mod shards;
 mod slot;
+mod snapshot_resume;
 mod switchover_schemas;
 
 use std::time::{Duration, Instant};

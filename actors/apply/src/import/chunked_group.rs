@@ -341,15 +341,15 @@ impl ChunkedGroup {
         let keyless = self.plan.keyless.clone();
         // The retries of the pass would never end, because each refresh counts as progress.
         let mut retries = RetryState::new(&pass.config.retry);
-        let mut changed = BTreeSet::new();
+        let mut not_resumable = BTreeSet::new();
         loop {
-            // Emptying can take long, so no snapshot is open yet.
-            let (table, failure) = match Box::pin(pass.prepare_keyless(&keyless, &changed)).await {
+            // Reading copied rows back can take long, so no snapshot is open yet.
+            let (table, failure) = match Box::pin(pass.prepare_keyless(&keyless, &not_resumable)).await {
                 Ok(members) => {
                     let (reader, snapshot) = Box::pin(self.refresh(pass)).await?;
-                    match Box::pin(pass.copy_keyless(&members, reader, &snapshot)).await {
-                        Ok(SnapshotOutcome::Changed(table)) => {
-                            changed.insert(table);
+                    match Box::pin(pass.copy_keyless(members, reader, &snapshot)).await {
+                        Ok(SnapshotOutcome::NotResumable(table)) => {
+                            not_resumable.insert(table);
                             continue;
                         }
                         Ok(_) => {
@@ -367,7 +367,7 @@ impl ChunkedGroup {
                 ended => Err(ended),
             };
             match waited {
-                Ok(()) => changed.clear(),
+                Ok(()) => not_resumable.clear(),
                 Err(CopyFailure::Table(failure)) => return Err(RefreshError::Keyless(table, failure)),
                 Err(CopyFailure::Pass(failure)) => return Err(RefreshError::Failed(failure)),
             }

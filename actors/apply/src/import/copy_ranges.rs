@@ -5,7 +5,8 @@
 use std::sync::Arc;
 
 use oms_core::{
-    ChunkRange, ChunkReceipt, ErrorCode, ExistingRows, Failure, Position, RangeReader, Row, TablePair, codes,
+    ChunkRange, ChunkReceipt, ErrorCode, ExistingRows, Failure, Position, RangeReader, Row,
+    StorageEngineClass, TablePair, codes,
 };
 use tracing::Instrument as _;
 
@@ -16,7 +17,7 @@ use super::{
     groups::SnapshotGroup,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     retries::RetryState,
-    snapshot_markers::stored_handle,
+    snapshot_markers::{TableTotals, stored_handle},
     snapshot_writers::SnapshotWriters,
 };
 
@@ -34,7 +35,7 @@ pub(super) enum RangeOutcome {
     Complete,
     /// Nothing was written, and the reader is as before.
     NotBegun,
-    /// The table must be emptied. No write is under way.
+    /// The table needs a new snapshot. No write is under way.
     SnapshotLost,
 }
 
@@ -52,7 +53,7 @@ fn abandon_snapshot(
     failure: &Failure,
     connections: &mut WorkerConnections,
 ) -> RangeOutcome {
-    tracing::warn!(code = %failure.code(), table = %pair.source.name, "a table without a key is copied from its start: {failure}");
+    tracing::warn!(code = %failure.code(), table = %pair.source.name, "a table without a key needs a new snapshot: {failure}");
     connections.drop_all();
     RangeOutcome::SnapshotLost
 }
@@ -65,7 +66,11 @@ impl ImportPass {
             _ => None,
         };
         pair.is_some_and(|pair| {
-            pair.key.is_none() && pair.source.cascades.is_empty() && self.has_exact_checkpoints(pair)
+            pair.key.is_none()
+                && pair.source.cascades.is_empty()
+                && self.config.resumes_snapshots
+                && !self.sink.announces()
+                && StorageEngineClass::of(&pair.destination.engine) != StorageEngineClass::TableLocks
         })
     }
 
@@ -114,8 +119,7 @@ impl ImportPass {
         if !ranges.is_some_and(|ranges| ranges.has_durable_handles()) {
             return Ok(RangeOutcome::NotBegun);
         }
-        let rows = receipts.iter().map(|receipt| receipt.rows).sum();
-        let bytes = receipts.iter().map(|receipt| receipt.bytes).sum();
+        let TableTotals { rows, bytes } = TableTotals::written(receipts);
         self.work.restore(table, rows, bytes, None);
         self.progress.set(table, rows, bytes);
         let copy = RangeCopy {

@@ -2,9 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{
-    ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, RowBatch, TablePair, Value,
-};
+use oms_core::{ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, RowBatch, TablePair};
 
 use tokio::time::Instant;
 use tracing::Instrument as _;
@@ -12,13 +10,12 @@ use tracing::Instrument as _;
 use super::{
     TableState,
     copy_ranges::RangeOutcome,
-    group_markers::SCAN,
     groups::SnapshotGroup,
     merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
+    resume_snapshot::ResumedTable,
     retries::RetryState,
-    row_lookup::build_row,
-    scan_checkpoints::{InterruptedScan, ScanPrefix},
+    snapshot_markers::TableTotals,
     snapshot_writers::SnapshotWriters,
 };
 
@@ -28,20 +25,64 @@ pub(super) enum SnapshotOutcome {
     Complete,
     /// A new copy in ranges has lost its snapshot. Another could, too, so the table must be read by one query.
     RangesLost,
-    /// Copied rows of this table have changed at the source, so it must be emptied. The snapshot is lost.
-    Changed(usize),
+    /// The copied rows of this table cannot be kept, so it must be emptied. The snapshot is lost.
+    NotResumable(usize),
 }
 
-/// The place in a table's query from which rows are written.
-#[derive(Default)]
-struct ScanStart {
-    prefix: ScanPrefix,
-    /// Rows after the prefix that are already read.
-    batch: RowBatch,
-    /// The number of the next checkpoint.
-    number: u64,
-    /// The table has its marker.
-    is_marked: bool,
+/// The batches that one query gives of a table, each with its own checkpoint.
+pub(super) struct BatchSequence<'t> {
+    table: (usize, &'t TablePair),
+    snapshot: &'t Position,
+    next_number: u64,
+    written: TableTotals,
+    writers: SnapshotWriters,
+}
+
+impl<'t> BatchSequence<'t> {
+    pub(super) fn new(table: (usize, &'t TablePair), snapshot: &'t Position, first_number: u64) -> Self {
+        Self {
+            table,
+            snapshot,
+            next_number: first_number,
+            written: TableTotals::default(),
+            writers: SnapshotWriters::default(),
+        }
+    }
+
+    /// The rows of all batches so far.
+    pub(super) fn rows(&self) -> u64 {
+        self.written.rows
+    }
+
+    /// Commits a batch, or gives it to an idle writer. An empty one ends the table, so [`Self::finish`] must precede it.
+    pub(super) async fn write(
+        &mut self,
+        pass: &Arc<ImportPass>,
+        batch: RowBatch,
+        connections: &mut WorkerConnections,
+    ) -> Result<(), CopyFailure> {
+        let (_, pair) = self.table;
+        let receipt = receipt(pair, self.next_number, &batch, self.snapshot);
+        self.next_number += 1;
+        self.written.rows += receipt.rows;
+        self.written.bytes += receipt.bytes;
+        // Messages keep their order, and only one large row is in memory at a time.
+        let is_parallel = pair.key.is_none()
+            && !pass.sink.announces()
+            && self.written.bytes > pass.config.chunk_bytes
+            && !batch.rows.is_empty()
+            && batch.bytes <= 2 * pass.config.batch_bytes as u64;
+        if is_parallel && self.writers.has_room(pass)? {
+            self.writers.start(pass, self.table, batch, receipt);
+            return Ok(());
+        }
+        pass.write_batch(self.table, &batch, &receipt, connections).await
+    }
+
+    /// Waits for every write. Call it after a failure, too.
+    pub(super) async fn finish(&mut self) -> Result<(), CopyFailure> {
+        self.writers.finish().await
+    }
 }
 
 impl ImportPass {
@@ -56,13 +97,12 @@ impl ImportPass {
         self.work.exhaust(first);
         let mut retries = RetryState::new(&self.config.retry);
         let mut by_ranges = self.may_copy_ranges(group);
-        // A busy table is checked only once, or it could keep the others from ever being read.
-        let mut changed = BTreeSet::new();
+        let mut not_resumable = BTreeSet::new();
         loop {
-            match Box::pin(self.copy_once(group, (by_ranges, &changed), connections)).await {
+            match Box::pin(self.copy_once(group, (by_ranges, &not_resumable), connections)).await {
                 Ok(SnapshotOutcome::RangesLost) => by_ranges = false,
-                Ok(SnapshotOutcome::Changed(table)) => {
-                    changed.insert(table);
+                Ok(SnapshotOutcome::NotResumable(table)) => {
+                    not_resumable.insert(table);
                 }
                 Ok(SnapshotOutcome::Complete) => {
                     for table in group.tables.iter().filter(|table| **table != first) {
@@ -72,7 +112,7 @@ impl ImportPass {
                 }
                 Err(CopyFailure::Table(failure)) => {
                     connections.drop_all();
-                    changed.clear();
+                    not_resumable.clear();
                     self.wait_for_retry(&mut retries, failure).await?;
                 }
                 Err(pass) => return Err(pass),
@@ -83,7 +123,7 @@ impl ImportPass {
     async fn copy_once(
         self: &Arc<Self>,
         group: &SnapshotGroup,
-        (by_ranges, changed): (bool, &BTreeSet<usize>),
+        (by_ranges, not_resumable): (bool, &BTreeSet<usize>),
         connections: &mut WorkerConnections,
     ) -> Result<SnapshotOutcome, CopyFailure> {
         let mut members = Vec::new();
@@ -105,8 +145,7 @@ impl ImportPass {
             && members.iter().all(|m| end(&m.2).as_ref() == Some(&snapshot))
         {
             for (table, _, receipts) in &members {
-                let rows = receipts.iter().map(|r| r.rows).sum();
-                let bytes = receipts.iter().map(|r| r.bytes).sum();
+                let TableTotals { rows, bytes } = TableTotals::of_complete(receipts);
                 self.work.restore(*table, rows, bytes, Some(snapshot.clone()));
                 self.progress.set(*table, rows, bytes);
             }
@@ -119,24 +158,24 @@ impl ImportPass {
         {
             return Ok(SnapshotOutcome::Complete);
         }
-        let mut scans = Vec::new();
-        for (table, pair, receipts) in &members {
-            let preparing = self.keep_or_empty((*table, *pair), receipts, changed, connections);
-            scans.push(Box::pin(preparing).await?);
+        let mut resumed = Vec::new();
+        for (table, pair, _) in &members {
+            let preparing = self.keep_or_empty((*table, *pair), not_resumable, connections);
+            resumed.push(Box::pin(preparing).await?);
         }
         let reader = connections.reader(self).await?;
         let snapshot = reader.begin_consistent(&group.watched).await?;
-        if let Some((table, pair, _)) = ranged.filter(|_| scans.iter().all(Option::is_none)) {
+        if let Some((table, pair, _)) = ranged.filter(|_| resumed.iter().all(Option::is_none)) {
             match Box::pin(self.begin_ranges((*table, *pair), &snapshot, connections)).await? {
                 RangeOutcome::Complete => return Ok(SnapshotOutcome::Complete),
                 RangeOutcome::SnapshotLost => return Ok(SnapshotOutcome::RangesLost),
                 RangeOutcome::NotBegun => {}
             }
         }
-        for (at, ((table, pair, _), scan)) in members.iter().zip(&scans).enumerate() {
+        for (at, ((table, pair, _), resumed)) in members.iter().zip(resumed).enumerate() {
             self.progress.enter(*table, TableState::Running);
             match self
-                .copy_rows((*table, *pair), (scan.as_ref(), &snapshot), connections)
+                .copy_rows((*table, *pair), (resumed, &snapshot), connections)
                 .await
             {
                 Err(CopyFailure::Table(failure)) if at > 0 => {
@@ -158,21 +197,21 @@ impl ImportPass {
         Ok(SnapshotOutcome::Complete)
     }
 
-    /// Keeps the table's rows from an earlier snapshot if they can be checked, and have not `changed`. Otherwise removes them.
+    /// Keeps the table's rows from an earlier snapshot if it can be resumed. Otherwise removes them.
     pub(super) async fn keep_or_empty(
         &self,
         (table, pair): (usize, &TablePair),
-        receipts: &[ChunkReceipt],
-        changed: &BTreeSet<usize>,
+        not_resumable: &BTreeSet<usize>,
         connections: &mut WorkerConnections,
-    ) -> Result<Option<InterruptedScan>, CopyFailure> {
-        let may_keep = self.has_exact_checkpoints(pair) && !changed.contains(&table);
-        if let Some(scan) = InterruptedScan::from_receipts(receipts).filter(|_| may_keep) {
-            self.work.restore(table, scan.rows, scan.bytes, None);
-            self.progress.set(table, scan.rows, scan.bytes);
-            return Ok(Some(scan));
+    ) -> Result<Option<ResumedTable>, CopyFailure> {
+        let receipts = merged_receipts::read(&*self.claim, &pair.source.name).await?;
+        self.remove_handle((table, pair), &receipts, connections).await?;
+        if !not_resumable.contains(&table)
+            && let Some(resumed) =
+                Box::pin(self.load_copied_rows((table, pair), &receipts, connections)).await?
+        {
+            return Ok(Some(resumed));
         }
-        self.remove_handle((table, pair), receipts, connections).await?;
         self.empty_table(table, pair, !receipts.is_empty()).await?;
         Ok(None)
     }
@@ -197,110 +236,40 @@ impl ImportPass {
         Ok(())
     }
 
-    /// Copies the rows of a table from the snapshot that the reader is in, except those that `scan` has copied.
+    /// Copies a table from the snapshot that the reader is in. Unless it is `resumed`, it must be empty.
     pub(super) async fn copy_rows(
         self: &Arc<Self>,
         (table, pair): (usize, &TablePair),
-        (scan, snapshot): (Option<&InterruptedScan>, &Position),
+        (resumed, snapshot): (Option<ResumedTable>, &Position),
         connections: &mut WorkerConnections,
     ) -> Result<SnapshotOutcome, CopyFailure> {
-        let name = &pair.source.name;
-        let reader = connections.reader(self).await?;
-        reader.read_all(pair.source.clone()).await?;
-        let mut start = ScanStart::default();
-        if let Some(scan) = scan {
-            let rows = scan.rows;
-            self.progress.log(format!(
-                "{name} resumes in a new snapshot: its {rows} copied rows are read again and compared"
-            ));
-            // It may have been complete at the earlier position.
-            self.mark_scan((table, pair), None, connections).await?;
-            let skipping = self.skip_copied_rows((table, pair), (scan, snapshot), connections);
-            let Some((prefix, batch)) = Box::pin(skipping).await? else {
-                self.progress.log(format!(
-                    "{name} is copied from its start, because copied rows have changed at the source"
-                ));
-                connections.drop_reader();
-                return Ok(SnapshotOutcome::Changed(table));
-            };
-            start = ScanStart {
-                prefix,
-                batch,
-                number: scan.next_number,
-                is_marked: true,
-            };
+        if let Some(resumed) = resumed {
+            return Box::pin(self.resume_rows((table, pair), (resumed, snapshot), connections)).await;
         }
-        let mut writers = SnapshotWriters::default();
-        let copying = self.copy_batches((table, pair), (start, snapshot), connections, &mut writers);
-        let copied = Box::pin(copying).await;
-        match writers.finish().await {
-            Err(pass @ CopyFailure::Pass(_)) => Err(pass),
-            finished => copied.and(finished).map(|()| SnapshotOutcome::Complete),
-        }
-    }
-
-    async fn copy_batches(
-        self: &Arc<Self>,
-        (table, pair): (usize, &TablePair),
-        (mut next, snapshot): (ScanStart, &Position),
-        connections: &mut WorkerConnections,
-        writers: &mut SnapshotWriters,
-    ) -> Result<(), CopyFailure> {
-        let (is_resumable, mut bytes) = (self.has_exact_checkpoints(pair), 0);
-        loop {
-            let batch = match Some(std::mem::take(&mut next.batch)).filter(|rest| !rest.rows.is_empty()) {
-                Some(rest) => rest,
-                None => self.next_batch(connections).await?,
-            };
-            let mut receipt = receipt(pair, next.number, &batch, snapshot);
-            self.throttle.pass(receipt.rows, receipt.bytes).await;
-            if batch.rows.is_empty() {
-                // The last checkpoint stands for all before it.
-                writers.finish().await?;
-                return match next.is_marked {
-                    true => self.mark_scan((table, pair), Some(snapshot), connections).await,
-                    false => {
-                        self.write_batch((table, pair), &batch, &receipt, connections)
-                            .await
-                    }
-                };
-            }
-            if is_resumable {
-                // Most tables have one batch, and are not worth another transaction.
-                if !next.is_marked && next.number > 0 {
-                    self.mark_scan((table, pair), None, connections).await?;
-                    next.is_marked = true;
+        connections
+            .reader(self)
+            .await?
+            .read_all(pair.source.clone())
+            .await?;
+        let mut batches = BatchSequence::new((table, pair), snapshot, 0);
+        let copying = async {
+            loop {
+                let batch = self.next_batch(connections).await?;
+                if batch.rows.is_empty() {
+                    return Ok(());
                 }
-                receipt.range.after = next.prefix.bound()?;
-                next.prefix.extend(&batch.rows);
-                receipt.range.through = next.prefix.bound()?;
+                self.throttle.pass(batch.rows.len() as u64, batch.bytes).await;
+                batches.write(self, batch, connections).await?;
             }
-            (next.number, bytes) = (next.number + 1, bytes + receipt.bytes);
-            // Messages keep their order, and only one large row is in memory at a time.
-            let is_parallel = pair.key.is_none()
-                && !self.sink.announces()
-                && bytes > self.config.chunk_bytes
-                && batch.bytes <= 2 * self.config.batch_bytes as u64;
-            if is_parallel && writers.has_room(self)? {
-                writers.start(self, (table, pair), batch, receipt);
-            } else {
-                self.write_batch((table, pair), &batch, &receipt, connections)
-                    .await?;
-            }
+        };
+        let copied: Result<(), CopyFailure> = Box::pin(copying).await;
+        match batches.finish().await {
+            Err(pass @ CopyFailure::Pass(_)) => return Err(pass),
+            finished => copied.and(finished)?,
         }
-    }
-
-    /// Marks the table's checkpoints as resumable, and as complete at a position if there is one.
-    async fn mark_scan(
-        &self,
-        table: (usize, &TablePair),
-        complete: Option<&Position>,
-        connections: &mut WorkerConnections,
-    ) -> Result<(), CopyFailure> {
-        // The bounds have all that a later query needs, so any handle will do.
-        let handle = build_row([Value::UInt(1)].into_iter())?;
-        self.write_marker(table, (SCAN, Some(&handle), complete), connections)
-            .await
+        // The last checkpoint stands for all before it.
+        batches.write(self, RowBatch::default(), connections).await?;
+        Ok(SnapshotOutcome::Complete)
     }
 
     /// The next rows of the reader's query; none at its end.
@@ -363,7 +332,7 @@ impl ImportPass {
     }
 }
 
-fn number_of(table: usize) -> u32 {
+pub(super) fn number_of(table: usize) -> u32 {
     u32::try_from(table).unwrap_or(u32::MAX)
 }
 

@@ -12,8 +12,8 @@ use oms_core::{
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, ImportWorkers, InFlightCalls, TableState,
-    pass::LARGE_ROW_BUDGET_KIB, throttle::Throttle,
+    ImportConfig, ImportProgress, ImportTuning, ImportWorkers, TableState, pass::LARGE_ROW_BUDGET_KIB,
+    throttle::Throttle,
 };
 
 /// Threads of the server for a load where the number of workers is not fixed.
@@ -35,8 +35,6 @@ pub enum DirectLoadPolicy {
 #[derive(Debug, Default)]
 pub(super) struct DirectLoadLog {
     decisions: Mutex<LoadDecisions>,
-    /// Loads whose rows the server sorts and stores.
-    pub(super) finishing: InFlightCalls,
 }
 
 #[derive(Debug, Default)]
@@ -229,7 +227,7 @@ impl DirectLoadPhase<'_> {
         }
         drop(reader);
         receipts.insert(0, whole.clone());
-        let swap = self.log.finishing.during(staging.swap(&receipts));
+        let swap = self.progress.long_calls.during(staging.swap(&receipts));
         self.progress.writing.during(swap).await?;
         Ok(whole)
     }

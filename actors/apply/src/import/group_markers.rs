@@ -15,10 +15,10 @@ const SCANNED: u64 = FIRST_MARKER + 1;
 const STARTED: u64 = FIRST_MARKER + 2;
 const COMPLETE: u64 = FIRST_MARKER + 3;
 const ABANDONED: u64 = FIRST_MARKER + 4;
-/// The one marker of a table without a key that is copied in ranges. Such a table is in no cascade group.
+/// The marker of a table without a key that is copied in ranges. Such a table is in no cascade group.
 pub(super) const RANGES: u64 = FIRST_MARKER + 5;
-/// The one marker of a table that one query reads, if it has several batches.
-pub(super) const SCAN: u64 = FIRST_MARKER + 6;
+/// The marker of a table that was resumed in a new snapshot. It has the highest number, so it overrides all others.
+pub(super) const RESUMED: u64 = FIRST_MARKER + 6;
 
 /// A fact about one table of a group.
 ///
@@ -36,7 +36,7 @@ pub(super) enum GroupMarker {
     Restarted,
     /// The table equals the source's at this position.
     Complete(Position),
-    /// The group must be emptied and copied in one snapshot.
+    /// The group must be copied in one snapshot.
     Abandoned,
 }
 
@@ -100,7 +100,7 @@ impl MarkedState {
                     state.is_restarted = receipt.range.through.is_some();
                 }
                 COMPLETE => state.complete = receipt.snapshot,
-                ABANDONED | SCAN => state.needs_snapshot = true,
+                ABANDONED | RESUMED => state.needs_snapshot = true,
                 _ if receipt.snapshot.is_some() => state.needs_snapshot = true,
                 _ => state.has_chunks = true,
             }

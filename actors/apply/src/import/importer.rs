@@ -7,7 +7,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    ImportConfig, ImportLog, ImportProgress, ImportReport, ImportShards, ImportTuning,
+    ImportConfig, ImportLog, ImportProgress, ImportReport, ImportShards, ImportTuning, SnapshotResume,
     back_pressure::BackPressure,
     chunked_group::ChunkedGroup,
     copy_remote::PassShards,
@@ -48,6 +48,7 @@ pub struct Importer {
     progress: Arc<ImportProgress>,
     final_claim: Mutex<Option<Arc<dyn Claim>>>,
     shards: Option<ImportShards>,
+    resume: Option<SnapshotResume>,
 }
 
 impl Importer {
@@ -67,6 +68,7 @@ impl Importer {
             counters: Arc::default(),
             final_claim: Mutex::default(),
             shards: None,
+            resume: None,
             log: None,
             source,
             sink,
@@ -86,6 +88,12 @@ impl Importer {
     #[must_use]
     pub fn with_log(self, log: Option<Arc<dyn ImportLog>>) -> Self {
         Self { log, ..self }
+    }
+
+    /// Keeps the copied rows of a table whose snapshot was lost. Without this the table is emptied.
+    #[must_use]
+    pub fn with_resume(self, resume: Option<SnapshotResume>) -> Self {
+        Self { resume, ..self }
     }
 
     /// Rows, bytes and chunks that were written by this value.
@@ -111,9 +119,9 @@ impl Importer {
         self.back_pressure.reason()
     }
 
-    /// Whether the server is finishing a direct load, which shows no progress for long.
-    pub fn is_finishing_load(&self) -> bool {
-        self.direct_loads.finishing.now() > 0
+    /// Whether it waits for a call that may show no progress for long, such as the end of a direct load.
+    pub fn is_in_long_call(&self) -> bool {
+        self.progress.long_calls.now() > 0
     }
 
     /// Changes workers and limits, also while it runs: new limits apply at once, and surplus workers leave
@@ -260,6 +268,7 @@ impl Importer {
             room: Arc::new(Semaphore::new(LARGE_ROW_BUDGET_KIB as usize)),
             counters: self.counters.clone(),
             progress: self.progress.clone(),
+            resume: self.resume.clone(),
             shards: PassShards::new(self.shards.as_ref(), &*claim),
         });
         let requesting = Box::pin(pass.clone().request_shards());

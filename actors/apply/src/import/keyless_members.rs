@@ -9,23 +9,22 @@ use oms_core::{Position, SnapshotReader};
 use super::{
     TableState,
     copy_snapshot::SnapshotOutcome,
-    merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
-    scan_checkpoints::InterruptedScan,
+    resume_snapshot::ResumedTable,
 };
 
 /// A failure, and the number of the table that it is about.
 pub(super) type MemberFailure = (usize, CopyFailure);
 
 /// A table's number, and its rows from an earlier snapshot if they are kept.
-pub(super) type KeylessMember = (usize, Option<InterruptedScan>);
+pub(super) type KeylessMember = (usize, Option<ResumedTable>);
 
 impl ImportPass {
-    /// Removes the rows of an earlier snapshot that have `changed` or cannot be checked, even if their table is complete.
+    /// Keeps or removes the rows of an earlier snapshot, even if their table is complete.
     pub(super) async fn prepare_keyless(
         &self,
         tables: &[usize],
-        changed: &BTreeSet<usize>,
+        not_resumable: &BTreeSet<usize>,
     ) -> Result<Vec<KeylessMember>, MemberFailure> {
         let (mut members, mut connections) = (Vec::new(), WorkerConnections::default());
         for &table in tables {
@@ -33,10 +32,8 @@ impl ImportPass {
                 continue;
             };
             self.progress.enter(table, TableState::Waiting);
-            let receipts = merged_receipts::read(&*self.claim, &pair.source.name).await;
-            let receipts = receipts.map_err(|failure| (table, CopyFailure::from(failure)))?;
             let kept = self
-                .keep_or_empty((table, pair), &receipts, changed, &mut connections)
+                .keep_or_empty((table, pair), not_resumable, &mut connections)
                 .await;
             members.push((table, kept.map_err(|failure| (table, failure))?));
         }
@@ -46,19 +43,19 @@ impl ImportPass {
     /// Copies these tables from the snapshot that the reader is in. Each ends with a checkpoint that has its position.
     pub(super) async fn copy_keyless(
         self: &Arc<Self>,
-        members: &[KeylessMember],
+        members: Vec<KeylessMember>,
         reader: Box<dyn SnapshotReader>,
         snapshot: &Position,
     ) -> Result<SnapshotOutcome, MemberFailure> {
         let mut connections = WorkerConnections::with_reader(self, reader);
-        for (table, scan) in members {
-            let Some(pair) = self.tables.get(*table) else {
+        for (table, resumed) in members {
+            let Some(pair) = self.tables.get(table) else {
                 continue;
             };
-            self.progress.enter(*table, TableState::Running);
+            self.progress.enter(table, TableState::Running);
             // A failure ends the copy, because a new connection would not be in the snapshot.
-            let copying = self.copy_rows((*table, pair), (scan.as_ref(), snapshot), &mut connections);
-            let outcome = Box::pin(copying).await.map_err(|failure| (*table, failure))?;
+            let copying = self.copy_rows((table, pair), (resumed, snapshot), &mut connections);
+            let outcome = Box::pin(copying).await.map_err(|failure| (table, failure))?;
             if outcome != SnapshotOutcome::Complete {
                 return Ok(outcome);
             }

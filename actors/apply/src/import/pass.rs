@@ -31,6 +31,7 @@ pub(super) struct ImportPass {
     pub(super) room: Arc<Semaphore>,
     pub(super) counters: Arc<ProgressCounters>,
     pub(super) progress: Arc<ImportProgress>,
+    pub(super) resume: Option<super::SnapshotResume>,
     pub(super) shards: Option<Arc<super::copy_remote::PassShards>>,
 }
 

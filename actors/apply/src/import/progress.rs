@@ -48,6 +48,8 @@ pub struct ImportProgress {
     pub reading: InFlightCalls,
     /// Calls that wait for the destination.
     pub writing: InFlightCalls,
+    /// Calls that may show no progress for long: the end of a direct load, the read of a topic, and deletes that add an index.
+    pub(super) long_calls: InFlightCalls,
 }
 
 /// Counts the calls to one database that are in flight.
@@ -98,6 +100,7 @@ impl ImportProgress {
             log_lines: Mutex::default(),
             reading: InFlightCalls::default(),
             writing: InFlightCalls::default(),
+            long_calls: InFlightCalls::default(),
         }
     }
 

@@ -169,6 +169,7 @@ impl ImportShard {
             room: self.room.clone(),
             counters: Arc::default(),
             progress: Arc::new(ImportProgress::new(&[])),
+            resume: None,
             shards: None,
         }
     }

@@ -9,8 +9,8 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, ComponentId, Epoch,
-    ErrorCode, Failure, LaneId, LaneState, RecordReader, RecordWriter, Sink, SinkOptions, SnapshotReader,
-    TableName, TableSchema, codes, testing::MemoryRecords,
+    ErrorCode, Failure, LaneId, LaneState, RecordReader, RecordWriter, Row, RowOp, Sink, SinkOptions,
+    SnapshotReader, TableName, TablePair, TableSchema, codes, testing::MemoryRecords,
 };
 use tokio::sync::Notify;
 
@@ -224,7 +224,7 @@ impl MemorySink {
     }
 
     /// Adds a row as a foreign writer would. `false`: a key conflicts or there is no such table.
-    pub fn insert_foreign_row(&self, name: &TableName, row: oms_core::Row) -> bool {
+    pub fn insert_foreign_row(&self, name: &TableName, row: Row) -> bool {
         match self.shared.state().tables.get_mut(name) {
             Some(table) if table.rivals(&row).is_empty() => {
                 table.add(row);
@@ -333,6 +333,11 @@ pub(super) struct MemoryClaim {
 }
 
 impl MemoryClaim {
+    fn pair(&self, table: u32) -> Result<&TablePair, Failure> {
+        let pair = self.options.tables.get(table as usize);
+        pair.ok_or_else(|| Failure::new(codes::apply::INTERNAL, format!("table number {table}")))
+    }
+
     fn check(&self) -> Result<(), Failure> {
         self.shared
             .state()
@@ -407,11 +412,7 @@ impl Claim for MemoryClaim {
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {
         self.check()?;
-        let pair = self
-            .options
-            .tables
-            .get(table as usize)
-            .ok_or_else(|| Failure::new(codes::apply::INTERNAL, format!("table number {table}")))?;
+        let pair = self.pair(table)?;
         let mut state = self.shared.state();
         if let Some(rows) = state.tables.get_mut(&pair.destination.name) {
             *rows = MemoryTable::new(pair.destination.clone());
@@ -420,5 +421,25 @@ impl Claim for MemoryClaim {
             owner.receipts.retain(|(name, _), _| *name != pair.source.name);
         }
         Ok(())
+    }
+
+    async fn delete_rows(&self, table: u32, handles: &[Row]) -> Result<(), Failure> {
+        self.shared.latency().await;
+        self.check()?;
+        let pair = self.pair(table)?.destination_with_itself()?;
+        let mut state = self.shared.state();
+        if let Some(fault) = state.step() {
+            return Err(fault.failure());
+        }
+        let mut transaction = Transaction::begin(&mut state);
+        let deleted = handles.iter().try_for_each(|row| {
+            let locked = transaction.execute(&mut state, &pair, &RowOp::strict_delete(0, row.clone()))?;
+            locked.map_err(|_| Failure::new(codes::dst::TRANSIENT, "lock wait time-out"))
+        });
+        match deleted {
+            Ok(()) => transaction.commit(&mut state),
+            Err(_) => transaction.roll_back(&mut state),
+        }
+        deleted
     }
 }

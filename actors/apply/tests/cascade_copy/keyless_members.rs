@@ -4,6 +4,7 @@ use oms_apply::{TableState, testing::Fault};
 use oms_core::codes;
 
 use super::*;
+use crate::model::snapshot_resume;
 
 /// The group of the tables without a key.
 const GROUP: [usize; 5] = [1, 2, 3, 6, 7];
@@ -31,8 +32,11 @@ fn importer_with(
         ..config
     };
     let shared: Arc<dyn ImportLog> = log.clone();
+    let resume = snapshot_resume(sink);
     let (source, sink) = (Arc::new(log.source.clone()), Arc::new(sink.clone()));
-    Importer::new(source, sink, token("full-import", epoch), pairs(&tables), config).with_log(Some(shared))
+    Importer::new(source, sink, token("full-import", epoch), pairs(&tables), config)
+        .with_log(Some(shared))
+        .with_resume(Some(resume))
 }
 
 /// Runs an import to its end. The report has the order of [`TABLES`].
@@ -213,7 +217,7 @@ async fn snapshots_of_a_group_resume_and_end_at_one_position() {
         chunk_bytes: 40,
         ..ImportConfig::default()
     };
-    let (mut resumed, mut restarts) = (0, 0);
+    let (mut resumed, mut with_deletes) = (0, 0);
     for seed in 0..60 {
         let (has_log, writes) = (seed % 2 == 0, seed % 3 * 3);
         let mut world = fixture(seed);
@@ -248,14 +252,11 @@ async fn snapshots_of_a_group_resume_and_end_at_one_position() {
         lines.extend(last.progress().take_log_lines());
         assert_one_position(&world, &report, seed);
         let count = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
-        assert!(
-            writes > 0 || count("from its start") == 0,
-            "seed {seed}: {lines:?}"
-        );
+        assert_eq!(count("from its start"), 0, "seed {seed}: {lines:?}");
         resumed += count("resumes");
-        restarts += count("from its start");
+        with_deletes += count("is complete") - count(" 0 stale");
     }
-    assert!(resumed > restarts + 30 && restarts > 5, "{resumed} {restarts}");
+    assert!(resumed > 60 && with_deletes > 5, "{resumed} {with_deletes}");
 }
 
 #[tokio::test(start_paused = true)]

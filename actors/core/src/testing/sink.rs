@@ -81,6 +81,7 @@ pub async fn run_without_ddl(bed: &dyn SinkFixture) {
     rows_without_a_key_are_exact(bed).await;
     replays_in_safe_mode_converge(bed).await;
     clearing_is_fenced(bed).await;
+    rows_that_are_read_back_can_be_deleted(bed).await;
     forgetting_removes_everything(bed).await;
     what_is_applied_can_be_read_without_claiming(bed).await;
     records::run_all(&SinkRecords(bed.sink())).await;
@@ -335,6 +336,29 @@ pub async fn clearing_is_fenced(bed: &dyn SinkFixture) {
     let source = &setup.pairs[0].source.name;
     assert!(newer.receipts(source, 0, 10).await.expect("receipts").is_empty());
     newer.clear_table(0).await.expect("clearing what is clear");
+}
+
+/// A row that the sink's reader has returned deletes exactly one equal row, but not for a former owner.
+pub async fn rows_that_are_read_back_can_be_deleted(bed: &dyn SinkFixture) {
+    let setup = ComponentSetup::new(bed, "deletes", TableShape::Keyless).await;
+    let claim = setup.claim(1, 1).await;
+    let rows = [1, 1, 1, 2, 3].map(plain);
+    let mut writer = claim.chunk_writer().await.expect("writer");
+    writer.begin(0, ExistingRows::Replace).await.expect("begin");
+    writer.write(&rows).await.expect("write");
+    writer.commit(&setup.receipt(0, &rows)).await.expect("commit");
+    let mut reader = setup.sink.open_snapshot().await.expect("reader");
+    let table = setup.pairs[0].destination.clone();
+    reader.read_all(table).await.expect("read_all");
+    let mut found = Vec::new();
+    while let Some(batch) = reader.next_batch(1 << 20).await.expect("next_batch") {
+        found.extend(batch.rows);
+    }
+    let (newer, stale) = (setup.claim(2, 1).await, &sorted(found)[1..4]);
+    refused_with(claim.delete_rows(0, stale).await, codes::apply::FENCED);
+    newer.delete_rows(0, stale).await.expect("delete");
+    assert_eq!(bed.rows(&setup.table()).await, sorted([plain(1), plain(3)]));
+    refused_with(newer.delete_rows(0, &stale[2..]).await, codes::apply::ROW_MISSING);
 }
 
 /// After forgetting, nothing is known of the component, and its claims are void.

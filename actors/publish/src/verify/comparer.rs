@@ -213,7 +213,7 @@ impl TableComparer for TopicComparer {
         let hasher = RandomState::new();
         let input = ComparisonInput {
             sink: &self.sink,
-            source: &*self.source,
+            source: Some(&*self.source),
             tables,
             barrier: plan.barrier.as_deref(),
             throttle,

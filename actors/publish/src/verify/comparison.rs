@@ -121,7 +121,8 @@ impl ComparedTable {
 /// The sides and limits of a comparison.
 pub(super) struct ComparisonInput<'a> {
     pub(super) sink: &'a TopicSink,
-    pub(super) source: &'a dyn Source,
+    /// `None`: only the topic is read, so each of its rows differs.
+    pub(super) source: Option<&'a dyn Source>,
     /// Tables of one topic.
     pub(super) tables: &'a [TablePair],
     /// `None` if their changes are not being sent.
@@ -257,9 +258,12 @@ impl TopicComparison {
     }
 
     async fn read_source(&mut self, input: &ComparisonInput<'_>, number: usize) -> Result<(), Failure> {
+        let Some(source) = input.source else {
+            return Ok(());
+        };
         let table = &mut self.tables[number];
         let schema = table.fingerprints.source.clone();
-        let backfill = match input.source.backfill_values(std::slice::from_ref(&*schema)).await {
+        let backfill = match source.backfill_values(std::slice::from_ref(&*schema)).await {
             Err(failure) if failure.is_transient() => return Err(failure),
             // Without them, only rows from before an added column are reported as different.
             values => values.unwrap_or_default(),
@@ -267,7 +271,7 @@ impl TopicComparison {
         table
             .fingerprints
             .learn_backfill(&backfill, None, &mut self.schemas);
-        let mut scan = TableScan::open(input.source, schema).await?;
+        let mut scan = TableScan::open(source, schema).await?;
         while let Some(batch) = scan.next_batch().await? {
             if table.rows == 0 {
                 table
@@ -429,6 +433,11 @@ impl TopicComparison {
                 Vec::new()
             }
         }
+    }
+
+    /// Makes [`Self::next_differences`] begin again.
+    pub(super) fn rewind(&mut self) {
+        self.next = (0, 0);
     }
 
     /// The differences among the next part of the keys; `None` after the last part.

@@ -4,7 +4,9 @@ mod avro;
 mod column_history;
 mod comparer;
 mod comparison;
+mod copied_rows;
 mod decoder;
+mod deletes;
 mod envelope;
 mod fingerprint;
 mod fold;
@@ -18,3 +20,5 @@ mod units;
 mod whole_messages;
 
 pub use comparer::{TopicComparer, topic_key};
+pub use copied_rows::TopicCopyReader;
+pub(crate) use deletes::DeleteSender;

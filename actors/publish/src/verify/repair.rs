@@ -1,42 +1,25 @@
 //! Sends the upserts and deletes that make a topic fold to its table again.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    hash::RandomState,
-    path::Path,
-    sync::Arc,
-};
+use std::{collections::HashSet, hash::RandomState, path::Path, sync::Arc};
 
-use bytes::Bytes;
 use oms_codec::DeleteMode;
 use oms_core::{
-    ChunkRange, ChunkReceipt, ClaimToken, ExistingRows, Failure, LaneId, Message, MessageProducer, Sink as _,
-    SinkOptions, Source, StoredMessage, TablePair, codes,
+    ChunkRange, ChunkReceipt, ClaimToken, ExistingRows, Failure, LaneId, Sink as _, SinkOptions, Source,
+    TablePair,
 };
 use oms_verify::{ReadRateLimit, ReadThrottle, VerifyOptions};
 
 use super::{
     comparison::{ComparisonInput, TableScan, TopicComparison},
     decoder::SchemaCache,
-    envelope::deletion,
+    deletes::{DeleteSender, StaleMessage, StaleMessages},
     fingerprint::TableFingerprints,
     fold::EventKind,
-    whole_messages::{WholeMessage, WholeMessages},
 };
-use crate::{
-    OversizePolicy, TopicSink,
-    claim_check::ClaimCheck,
-    composer::{PART_HEADER, PARTS_OF_HEADER},
-};
+use crate::TopicSink;
 
 /// Differences that are held in memory. Each such portion costs a scan of the table.
 const MAX_HELD_DIFFERENCES: usize = 1_000_000;
-/// The most messages and bytes of one transaction of deletes.
-const TRANSACTION_LIMITS: (usize, usize) = (2_000, 4 << 20);
-
-/// By partition and offset, the last messages of rows that the source does not have. The value says whether the message
-/// has the row's own key.
-type StaleMessages = BTreeMap<u32, BTreeMap<u64, bool>>;
 
 impl TopicSink {
     /// Compares a table that has a key with its topic, sends what differs under claims of `token`, and returns the number of
@@ -57,7 +40,7 @@ impl TopicSink {
         let hasher = RandomState::new();
         let input = ComparisonInput {
             sink: self,
-            source,
+            source: Some(source),
             tables: std::slice::from_ref(pair),
             barrier: None,
             throttle: &throttle,
@@ -91,7 +74,8 @@ impl TopicSink {
                         && comparison.tables.iter().all(|table| table.undeletable(&row).is_none())
                     {
                         let offsets = stale.entry(place.partition).or_default();
-                        offsets.insert(place.offset, kind == EventKind::Upsert);
+                        let has_own_key = kind == EventKind::Upsert;
+                        offsets.insert(place.offset, StaleMessage { has_own_key, rows: 1 });
                     }
                 }
             }
@@ -152,131 +136,21 @@ impl TopicSink {
         Ok(sent)
     }
 
-    /// Sends a delete after each of these messages, with its key and into its partition.
+    /// Sends a delete after each of these messages, under a new claim.
     async fn send_deletes(
         &self,
         pair: &TablePair,
         token: &ClaimToken,
         stale: &StaleMessages,
     ) -> Result<u64, Failure> {
-        let publication = &*self.publication;
-        let published = publication.table(&pair.source.name, &pair.destination.name)?;
-        let topic: Arc<str> = published.topic.as_str().into();
-        let claim = self
-            .queue
-            .claim(token.clone(), publication.import_lanes.max(1) + 1)
-            .await?;
-        let run = format!("{}.{}.{}", token.component, token.epoch, claim.number());
-        let aside = match &publication.oversized {
-            OversizePolicy::PutAside { most, topic } => {
-                let partitions = self.queue.partitions(topic).await?.unwrap_or(1);
-                Some(ClaimCheck::new(topic, partitions, *most, run.clone()))
-            }
-            _ => None,
+        let lanes = self.publication.import_lanes.max(1) + 1;
+        let claim = self.queue.claim(token.clone(), lanes).await?;
+        let deletes = DeleteSender {
+            queue: &self.queue,
+            publication: &self.publication,
+            clock: &self.clock,
+            run: format!("{}.{}.{}", token.component, token.epoch, claim.number()),
         };
-        // A tombstone must not remove other rows that share the message's key.
-        let has_tombstones = publication.settings.sends_tombstones()
-            && published.key_columns.is_empty()
-            && publication.rule != oms_codec::PartitionRule::Table;
-        let is_only_tombstone = publication
-            .settings
-            .flat()
-            .is_some_and(|flat| !flat.marks_deletes());
-        let mut producer = claim.producer(LaneId(0))?;
-        let mut reader = WholeMessages::open(self.queue.clone(), publication, &topic).await?;
-        let (mut schemas, mut sent) = (SchemaCache::new(publication), 0);
-        let (mut pending, mut bytes) = (Vec::<Message>::new(), 0usize);
-        let extent = reader.extent().await?;
-        for (&partition, offsets) in stale {
-            // From the start, because the first parts of a message lie before its offset.
-            let start = extent.partitions.get(partition as usize).map_or(0, |p| p.start);
-            let end = offsets.last_key_value().map_or(0, |(offset, _)| offset + 1);
-            reader.seek(partition, start..end).await?;
-            while let Some(message) = reader.next_message().await? {
-                let WholeMessage::Complete(message) = message else {
-                    continue;
-                };
-                let Some(&has_own_key) = offsets.get(&message.offset) else {
-                    continue;
-                };
-                // Empty content has no parts.
-                let content = match is_only_tombstone {
-                    true => Bytes::new(),
-                    false => self.delete_of(&message, &mut schemas).await?,
-                };
-                bytes += content.len();
-                let tombstone = Message {
-                    topic: topic.clone(),
-                    partition,
-                    key: message.key,
-                    value: None,
-                    headers: Vec::new(),
-                };
-                sent += 1;
-                pending.extend(self.parts(&tombstone, &content, &format!("{run}.{sent}")));
-                pending.extend((is_only_tombstone || has_tombstones && has_own_key).then_some(tombstone));
-                if pending.len() >= TRANSACTION_LIMITS.0 || bytes >= TRANSACTION_LIMITS.1 {
-                    commit(&mut *producer, aside.as_ref(), std::mem::take(&mut pending)).await?;
-                    bytes = 0;
-                }
-            }
-        }
-        if !pending.is_empty() {
-            commit(&mut *producer, aside.as_ref(), pending).await?;
-        }
-        Ok(sent)
+        deletes.send(&mut *claim.producer(LaneId(0))?, pair, stale).await
     }
-
-    /// The content that deletes the row of a message.
-    async fn delete_of(&self, message: &StoredMessage, schemas: &mut SchemaCache) -> Result<Bytes, Failure> {
-        let content = message.value.as_deref().unwrap_or_default();
-        let delete = match schemas.avro(content).await? {
-            Some(schema) => schema
-                .deletion(content, self.publication.settings.flat())
-                .map(Bytes::from),
-            None => std::str::from_utf8(content)
-                .ok()
-                .and_then(|text| deletion(&self.publication.settings, text, (self.clock)()))
-                .map(Bytes::from),
-        };
-        delete.ok_or_else(|| {
-            let detail = format!("the message at offset {} has no row to delete", message.offset);
-            Failure::new(codes::verify::INTERNAL, detail)
-        })
-    }
-
-    /// The messages that carry a content to the place of `template`: several if it is split.
-    fn parts(&self, template: &Message, content: &Bytes, id: &str) -> Vec<Message> {
-        let most = match &self.publication.oversized {
-            OversizePolicy::Split(most) => most.get(),
-            _ => usize::MAX,
-        };
-        let count = content.len().div_ceil(most);
-        let part = |(index, part): (usize, &[u8])| {
-            let mut message = template.clone();
-            message.value = Some(content.slice_ref(part));
-            if count > 1 {
-                message.headers = vec![
-                    (PART_HEADER, Bytes::from(format!("{}/{count}", index + 1))),
-                    (PARTS_OF_HEADER, Bytes::from(id.to_owned())),
-                ];
-            }
-            message
-        };
-        content.chunks(most).enumerate().map(part).collect()
-    }
-}
-
-async fn commit(
-    producer: &mut dyn MessageProducer,
-    aside: Option<&ClaimCheck>,
-    messages: Vec<Message>,
-) -> Result<(), Failure> {
-    producer.begin().await?;
-    let messages = match aside {
-        Some(aside) => aside.put(messages, producer).await?,
-        None => messages,
-    };
-    producer.write(messages).await?;
-    producer.commit_notes(&[]).await
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_apply::{CascadeScope, FailureMemory, ImportConfig, ImportTuning, SyncConfig};
+use oms_apply::{CascadeScope, FailureMemory, ImportConfig, ImportTuning, SnapshotResume, SyncConfig};
 use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_core::{
     ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableName, codes,
@@ -37,6 +37,7 @@ pub(crate) struct TableSyncSettings {
     /// `None` if the destination's tables cannot be replaced.
     pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
     pub(crate) import: ImportConfig,
+    pub(crate) resume: SnapshotResume,
     pub(crate) tuning: LiveOption<ImportTuning>,
     pub(crate) apply: SyncConfig,
     /// Of the workers that catch up, one after the other.

@@ -402,7 +402,9 @@ impl TableWorker {
         }
         .open(&self.context, source.clone(), self.batch.from.clone());
         let importer = Importer::new(source, settings.copy_sink.clone(), self.token()?, pairs, config);
-        let importer = importer.with_log(Some(log));
+        let importer = importer
+            .with_log(Some(log))
+            .with_resume(Some(settings.resume.clone()));
         let mut importing = std::pin::pin!(importer.run(&self.context.cancel));
         loop {
             tokio::select! {

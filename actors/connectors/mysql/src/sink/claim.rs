@@ -8,11 +8,12 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, DdlExecutor,
-    Failure, LaneId, LaneState, RecordWriter, SinkOptions, TableName, WriterDelegation, WriterSlot, codes,
+    Failure, LaneId, LaneState, RecordWriter, Row, RowOp, SinkOptions, TableName, TablePair,
+    WriterDelegation, WriterSlot, codes,
 };
 
 use super::{
-    applier::MysqlApplier,
+    applier::{self, MysqlApplier, RowMatching},
     chunk_writer::MysqlChunkWriter,
     corrector::MysqlCorrector,
     definer::MysqlDefiner,
@@ -223,6 +224,11 @@ async fn raise(
 impl MysqlClaim {
     async fn session(&self) -> Result<Session, Failure> {
         Session::open_known(&self.shared, &self.server).await
+    }
+
+    fn pair(&self, table: u32) -> Result<&TablePair, Failure> {
+        let pair = self.options.tables.get(table as usize);
+        pair.ok_or_else(|| impossible(format!("table number {table} was not announced")))
     }
 
     /// A fence row of its own for a concurrent writer.
@@ -436,9 +442,7 @@ impl Claim for MysqlClaim {
     }
 
     async fn clear_table(&self, table: u32) -> Result<(), Failure> {
-        let pair = self.options.tables.get(table as usize);
-        let pair = pair.ok_or_else(|| impossible(format!("table number {table} was not announced")))?;
-        let plan = self.plans.get(table)?;
+        let (pair, plan) = (self.pair(table)?, self.plans.get(table)?);
         let mut session = self.session().await?;
         let (mut fence, _row) = self.writer_row(&mut session).await?;
         let mut delete = b"DELETE FROM ".to_vec();
@@ -463,6 +467,32 @@ impl Claim for MysqlClaim {
         session.run(&sql).await?;
         fence.commit(&mut session, None, None).await?;
         Ok(())
+    }
+
+    async fn delete_rows(&self, table: u32, handles: &[Row]) -> Result<(), Failure> {
+        let tables = Arc::new(vec![self.pair(table)?.destination_with_itself()?]);
+        let plans = TablePlans::new(&tables, &self.server, self.shared.dialect.as_ref())?;
+        let ops: Vec<RowOp> = handles
+            .iter()
+            .map(|row| RowOp::strict_delete(0, row.clone()))
+            .collect();
+        if let Some(mut indexer) = LookupIndexer::new(&self.shared, &self.server) {
+            for plan in indexer.wanted(&plans, &ops).await? {
+                indexer.add(plan).await?;
+            }
+        }
+        let mut session = self.session().await?;
+        let (mut fence, _row) = self.writer_row(&mut session).await?;
+        fence.begin_for(&mut session, plans.get(0)?).await?;
+        Box::pin(applier::execute(
+            &mut session,
+            &plans,
+            &ops,
+            None,
+            RowMatching::Key,
+        ))
+        .await?;
+        fence.commit(&mut session, None, None).await
     }
 }
 

@@ -50,7 +50,7 @@ impl PostgresApplier {
     }
 
     async fn send<'p>(&'p self, statements: &mut StatementBatch<'p>, ops: &[RowOp]) -> Result<(), Failure> {
-        let hints = lookup::locate(&self.session, &self.claimed, ops).await?;
+        let hints = lookup::locate(&self.session, &self.claimed.plans, ops).await?;
         for (place, op) in ops.iter().enumerate() {
             if op.cascades {
                 statements.send(&self.session).await?;

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt, sync::Arc};
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, CascadeGraph, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken,
-    Failure, LaneId, LaneState, RecordWriter, SinkOptions, TableName, codes,
+    Failure, LaneId, LaneState, RecordWriter, Row, RowOp, SinkOptions, TableName, TablePair, codes,
 };
 
 use super::{
@@ -15,10 +15,10 @@ use super::{
     deferral::{self, ConstraintDeferral},
     existing_tables,
     fence::{self, ClaimHolder, OWN_ROW},
-    impossible, meta,
-    plan::TablePlan,
+    impossible, lookup, meta,
+    plan::{TablePlan, numbered},
     record, silence_triggers,
-    statements::counts,
+    statements::{StatementBatch, counts},
     writing_session,
 };
 use crate::{
@@ -35,7 +35,8 @@ pub(super) struct ClaimContext {
     pub(super) endpoint: Endpoint,
     pub(super) holder: ClaimHolder,
     pub(super) cascades: CascadeGraph,
-    plans: Vec<TablePlan>,
+    pub(super) plans: Vec<TablePlan>,
+    pairs: Arc<Vec<TablePair>>,
     tables: Vec<Table>,
     lanes: u32,
 }
@@ -91,6 +92,7 @@ pub(super) async fn take(
         holder: fence::claim(&session, token).await?,
         cascades: CascadeGraph::of(&options.tables),
         plans,
+        pairs: options.tables.clone(),
         tables: found.into_values().collect(),
         lanes: options.lanes,
     })))
@@ -98,9 +100,7 @@ pub(super) async fn take(
 
 impl ClaimContext {
     pub(super) fn plan(&self, table: u32) -> Result<&TablePlan, Failure> {
-        self.plans
-            .get(table as usize)
-            .ok_or_else(|| impossible(format!("table number {table} was not announced")))
+        numbered(&self.plans, table)
     }
 
     /// A connection for the rows of the claim's tables.
@@ -210,5 +210,31 @@ impl Claim for PostgresClaim {
             }
             holder.commit(&session, "").await?;
         }
+    }
+
+    async fn delete_rows(&self, table: u32, handles: &[Row]) -> Result<(), Failure> {
+        let name = &self.0.plan(table)?.name;
+        let found = self.0.tables.iter().find(|table| table.name() == name);
+        let (pair, found) = self
+            .0
+            .pairs
+            .get(table as usize)
+            .zip(found)
+            .ok_or_else(|| impossible(format!("{name} was not announced")))?;
+        let plan = TablePlan::new(0, &pair.destination_with_itself()?, found)?;
+        let ops: Vec<RowOp> = handles
+            .iter()
+            .map(|row| RowOp::strict_delete(0, row.clone()))
+            .collect();
+        let session = self.0.session().await?;
+        self.0.holder.begin(&session).await?;
+        let hints = lookup::locate(&session, std::slice::from_ref(&plan), &ops).await?;
+        let mut statements = StatementBatch::default();
+        for (place, op) in ops.iter().enumerate() {
+            statements.change(&plan, op, hints.get(&place).map(String::as_str))?;
+            statements.send_if_full(&session).await?;
+        }
+        statements.send(&session).await?;
+        self.0.holder.commit(&session, "").await
     }
 }

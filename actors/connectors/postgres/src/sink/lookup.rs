@@ -4,10 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use oms_core::{Failure, RowOp};
 
-use super::{
-    claim::ClaimContext,
-    plan::{ColumnPlan, TablePlan, literal},
-};
+use super::plan::{ColumnPlan, TablePlan, literal, numbered};
 use crate::connection::Session;
 
 /// The texts of a row's columns; `None` is NULL.
@@ -18,12 +15,12 @@ type RowTexts = Vec<Option<String>>;
 /// These are hints. A change checks the values again, and searches the table if the row has gone or has no hint.
 pub(super) async fn locate(
     session: &Session,
-    claimed: &ClaimContext,
+    plans: &[TablePlan],
     ops: &[RowOp],
 ) -> Result<HashMap<usize, String>, Failure> {
     let mut tables: BTreeMap<u32, BTreeMap<RowTexts, Vec<usize>>> = BTreeMap::new();
     for (place, op) in ops.iter().enumerate() {
-        let plan = claimed.plan(op.table)?;
+        let plan = numbered(plans, op.table)?;
         if let Some(before) = op.before.as_ref().filter(|_| plan.key.is_none() && !op.cascades) {
             let texts = plan.columns.iter().map(|column| plan.text(column, before));
             let texts = texts.collect::<Result<RowTexts, Failure>>()?;
@@ -33,7 +30,7 @@ pub(super) async fn locate(
     }
     let mut found = HashMap::new();
     for (table, rows) in tables {
-        let plan = claimed.plan(table)?;
+        let plan = numbered(plans, table)?;
         // The search of a single change ends at its row.
         if rows.values().map(Vec::len).sum::<usize>() < 2 {
             continue;

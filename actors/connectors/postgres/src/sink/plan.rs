@@ -88,6 +88,13 @@ pub(super) struct TablePlan {
     pub(super) deferral: Option<Arc<ConstraintDeferral>>,
 }
 
+/// The plan of the table with this number.
+pub(super) fn numbered(plans: &[TablePlan], table: u32) -> Result<&TablePlan, Failure> {
+    plans
+        .get(table as usize)
+        .ok_or_else(|| impossible(format!("table number {table} was not announced")))
+}
+
 impl ColumnPlan {
     /// Whether it has this text, as its type compares: through an index.
     pub(super) fn equals(&self, text: &str) -> String {

@@ -18,7 +18,7 @@ area! {
         "Give the column a collation that keeps the values apart, such as utf8mb4_bin (ALTER TABLE at the destination, or `schema.collations` in a new project), then resume. Values that differ only in trailing spaces need a NO PAD collation; without one, change one of them at the source and run `omsnode project recopy PROJECT --table DB.TABLE`.";
     COPIED_AGAIN = "OMS-IMPORT-0006", Retry, "tables with cascading foreign keys are copied again",
         "The rows that changed during their copy cannot be found, for example because one of the tables was altered meanwhile.",
-        "Nothing: the import empties and copies them. Avoid pausing it until they are complete.";
+        "Nothing: the import reads them again. Avoid pausing it until they are complete.";
     NO_DIRECT_LOAD = "OMS-IMPORT-0008", StopAndAsk, "direct load is not possible",
         "The server or the table lacks direct load, or its result was not exact. The project does not stop: the table is copied by chunks.",
         "No action is needed. To load the table directly in a later copy, remove the cause that the message names.";

@@ -23,6 +23,6 @@ area! {
         "The site refuses a trigger of the group, or lacks something that the trigger uses.",
         "Create what is missing, or a trigger of that name, at the joining site, then resume.";
     LONG_SNAPSHOT = "OMS-PRECHECK-0010", StopAndAsk, "a large table is copied in one snapshot",
-        "The source keeps old row versions meanwhile. After an interruption the table is read from its start, and may have to be copied again.",
+        "The source keeps old row versions meanwhile. After an interruption the table is read from its start and compared with the rows that are already copied. To RocketMQ it is sent again.",
         "Add a primary key, or a unique key on NOT NULL columns, to each table that has none. Otherwise let the source keep a transaction open for that long, and do not pause the import or restart its node.";
 }

@@ -299,7 +299,7 @@ async fn an_interrupted_table_without_a_key_is_not_sent_again() {
         ),
     ] {
         let more = format!(
-            "source: src, databases: [{{name: shop}}], full: {{max_rows_per_second: 60}}, kafka: {{{kafka}, partitions: 2}}"
+            "source: src, databases: [{{name: shop}}], full: {{max_rows_per_second: 40}}, kafka: {{{kafka}, partitions: 2}}"
         );
         projects.push(launch(&bed, name, &more).await);
     }

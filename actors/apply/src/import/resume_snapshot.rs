@@ -108,9 +108,9 @@ impl ImportPass {
             {
                 self.note_step();
             }
-            // A consumer who began with this import has not seen them.
+            // They may be from before this copy, and then a consumer who began with it has not seen them.
             if self.sink.announces() && kept.unmatched() > written.rows {
-                let reason = "its topic has rows from before this copy";
+                let reason = "its topic has more rows than its checkpoints count";
                 return Err(ResumeError::Unusable(Failure::new(
                     codes::import::DESTINATION_NOT_EMPTY,
                     reason,

@@ -17,7 +17,7 @@ use super::{
 /// The most bytes of rows that are deleted together.
 const DELETE_BYTES: usize = 8 << 20;
 
-/// What an import needs to resume a table in a new snapshot.
+/// The destination reader and spill directory for resuming a table in a new snapshot.
 #[derive(Clone, Debug)]
 pub struct SnapshotResume {
     /// Reads back the destination's rows.

@@ -146,6 +146,21 @@ pub(super) const LEVEL_7_COMMANDS: &[&str] = &[
     "audit",
 ];
 
+/// The commands for the fixture of [`super::cluster`].
+pub(super) const LEVEL_8_COMMANDS: &[&str] = &[
+    "grants site --kind mysql --user oms --database shop",
+    "assess --project tables",
+    "project skipped-changes tables",
+    "project switchover show switching",
+    "group apply -f shop.yaml --dry-run",
+    "group list",
+    "group show shop",
+    "group wait shop",
+    "group conflicts shop",
+    "group pause shop",
+    "group resume shop",
+];
+
 /// A line for every key in the output of the commands, with the type of its value, and for their exit codes.
 pub(super) fn json_shapes(shell: &Shell, commands: &[&str]) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();

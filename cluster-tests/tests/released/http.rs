@@ -1,6 +1,7 @@
 //! Checks that the HTTP routes, OMS API actions and metrics of each release are still served.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -19,7 +20,7 @@ const QUERIES: [&str; 8] = [
 ];
 
 /// Called without arguments, which each of them refuses.
-const OTHER_ACTIONS: [&str; 19] = [
+const OTHER_ACTIONS: [&str; 24] = [
     "CreateProject",
     "StartProject",
     "StopProject",
@@ -34,6 +35,11 @@ const OTHER_ACTIONS: [&str; 19] = [
     "CreateMySqlDataSource",
     "CreateMysqlDataSource",
     "CreateOceanBaseDataSource",
+    "CreateMySQLDataSource",
+    "CreateMySQLMasterSlaveDataSource",
+    "CreateKafkaDataSource",
+    "CreateTiDBDataSource",
+    "DeleteDataSource",
     "CreateLabel",
     "UpdateStore",
     "UpdateFullImport",
@@ -41,8 +47,27 @@ const OTHER_ACTIONS: [&str; 19] = [
     "UpdateFullVerification",
 ];
 
+/// Adds the [`listing`] to `lines`. Since metrics appear with the next sample, it lists again for up to a minute while some of
+/// `expected` are missing.
+pub(super) async fn extend(
+    lines: &mut BTreeSet<String>,
+    expected: &BTreeSet<String>,
+    address: &str,
+    token: &str,
+    project: &str,
+) {
+    let end = Instant::now() + Duration::from_secs(60);
+    loop {
+        lines.extend(listing(address, token, project).await);
+        if expected.is_subset(lines) || Instant::now() > end {
+            return;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
 /// A line for the status of every route and action, for every key of their answers, and for every metric with its type and labels.
-pub(super) async fn listing(address: &str, token: &str, project: &str) -> BTreeSet<String> {
+async fn listing(address: &str, token: &str, project: &str) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     let progress = [
         "/api/omsp/v2/migrations/ID/progress",

@@ -4,6 +4,7 @@
 //! folder of its own.
 
 mod api;
+mod cluster;
 mod command_line;
 mod databases;
 mod http;
@@ -20,19 +21,27 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Copy)]
 struct Release {
     commit: &'static str,
-    /// The first of the ten ports that its stored data sources point to. They are below those that the testbed leases.
+    level: u32,
+    /// The first of the ports that its stored data sources and nodes have. They are below those that the testbed leases.
     first_port: u16,
 }
 
 const LEVEL_6: Release = Release {
     commit: "5e7202d",
+    level: 6,
     first_port: 20_981,
 };
 const LEVEL_7: Release = Release {
     commit: "1d0a36c",
+    level: 7,
     first_port: 20_971,
 };
-const RELEASES: [Release; 2] = [LEVEL_6, LEVEL_7];
+const LEVEL_8: Release = Release {
+    commit: "dea35ad8",
+    level: 8,
+    first_port: 20_951,
+};
+const RELEASES: [Release; 3] = [LEVEL_6, LEVEL_7, LEVEL_8];
 
 impl Release {
     fn fixture(self, name: &str) -> PathBuf {

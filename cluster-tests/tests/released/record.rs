@@ -19,9 +19,9 @@ use oms_testbed::{Client, OmsNode, Server};
 
 use super::databases::{ACCOUNT, FixtureDatabases, PROJECTS, dump};
 use super::stored::{self, WRITTEN, project, run};
-use super::{LEVEL_7, Release, api, command_line, routes};
+use super::{LEVEL_8, Release, api, cluster, command_line, routes};
 
-const RELEASE: Release = LEVEL_7;
+const RELEASE: Release = LEVEL_8;
 
 fn fixture(name: &str) -> PathBuf {
     RELEASE.fixture(name)
@@ -75,6 +75,23 @@ async fn write_fixtures_of_routes() {
     save(
         "routes.txt",
         Box::pin(routes::open_folder(RELEASE, &BTreeSet::new())).await,
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes the fixtures"]
+async fn write_fixtures_of_a_cluster() {
+    assert!(
+        !fixture("cluster.txt").exists(),
+        "the fixtures of a release are never changed"
+    );
+    fs::create_dir_all(fixture("")).unwrap();
+    if !fixture("cluster.tar.xz").exists() {
+        Box::pin(cluster::record(RELEASE)).await;
+    }
+    save(
+        "cluster.txt",
+        Box::pin(cluster::open_folders(RELEASE, &BTreeSet::new())).await,
     );
 }
 

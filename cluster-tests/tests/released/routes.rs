@@ -4,16 +4,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 use oms_rocketmq::{RocketmqSettings, RocketmqSink};
 use oms_testbed::{OmsNode, Server};
 use serde_json::Value;
 
 use super::servers::FixtureServers;
-use super::stored::{run, unpack};
-use super::{LEVEL_7, Release, command_line, http};
+use super::stored::{pack, unpack};
+use super::{LEVEL_7, LEVEL_8, Release, command_line, http};
 use crate::kafka_bed::committed;
 use crate::operations::{shell::Shell, sql, until};
 
@@ -21,14 +19,14 @@ const ROWS: usize = 200;
 const TABLE: &str = "(\n  `id` int(11) NOT NULL,\n  `n` int(11) NOT NULL,\n  PRIMARY KEY (`id`)\n)";
 const FROM_MYSQL: [&str; 4] = ["kafka", "rocketmq", "added", "recopied"];
 const FROM_OTHERS: [&str; 3] = ["postgres", "polled", "tidb"];
-const WAIT: &str = "--timeout 4m";
+pub(super) const WAIT: &str = "--timeout 4m";
 
 fn insert(table: &str) -> String {
     let rows: Vec<_> = (1..=ROWS).map(|id| format!("({id}, 0)")).collect();
     format!("INSERT INTO {table} VALUES {}", rows.join(", "))
 }
 
-async fn create(server: &Server, database: &str, table: &str) {
+pub(super) async fn create(server: &Server, database: &str, table: &str) {
     let table = format!("{database}.{table}");
     let database = format!("CREATE DATABASE IF NOT EXISTS {database}");
     sql(
@@ -51,7 +49,7 @@ fn changes(table: &str, round: usize) -> [String; 3] {
     ]
 }
 
-async fn change(server: &Server, table: &str, round: usize) {
+pub(super) async fn change(server: &Server, table: &str, round: usize) {
     server
         .client()
         .await
@@ -61,7 +59,7 @@ async fn change(server: &Server, table: &str, round: usize) {
         .unwrap();
 }
 
-async fn rows(server: &Server, table: &str) -> Vec<Vec<String>> {
+pub(super) async fn rows(server: &Server, table: &str) -> Vec<Vec<String>> {
     let query = format!("SELECT id, n FROM {table} ORDER BY id");
     server
         .client()
@@ -97,7 +95,7 @@ async fn change_all(servers: &FixtureServers, round: usize) {
     change_unsaved(servers, round).await;
 }
 
-fn id(shell: &Shell, name: &str) -> String {
+pub(super) fn id(shell: &Shell, name: &str) -> String {
     let projects = shell.list("project list --sub-projects", "projects");
     let project = projects.iter().find(|p| p["spec"]["name"] == name);
     project.unwrap_or_else(|| panic!("{name}: {projects:?}"))["id"]
@@ -271,25 +269,10 @@ pub(super) async fn record(release: Release) {
     Box::pin(run_until_killed(&servers, &mut node, "reconcile")).await;
     Box::pin(servers.save(folder.path())).await;
     fs::remove_file(folder.path().join("node.log")).unwrap();
-    let mut pack = Command::new("tar");
-    pack.args([
-        "--owner=0",
-        "--group=0",
-        "--numeric-owner",
-        "--sparse",
-        "-I",
-        "xz -9",
-        "-cf",
-    ]);
-    run(pack
-        .arg(release.fixture("routes.tar.xz"))
-        .arg("-C")
-        .arg(folder.path())
-        .arg("."));
+    pack(folder.path(), &release.fixture("routes.tar.xz"));
 }
 
-/// Opens `routes.tar.xz`, lets it carry on, and lists the JSON output and the HTTP answers. Since metrics appear with the next sample,
-/// it lists again for up to a minute while some of `expected` are missing.
+/// Opens `routes.tar.xz`, lets it carry on, and lists the JSON output and the HTTP answers.
 pub(super) async fn open_folder(release: Release, expected: &BTreeSet<String>) -> BTreeSet<String> {
     let folder = tempfile::tempdir().unwrap();
     unpack(&release.fixture("routes.tar.xz"), folder.path());
@@ -301,18 +284,18 @@ pub(super) async fn open_folder(release: Release, expected: &BTreeSet<String>) -
     let shell = Shell::logged_in(&node, "ann");
     let (token, project) = (shell.ok("api-key create"), id(&shell, "recopied"));
     let mut lines = command_line::json_shapes(&shell, command_line::LEVEL_7_COMMANDS);
-    let end = Instant::now() + Duration::from_secs(60);
-    loop {
-        lines.extend(http::listing(&node.address(), token.trim(), &project).await);
-        if expected.is_subset(&lines) || Instant::now() > end {
-            return lines;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
+    http::extend(&mut lines, expected, &node.address(), token.trim(), &project).await;
+    lines
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_carries_on_and_http_keeps_its_keys() {
+async fn every_route_of_level_8_carries_on_and_http_keeps_its_keys() {
+    let lines = Box::pin(open_folder(LEVEL_8, &LEVEL_8.lines("routes.txt"))).await;
+    LEVEL_8.assert_kept("routes.txt", &lines);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_route_of_level_7_carries_on_and_http_keeps_its_keys() {
     let lines = Box::pin(open_folder(LEVEL_7, &LEVEL_7.lines("routes.txt"))).await;
     LEVEL_7.assert_kept("routes.txt", &lines);
 }

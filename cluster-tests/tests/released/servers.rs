@@ -36,6 +36,33 @@ fn script(text: &str, from: &Path, to: &Path) {
     run(Command::new("sh").args(["-ec", text, "sh"]).arg(from).arg(to));
 }
 
+/// Creates the account of the data sources.
+pub(super) async fn create_account(server: &Server) {
+    let create = format!("CREATE USER {ACCOUNT} IDENTIFIED BY '{ACCOUNT}'");
+    sql(server, &[&create, &format!("GRANT ALL ON *.* TO {ACCOUNT}")]).await;
+}
+
+/// Stops a MySQL server, and writes its identity and binary log to the directory `saved`, and its rows to `saved.sql`.
+pub(super) async fn save_mysql(server: &mut Server, saved: &Path) {
+    dump(server, &saved.with_extension("sql")).await;
+    server.stop().await.unwrap();
+    let copy = r#"mkdir "$2"; cp "$1"/binlog.* "$1"/auto.cnf "$2""#;
+    script(copy, &server.data_folder(), saved);
+}
+
+/// Loads the output of [`save_mysql`].
+pub(super) async fn load_mysql(server: &mut Server, saved: &Path) {
+    run(client_program("mariadb", server).stdin(File::open(saved.with_extension("sql")).unwrap()));
+    sql(server, &["RESET MASTER"]).await;
+    server.stop().await.unwrap();
+    script(
+        r#"rm "$2"/binlog.*; cp "$1"/* "$2""#,
+        saved,
+        &server.data_folder(),
+    );
+    server.restart().await.unwrap();
+}
+
 impl FixtureServers {
     pub(super) async fn start(release: Release) -> Self {
         let mut ports = FixedPorts::lock(release.first_port + 2);
@@ -56,8 +83,7 @@ impl FixtureServers {
             .unwrap();
         postgres.restart().await.unwrap();
         for server in [&source, &destination, &oceanbase, &tidb.server] {
-            let create = format!("CREATE USER {ACCOUNT} IDENTIFIED BY '{ACCOUNT}'");
-            sql(server, &[&create, &format!("GRANT ALL ON *.* TO {ACCOUNT}")]).await;
+            create_account(server).await;
         }
         let broker = kafka.port(0, Listener::Plain).unwrap();
         let databases = [
@@ -115,16 +141,8 @@ impl FixtureServers {
 
     /// Stops the servers and writes their data and logs to `folder`, except for OceanBase and TiDB.
     pub(super) async fn save(mut self, folder: &Path) {
-        for (server, name) in [(&mut self.source, "src"), (&mut self.destination, "dst")] {
-            let saved = folder.join(name);
-            dump(server, &saved.with_extension("sql")).await;
-            server.stop().await.unwrap();
-            script(
-                r#"mkdir "$2"; cp "$1"/binlog.* "$1"/auto.cnf "$2""#,
-                &server.data_folder(),
-                &saved,
-            );
-        }
+        save_mysql(&mut self.source, &folder.join("src")).await;
+        save_mysql(&mut self.destination, &folder.join("dst")).await;
         self.postgres.stop().await.unwrap();
         let copy = r#"cp -a "$1" "$2"; rm "$2"/postmaster.opts "$2"/postgresql.conf"#;
         script(copy, &self.postgres.data_folder(), &folder.join("postgres"));
@@ -141,18 +159,8 @@ impl FixtureServers {
 
     /// Loads the output of [`FixtureServers::save`].
     pub(super) async fn load(&mut self, folder: &Path) {
-        for (server, name) in [(&mut self.source, "src"), (&mut self.destination, "dst")] {
-            let saved = folder.join(name);
-            run(client_program("mariadb", server).stdin(File::open(saved.with_extension("sql")).unwrap()));
-            sql(server, &["RESET MASTER"]).await;
-            server.stop().await.unwrap();
-            script(
-                r#"rm "$2"/binlog.*; cp "$1"/* "$2""#,
-                &saved,
-                &server.data_folder(),
-            );
-            server.restart().await.unwrap();
-        }
+        load_mysql(&mut self.source, &folder.join("src")).await;
+        load_mysql(&mut self.destination, &folder.join("dst")).await;
         self.postgres.stop().await.unwrap();
         let replace =
             r#"cp "$2"/postgresql.conf "$1"; chown -R --reference="$2" "$1"; rm -r "$2"; mv "$1" "$2""#;

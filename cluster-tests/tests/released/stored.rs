@@ -9,7 +9,7 @@ use oms_proto::v1::{ProjectState, StepKind, StepState, SwitchStepKind, SwitchSte
 use oms_testbed::{OmsNode, ProjectClient, Server, compare_tables};
 
 use super::databases::{FixtureDatabases, PROJECTS, TABLES};
-use super::{LEVEL_6, LEVEL_7, Release, command_line};
+use super::{LEVEL_6, LEVEL_7, LEVEL_8, Release, command_line};
 use crate::operations::shell::Shell;
 
 /// The projects whose source was written to before the node was killed.
@@ -26,6 +26,17 @@ pub(super) fn project(name: &str) -> ProjectClient {
 
 pub(super) fn run(command: &mut Command) {
     assert!(command.status().unwrap().success(), "{:?}", command.get_program());
+}
+
+/// Packs a directory with xz.
+pub(super) fn pack(folder: &Path, archive: &Path) {
+    run(Command::new("tar")
+        .args(["--owner=0", "--group=0", "--numeric-owner", "--sparse"])
+        .args(["-I", "xz -9", "-cf"])
+        .arg(archive)
+        .arg("-C")
+        .arg(folder)
+        .arg("."));
 }
 
 /// Unpacks an archive. Its files get the present time, so that no retention depends on the day.
@@ -188,6 +199,12 @@ async fn level_7_carries_on_and_json_output_keeps_its_keys() {
     open_backup(LEVEL_7).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn level_8_carries_on_and_json_output_keeps_its_keys() {
+    LEVEL_8.assert_kept("json.txt", &open_folder(LEVEL_8).await);
+    open_backup(LEVEL_8).await;
+}
+
 async fn open_backup(release: Release) {
     let folder = tempfile::tempdir().unwrap();
     let databases = restore(release, folder.path(), false).await;
@@ -200,7 +217,10 @@ async fn open_backup(release: Release) {
     run(command.arg("--data-dir").arg(&data));
     Box::pin(raise_epochs(&databases)).await;
     let node = OmsNode::start(&data).await.unwrap();
-    Box::pin(stops_until_accepted(&databases, &node)).await;
+    // From level 8 on, the destination records a project's end, so later epochs leave no doubt.
+    if release.level < 8 {
+        Box::pin(stops_until_accepted(&databases, &node)).await;
+    }
     carry_on(&databases, &node).await;
     databases.stop().await;
 }

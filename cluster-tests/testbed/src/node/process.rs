@@ -75,6 +75,20 @@ impl OmsNode {
         Ok(node)
     }
 
+    /// Starts a node on a port of the caller's, without waiting: a member of a stored cluster answers only once a majority runs.
+    pub fn spawn_on(port: u16, data: &Path, admission: Option<&JoinArguments>) -> anyhow::Result<Self> {
+        let address = format!("127.0.0.1:{port}");
+        let home = NodeAddresses {
+            namespace: None,
+            listen: address.clone(),
+            advertise: address,
+            _port: None,
+        };
+        let mut node = Self::at(home, data, ("default", "default"));
+        node.spawn(admission)?;
+        Ok(node)
+    }
+
     /// A node that has not been started yet.
     pub(crate) fn at(home: NodeAddresses, data: &Path, (region, zone): (&str, &str)) -> Self {
         Self {

@@ -14,6 +14,9 @@ use super::{
     tables::Table,
 };
 
+/// Retries without a completed cycle between them.
+const MAX_RETRIES: u32 = 5;
+
 pub(crate) struct Follower {
     source: OceanBaseSource,
     definitions: DdlHandling,
@@ -38,6 +41,11 @@ fn scn(position: &Position) -> u64 {
         Position::Scn(moment) => moment.scn,
         other => panic!("{other}"),
     }
+}
+
+/// Whether a read met a tablet that TRUNCATE or DROP PARTITION had just removed.
+fn is_tablet_missing(failure: &Failure) -> bool {
+    failure.detail().contains("error 4725 (")
 }
 
 impl Follower {
@@ -71,7 +79,7 @@ impl Follower {
                 Err(stopped) => {
                     // A table that was renamed has no past any more.
                     let is_known = stopped.code() == codes::src::REDEFINED
-                        || stopped.detail().contains("error 4725 (")
+                        || is_tablet_missing(&stopped)
                         || stopped.code() == codes::src::LOG_PURGED
                         || stopped.code() == codes::src::TABLE_MISSING
                         || stopped.code() == codes::schema::DEFINITION_DIFFERS;
@@ -125,6 +133,7 @@ impl Follower {
         self.must_equal(scn(&began), &replica).await;
         let mut position = began.clone();
         let mut end = None;
+        let mut retries = 0;
         loop {
             let mut capture = self.source.open_capture(&position).await?;
             let mut decoder = self.source.decoder(tables.clone(), &position)?;
@@ -134,7 +143,21 @@ impl Follower {
                 if end.is_none() && over.is_cancelled() {
                     end = Some(scn(&self.source.current_position().await?));
                 }
-                let record = capture.next().await?;
+                let record = match capture.next().await {
+                    // The Store opens its capture again after a transient error, at the same position.
+                    Err(failure) if is_tablet_missing(&failure) => {
+                        assert!(failure.is_transient(), "{failure}");
+                        assert!(
+                            redefinitions < self.ledger.redefinitions(),
+                            "failed without a reason: {failure}"
+                        );
+                        retries += 1;
+                        assert!(retries <= MAX_RETRIES, "a retry does not help: {failure}");
+                        println!("retrying: {failure}");
+                        break;
+                    }
+                    record => record?,
+                };
                 let mut events = Vec::new();
                 decoder.decode(&record, &mut events)?;
                 for event in events {
@@ -180,6 +203,7 @@ impl Follower {
                         DdlHandling::Follow => self.must_equal(to, &replica).await,
                     }
                     self.report.rounds += 1;
+                    retries = 0;
                     position = reached;
                     if self.report.changes > 0 {
                         self.begun.cancel();

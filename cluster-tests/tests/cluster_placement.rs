@@ -245,6 +245,10 @@ async fn components_spread_after_a_join() {
         ..Default::default()
     };
     let mut d = Deployment::start(options).await.unwrap();
+    // The nodes sample one machine at different moments, so near a threshold only some count as overloaded. Here all do.
+    oms(&d, 1, "parameter set node.cpu_percent=1 node.memory_percent=1").unwrap();
+    // Nothing moves before both have joined, or the first could get two components.
+    oms(&d, 1, "parameter set ha.residence_seconds=3600").unwrap();
     let rate = |database: &str| BankOptions {
         database: database.to_owned(),
         rate: 20,
@@ -277,6 +281,9 @@ async fn components_spread_after_a_join() {
     for zone in ["b", "c"] {
         d.cluster.add(NodeLocation::new("default", zone)).await.unwrap();
     }
+    d.cluster.settled().await.unwrap();
+    assert_eq!(loads(&running(&d, 1).await), loads(&before), "minimum residence");
+    oms(&d, 1, "parameter set ha.residence_seconds=5").unwrap();
     let deadline = Instant::now() + REBALANCE_TIMEOUT;
     let after = loop {
         let now = running(&d, 1).await;

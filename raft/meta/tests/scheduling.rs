@@ -385,6 +385,30 @@ fn where_all_are_overloaded_components_are_spread_too() {
 }
 
 #[test]
+fn an_empty_node_is_passed_over_while_it_is_overloaded() {
+    let mut c = one_region(1);
+    for p in ["p", "q"] {
+        c.project(p, "s", "d");
+    }
+    c.settle();
+    c.join("a", "z2");
+    let three = c.join("a", "z3");
+    let mut loads_at = |cpu_percent| {
+        c.view.nodes.get_mut(&three).unwrap().load = Some(NodeLoad {
+            cpu_percent,
+            ..Default::default()
+        });
+        for _ in 0..10 {
+            c.now += 10_000;
+            c.settle();
+        }
+        c.loads().into_values().collect::<Vec<_>>()
+    };
+    assert_eq!(loads_at(85), [2, 2, 0]);
+    assert_eq!(loads_at(84)[2], 1);
+}
+
+#[test]
 fn a_node_short_of_resources_is_taken_last() {
     let mut c = one_region(2);
     let load = |cpu_percent| {

@@ -1,4 +1,4 @@
-//! Checks the reference page of conversions against the DDL support matrix, which `cells_servers.rs` runs on real
+//! Checks the reference page of conversions against the DDL support matrix, which `servers/cells.rs` runs on real
 //! servers.
 //!
 //! `WRITE_PAGES=1 cargo test -p oms-schema --test it conversions_page` regenerates it.

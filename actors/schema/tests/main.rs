@@ -3,12 +3,8 @@
 
 #[allow(dead_code)]
 mod cells;
-mod cells_followed;
-mod cells_servers;
 mod conversion;
 mod conversions_page;
 mod ddl;
-mod follow_servers;
-mod real_servers;
 mod round_trip;
-mod type_changes;
+mod servers;

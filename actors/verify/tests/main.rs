@@ -1,7 +1,6 @@
 //! Verification, alone and against real servers.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod digests;
 mod engine;
 mod planted;
 mod servers;

@@ -1,9 +1,6 @@
-//! Writes the fixtures with a released binary. For a new release, set `RELEASE` and run, in its checkout:
+//! Writes the fixtures with a released binary. For a new release, set `LATEST` and run, in its checkout:
 //!
-//! `cargo build -p oms-cli && cargo test -p oms-cluster-tests --test it -- --ignored released::record`
-//!
-//! For an older one, `OMSNODE_BIN` names its binary, `RELEASED_DESCRIPTORS` the `descriptors.bin` of its build, and `codes.txt` and
-//! `constants.txt` are taken from its source.
+//! `cargo build -p oms-cli && cargo test -p oms-cluster-tests --all-features -- --ignored write_fixtures`
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,20 +16,10 @@ use oms_testbed::{Client, OmsNode, Server};
 
 use super::databases::{ACCOUNT, FixtureDatabases, PROJECTS, dump};
 use super::stored::{self, WRITTEN, project, run};
-use super::{LEVEL_8, Release, api, cluster, command_line, routes};
-
-const RELEASE: Release = LEVEL_8;
+use super::{LATEST, cluster, routes};
 
 fn fixture(name: &str) -> PathBuf {
-    RELEASE.fixture(name)
-}
-
-fn save(name: &str, lines: BTreeSet<String>) {
-    fs::write(
-        fixture(name),
-        lines.into_iter().map(|line| line + "\n").collect::<String>(),
-    )
-    .unwrap();
+    LATEST.fixture(name)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,22 +30,9 @@ async fn write_fixtures() {
         "the fixtures of a release are never changed"
     );
     fs::create_dir_all(fixture("")).unwrap();
-    let descriptors = match std::env::var_os("RELEASED_DESCRIPTORS") {
-        Some(file) => fs::read(file).unwrap(),
-        None => {
-            save(
-                "codes.txt",
-                oms_types::catalogue().map(|code| code.to_string()).collect(),
-            );
-            save("constants.txt", api::constants());
-            oms_proto::DESCRIPTORS.to_vec()
-        }
-    };
-    save("protobuf.txt", api::listing(&descriptors));
-    save("flags.txt", command_line::flags());
     Box::pin(stop_in_every_step()).await;
     // The release itself must be able to carry on.
-    save("json.txt", stored::open_folder(RELEASE).await);
+    LATEST.save("json.txt", stored::open_folder(LATEST).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,11 +44,11 @@ async fn write_fixtures_of_routes() {
     );
     fs::create_dir_all(fixture("")).unwrap();
     if !fixture("routes.tar.xz").exists() {
-        Box::pin(routes::record(RELEASE)).await;
+        Box::pin(routes::record(LATEST)).await;
     }
-    save(
+    LATEST.save(
         "routes.txt",
-        Box::pin(routes::open_folder(RELEASE, &BTreeSet::new())).await,
+        Box::pin(routes::open_folder(LATEST, &BTreeSet::new())).await,
     );
 }
 
@@ -87,11 +61,11 @@ async fn write_fixtures_of_a_cluster() {
     );
     fs::create_dir_all(fixture("")).unwrap();
     if !fixture("cluster.tar.xz").exists() {
-        Box::pin(cluster::record(RELEASE)).await;
+        Box::pin(cluster::record(LATEST)).await;
     }
-    save(
+    LATEST.save(
         "cluster.txt",
-        Box::pin(cluster::open_folders(RELEASE, &BTreeSet::new())).await,
+        Box::pin(cluster::open_folders(LATEST, &BTreeSet::new())).await,
     );
 }
 
@@ -156,11 +130,11 @@ async fn stop_in_every_step() {
     use StepKind as K;
     use StepState::{Finished, Running};
     let folder = tempfile::tempdir().unwrap();
-    let mut databases = FixtureDatabases::start(RELEASE).await;
+    let mut databases = FixtureDatabases::start(LATEST).await;
     let mut node = OmsNode::start(&folder.path().join("node")).await.unwrap();
     for ((name, kind), port) in [("src", "mysql"), ("dst", "mariadb")]
         .into_iter()
-        .zip(RELEASE.first_port..)
+        .zip(LATEST.first_port..)
     {
         let argv = format!(
             "datasource create {name} --kind {kind} --host 127.0.0.1 --port {port} --user {ACCOUNT} --password {ACCOUNT}"

@@ -9,7 +9,7 @@ use oms_schema::{
 };
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};
 
-const COMMON: &str = include_str!("statements/followed.sql");
+const COMMON: &str = include_str!("../statements/followed.sql");
 
 /// A small generator: every run gives the same statements.
 struct SeededRandom(u64);
@@ -253,18 +253,18 @@ async fn follow(kind: ServerKind, flavor: Flavor, version: u32, own: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mariadb_shows_what_was_followed() {
-    let own = include_str!("statements/followed-mariadb.sql");
+    let own = include_str!("../statements/followed-mariadb.sql");
     follow(ServerKind::MariaDb, Flavor::MariaDb, 101_106, own).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_97_shows_what_was_followed() {
-    let own = include_str!("statements/followed-mysql97.sql");
+    let own = include_str!("../statements/followed-mysql97.sql");
     follow(ServerKind::Mysql97, Flavor::MySql, 90_700, own).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mysql_57_shows_what_was_followed() {
-    let own = include_str!("statements/followed-mysql57.sql");
+    let own = include_str!("../statements/followed-mysql57.sql");
     follow(ServerKind::Mysql57, Flavor::MySql, 50_720, own).await;
 }

@@ -70,7 +70,7 @@ fn is_for_tests(name: &str) -> bool {
     name.ends_with("-tests") || name.ends_with("-fuzz") || ["oms-testbed", "oms-bench"].contains(&name)
 }
 
-/// Each crate has one program of integration tests, and a file that its `main.rs` does not name would never run.
+/// Each directory of integration tests is one program, and a file that its `main.rs` does not name would never run.
 #[test]
 fn every_test_file_is_compiled() {
     let mut checked = 0;
@@ -78,21 +78,25 @@ fn every_test_file_is_compiled() {
         let name = package["name"].as_str().expect("a name");
         let targets = package["targets"].as_array().expect("targets");
         let programs: Vec<_> = targets.iter().filter(|t| t["kind"][0] == "test").collect();
-        assert!(programs.len() <= 1, "{name} has several test programs");
-        let Some(program) = programs.first() else { continue };
-        let main = std::path::Path::new(program["src_path"].as_str().expect("a path"));
-        let text = std::fs::read_to_string(main).expect("main.rs");
-        for entry in std::fs::read_dir(main.with_file_name(""))
-            .expect("a directory")
-            .flatten()
-        {
-            let path = entry.path();
-            let is_module = path.extension().is_some_and(|e| e == "rs") || path.join("mod.rs").exists();
-            if is_module && path != main {
-                let module = path.file_stem().expect("a name").to_string_lossy();
-                let line = format!("\nmod {module};\n");
-                assert!(text.contains(&line), "{} does not name {module}", main.display());
-                checked += 1;
+        for program in programs {
+            assert!(
+                program["name"] == "it" || program["name"] == "servers",
+                "{name} has a further test program"
+            );
+            let main = std::path::Path::new(program["src_path"].as_str().expect("a path"));
+            let text = std::fs::read_to_string(main).expect("main.rs");
+            for entry in std::fs::read_dir(main.with_file_name(""))
+                .expect("a directory")
+                .flatten()
+            {
+                let path = entry.path();
+                let is_module = path.extension().is_some_and(|e| e == "rs") || path.join("mod.rs").exists();
+                if is_module && path != main {
+                    let module = path.file_stem().expect("a name").to_string_lossy();
+                    let line = format!("\nmod {module};\n");
+                    assert!(text.contains(&line), "{} does not name {module}", main.display());
+                    checked += 1;
+                }
             }
         }
     }

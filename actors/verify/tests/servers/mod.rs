@@ -1,0 +1,4 @@
+//! Verification against real servers.
+
+mod corrections;
+mod digests;

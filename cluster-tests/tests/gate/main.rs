@@ -1,0 +1,11 @@
+//! Checks of the whole repository that need no server: its docs, its structure and its released interfaces.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod console_calls;
+mod docs;
+#[allow(dead_code, reason = "the end-to-end tests use the constants")]
+#[path = "../wording.rs"]
+mod phrases;
+mod released;
+mod structure;
+mod wording;

@@ -1,0 +1,32 @@
+//! The gRPC API, the error codes and the flags of each release are still there.
+
+mod api;
+mod flags;
+#[allow(dead_code, reason = "the tests of stored data use the rest")]
+#[path = "../../released/releases.rs"]
+mod releases;
+
+use std::collections::BTreeSet;
+
+use releases::{LATEST, LEVEL_6, LEVEL_7, LEVEL_8, Release};
+
+const RELEASES: [Release; 3] = [LEVEL_6, LEVEL_7, LEVEL_8];
+
+/// [`Release::assert_kept`] of every release.
+fn assert_kept(name: &str, now: &BTreeSet<String>) {
+    for release in RELEASES {
+        release.assert_kept(name, now);
+    }
+}
+
+#[test]
+#[ignore = "writes the fixtures"]
+fn write_fixtures() {
+    LATEST.save(
+        "codes.txt",
+        oms_types::catalogue().map(|code| code.to_string()).collect(),
+    );
+    LATEST.save("constants.txt", api::constants());
+    LATEST.save("protobuf.txt", api::listing(oms_proto::DESCRIPTORS));
+    LATEST.save("flags.txt", flags::flags());
+}

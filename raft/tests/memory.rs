@@ -1,11 +1,11 @@
-//! Tests that Raft's memory usage stays bounded, however many commands are committed. Alone in its process, because it
-//! looks at what the process holds; `.config/nextest.toml` limits glibc to one arena for it.
+//! Tests that Raft's memory usage stays bounded, however many commands are committed.
 #![allow(clippy::print_stdout)]
 
 use crate::testbed;
 
 use std::fs::File;
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 
 use oms_kv::{FileSync, SledEngine, SledOptions};
@@ -35,7 +35,8 @@ fn held(field: &str) -> u64 {
 
 /// Six snapshots, each with the purge of 5,000 entries that belongs to it, as in days of a cluster with a few projects.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn memory_levels_off() {
+#[ignore = "runs only as the child process of the test below"]
+async fn measured_process() {
     const SNAPSHOTS: usize = 6;
     const WRITERS: usize = 250;
     let folder = tempfile::tempdir().unwrap();
@@ -86,4 +87,20 @@ async fn memory_levels_off() {
     assert!(late <= early + (2 << 10), "it still grows: {begun}, {after:?}");
     let most = held("VmHWM") - begun;
     assert!(most <= 24 << 10, "{most} KiB more than at first: {after:?}");
+}
+
+/// In a process of its own, because other tests' memory would count.
+#[test]
+fn memory_levels_off() {
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", "memory::measured_process", "--ignored"])
+        // glibc keeps freed memory in up to eight arenas for each core. The node has another allocator.
+        .env("MALLOC_ARENA_MAX", "1")
+        .output()
+        .unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && report.contains(" 1 passed"),
+        "{report}"
+    );
 }

@@ -229,6 +229,7 @@ async fn every_acknowledged_command_survives_kill_9() {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "single::proposing_process", "--ignored", "--nocapture"])
             .env(DIRECTORY_VARIABLE, folder.path())
+            .env(testbed::CLUSTER_VARIABLE, testbed::cluster_id())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

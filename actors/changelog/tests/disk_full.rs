@@ -156,6 +156,7 @@ async fn stops_at_the_reserve(dir: &Path, free: impl FnOnce()) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs the right to mount")]
 async fn a_small_file_system_fills_up() {
     let disk = SmallDisk::mount().expect("the right to mount");
     for segment_bytes in [1 << 20, 1 << 30] {

@@ -7,4 +7,5 @@ mod conversion;
 mod conversions_page;
 mod ddl;
 mod round_trip;
+#[cfg(feature = "system-tests")]
 mod servers;

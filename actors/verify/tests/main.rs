@@ -3,6 +3,7 @@
 
 mod engine;
 mod planted;
+#[cfg(feature = "system-tests")]
 mod servers;
 mod shards;
 mod tracking;

@@ -139,6 +139,7 @@ fn every_acknowledged_write_survives_kill_9() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs strace")]
 fn the_kernel_is_asked_to_sync_before_each_acknowledgement() {
     let installed = Command::new("strace")
         .arg("-V")

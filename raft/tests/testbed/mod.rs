@@ -61,9 +61,13 @@ impl StateMachine for Journal {
     }
 }
 
+/// Gives a child process the cluster id of its test.
+pub(crate) const CLUSTER_VARIABLE: &str = "OMS_RAFT_TEST_CLUSTER";
+
 /// Each test has its own, because a node of another test may get the port of a stopped one and would answer in its place.
 pub(crate) fn cluster_id() -> String {
-    std::env::var("NEXTEST_TEST_NAME").unwrap_or_else(|_| "test-cluster".to_owned())
+    // The test harness names a thread after its test.
+    std::env::var(CLUSTER_VARIABLE).unwrap_or_else(|_| std::thread::current().name().unwrap().to_owned())
 }
 
 pub(crate) fn config(id: u64, port: u16) -> RaftConfig {

@@ -93,6 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs the right to mount")]
     fn a_disk_is_filled_and_emptied() {
         let folder = tempfile::tempdir().unwrap();
         let disk = SmallDisk::mount(&folder.path().join("disk"), 4).unwrap();

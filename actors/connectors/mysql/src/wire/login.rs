@@ -333,6 +333,7 @@ mod tests {
         assert!(ServerGreeting::parse(b"\x0a5.6\0\x01\0\0\0abc").is_none());
     }
 
+    #[cfg(feature = "system-tests")]
     mod servers {
         use oms_testbed::{Server, ServerKind, ServerOptions};
 

@@ -20,6 +20,7 @@ fn text<'i>(image: &'i Option<RowImage>, column: &str) -> Option<&'i [u8]> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs TiCDC's samples")]
 fn samples_of_the_makers_pin_the_framing() {
     let samples = samples();
     let message = |kind: &str, number: u8| {
@@ -65,6 +66,7 @@ fn samples_of_the_makers_pin_the_framing() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs TiCDC's samples")]
 fn samples_of_tibigdata_pin_the_type_codes() {
     let samples = samples();
     let value = std::fs::read(samples.join("tibigdata/row.json")).unwrap();
@@ -97,6 +99,7 @@ fn samples_of_tibigdata_pin_the_type_codes() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs TiCDC's samples")]
 fn samples_of_canal_json_need_the_extension_and_are_read_with_it() {
     let samples = samples();
     let read = |name: &str| {

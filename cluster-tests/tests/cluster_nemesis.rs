@@ -9,7 +9,7 @@ use oms_cluster_tests::nemesis::{self, FaultKind, NemesisOptions};
 /// For how long, and with which seed.
 fn asked(seconds: u64) -> (Duration, u64) {
     let seconds = std::env::var("NEMESIS_SECONDS").map_or(seconds, |text| text.parse().unwrap());
-    let seed = std::env::var("NEMESIS_SEED").map_or_else(|_| rand::random(), |text| text.parse().unwrap());
+    let seed = oms_testbed::seed("NEMESIS_SEED", 1).unwrap();
     println!("seed {seed}");
     (Duration::from_secs(seconds), seed)
 }

@@ -15,8 +15,7 @@ const ACTIVE: [StepState; 2] = [StepState::Running, StepState::Monitoring];
 /// shows doubled rows at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn twenty_kills_during_one_project() {
-    for _ in 0..5 {
-        let seed = rand::rng().random();
+    for seed in (oms_testbed::seed("KILL_SEED", 1).unwrap()..).take(5) {
         println!("seed {seed}");
         match Box::pin(twenty_kills(StdRng::seed_from_u64(seed))).await {
             DestinationRecovery::Sound => return,

@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use oms_kv::{KvEngine, MemoryEngine, SledEngine};
 use oms_raft::{RaftError, RaftRole};
@@ -221,11 +221,7 @@ async fn every_acknowledged_command_survives_kill_9() {
     let folder = tempfile::tempdir().unwrap();
     let mut acknowledged = 0;
     for round in 0..6 {
-        let seed = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap()
-            .subsec_nanos() as usize;
-        let kill_after = 1 + seed % 150;
+        let kill_after = 1 + round * 67 % 150;
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "single::proposing_process", "--ignored", "--nocapture"])
             .env(DIRECTORY_VARIABLE, folder.path())

@@ -14,6 +14,7 @@ mod error;
 mod load;
 mod node;
 mod port;
+mod seed;
 mod server;
 mod sysbench;
 
@@ -33,6 +34,7 @@ pub use error::{Result, TestbedError};
 pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
 pub use node::{CallResult, CorpusRun, JoinArguments, OmsNode, ProjectClient, Scenario, data_source_kind};
 pub use port::PortLease;
+pub use seed::seed;
 pub use server::{
     Authority, Debezium, HbaseClient, HbaseCluster, HbaseRelease, HttpsServer, KafkaCluster, KafkaRelease,
     Listener, Postgres, PostgresClient, RocketmqCluster, RocketmqRelease, Role, SchemaRegistry, Server,

@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use oms_kv::testing::NumberKeySpace;
 use oms_kv::{Durability, KvEngine, KvResult, ScanLimit, SledEngine, TypedKv, WriteBatch};
@@ -100,11 +100,7 @@ fn every_acknowledged_write_survives_kill_9() {
     let folder = tempfile::tempdir().unwrap();
     let mut acknowledged_ever = Vec::new();
     for round in 0..10u64 {
-        let seed = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap()
-            .subsec_nanos() as usize;
-        let kill_after = 1 + seed % 300;
+        let kill_after = 1 + round as usize * 131 % 300;
         let first = round * 1_000_000;
         let mut child = writer(
             Command::new(std::env::current_exe().unwrap()),

@@ -130,7 +130,8 @@ async fn an_earlier_scn_is_awaited(source: &dyn Source) {
 
 async fn soak(kind: ServerKind, definitions: DdlHandling) {
     let seconds: u64 = asked("ROUNDS_SECONDS").unwrap_or(40);
-    let seed: u64 = asked("ROUNDS_SEED").unwrap_or_else(rand::random);
+    // This seed truncates `long_values`, which can fail a read with error 4725.
+    let seed = oms_testbed::seed("ROUNDS_SEED", 13_958_267_847_266_338_270).unwrap();
     println!("ROUNDS_SEED={seed} ROUNDS_SECONDS={seconds}");
     let mut server = Server::start(kind, ServerOptions::source()).await.unwrap();
     let mut client = server.client().await.unwrap();

@@ -375,7 +375,7 @@ async fn tables_that_come_meanwhile_are_compared() {
 async fn purged(source: ServerKind, gtid: bool) {
     let options = ServerOptions::source().gtid(gtid);
     let destination = ServerOptions::destination();
-    let mut scenario = Scenario::start_with(source, options, ServerKind::SeekDb, destination)
+    let mut scenario = Scenario::start_with(source, options, ServerKind::MariaDb, destination)
         .await
         .unwrap();
     Load::prepare(&scenario.source, &load_options(), 500)
@@ -460,7 +460,7 @@ async fn binlog_without_gtid_is_purged() {
 async fn everybody_is_frozen_once() {
     // Longer than the five seconds after which a silent log stream counts as lost.
     const FROZEN: Duration = Duration::from_secs(8);
-    let mut scenario = synchronizing(ServerKind::MariaDb, ServerKind::SeekDb).await;
+    let mut scenario = synchronizing(ServerKind::MariaDb, ServerKind::MariaDb).await;
     let load = Load::start(&scenario.source, &load_options()).await.unwrap();
     commits(&load, 50).await;
 
@@ -490,7 +490,7 @@ async fn everybody_is_frozen_once() {
 /// from the port.
 #[tokio::test(flavor = "multi_thread")]
 async fn stopped_and_started_again() {
-    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     let options = load_options();

@@ -381,7 +381,7 @@ async fn operations_at_the_wrong_moment() {
 /// the same tables can be moved again.
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_everywhere_then_release_and_start_over() {
-    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     let (project, node) = (&scenario.project, &scenario.node);

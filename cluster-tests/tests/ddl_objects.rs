@@ -93,7 +93,7 @@ async fn skip(scenario: &Scenario, number: u64) {
 /// move, that do not, and that decide about rows.
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_about_chosen_rows_and_columns() {
-    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     let mut from = scenario.source.client().await.unwrap();

@@ -131,7 +131,7 @@ fn cut(path: &Path, bytes: u64) {
 /// The disk of the change log fills up under load. The Store says so and waits; when there is room it continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_of_the_change_log_is_full() {
-    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+    let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     // The node keeps 64 MB in reserve.
@@ -164,7 +164,7 @@ async fn disk_of_the_change_log_is_full() {
 /// room it refuses; with room it continues.
 #[tokio::test(flavor = "multi_thread")]
 async fn disk_of_the_node_is_full() {
-    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     scenario.node.stop().unwrap();
@@ -245,7 +245,7 @@ async fn resume(scenario: &Scenario) {
 /// named, and captured again when the directory was removed as the error says.
 #[tokio::test(flavor = "multi_thread")]
 async fn change_log_has_a_torn_tail() {
-    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     begin(&scenario).await;
@@ -283,7 +283,7 @@ async fn change_log_has_a_torn_tail() {
 /// Bytes are cut off the metadata: the node either has everything or refuses to start.
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_is_torn() {
-    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+    let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();
     begin(&scenario).await;

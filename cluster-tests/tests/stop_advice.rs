@@ -427,7 +427,7 @@ async fn goes_on_after_a_purge(source: ServerKind, destination: ServerKind, opti
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_purged_log() {
-    goes_on_after_a_purge(ServerKind::MariaDb, ServerKind::SeekDb, "").await;
+    goes_on_after_a_purge(ServerKind::MariaDb, ServerKind::MariaDb, "").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ async fn the_source_does_not_log_as_it_must() {
     let mut scenario = Scenario::start_with(
         ServerKind::Mysql97,
         ServerOptions::source().gtid(false).binlog(false),
-        ServerKind::SeekDb,
+        ServerKind::MariaDb,
         ServerOptions::destination(),
     )
     .await

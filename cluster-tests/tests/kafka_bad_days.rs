@@ -25,13 +25,10 @@ const CHANGES: Steps = Steps {
 async fn half_a_transaction_is_never_seen() {
     const TOPIC: &str = "Topic_half_orders";
     const LARGE: i64 = 150_000;
-    let mut bed = KafkaFixture::start(
-        1,
-        &[
-            "CREATE DATABASE shop",
-            "CREATE TABLE shop.orders (id INT PRIMARY KEY, n INT NOT NULL)",
-        ],
-    )
+    let mut bed = KafkaFixture::shared(&[
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.orders (id INT PRIMARY KEY, n INT NOT NULL)",
+    ])
     .await;
     let project = bed.launch(spec("half", CHANGES, KafkaOptions::default())).await;
     bed.following(&project).await;

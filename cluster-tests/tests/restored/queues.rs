@@ -48,7 +48,7 @@ async fn assert_release_outlasts_a_backup(node: &mut OmsNode) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_loses_positions_and_a_topic() {
-    let mut bed = kafka_bed::KafkaFixture::start(1, &SCHEMA).await;
+    let mut bed = kafka_bed::KafkaFixture::shared(&SCHEMA).await;
     let bootstrap = bed.bootstrap();
     let admin: AdminClient<DefaultClientContext> = ClientConfig::new()
         .set("bootstrap.servers", &bootstrap)

@@ -138,7 +138,7 @@ pub(crate) fn applied(claim: &Arc<dyn MessageClaim>) -> Option<u64> {
 
 #[tokio::test]
 async fn messages_and_position_are_there_together_whoever_writes() {
-    written_exactly_once(&KafkaCluster::start(1).await.unwrap()).await;
+    written_exactly_once(&KafkaCluster::shared().await.unwrap()).await;
 }
 
 pub(crate) async fn written_exactly_once(kafka: &KafkaCluster) {
@@ -298,7 +298,7 @@ async fn accounts_and_certificates_are_checked() {
 
 #[tokio::test]
 async fn brokers_with_their_defaults_lose_neither_settings_nor_positions() {
-    let kafka = KafkaCluster::start(1).await.unwrap();
+    let kafka = KafkaCluster::shared().await.unwrap();
     let bootstrap = kafka.bootstrap(Listener::Plain);
     let sink = KafkaSink::new(KafkaSettings::new(&bootstrap));
     let admin: AdminClient<_> = ClientConfig::new()
@@ -416,7 +416,7 @@ async fn order_and_content_survive_the_loss_of_brokers() {
 #[tokio::test]
 async fn batches_shrink_to_what_a_topic_takes() {
     const MESSAGES: u64 = 20_000;
-    let kafka = KafkaCluster::start(1).await.unwrap();
+    let kafka = KafkaCluster::shared().await.unwrap();
     let bootstrap = kafka.bootstrap(Listener::Plain);
     let sink = KafkaSink::new(KafkaSettings::new(&bootstrap));
     let plan = TopicPlan {

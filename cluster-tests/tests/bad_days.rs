@@ -446,7 +446,7 @@ async fn binlog_of_mariadb_is_purged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn binlog_of_mysql97_is_purged() {
+async fn binlog_of_mysql97_is_purged_long() {
     purged(ServerKind::Mysql97, true).await;
 }
 

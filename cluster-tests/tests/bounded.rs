@@ -41,7 +41,7 @@ fn levels_off(values: &[u64]) -> bool {
 
 /// As many decisions as in weeks, while a project follows its source: neither the directory of the node nor its memory grow with their number.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn decisions_without_end_take_bounded_room() {
+async fn decisions_without_end_take_bounded_room_long() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

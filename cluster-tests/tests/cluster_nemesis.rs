@@ -30,7 +30,7 @@ async fn nothing_is_lost_or_doubled() {
 
 /// Schema migration, full import and full verification meet the same faults.
 #[tokio::test(flavor = "multi_thread")]
-async fn first_steps_are_passed() {
+async fn first_steps_are_passed_long() {
     let (duration, seed) = asked(25);
     let options = PhasesOptions {
         duration,

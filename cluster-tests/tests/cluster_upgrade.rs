@@ -250,7 +250,7 @@ async fn migrates_a_schema(d: &Deployment, (new, old): (u8, u8), level: u32, whe
 
 /// An older version, by `OMSNODE_OLD_BIN`, becomes this one, node by node, with the leader on both sides.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_version_is_upgraded_node_by_node() {
+async fn an_older_version_is_upgraded_node_by_node_long() {
     let old = std::env::var_os("OMSNODE_OLD_BIN").map(PathBuf::from);
     let old = old.expect("OMSNODE_OLD_BIN names an older omsnode; deploy/upgrade-check REVISION builds one");
     let old_name: &'static str = Box::leak(old.to_string_lossy().into_owned().into_boxed_str());

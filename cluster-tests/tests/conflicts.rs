@@ -202,7 +202,7 @@ async fn one_region_has_priority_over_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_oceanbase_region_has_priority() {
+async fn one_oceanbase_region_has_priority_long() {
     let rule = ConflictOptions {
         winner: ConflictWinner::Source as i32,
         ..Default::default()

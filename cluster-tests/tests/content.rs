@@ -52,22 +52,22 @@ async fn corpus_loads(kind: ServerKind) {
 }
 
 #[tokio::test]
-async fn corpus_loads_on_mariadb() {
+async fn corpus_loads_on_mariadb_long() {
     corpus_loads(ServerKind::MariaDb).await;
 }
 
 #[tokio::test]
-async fn corpus_loads_on_mysql57() {
+async fn corpus_loads_on_mysql57_long() {
     corpus_loads(ServerKind::Mysql57).await;
 }
 
 #[tokio::test]
-async fn corpus_loads_on_mysql97() {
+async fn corpus_loads_on_mysql97_long() {
     corpus_loads(ServerKind::Mysql97).await;
 }
 
 #[tokio::test]
-async fn corpus_loads_on_seekdb() {
+async fn corpus_loads_on_seekdb_long() {
     corpus_loads(ServerKind::SeekDb).await;
 }
 
@@ -262,7 +262,7 @@ async fn sysbench_writes_until_it_is_stopped() {
 }
 
 #[tokio::test]
-async fn no_value_of_the_corpus_is_changed_on_its_way_in() {
+async fn no_value_of_the_corpus_is_changed_on_its_way_in_long() {
     for kind in ServerKind::ALL {
         let server = Server::start(kind, ServerOptions::source()).await.unwrap();
         let mut client = server.client().await.unwrap();
@@ -284,7 +284,7 @@ async fn no_value_of_the_corpus_is_changed_on_its_way_in() {
 }
 
 #[tokio::test]
-async fn values_of_64_mb_are_taken_by_every_source() {
+async fn values_of_64_mb_are_taken_by_every_source_long() {
     for kind in ServerKind::SOURCES {
         let mut options = ServerOptions::source();
         if kind == ServerKind::Mysql57 {

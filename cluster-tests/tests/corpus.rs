@@ -10,7 +10,7 @@ async fn arrives(source: ServerKind, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_oceanbase() {
+async fn mariadb_to_oceanbase_long() {
     arrives(ServerKind::MariaDb, ServerKind::SeekDb).await;
 }
 
@@ -20,47 +20,47 @@ async fn mariadb_to_mysql97() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_mariadb() {
+async fn mariadb_to_mariadb_long() {
     arrives(ServerKind::MariaDb, ServerKind::MariaDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_oceanbase() {
+async fn mysql97_to_oceanbase_long() {
     arrives(ServerKind::Mysql97, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_the_earlier_oceanbase() {
+async fn mysql97_to_the_earlier_oceanbase_long() {
     arrives(ServerKind::Mysql97, ServerKind::SeekDb12).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_mysql97() {
+async fn mysql97_to_mysql97_long() {
     arrives(ServerKind::Mysql97, ServerKind::Mysql97).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_mariadb() {
+async fn mysql97_to_mariadb_long() {
     arrives(ServerKind::Mysql97, ServerKind::MariaDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_oceanbase() {
+async fn mysql57_to_oceanbase_long() {
     arrives(ServerKind::Mysql57, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_mysql97() {
+async fn mysql57_to_mysql97_long() {
     arrives(ServerKind::Mysql57, ServerKind::Mysql97).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_mariadb() {
+async fn mysql57_to_mariadb_long() {
     arrives(ServerKind::Mysql57, ServerKind::MariaDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql80_to_oceanbase() {
+async fn mysql80_to_oceanbase_long() {
     arrives(ServerKind::Mysql80, ServerKind::SeekDb).await;
 }
 
@@ -70,32 +70,32 @@ async fn mysql84_to_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb105_to_oceanbase() {
+async fn mariadb105_to_oceanbase_long() {
     arrives(ServerKind::MariaDb105, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb118_to_oceanbase() {
+async fn mariadb118_to_oceanbase_long() {
     arrives(ServerKind::MariaDb118, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql80_to_mysql84() {
+async fn mysql80_to_mysql84_long() {
     arrives(ServerKind::Mysql80, ServerKind::Mysql84).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql84_to_mysql80() {
+async fn mysql84_to_mysql80_long() {
     arrives(ServerKind::Mysql84, ServerKind::Mysql80).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb105_to_mariadb118() {
+async fn mariadb105_to_mariadb118_long() {
     arrives(ServerKind::MariaDb105, ServerKind::MariaDb118).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb118_to_mariadb105() {
+async fn mariadb118_to_mariadb105_long() {
     arrives(ServerKind::MariaDb118, ServerKind::MariaDb105).await;
 }
 

@@ -31,21 +31,21 @@ async fn mariadb_with_compressed_events() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_without_a_checksum() {
+async fn events_without_a_checksum_long() {
     for source in ServerKind::SOURCES {
         arrives(CorpusRun::new(source, ServerKind::Mysql97).set("binlog_checksum", "NONE")).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn positions_are_files_and_offsets() {
+async fn positions_are_files_and_offsets_long() {
     for source in [ServerKind::Mysql57, ServerKind::Mysql97] {
         arrives(CorpusRun::new(source, ServerKind::Mysql97).gtid(false)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_without_unchanged_blobs() {
+async fn images_without_unchanged_blobs_long() {
     for source in ServerKind::SOURCES {
         let run = CorpusRun::new(source, ServerKind::Mysql97).set("binlog_row_image", "NOBLOB");
         arrives(run.partial_rows()).await;
@@ -73,7 +73,7 @@ const SECOND_UNIQUE_KEYS: [&str; 8] = [
 const PREFIX_KEY: [&str; 1] = ["key_prefix"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn images_of_what_changed_only() {
+async fn images_of_what_changed_only_long() {
     for source in ServerKind::SOURCES {
         let run = CorpusRun::new(source, ServerKind::Mysql97).set("binlog_row_image", "MINIMAL");
         let run = run
@@ -100,7 +100,7 @@ async fn inserts_whose_image_lacks_defaults_are_refused() {
 
 /// TIMESTAMP is an instant, whatever the time zone of its writer.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_in_another_time_zone() {
+async fn a_session_in_another_time_zone_long() {
     for (source, destination) in [
         (ServerKind::MariaDb, ServerKind::SeekDb),
         (ServerKind::Mysql57, ServerKind::MariaDb),

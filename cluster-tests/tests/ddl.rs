@@ -241,7 +241,7 @@ async fn from_mysql_97_to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mysql_56_to_mysql_97() {
+async fn from_mysql_56_to_mysql_97_long() {
     pair(ServerKind::Mysql57, ServerKind::Mysql97).await;
 }
 

@@ -28,7 +28,7 @@ async fn next_load(scenario: &Scenario, known: &[String]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn loads_survive_pause_and_kill() {
+async fn loads_survive_pause_and_kill_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb12)
         .await
         .unwrap();

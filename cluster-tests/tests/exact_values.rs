@@ -185,7 +185,7 @@ async fn mysql80_to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_oceanbase() {
+async fn mariadb_to_oceanbase_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();

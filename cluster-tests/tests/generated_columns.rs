@@ -4,7 +4,7 @@ use oms_proto::v1::{StepKind, StepState};
 use oms_testbed::{Scenario, ServerKind};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb118_stops_where_the_destination_would_keep_an_old_value() {
+async fn mariadb118_stops_where_the_destination_would_keep_an_old_value_long() {
     let scenario = Scenario::start(ServerKind::MariaDb118, ServerKind::MariaDb)
         .await
         .unwrap();

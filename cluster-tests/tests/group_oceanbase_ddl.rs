@@ -80,7 +80,7 @@ async fn ddl_from_mariadb_reaches_a_polled_site() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_oceanbase_sites_follow_ddl_under_writes() {
+async fn two_oceanbase_sites_follow_ddl_under_writes_long() {
     let bed = Box::pin(GroupBed::start(ServerKind::SeekDb, 2)).await;
     let (east, west) = (&bed.servers[0], &bed.servers[1]);
     create_shop(east).await;

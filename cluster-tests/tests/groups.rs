@@ -276,7 +276,7 @@ async fn rows_without_a_key_converge(bed: &GroupBed) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_oceanbase_sites_converge() {
+async fn two_oceanbase_sites_converge_long() {
     let mut bed = Box::pin(GroupBed::start(ServerKind::SeekDb, 2)).await;
     create_shop(&bed.servers[0]).await;
     for (options, rule) in [

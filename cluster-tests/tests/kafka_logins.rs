@@ -196,7 +196,7 @@ async fn tokens_are_renewed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_client_stops_its_project() {
+async fn a_revoked_client_stops_its_project_long() {
     count_with_tokens(true).await;
 }
 

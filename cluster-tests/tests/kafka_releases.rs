@@ -117,17 +117,17 @@ async fn exactly_once(release: KafkaRelease) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_4_4_gets_each_change_once() {
+async fn release_4_4_gets_each_change_once_long() {
     exactly_once(KafkaRelease::V4_4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_2_8_gets_each_change_once() {
+async fn release_2_8_gets_each_change_once_long() {
     exactly_once(KafkaRelease::V2_8).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_1_0_gets_each_change_once() {
+async fn release_1_0_gets_each_change_once_long() {
     exactly_once(KafkaRelease::V1_0).await;
 }
 
@@ -194,12 +194,12 @@ async fn a_data_source_of_old_brokers_gets_each_change_at_least_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_10_gets_each_change_at_least_once() {
+async fn release_0_10_gets_each_change_at_least_once_long() {
     without_transactions(KafkaRelease::V0_10, "0.10").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_9_gets_each_change_at_least_once() {
+async fn release_0_9_gets_each_change_at_least_once_long() {
     without_transactions(KafkaRelease::V0_9, "0.9").await;
 }
 
@@ -258,11 +258,11 @@ async fn fails_over(release: KafkaRelease) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_10_another_node_goes_on() {
+async fn release_0_10_another_node_goes_on_long() {
     fails_over(KafkaRelease::V0_10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_0_9_another_node_goes_on() {
+async fn release_0_9_another_node_goes_on_long() {
     fails_over(KafkaRelease::V0_9).await;
 }

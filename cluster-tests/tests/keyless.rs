@@ -103,7 +103,7 @@ async fn is_copied_exactly(source: ServerKind, options: ServerOptions, destinati
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mysql97() {
+async fn from_mysql97_long() {
     is_copied_exactly(ServerKind::Mysql97, ServerOptions::source(), ServerKind::SeekDb).await;
 }
 

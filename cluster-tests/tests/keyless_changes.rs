@@ -178,7 +178,7 @@ async fn at_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_mysql97() {
+async fn at_mysql97_long() {
     Box::pin(the_index_comes_and_goes(ServerKind::Mysql97)).await;
 }
 

@@ -70,14 +70,14 @@ async fn two_million_rows(source: ServerKind, options: ServerOptions, destinatio
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_million_rows_from_mariadb_to_seekdb() {
+async fn two_million_rows_from_mariadb_to_seekdb_long() {
     let options = ServerOptions::source();
     two_million_rows(ServerKind::MariaDb, options, ServerKind::SeekDb).await;
 }
 
 /// The whole transaction is one compressed event.
 #[tokio::test(flavor = "multi_thread")]
-async fn two_million_rows_in_a_compressed_transaction() {
+async fn two_million_rows_in_a_compressed_transaction_long() {
     let options = ServerOptions::source().set("binlog_transaction_compression", "ON");
     two_million_rows(ServerKind::Mysql97, options, ServerKind::MariaDb).await;
 }
@@ -146,7 +146,7 @@ async fn large_values(destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_of_64_mb_to_seekdb() {
+async fn values_of_64_mb_to_seekdb_long() {
     large_values(ServerKind::SeekDb).await;
 }
 
@@ -156,7 +156,7 @@ async fn values_of_64_mb_to_mysql97() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_tables_are_copied_again_in_one_batch() {
+async fn ten_thousand_tables_are_copied_again_in_one_batch_long() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

@@ -46,42 +46,42 @@ async fn mariadb_to_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_oceanbase() {
+async fn mysql97_to_oceanbase_long() {
     moves(ServerKind::Mysql97, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_the_earlier_oceanbase() {
+async fn mysql97_to_the_earlier_oceanbase_long() {
     moves(ServerKind::Mysql97, ServerKind::SeekDb12).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_oceanbase() {
+async fn mysql57_to_oceanbase_long() {
     moves(ServerKind::Mysql57, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_mysql97() {
+async fn mariadb_to_mysql97_long() {
     moves(ServerKind::MariaDb, ServerKind::Mysql97).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_mysql97() {
+async fn mysql97_to_mysql97_long() {
     moves(ServerKind::Mysql97, ServerKind::Mysql97).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_mysql97() {
+async fn mysql57_to_mysql97_long() {
     moves(ServerKind::Mysql57, ServerKind::Mysql97).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_mariadb() {
+async fn mariadb_to_mariadb_long() {
     moves(ServerKind::MariaDb, ServerKind::MariaDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_to_mariadb() {
+async fn mysql97_to_mariadb_long() {
     moves(ServerKind::Mysql97, ServerKind::MariaDb).await;
 }
 
@@ -91,22 +91,22 @@ async fn mysql57_to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql80_to_oceanbase() {
+async fn mysql80_to_oceanbase_long() {
     moves(ServerKind::Mysql80, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql84_to_oceanbase() {
+async fn mysql84_to_oceanbase_long() {
     moves(ServerKind::Mysql84, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb105_to_oceanbase() {
+async fn mariadb105_to_oceanbase_long() {
     moves(ServerKind::MariaDb105, ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb118_to_oceanbase() {
+async fn mariadb118_to_oceanbase_long() {
     moves(ServerKind::MariaDb118, ServerKind::SeekDb).await;
 }
 
@@ -116,16 +116,16 @@ async fn mysql80_to_mysql84() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql84_to_mysql80() {
+async fn mysql84_to_mysql80_long() {
     moves(ServerKind::Mysql84, ServerKind::Mysql80).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb105_to_mariadb118() {
+async fn mariadb105_to_mariadb118_long() {
     moves(ServerKind::MariaDb105, ServerKind::MariaDb118).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb118_to_mariadb105() {
+async fn mariadb118_to_mariadb105_long() {
     moves(ServerKind::MariaDb118, ServerKind::MariaDb105).await;
 }

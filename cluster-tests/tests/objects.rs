@@ -258,7 +258,7 @@ async fn tables_join_under_load(destination: ServerKind, existing: OnExistingRow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_join_mariadb() {
+async fn tables_join_mariadb_long() {
     Box::pin(tables_join_under_load(ServerKind::MariaDb, OnExistingRows::Stop)).await;
 }
 

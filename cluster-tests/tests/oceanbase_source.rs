@@ -267,7 +267,7 @@ async fn follows_definitions_to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn follows_definitions_from_the_earlier_release() {
+async fn follows_definitions_from_the_earlier_release_long() {
     follows_definitions(ServerKind::SeekDb12, ServerKind::SeekDb).await;
 }
 
@@ -340,7 +340,7 @@ async fn goes_on_where_changes_are_lost_to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn goes_on_where_changes_are_lost_to_oceanbase() {
+async fn goes_on_where_changes_are_lost_to_oceanbase_long() {
     goes_on_where_changes_are_lost(ServerKind::SeekDb).await;
 }
 
@@ -590,7 +590,7 @@ async fn tables_are_added_and_removed_but_not_merged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn to_mysql97() {
+async fn to_mysql97_long() {
     moves_under_load(ServerKind::SeekDb, ServerKind::Mysql97).await;
 }
 
@@ -600,12 +600,12 @@ async fn to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn to_oceanbase() {
+async fn to_oceanbase_long() {
     moves_under_load(ServerKind::SeekDb, ServerKind::SeekDb).await;
 }
 
 /// Its kernel reports what changed, instead of comparing all rows.
 #[tokio::test(flavor = "multi_thread")]
-async fn from_the_earlier_release_to_mariadb() {
+async fn from_the_earlier_release_to_mariadb_long() {
     moves_under_load(ServerKind::SeekDb12, ServerKind::MariaDb).await;
 }

@@ -515,7 +515,7 @@ async fn mariadb_and_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oceanbase_and_oceanbase() {
+async fn oceanbase_and_oceanbase_long() {
     both_directions_with_oceanbase(ServerKind::SeekDb12, ServerKind::SeekDb).await;
 }
 
@@ -701,7 +701,7 @@ async fn confirmed_switchover(scenario: &Scenario, options: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn back_from_mysql97_after_a_switchover() {
+async fn back_from_mysql97_after_a_switchover_long() {
     changes_come_back_after_a_switchover(ServerKind::Mysql97).await;
 }
 

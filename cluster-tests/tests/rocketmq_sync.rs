@@ -184,7 +184,7 @@ async fn the_table_is_rebuilt_whatever_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_471_rebuilds_the_table_whatever_dies() {
+async fn release_471_rebuilds_the_table_whatever_dies_long() {
     Box::pin(rebuild_under_kills(RocketmqRelease::V4_7)).await;
 }
 

@@ -273,7 +273,7 @@ async fn ddl_during_the_import_and_a_dead_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_has_the_logged_values_or_stops_before_the_row() {
+async fn a_kafka_stream_has_the_logged_values_or_stops_before_the_row() {
     let table = format!("CREATE TABLE d.t {COLUMNS}");
     let bed = Box::pin(KafkaFixture::shared(&[])).await;
     sql(&bed.source, &["CREATE DATABASE d", &table]).await;

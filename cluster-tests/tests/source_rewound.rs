@@ -236,7 +236,7 @@ async fn mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql84() {
+async fn mysql84_long() {
     Box::pin(binary_log(
         ServerKind::Mysql84,
         ServerOptions::source(),
@@ -246,7 +246,7 @@ async fn mysql84() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_without_gtids() {
+async fn mysql57_without_gtids_long() {
     Box::pin(binary_log(
         ServerKind::Mysql57,
         ServerOptions::source().gtid(false),

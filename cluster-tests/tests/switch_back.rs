@@ -215,7 +215,7 @@ async fn there_and_back(destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_mysql97_and_back() {
+async fn mariadb_to_mysql97_and_back_long() {
     there_and_back(ServerKind::Mysql97).await;
 }
 

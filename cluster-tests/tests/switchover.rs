@@ -284,7 +284,7 @@ async fn switches_over_under_load(destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_switches_over_to_mysql_under_load() {
+async fn mariadb_switches_over_to_mysql_under_load_long() {
     Box::pin(switches_over_under_load(ServerKind::Mysql97)).await;
 }
 

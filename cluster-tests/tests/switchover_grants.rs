@@ -105,7 +105,7 @@ async fn mysql80_to_seekdb_14_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_seekdb_12_and_back() {
+async fn mariadb_to_seekdb_12_and_back_long() {
     Box::pin(there_and_back(
         (ServerKind::MariaDb, "mariadb"),
         ServerKind::SeekDb12,

@@ -24,7 +24,7 @@ async fn runs_cases(name: &str, rows: u64, cases: &[&str]) {
     assert_eq!(cases.len(), results.len(), "two results with one name");
 }
 
-macro_rules! smoke {
+macro_rules! small_runs {
     ($($test:ident $name:literal $rows:literal;)*) => {
         $(#[tokio::test(flavor = "multi_thread")]
         async fn $test() {
@@ -41,26 +41,26 @@ macro_rules! smoke {
 }
 
 // The test, the bench and its --rows.
-smoke! {
-    decode "decode" 4_000;
-    capture "capture" 4_000;
-    latency "latency" 1_500;
-    full_import "full-import" 8_000;
-    group "group" 4_000;
-    verify "verify" 4_000;
-    switchover "switchover" 4_000;
-    keyless "keyless" 1_200;
-    oceanbase_source "oceanbase-source" 4_000;
-    memory "memory" 50;
-    hbase "hbase" 4_000;
-    idle "idle" 6;
-    scale_out "scale-out" 1_000;
-    failover "failover" 0;
+small_runs! {
+    decode_long "decode" 4_000;
+    capture_long "capture" 4_000;
+    latency_long "latency" 1_500;
+    full_import_long "full-import" 8_000;
+    group_long "group" 4_000;
+    verify_long "verify" 4_000;
+    switchover_long "switchover" 4_000;
+    keyless_long "keyless" 1_200;
+    oceanbase_source_long "oceanbase-source" 4_000;
+    memory_long "memory" 50;
+    hbase_long "hbase" 4_000;
+    idle_long "idle" 6;
+    scale_out_long "scale-out" 1_000;
+    failover_long "failover" 0;
 }
 
 // Without the distances to OceanBase, each of which restarts the server.
 #[tokio::test(flavor = "multi_thread")]
-async fn incr_sync() {
+async fn incr_sync_long() {
     let cases = [
         "oltp_write_only",
         "hot rows",
@@ -72,11 +72,11 @@ async fn incr_sync() {
 
 // Without Debezium, which the tests do not install.
 #[tokio::test(flavor = "multi_thread")]
-async fn kafka() {
+async fn kafka_long() {
     runs_cases("kafka", 4_000, &["rdkafka"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn postgres() {
+async fn postgres_long() {
     runs_cases("postgres", 4_000, &["import", "transaction"]).await;
 }

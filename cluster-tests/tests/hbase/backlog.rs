@@ -16,7 +16,7 @@ async fn release_1_sends_a_backlog() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_2_sends_a_backlog() {
+async fn release_2_sends_a_backlog_long() {
     Box::pin(sends_a_backlog(HbaseRelease::V2)).await;
 }
 

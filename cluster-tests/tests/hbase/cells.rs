@@ -14,7 +14,7 @@ async fn release_1_moves_to_obkv() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_2_moves_to_obkv() {
+async fn release_2_moves_to_obkv_long() {
     Box::pin(moves(HbaseRelease::V2)).await;
 }
 

@@ -15,7 +15,7 @@ async fn release_1_is_copied_while_nodes_die() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_2_is_copied_while_nodes_die() {
+async fn release_2_is_copied_while_nodes_die_long() {
     Box::pin(is_copied(HbaseRelease::V2)).await;
 }
 

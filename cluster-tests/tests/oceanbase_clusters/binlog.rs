@@ -121,7 +121,7 @@ async fn rows_and_ddl_arrive_through_a_service_that_lags_and_leaves() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_and_ddl_arrive_through_service_4() {
+async fn rows_and_ddl_arrive_through_service_4_long() {
     Box::pin(rows_and_ddl_arrive(SERVICE_4_BEHIND_ODP_431)).await;
 }
 

@@ -101,7 +101,7 @@ async fn a_stand_in_of_55_is_source_and_destination() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stand_in_of_56_is_source_and_destination() {
+async fn a_stand_in_of_56_is_source_and_destination_long() {
     Box::pin(is_source_and_destination(OldRelease::Mysql56)).await;
 }
 

@@ -121,16 +121,16 @@ async fn moves_to_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_10_moves() {
+async fn release_10_moves_long() {
     moves(10, ServerKind::MariaDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_12_moves() {
+async fn release_12_moves_long() {
     moves(12, ServerKind::Mysql84).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_18_moves() {
+async fn release_18_moves_long() {
     moves(18, ServerKind::MariaDb).await;
 }

@@ -87,7 +87,7 @@ async fn selection_filters_and_renames_apply() {
 
 /// 400 MiB in one transaction.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_transaction_takes_bounded_memory() {
+async fn a_large_transaction_takes_bounded_memory_long() {
     let bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY, body text)").await;
     bed.migrate("").await;
     bed.node.reset_peak_memory().unwrap();
@@ -201,7 +201,7 @@ async fn columns_are_followed_at_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn columns_are_followed_at_mysql() {
+async fn columns_are_followed_at_mysql_long() {
     Box::pin(columns_are_followed(ServerKind::Mysql84)).await;
 }
 
@@ -292,7 +292,7 @@ async fn a_run_that_begins_after_a_renaming_names_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_10_stops_at_truncate() {
+async fn release_10_stops_at_truncate_long() {
     stops_at(10, &[("TRUNCATE @", TABLE_REWRITTEN)]).await;
 }
 

@@ -212,12 +212,12 @@ async fn to_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_10() {
+async fn release_10_long() {
     every_type(10, ServerKind::MariaDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_18_with_postgis() {
+async fn release_18_with_postgis_long() {
     let bed = PostgresFixture::start(18, ServerKind::Mysql84, TYPES).await;
     bed.run_as_superuser("CREATE EXTENSION postgis").await;
     moves(&bed, &[CASES, POSTGIS].concat()).await;
@@ -225,7 +225,7 @@ async fn release_18_with_postgis() {
 
 /// The oldest release that can be installed stands in for Greenplum.
 #[tokio::test(flavor = "multi_thread")]
-async fn release_9_is_copied_and_verified() {
+async fn release_9_is_copied_and_verified_long() {
     let bed = PostgresFixture::start(9, ServerKind::MariaDb, TYPES).await;
     fill(&bed, CASES).await;
     bed.node

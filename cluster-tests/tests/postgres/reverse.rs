@@ -337,12 +337,12 @@ async fn to_mariadb_and_back_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_10() {
+async fn release_10_long() {
     Box::pin(over_and_back(10, ServerKind::MariaDb)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_18() {
+async fn release_18_long() {
     Box::pin(over_and_back(18, ServerKind::MariaDb)).await;
 }
 

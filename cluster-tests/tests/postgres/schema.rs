@@ -182,6 +182,6 @@ async fn for_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_18() {
+async fn release_18_long() {
     translates(18, ServerKind::Mysql97).await;
 }

@@ -302,7 +302,7 @@ async fn every_route_of_level_7_carries_on_and_http_keeps_its_keys() {
 
 /// With the release's binary and the same servers, the project from OceanBase continues at its very SCN.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_older_version_is_upgraded_on_every_route() {
+async fn an_older_version_is_upgraded_on_every_route_long() {
     let old = std::env::var("OMSNODE_OLD_BIN").expect("deploy/test --long sets OMSNODE_OLD_BIN");
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("node");

@@ -172,12 +172,12 @@ async fn mariadb_is_replayed_or_copied_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oceanbase_is_replayed_or_copied_again() {
+async fn oceanbase_is_replayed_or_copied_again_long() {
     is_replayed(ServerKind::SeekDb).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql_is_replayed_or_copied_again() {
+async fn mysql_is_replayed_or_copied_again_long() {
     is_replayed(ServerKind::Mysql84).await;
 }
 

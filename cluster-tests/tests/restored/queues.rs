@@ -100,7 +100,7 @@ async fn kafka_loses_positions_and_a_topic() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rocketmq_loses_its_journal_and_a_topic() {
+async fn rocketmq_loses_its_journal_and_a_topic_long() {
     let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
     let mut bed = rocketmq_sync::RocketmqFixture::start().await;
     sql(&bed.source, &SCHEMA).await;

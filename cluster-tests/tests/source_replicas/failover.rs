@@ -101,7 +101,7 @@ async fn mysql84_follows_the_primary() {
 }
 
 #[tokio::test]
-async fn mysql57_follows_the_primary() {
+async fn mysql57_follows_the_primary_long() {
     Box::pin(follows_the_primary(ServerKind::Mysql57)).await;
 }
 
@@ -147,7 +147,7 @@ async fn mariadb_goes_on_only_where_nothing_is_lost() {
 }
 
 #[tokio::test]
-async fn mysql84_goes_on_only_where_nothing_is_lost() {
+async fn mysql84_goes_on_only_where_nothing_is_lost_long() {
     Box::pin(goes_on_only_where_nothing_is_lost(ServerKind::Mysql84)).await;
 }
 
@@ -177,7 +177,7 @@ async fn mariadb_stops_when_the_change_log_is_lost_with_the_primary() {
 }
 
 #[tokio::test]
-async fn mysql57_without_gtids_has_no_other_server() {
+async fn mysql57_without_gtids_has_no_other_server_long() {
     let (kind, options) = (ServerKind::Mysql57, || ServerOptions::source().gtid(false));
     let scenario = Scenario::start_with(kind, options(), ServerKind::MariaDb, ServerOptions::destination());
     let scenario = Box::pin(scenario).await.unwrap();

@@ -120,7 +120,7 @@ async fn mariadb_reads_a_lagging_standby() {
 }
 
 #[tokio::test]
-async fn mysql84_reads_a_lagging_standby() {
+async fn mysql84_reads_a_lagging_standby_long() {
     Box::pin(reads_a_lagging_standby(ServerKind::Mysql84)).await;
 }
 
@@ -172,6 +172,6 @@ async fn mariadb_refuses_a_standby_with_other_rows() {
 }
 
 #[tokio::test]
-async fn mysql84_refuses_a_standby_with_other_rows() {
+async fn mysql84_refuses_a_standby_with_other_rows_long() {
     Box::pin(refuses_a_standby_with_other_rows(ServerKind::Mysql84)).await;
 }

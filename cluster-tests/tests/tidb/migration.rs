@@ -202,7 +202,7 @@ async fn the_open_protocol_to_oceanbase_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ticdc_8_to_oceanbase_and_back() {
+async fn ticdc_8_to_oceanbase_and_back_long() {
     Box::pin(to_oceanbase_and_back(TicdcProfile::V8)).await;
 }
 

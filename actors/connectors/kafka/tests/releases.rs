@@ -138,22 +138,22 @@ async fn exactly_once(release: KafkaRelease) {
 }
 
 #[tokio::test]
-async fn release_4_4_gets_each_message_once() {
+async fn release_4_4_gets_each_message_once_long() {
     exactly_once(KafkaRelease::V4_4).await;
 }
 
 #[tokio::test]
-async fn release_2_8_gets_each_message_once() {
+async fn release_2_8_gets_each_message_once_long() {
     exactly_once(KafkaRelease::V2_8).await;
 }
 
 #[tokio::test]
-async fn release_1_0_gets_each_message_once() {
+async fn release_1_0_gets_each_message_once_long() {
     exactly_once(KafkaRelease::V1_0).await;
 }
 
 #[tokio::test]
-async fn release_1_0_gives_topics_its_default_replication() {
+async fn release_1_0_gives_topics_its_default_replication_long() {
     let (_kafka, settings) = start(KafkaRelease::V1_0, 3).await;
     create(&KafkaSink::new(settings.clone()), "orders").await;
     assert_eq!(copies(&settings.bootstrap, "orders"), 2);
@@ -245,12 +245,12 @@ async fn at_least_once(release: KafkaRelease) {
 }
 
 #[tokio::test]
-async fn release_0_10_gets_each_message_at_least_once() {
+async fn release_0_10_gets_each_message_at_least_once_long() {
     at_least_once(KafkaRelease::V0_10).await;
 }
 
 #[tokio::test]
-async fn release_0_9_gets_each_message_at_least_once() {
+async fn release_0_9_gets_each_message_at_least_once_long() {
     at_least_once(KafkaRelease::V0_9).await;
 }
 
@@ -311,11 +311,11 @@ async fn in_sync(settings: &KafkaSettings) {
 }
 
 #[tokio::test]
-async fn release_0_10_survives_the_loss_of_brokers() {
+async fn release_0_10_survives_the_loss_of_brokers_long() {
     survives_the_loss_of_brokers(KafkaRelease::V0_10).await;
 }
 
 #[tokio::test]
-async fn release_0_9_survives_the_loss_of_brokers() {
+async fn release_0_9_survives_the_loss_of_brokers_long() {
     survives_the_loss_of_brokers(KafkaRelease::V0_9).await;
 }

@@ -213,6 +213,6 @@ async fn an_ed25519_account_always_logs_in() {
 }
 
 #[tokio::test]
-async fn a_parsec_account_always_logs_in() {
+async fn a_parsec_account_always_logs_in_long() {
     signing_account_always_logs_in(ServerKind::MariaDb118, "auth_parsec", "parsec").await;
 }

@@ -89,7 +89,7 @@ pub(crate) async fn is_used_where_it_exists(bed: &MysqlSinkFixture, kind: Server
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_are_exact_or_refused() {
+async fn values_are_exact_or_refused_long() {
     let bed = start().await;
     let mut samples = values::common();
     // These have labels or values that LOAD DATA has no form for.
@@ -146,7 +146,7 @@ async fn values_are_exact_or_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_former_owners_load_cannot_land() {
+async fn a_former_owners_load_cannot_land_long() {
     let bed = start().await;
     let (stale, fresh) = ([row(1, 1)], [row(1, 2), row(2, 2)]);
 

@@ -163,7 +163,7 @@ async fn the_usual_release_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_10_keeps_the_contract() {
+async fn release_10_keeps_the_contract_long() {
     sink::run_without_ddl(&PostgresSinkFixture::start(10).await).await;
 }
 

@@ -120,11 +120,11 @@ async fn postgres_keeps_the_contract() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_10_keeps_the_contract() {
+async fn release_10_keeps_the_contract_long() {
     keeps_the_contract(10).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_18_keeps_the_contract() {
+async fn release_18_keeps_the_contract_long() {
     keeps_the_contract(18).await;
 }

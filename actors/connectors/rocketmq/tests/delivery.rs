@@ -274,12 +274,12 @@ fn as_its_own_tool_reads(cluster: &RocketmqCluster, number: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_4_keeps_every_message_in_order() {
+async fn release_4_keeps_every_message_in_order_long() {
     one_after_the_other(RocketmqRelease::V4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_471_keeps_every_message_in_order() {
+async fn release_471_keeps_every_message_in_order_long() {
     one_after_the_other(RocketmqRelease::V4_7).await;
 }
 
@@ -294,7 +294,7 @@ async fn accounts_are_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_471_asks_for_accounts() {
+async fn release_471_asks_for_accounts_long() {
     with_accounts(&[RocketmqRelease::V4_7]).await;
 }
 

@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_numbers_that_lose_digits_are_long() {
+    fn a_number_is_long_only_if_it_loses_digits() {
         let long = "18.975331119544592030360531309297912713";
         for exact in [
             format!("\"{long}\""),

@@ -296,12 +296,12 @@ async fn destination(kind: ServerKind, flavor: Flavor) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oceanbase_does_what_is_promised() {
+async fn oceanbase_does_what_is_promised_long() {
     destination(ServerKind::SeekDb, Flavor::OceanBase).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql_does_what_is_promised() {
+async fn mysql_does_what_is_promised_long() {
     destination(ServerKind::Mysql97, Flavor::MySql).await;
 }
 

@@ -462,11 +462,11 @@ async fn run_all_cases(source: ServerKind, flavor: Flavor) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_from_mysql() {
+async fn everything_from_mysql_long() {
     run_all_cases(ServerKind::Mysql97, Flavor::MySql).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_from_mariadb() {
+async fn everything_from_mariadb_long() {
     run_all_cases(ServerKind::MariaDb, Flavor::MariaDb).await;
 }

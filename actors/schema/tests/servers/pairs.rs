@@ -411,7 +411,7 @@ async fn migrate(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_pair_creates_what_was_meant() {
+async fn every_pair_creates_what_was_meant_long() {
     let mut servers = BTreeMap::new();
     let kinds: BTreeSet<ServerKind> = ServerKind::SOURCES
         .into_iter()

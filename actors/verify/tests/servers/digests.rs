@@ -497,7 +497,7 @@ async fn every_change_is_found_from_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_change_is_found_from_mysql97() {
+async fn every_change_is_found_from_mysql97_long() {
     every_change_is_found(ServerKind::Mysql97).await;
 }
 
@@ -541,7 +541,7 @@ async fn the_corpus_gives_the_same_on_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_corpus_gives_the_same_on_mysql57() {
+async fn the_corpus_gives_the_same_on_mysql57_long() {
     the_corpus_gives_the_same(ServerKind::Mysql57).await;
 }
 

@@ -378,11 +378,11 @@ async fn forgotten(kind: ServerKind, has_delta: bool) {
 }
 
 #[tokio::test]
-async fn what_seekdb_has_forgotten_is_refused() {
+async fn what_seekdb_has_forgotten_is_refused_long() {
     forgotten(ServerKind::SeekDb, false).await;
 }
 
 #[tokio::test]
-async fn what_seekdb12_has_forgotten_is_refused() {
+async fn what_seekdb12_has_forgotten_is_refused_long() {
     forgotten(ServerKind::SeekDb12, true).await;
 }

@@ -96,12 +96,12 @@ async fn rounds_give_what_was_written() {
 
 /// The kernel gives the changes.
 #[tokio::test(flavor = "multi_thread")]
-async fn delta_scans_give_what_was_written() {
+async fn delta_scans_give_what_was_written_long() {
     soak(ServerKind::SeekDb12, DdlHandling::Stop).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rounds_go_on_behind_statements() {
+async fn rounds_go_on_behind_statements_long() {
     soak(ServerKind::SeekDb, DdlHandling::Follow).await;
 }
 

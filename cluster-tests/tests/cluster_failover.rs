@@ -52,7 +52,7 @@ async fn killed(d: &mut Deployment, kind: &str) -> u8 {
 
 /// Store and incr-sync, with the first new row in time, and with no word from the dead machine.
 #[tokio::test(flavor = "multi_thread")]
-async fn store_and_incr_sync() {
+async fn store_and_incr_sync_smoke() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();

@@ -226,7 +226,7 @@ async fn pair(source: ServerKind, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mariadb_to_oceanbase() {
+async fn from_mariadb_to_oceanbase_smoke() {
     pair(ServerKind::MariaDb, ServerKind::SeekDb).await;
 }
 

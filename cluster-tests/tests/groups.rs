@@ -101,7 +101,7 @@ async fn three_sites_converge_after_a_partition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_sites_converge_after_kills() {
+async fn three_sites_converge_after_kills_smoke() {
     let mut bed = Box::pin(mariadb(3)).await;
     bed.shop.apply("east, west, north", COUNTERS);
     let a = SiteWriter::start(&bed.servers[0]).await;

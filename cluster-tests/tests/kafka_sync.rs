@@ -319,7 +319,7 @@ async fn every_format_rebuilds_the_table() {
 /// The node is killed again and again, and the broker goes away, while counters are counted up: each value of each is seen
 /// once, in order, in one partition.
 #[tokio::test(flavor = "multi_thread")]
-async fn each_change_is_seen_once_and_in_order() {
+async fn each_change_is_seen_once_and_in_order_smoke() {
     const COUNTERS: u64 = 7;
     let mut bed = KafkaSyncFixture::start(KafkaCluster::start(1).await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();

@@ -41,7 +41,7 @@ async fn moves(source: ServerKind, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_oceanbase() {
+async fn mariadb_to_oceanbase_smoke() {
     moves(ServerKind::MariaDb, ServerKind::SeekDb).await;
 }
 

@@ -65,7 +65,7 @@ pub(crate) fn launch(scenario: &Scenario, lines: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_or_duplicate_row_is_shown_verified_and_repaired() {
+async fn a_missing_or_duplicate_row_is_shown_verified_and_repaired_smoke() {
     let scenario = scenario().await;
     let (source, destination) = (&scenario.source, &scenario.destination);
     sql(

@@ -220,7 +220,7 @@ async fn mariadb_to_mysql97_and_back_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_oceanbase_and_back() {
+async fn mariadb_to_oceanbase_and_back_smoke() {
     there_and_back(ServerKind::SeekDb).await;
 }
 

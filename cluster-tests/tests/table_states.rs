@@ -122,7 +122,7 @@ async fn a_table_is_rebuilt_beside_the_old_one_while_others_flow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_parked_table_is_never_equal_and_comes_back_by_a_copy() {
+async fn a_parked_table_is_never_equal_and_comes_back_by_a_copy_smoke() {
     let s = scenario().await;
     let tables = [
         "CREATE TABLE d.items (id INT PRIMARY KEY, o INT, FOREIGN KEY (o) REFERENCES d.orders (id) ON DELETE CASCADE)",

@@ -116,7 +116,7 @@ async fn moves(release: u32, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn moves_to_oceanbase() {
+async fn moves_to_oceanbase_smoke() {
     moves(Postgres::USUAL, ServerKind::SeekDb).await;
 }
 

@@ -22,7 +22,7 @@ const TABLES: &str = "
 const NAMES: &str = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'shop' AND table_type <> 'VIEW' ORDER BY 1";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deployment_stops_nothing() {
+async fn a_deployment_stops_nothing_smoke() {
     let bed = PostgresFixture::usual(TABLES).await;
     bed.migrate("incremental: {ddl: columns}").await;
     bed.run("ALTER TABLE member ALTER name TYPE varchar(50), ALTER name DROP NOT NULL")

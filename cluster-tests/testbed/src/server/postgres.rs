@@ -33,7 +33,7 @@ pub struct Postgres {
 }
 
 impl Postgres {
-    /// The release of the default tier. `deploy/servers` also installs 9 (9.6), 10, 12 and 18, the last with PostGIS.
+    /// The release that CI tests. `deploy/servers` also installs 9 (9.6), 10, 12 and 18, the last with PostGIS.
     pub const USUAL: u32 = 16;
     /// The database for tests.
     pub const DATABASE: &'static str = "shop";

@@ -31,7 +31,7 @@ pub(crate) fn long_names(tables: &[(TableName, TableName)]) -> Option<PrecheckIt
 /// Warns if the destination has OBKV and does not delete expired cells.
 pub(crate) async fn expiry(endpoint: &Endpoint) -> Option<PrecheckItem> {
     // Other items report a server that does not answer. One without OBKV lacks the statement or the parameter.
-    let mut conn = Box::pin(connect(endpoint, Side::Destination)).await.ok()?;
+    let mut conn = connect(endpoint, Side::Destination).await.ok()?;
     let row: Row = conn
         .query_first("SHOW PARAMETERS LIKE 'enable_kv_ttl'")
         .await

@@ -6,7 +6,7 @@ use oms_mysql::connection::{Endpoint, Flavor, ServerInfo, Side, connect};
 
 /// Connects, and refuses another kind of server.
 pub(crate) async fn open(endpoint: &Endpoint) -> Result<(Conn, ServerInfo), Failure> {
-    let mut conn = Box::pin(connect(endpoint, Side::Source)).await?;
+    let mut conn = connect(endpoint, Side::Source).await?;
     let info = ServerInfo::probe(&mut conn, Side::Source).await?;
     if info.flavor == Flavor::OceanBase {
         return Ok((conn, info));

@@ -68,7 +68,7 @@ impl Route for FromMysqlFamily {
     }
 
     async fn schema_drift(&self, scope: &SwitchoverScope, _: DriftAction) -> Result<DriftReport, Failure> {
-        Box::pin(self.family.changed_views(scope)).await
+        self.family.changed_views(scope).await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

@@ -126,7 +126,7 @@ impl SourceDatabase for TidbDatabase {
     }
 
     async fn precheck(&self, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-        let items = Box::pin(run_source(&self.endpoint, plan)).await;
+        let items = run_source(&self.endpoint, plan).await;
         precheck::amend(items, &self.endpoint, self.changefeed.as_ref(), plan).await
     }
 

@@ -79,7 +79,7 @@ impl Route for TidbRoute {
         action: DriftAction,
     ) -> Result<DriftReport, Failure> {
         let source = Arc::new(TidbSchemaSource(self.source.clone()));
-        Box::pin(self.destination.schema_drift(source, scope, action)).await
+        self.destination.schema_drift(source, scope, action).await
     }
 
     fn server_objects(&self, scope: SwitchoverScope) -> Box<dyn ServerObjects> {

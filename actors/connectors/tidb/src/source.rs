@@ -80,7 +80,7 @@ impl TidbSource {
 /// # Errors
 /// Those of connecting; `OMS-SRC-0014` when the server is not TiDB.
 pub(crate) async fn open(endpoint: &Endpoint) -> Result<Conn, Failure> {
-    let mut conn = Box::pin(connect(endpoint, Side::Source)).await?;
+    let mut conn = connect(endpoint, Side::Source).await?;
     let info = ServerInfo::probe(&mut conn, Side::Source).await?;
     if info.flavor == Flavor::TiDb {
         return Ok(conn);

@@ -120,9 +120,7 @@ impl Database for MysqlFamilyDatabase {
     }
 
     async fn identity(&self) -> Result<Option<String>, Failure> {
-        Box::pin(identity(&self.endpoint, self.member.flavor()))
-            .await
-            .map(Some)
+        identity(&self.endpoint, self.member.flavor()).await.map(Some)
     }
 
     async fn started_at(&self) -> Result<Option<i64>, Failure> {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use oms_connector::{DataSource, DriftAction, DriftReport, SchemaCheck};
 use oms_core::{Failure, ObjectName, PrecheckItem, PrecheckPlan, TableName, TableSchema};
 use oms_mysql::{
@@ -32,6 +33,9 @@ use crate::{
     switchover::{conversion_triggers, counters},
     traits::{RefusalHandling, destination_traits_with},
 };
+
+/// The result of [`MysqlFamilyDestination::plan`], and the precheck item of the rehearsal.
+type RehearsedPlan = (MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>);
 
 /// A source outside the MySQL family that translates its schema to MySQL DDL.
 #[async_trait]
@@ -99,8 +103,12 @@ impl MysqlFamilyDestination {
     }
 
     /// The prechecks of this end, for a source that has these tables.
-    pub async fn precheck(&self, plan: &PrecheckPlan, tables: Vec<TableSchema>) -> Vec<PrecheckItem> {
-        Box::pin(run_destination(&self.0, plan, tables)).await
+    pub fn precheck<'f>(
+        &'f self,
+        plan: &'f PrecheckPlan,
+        tables: Vec<TableSchema>,
+    ) -> BoxFuture<'f, Vec<PrecheckItem>> {
+        run_destination(&self.0, plan, tables)
     }
 
     /// The AUTO_INCREMENT column of each of these tables that has one, with the number that it gives next.
@@ -120,45 +128,49 @@ impl MysqlFamilyDestination {
     ///
     /// # Errors
     /// Those of the connection.
-    pub async fn raise_counters(
-        &self,
-        scope: &SwitchoverScope,
+    pub fn raise_counters<'f>(
+        &'f self,
+        scope: &'f SwitchoverScope,
         wanted: BTreeMap<TableName, u128>,
-        left: &mut Vec<SwitchoverItem>,
-    ) -> Result<usize, Failure> {
-        counters::raise_to(&self.0, scope.is_read_back, wanted, left).await
+        left: &'f mut Vec<SwitchoverItem>,
+    ) -> BoxFuture<'f, Result<usize, Failure>> {
+        Box::pin(async move { counters::raise_to(&self.0, scope.is_read_back, wanted, left).await })
     }
 
     /// Plans the schema migration, and lists the tables that exist already.
     ///
     /// # Errors
     /// Those of both connections.
-    pub async fn plan(
-        &self,
-        source: &dyn ForeignSource,
-        spec: &ProjectSpec,
-        selection: &[SelectedObject],
-    ) -> Result<(MigrationPlan, BTreeSet<TableName>), Failure> {
-        Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Applied)).await
+    pub fn plan<'f>(
+        &'f self,
+        source: &'f dyn ForeignSource,
+        spec: &'f ProjectSpec,
+        selection: &'f [SelectedObject],
+    ) -> BoxFuture<'f, Result<(MigrationPlan, BTreeSet<TableName>), Failure>> {
+        Box::pin(
+            async move { Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Applied)).await },
+        )
     }
 
     /// As [`oms_connector::Route::rehearse_schema`].
     ///
     /// # Errors
     /// Those of [`Self::plan`].
-    pub async fn rehearse(
-        &self,
-        source: &dyn ForeignSource,
-        spec: &ProjectSpec,
-        selection: &[SelectedObject],
-    ) -> Result<(MigrationPlan, BTreeSet<TableName>, Option<PrecheckItem>), Failure> {
-        let (mut plan, mut existing) =
-            Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Ignored)).await?;
-        let outcome = rehearse(&self.0, &spec.name, &plan).await;
-        if outcome.outdates_plan {
-            (plan, existing) = self.plan(source, spec, selection).await?;
-        }
-        Ok((plan, existing, outcome.item))
+    pub fn rehearse<'f>(
+        &'f self,
+        source: &'f dyn ForeignSource,
+        spec: &'f ProjectSpec,
+        selection: &'f [SelectedObject],
+    ) -> BoxFuture<'f, Result<RehearsedPlan, Failure>> {
+        Box::pin(async move {
+            let (mut plan, mut existing) =
+                Box::pin(self.plan_with(source, spec, selection, RefusalHandling::Ignored)).await?;
+            let outcome = rehearse(&self.0, &spec.name, &plan).await;
+            if outcome.outdates_plan {
+                (plan, existing) = self.plan(source, spec, selection).await?;
+            }
+            Ok((plan, existing, outcome.item))
+        })
     }
 
     async fn plan_with(
@@ -205,14 +217,16 @@ impl MysqlFamilyDestination {
     ///
     /// # Errors
     /// Those of that method.
-    pub async fn schema_drift(
-        &self,
+    pub fn schema_drift<'f>(
+        &'f self,
         source: Arc<dyn ForeignSource>,
-        scope: &SwitchoverScope,
+        scope: &'f SwitchoverScope,
         action: DriftAction,
-    ) -> Result<DriftReport, Failure> {
-        let source = CheckedSource::Foreign(source);
-        Box::pin(schema_drift::compare(&source, &self.0, scope, action)).await
+    ) -> BoxFuture<'f, Result<DriftReport, Failure>> {
+        Box::pin(async move {
+            let source = CheckedSource::Foreign(source);
+            Box::pin(schema_drift::compare(&source, &self.0, scope, action)).await
+        })
     }
 
     /// Implements [`oms_connector::Route::schema_drift`] for a route from this server on which no definition is translated: an
@@ -220,27 +234,33 @@ impl MysqlFamilyDestination {
     ///
     /// # Errors
     /// Those of that method.
-    pub async fn changed_views(&self, scope: &SwitchoverScope) -> Result<DriftReport, Failure> {
-        Box::pin(schema_drift::changed_views(&self.0, scope)).await
+    pub fn changed_views<'f>(
+        &'f self,
+        scope: &'f SwitchoverScope,
+    ) -> BoxFuture<'f, Result<DriftReport, Failure>> {
+        Box::pin(schema_drift::changed_views(&self.0, scope))
     }
 
     /// The databases and names of the triggers that stand for defaults and generated columns here, at the source of a reverse project.
     ///
     /// # Errors
     /// Those of the connection.
-    pub async fn conversion_triggers(&self, scope: &SwitchoverScope) -> Result<Vec<TableName>, Failure> {
-        Box::pin(conversion_triggers::names(&self.0, scope)).await
+    pub fn conversion_triggers<'f>(
+        &'f self,
+        scope: &'f SwitchoverScope,
+    ) -> BoxFuture<'f, Result<Vec<TableName>, Failure>> {
+        Box::pin(async move { Box::pin(conversion_triggers::names(&self.0, scope)).await })
     }
 
     /// Drops the [`Self::conversion_triggers`], and gives an item for each.
     ///
     /// # Errors
     /// Those of the connection.
-    pub async fn drop_conversion_triggers(
-        &self,
-        scope: &SwitchoverScope,
-    ) -> Result<Vec<SwitchoverItem>, Failure> {
-        Box::pin(conversion_triggers::drop_all(&self.0, scope)).await
+    pub fn drop_conversion_triggers<'f>(
+        &'f self,
+        scope: &'f SwitchoverScope,
+    ) -> BoxFuture<'f, Result<Vec<SwitchoverItem>, Failure>> {
+        Box::pin(async move { Box::pin(conversion_triggers::drop_all(&self.0, scope)).await })
     }
 
     /// Compares the tables of a project with what the source's definitions convert to.

@@ -41,7 +41,7 @@ pub(crate) struct ServerSession {
 
 impl ServerSession {
     pub(crate) async fn open(endpoint: &Endpoint, side: Side) -> Result<Self, Failure> {
-        let mut conn = Box::pin(connect(endpoint, side)).await?;
+        let mut conn = connect(endpoint, side).await?;
         let info = ServerInfo::probe(&mut conn, side).await?;
         Ok(Self { conn, info, side })
     }

@@ -4,6 +4,7 @@ mod characters;
 mod literals;
 mod reference_systems;
 
+use futures::future::BoxFuture;
 use mysql_async::{Row, Value, prelude::Queryable};
 use oms_core::{Failure, TableName};
 
@@ -26,30 +27,32 @@ impl Catalog<'_> {
     ///
     /// # Errors
     /// `OMS-SCHEMA-0009` names the column of which they cannot be read.
-    pub async fn create_table(&mut self, name: &TableName) -> Result<String, Failure> {
-        let statement = format!("SHOW CREATE TABLE {name}");
-        let bytes = |row: Option<Row>| match row.and_then(|mut row| row.take(1)) {
-            Some(Value::Bytes(bytes)) => bytes,
-            _ => Vec::new(),
-        };
-        let shown = bytes(self.show(&statement).await?);
-        let is_exact = matches!(self.flavor, Flavor::OceanBase | Flavor::TiDb);
-        if is_exact || !literals::find(&shown).iter().any(characters::is_doubtful) {
-            return Ok(String::from_utf8_lossy(&shown).into_owned());
-        }
-        // MySQL keeps the characters of expressions, and loses them only when it converts the result.
-        self.show("SET character_set_results = binary").await?;
-        let raw = self.show(&statement).await;
-        self.show("SET character_set_results = utf8mb4").await?;
-        let mut shown = bytes(raw?);
-        for literal in literals::find(&shown).into_iter().rev() {
-            if characters::is_doubtful(&literal)
-                && let Some(real) = Box::pin(self.restored(name, &literal)).await?
-            {
-                shown.splice(literal.span, real.into_bytes());
+    pub fn create_table<'f>(&'f mut self, name: &'f TableName) -> BoxFuture<'f, Result<String, Failure>> {
+        Box::pin(async move {
+            let statement = format!("SHOW CREATE TABLE {name}");
+            let bytes = |row: Option<Row>| match row.and_then(|mut row| row.take(1)) {
+                Some(Value::Bytes(bytes)) => bytes,
+                _ => Vec::new(),
+            };
+            let shown = bytes(self.show(&statement).await?);
+            let is_exact = matches!(self.flavor, Flavor::OceanBase | Flavor::TiDb);
+            if is_exact || !literals::find(&shown).iter().any(characters::is_doubtful) {
+                return Ok(String::from_utf8_lossy(&shown).into_owned());
             }
-        }
-        Ok(String::from_utf8_lossy(&shown).into_owned())
+            // MySQL keeps the characters of expressions, and loses them only when it converts the result.
+            self.show("SET character_set_results = binary").await?;
+            let raw = self.show(&statement).await;
+            self.show("SET character_set_results = utf8mb4").await?;
+            let mut shown = bytes(raw?);
+            for literal in literals::find(&shown).into_iter().rev() {
+                if characters::is_doubtful(&literal)
+                    && let Some(real) = Box::pin(self.restored(name, &literal)).await?
+                {
+                    shown.splice(literal.span, real.into_bytes());
+                }
+            }
+            Ok(String::from_utf8_lossy(&shown).into_owned())
+        })
     }
 
     /// The text of `SHOW CREATE VIEW`. Needs the SHOW VIEW privilege.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::BoxFuture;
 use oms_core::{CatalogObject, Failure, ObjectType, TableName};
 
 use super::{Catalog, number, optional_text, text};
@@ -109,120 +110,134 @@ impl Catalog<'_> {
     }
 
     /// All databases that the account sees, by name.
-    pub async fn databases(&mut self) -> Result<Vec<Database>, Failure> {
-        let query = "SELECT schema_name AS a, default_character_set_name AS b, default_collation_name AS c \
+    pub fn databases(&mut self) -> BoxFuture<'_, Result<Vec<Database>, Failure>> {
+        Box::pin(async move {
+            let query = "SELECT schema_name AS a, default_character_set_name AS b, default_collation_name AS c \
                      FROM information_schema.schemata ORDER BY schema_name";
-        let rows = self.rows(query, ()).await?;
-        Ok(rows
-            .iter()
-            .map(|row| {
-                let name = text(row, 0);
-                Database {
-                    system: Database::is_system(&name),
-                    name,
-                    charset: text(row, 1),
-                    collation: text(row, 2),
-                }
-            })
-            .collect())
+            let rows = self.rows(query, ()).await?;
+            Ok(rows
+                .iter()
+                .map(|row| {
+                    let name = text(row, 0);
+                    Database {
+                        system: Database::is_system(&name),
+                        name,
+                        charset: text(row, 1),
+                        collation: text(row, 2),
+                    }
+                })
+                .collect())
+        })
     }
 
     /// All tables and views of a database, by name. Internal tables of OceanBase are left out.
-    pub async fn objects(&mut self, database: &str) -> Result<Vec<CatalogObject>, Failure> {
-        let query = "SELECT table_name AS a, table_type AS b, engine AS c, table_rows AS d, data_length AS e, \
+    pub fn objects<'f>(
+        &'f mut self,
+        database: &'f str,
+    ) -> BoxFuture<'f, Result<Vec<CatalogObject>, Failure>> {
+        Box::pin(async move {
+            let query = "SELECT table_name AS a, table_type AS b, engine AS c, table_rows AS d, data_length AS e, \
                      table_collation AS f, create_options AS g, table_comment AS h, table_schema AS i \
                      FROM information_schema.tables WHERE table_schema = ? ORDER BY table_name";
-        let rows = self.rows(query, (database,)).await?;
-        Ok(rows
-            .iter()
-            .filter(|row| {
-                let name = text(row, 0);
-                !name.starts_with("mlog$_") && !name.starts_with("__mv_container_")
-            })
-            .map(|row| {
-                let object_type = match text(row, 1).as_str() {
-                    "BASE TABLE" => ObjectType::Table,
-                    "VIEW" | "SYSTEM VIEW" => ObjectType::View,
-                    other => ObjectType::Other(other.to_owned()),
-                };
-                let view = object_type == ObjectType::View;
-                CatalogObject {
-                    name: TableName::new(text(row, 8), text(row, 0)),
-                    object_type,
-                    engine: text(row, 2),
-                    estimated_rows: number(row, 3).unwrap_or(0),
-                    estimated_bytes: number(row, 4).unwrap_or(0),
-                    collation: text(row, 5),
-                    options: text(row, 6),
-                    // Of a view the server says "VIEW".
-                    comment: if view { String::new() } else { text(row, 7) },
-                }
-            })
-            .collect())
+            let rows = self.rows(query, (database,)).await?;
+            Ok(rows
+                .iter()
+                .filter(|row| {
+                    let name = text(row, 0);
+                    !name.starts_with("mlog$_") && !name.starts_with("__mv_container_")
+                })
+                .map(|row| {
+                    let object_type = match text(row, 1).as_str() {
+                        "BASE TABLE" => ObjectType::Table,
+                        "VIEW" | "SYSTEM VIEW" => ObjectType::View,
+                        other => ObjectType::Other(other.to_owned()),
+                    };
+                    let view = object_type == ObjectType::View;
+                    CatalogObject {
+                        name: TableName::new(text(row, 8), text(row, 0)),
+                        object_type,
+                        engine: text(row, 2),
+                        estimated_rows: number(row, 3).unwrap_or(0),
+                        estimated_bytes: number(row, 4).unwrap_or(0),
+                        collation: text(row, 5),
+                        options: text(row, 6),
+                        // Of a view the server says "VIEW".
+                        comment: if view { String::new() } else { text(row, 7) },
+                    }
+                })
+                .collect())
+        })
     }
 
     /// All foreign keys of the tables of a database, by table and name.
-    pub async fn foreign_keys(&mut self, database: &str) -> Result<Vec<ForeignKey>, Failure> {
-        let rules = "SELECT constraint_name AS a, table_name AS b, update_rule AS c, delete_rule AS d \
+    pub fn foreign_keys<'f>(
+        &'f mut self,
+        database: &'f str,
+    ) -> BoxFuture<'f, Result<Vec<ForeignKey>, Failure>> {
+        Box::pin(async move {
+            let rules = "SELECT constraint_name AS a, table_name AS b, update_rule AS c, delete_rule AS d \
                      FROM information_schema.referential_constraints WHERE constraint_schema = ?";
-        let rule = |text: String| match text.as_str() {
-            "RESTRICT" | "NO ACTION" => ForeignKeyRule::Restrict,
-            _ => ForeignKeyRule::Changes,
-        };
-        let mut by_name = BTreeMap::new();
-        for row in self.rows(rules, (database,)).await? {
-            by_name.insert(
-                (text(&row, 1), text(&row, 0)),
-                (rule(text(&row, 2)), rule(text(&row, 3))),
-            );
-        }
-        let usage = "SELECT table_name AS a, constraint_name AS b, column_name AS c, \
+            let rule = |text: String| match text.as_str() {
+                "RESTRICT" | "NO ACTION" => ForeignKeyRule::Restrict,
+                _ => ForeignKeyRule::Changes,
+            };
+            let mut by_name = BTreeMap::new();
+            for row in self.rows(rules, (database,)).await? {
+                by_name.insert(
+                    (text(&row, 1), text(&row, 0)),
+                    (rule(text(&row, 2)), rule(text(&row, 3))),
+                );
+            }
+            let usage = "SELECT table_name AS a, constraint_name AS b, column_name AS c, \
                      referenced_table_schema AS d, referenced_table_name AS e, referenced_column_name AS f, \
                      table_schema AS g \
                      FROM information_schema.key_column_usage \
                      WHERE table_schema = ? AND referenced_table_name IS NOT NULL \
                      ORDER BY table_name, constraint_name, ordinal_position";
-        let mut keys: Vec<ForeignKey> = Vec::new();
-        for row in self.rows(usage, (database,)).await? {
-            let table = TableName::new(text(&row, 6), text(&row, 0));
-            let name = text(&row, 1);
-            let same = keys.last_mut().filter(|k| k.table == table && k.name == name);
-            if let Some(key) = same {
-                key.columns.push(text(&row, 2));
-                key.referenced_columns.push(text(&row, 5));
-                continue;
+            let mut keys: Vec<ForeignKey> = Vec::new();
+            for row in self.rows(usage, (database,)).await? {
+                let table = TableName::new(text(&row, 6), text(&row, 0));
+                let name = text(&row, 1);
+                let same = keys.last_mut().filter(|k| k.table == table && k.name == name);
+                if let Some(key) = same {
+                    key.columns.push(text(&row, 2));
+                    key.referenced_columns.push(text(&row, 5));
+                    continue;
+                }
+                let (on_update, on_delete) = by_name
+                    .get(&(table.table.clone(), name.clone()))
+                    .copied()
+                    .unwrap_or((ForeignKeyRule::Restrict, ForeignKeyRule::Restrict));
+                keys.push(ForeignKey {
+                    name,
+                    table,
+                    columns: vec![text(&row, 2)],
+                    referenced: TableName::new(text(&row, 3), text(&row, 4)),
+                    referenced_columns: vec![text(&row, 5)],
+                    on_update,
+                    on_delete,
+                });
             }
-            let (on_update, on_delete) = by_name
-                .get(&(table.table.clone(), name.clone()))
-                .copied()
-                .unwrap_or((ForeignKeyRule::Restrict, ForeignKeyRule::Restrict));
-            keys.push(ForeignKey {
-                name,
-                table,
-                columns: vec![text(&row, 2)],
-                referenced: TableName::new(text(&row, 3), text(&row, 4)),
-                referenced_columns: vec![text(&row, 5)],
-                on_update,
-                on_delete,
-            });
-        }
-        Ok(keys)
+            Ok(keys)
+        })
     }
 
     /// All triggers of a database that the account sees (TRIGGER privilege).
-    pub async fn triggers(&mut self, database: &str) -> Result<Vec<Trigger>, Failure> {
-        let query = "SELECT trigger_name AS a, event_object_table AS b, event_manipulation AS c, \
+    pub fn triggers<'f>(&'f mut self, database: &'f str) -> BoxFuture<'f, Result<Vec<Trigger>, Failure>> {
+        Box::pin(async move {
+            let query = "SELECT trigger_name AS a, event_object_table AS b, event_manipulation AS c, \
                      event_object_schema AS d FROM information_schema.triggers \
                      WHERE event_object_schema = ? ORDER BY trigger_name";
-        let rows = self.rows_if_any(query, database).await?;
-        Ok(rows
-            .iter()
-            .map(|row| Trigger {
-                name: text(row, 0),
-                table: TableName::new(text(row, 3), text(row, 1)),
-                event: text(row, 2),
-            })
-            .collect())
+            let rows = self.rows_if_any(query, database).await?;
+            Ok(rows
+                .iter()
+                .map(|row| Trigger {
+                    name: text(row, 0),
+                    table: TableName::new(text(row, 3), text(row, 1)),
+                    event: text(row, 2),
+                })
+                .collect())
+        })
     }
 
     /// All checks of the tables of a database as (table, check), by name. Empty on servers that know none.

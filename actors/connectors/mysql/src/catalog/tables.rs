@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use futures::future::BoxFuture;
 use mysql_async::{Error, Row, prelude::Queryable};
 use oms_core::{
     Column, ColumnDeclaration, Failure, GeneratedKind, Key, KeyPart, TableName, TableSchema, codes,
@@ -75,26 +76,36 @@ impl Catalog<'_> {
     /// # Errors
     /// `OMS-SRC-0011`/`OMS-DST-0009` names every table that does not exist; `OMS-SRC-0016` every
     /// column whose type cannot be read exactly.
-    pub async fn load_tables(&mut self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
-        let (tables, unreadable) = self.read_tables(names).await?;
-        let missing = names.iter().zip(&tables).filter(|(_, table)| table.is_none());
-        let missing: Vec<String> = missing.map(|(name, _)| name.to_string()).collect();
-        if !missing.is_empty() {
-            let code = match self.side {
-                Side::Source => codes::src::TABLE_MISSING,
-                Side::Destination => codes::dst::TABLE_MISSING,
-            };
-            return Err(Failure::new(code, missing.join(", ")));
-        }
-        all_readable(&unreadable)?;
-        Ok(tables.into_iter().flatten().collect())
+    pub fn load_tables<'f>(
+        &'f mut self,
+        names: &'f [TableName],
+    ) -> BoxFuture<'f, Result<Vec<TableSchema>, Failure>> {
+        Box::pin(async move {
+            let (tables, unreadable) = self.read_tables(names).await?;
+            let missing = names.iter().zip(&tables).filter(|(_, table)| table.is_none());
+            let missing: Vec<String> = missing.map(|(name, _)| name.to_string()).collect();
+            if !missing.is_empty() {
+                let code = match self.side {
+                    Side::Source => codes::src::TABLE_MISSING,
+                    Side::Destination => codes::dst::TABLE_MISSING,
+                };
+                return Err(Failure::new(code, missing.join(", ")));
+            }
+            all_readable(&unreadable)?;
+            Ok(tables.into_iter().flatten().collect())
+        })
     }
 
     /// [`Catalog::load_tables`], with `None` for each table that does not exist.
-    pub async fn find_tables(&mut self, names: &[TableName]) -> Result<Vec<Option<TableSchema>>, Failure> {
-        let (tables, unreadable) = self.read_tables(names).await?;
-        all_readable(&unreadable)?;
-        Ok(tables)
+    pub fn find_tables<'f>(
+        &'f mut self,
+        names: &'f [TableName],
+    ) -> BoxFuture<'f, Result<Vec<Option<TableSchema>>, Failure>> {
+        Box::pin(async move {
+            let (tables, unreadable) = self.read_tables(names).await?;
+            all_readable(&unreadable)?;
+            Ok(tables)
+        })
     }
 
     /// The tables, and their unreadable columns. A table with such a column must not be used.

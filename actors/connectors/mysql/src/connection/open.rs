@@ -3,6 +3,7 @@
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use mysql_async::{Conn, DriverError, Error, OptsBuilder, SslOpts};
 use oms_core::Failure;
 use tokio::time::Instant;
@@ -46,19 +47,21 @@ const MAX_LOGIN_ATTEMPTS: usize = 6;
 /// # Errors
 /// `OMS-SRC-0001` to `-0004` or `OMS-DST-0001` to `-0004`, as far as the cause can be determined. One that nobody answered says
 /// how long that lasted.
-pub async fn connect(endpoint: &Endpoint, side: Side) -> Result<Conn, Failure> {
-    let place = format!("{}:{}", endpoint.host, endpoint.port);
-    let begun = Instant::now();
-    let mut conn = match open(endpoint, endpoint.tls, side).await {
-        Ok(conn) => conn,
-        Err(error) => return Err(explain(endpoint, side, error, begun).await.context(place)),
-    };
-    let prepared = async {
-        let prepared = session::prepare(&mut conn, side).await;
-        prepared.map_err(|error| failure(error, side).context(place))
-    };
-    Box::pin(set_up(endpoint, side, prepared)).await?;
-    Ok(conn)
+pub fn connect(endpoint: &Endpoint, side: Side) -> BoxFuture<'_, Result<Conn, Failure>> {
+    Box::pin(async move {
+        let place = format!("{}:{}", endpoint.host, endpoint.port);
+        let begun = Instant::now();
+        let mut conn = match open(endpoint, endpoint.tls, side).await {
+            Ok(conn) => conn,
+            Err(error) => return Err(explain(endpoint, side, error, begun).await.context(place)),
+        };
+        let prepared = async {
+            let prepared = session::prepare(&mut conn, side).await;
+            prepared.map_err(|error| failure(error, side).context(place))
+        };
+        Box::pin(set_up(endpoint, side, prepared)).await?;
+        Ok(conn)
+    })
 }
 
 /// Waits for the statements that set a session up: long for a server that is slow, briefly for one that is lost.

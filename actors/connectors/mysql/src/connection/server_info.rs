@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use mysql_async::{Conn, Error, Row, prelude::Queryable};
 use oms_core::Failure;
 
@@ -69,10 +70,12 @@ pub struct ServerInfo {
 
 impl ServerInfo {
     /// Asks the server.
-    pub async fn probe(conn: &mut Conn, side: Side) -> Result<Self, Failure> {
-        Self::ask(conn)
-            .await
-            .map_err(|e| failure(e, side).context("server properties"))
+    pub fn probe(conn: &mut Conn, side: Side) -> BoxFuture<'_, Result<Self, Failure>> {
+        Box::pin(async move {
+            Self::ask(conn)
+                .await
+                .map_err(|e| failure(e, side).context("server properties"))
+        })
     }
 
     /// The server's collations, lower case. Not part of the probe, which most connections make: there are hundreds.

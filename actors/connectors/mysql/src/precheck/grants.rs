@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures::future::BoxFuture;
 use mysql_async::{Conn, Error, prelude::Queryable};
 use oms_core::TableName;
 
@@ -91,27 +92,29 @@ pub struct Grants {
 
 impl Grants {
     /// Asks the server.
-    pub async fn query(conn: &mut Conn) -> Result<Self, Error> {
-        // MySQL lists a role's privileges only when asked; MariaDB always does.
-        let roles: Option<Option<String>> = match conn.query_first("SELECT CURRENT_ROLE()").await {
-            Ok(roles) => roles,
-            // Servers without roles do not know the function.
-            Err(Error::Server(_)) => None,
-            Err(e) => return Err(e),
-        };
-        let roles = roles
-            .flatten()
-            .filter(|r| !r.is_empty() && !r.eq_ignore_ascii_case("NONE"));
-        let mut lines: Vec<String> = conn.query("SHOW GRANTS").await?;
-        if let Some(roles) = roles.filter(|r| r.starts_with('`')) {
-            let using = format!("SHOW GRANTS FOR CURRENT_USER() USING {roles}");
-            match conn.query::<String, _>(using).await {
-                Ok(more) => lines.extend(more),
-                Err(Error::Server(_)) => {}
+    pub fn query(conn: &mut Conn) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            // MySQL lists a role's privileges only when asked; MariaDB always does.
+            let roles: Option<Option<String>> = match conn.query_first("SELECT CURRENT_ROLE()").await {
+                Ok(roles) => roles,
+                // Servers without roles do not know the function.
+                Err(Error::Server(_)) => None,
                 Err(e) => return Err(e),
+            };
+            let roles = roles
+                .flatten()
+                .filter(|r| !r.is_empty() && !r.eq_ignore_ascii_case("NONE"));
+            let mut lines: Vec<String> = conn.query("SHOW GRANTS").await?;
+            if let Some(roles) = roles.filter(|r| r.starts_with('`')) {
+                let using = format!("SHOW GRANTS FOR CURRENT_USER() USING {roles}");
+                match conn.query::<String, _>(using).await {
+                    Ok(more) => lines.extend(more),
+                    Err(Error::Server(_)) => {}
+                    Err(e) => return Err(e),
+                }
             }
-        }
-        Ok(Self::parse(&lines))
+            Ok(Self::parse(&lines))
+        })
     }
 
     /// Reads the lines of `SHOW GRANTS`. Lines that grant roles or proxies carry no privileges.

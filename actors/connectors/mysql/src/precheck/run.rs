@@ -1,5 +1,6 @@
 //! Runs all precheck items of a project.
 
+use futures::future::BoxFuture;
 use mysql_async::Conn;
 use oms_core::{Failure, PrecheckItem, PrecheckPlan, PrecheckSide, TableSchema};
 
@@ -16,85 +17,95 @@ use crate::{
 };
 
 /// As [`run`], for a project whose destination is no database: only what the source must be.
-pub async fn run_source(source: &Endpoint, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-    let mut ledger = PrecheckCollector::default();
-    if let Some((mut conn, end)) = open(source, Side::Source, plan, &mut ledger).await {
-        if let Err(e) = check_source(&mut conn, &end.info, plan, &mut ledger).await {
-            ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e);
+pub fn run_source<'f>(source: &'f Endpoint, plan: &'f PrecheckPlan) -> BoxFuture<'f, Vec<PrecheckItem>> {
+    Box::pin(async move {
+        let mut ledger = PrecheckCollector::default();
+        if let Some((mut conn, end)) = open(source, Side::Source, plan, &mut ledger).await {
+            if let Err(e) = check_source(&mut conn, &end.info, plan, &mut ledger).await {
+                ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e);
+            }
+            close(conn).await;
+        } else {
+            ledger.not_checked(
+                "DB_SERVICE_STATUS",
+                PrecheckSide::Source,
+                "there is no connection",
+            );
         }
-        close(conn).await;
-    } else {
-        ledger.not_checked(
-            "DB_SERVICE_STATUS",
-            PrecheckSide::Source,
-            "there is no connection",
-        );
-    }
-    ledger.into_items()
+        ledger.into_items()
+    })
 }
 
 /// As [`run`], for a source of another family that has these tables: only what the destination must be.
-pub async fn run_destination(
-    destination: &Endpoint,
-    plan: &PrecheckPlan,
+pub fn run_destination<'f>(
+    destination: &'f Endpoint,
+    plan: &'f PrecheckPlan,
     tables: Vec<TableSchema>,
-) -> Vec<PrecheckItem> {
-    let mut ledger = PrecheckCollector::default();
-    if let Some((mut conn, end)) = open(destination, Side::Destination, plan, &mut ledger).await {
-        let found = objects::SourceObjects { tables };
-        if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
-            ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
+) -> BoxFuture<'f, Vec<PrecheckItem>> {
+    Box::pin(async move {
+        let mut ledger = PrecheckCollector::default();
+        if let Some((mut conn, end)) = open(destination, Side::Destination, plan, &mut ledger).await {
+            let found = objects::SourceObjects { tables };
+            if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
+                ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
+            }
+            close(conn).await;
         }
-        close(conn).await;
-    }
-    ledger.into_items()
+        ledger.into_items()
+    })
 }
 
 /// Checks everything that can be checked without changing anything, on fresh connections.
 ///
 /// Never fails: what goes wrong is an item that failed, and what depends on it is not checked.
-pub async fn run(source: &Endpoint, destination: &Endpoint, plan: &PrecheckPlan) -> Vec<PrecheckItem> {
-    let mut ledger = PrecheckCollector::default();
-    let from = open(source, Side::Source, plan, &mut ledger).await;
-    let to = open(destination, Side::Destination, plan, &mut ledger).await;
-    let mut found = objects::SourceObjects::default();
-    let mut ends = (None, None);
-    if let Some((mut conn, end)) = from {
-        match check_source(&mut conn, &end.info, plan, &mut ledger).await {
-            Ok(objects) => found = objects,
-            Err(e) => ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e),
+pub fn run<'f>(
+    source: &'f Endpoint,
+    destination: &'f Endpoint,
+    plan: &'f PrecheckPlan,
+) -> BoxFuture<'f, Vec<PrecheckItem>> {
+    Box::pin(async move {
+        let mut ledger = PrecheckCollector::default();
+        let from = open(source, Side::Source, plan, &mut ledger).await;
+        let to = open(destination, Side::Destination, plan, &mut ledger).await;
+        let mut found = objects::SourceObjects::default();
+        let mut ends = (None, None);
+        if let Some((mut conn, end)) = from {
+            match check_source(&mut conn, &end.info, plan, &mut ledger).await {
+                Ok(objects) => found = objects,
+                Err(e) => ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Source, &e),
+            }
+            // Only a project that follows its source switches over.
+            if plan.steps.incr {
+                visibility::check(&mut conn, &end.info, plan, Side::Source, &mut ledger).await;
+            }
+            ends.0 = Some(end);
+            close(conn).await;
+        } else {
+            ledger.not_checked(
+                "DB_SERVICE_STATUS",
+                PrecheckSide::Source,
+                "there is no connection",
+            );
         }
-        // Only a project that follows its source switches over.
-        if plan.steps.incr {
-            visibility::check(&mut conn, &end.info, plan, Side::Source, &mut ledger).await;
+        if let Some((mut conn, end)) = to {
+            if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
+                ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
+            }
+            visibility::check(&mut conn, &end.info, plan, Side::Destination, &mut ledger).await;
+            ends.1 = Some(end);
+            close(conn).await;
+        } else {
+            ledger.not_checked(
+                "DB_SERVICE_STATUS",
+                PrecheckSide::Destination,
+                "there is no connection",
+            );
         }
-        ends.0 = Some(end);
-        close(conn).await;
-    } else {
-        ledger.not_checked(
-            "DB_SERVICE_STATUS",
-            PrecheckSide::Source,
-            "there is no connection",
-        );
-    }
-    if let Some((mut conn, end)) = to {
-        if let Err(e) = check_destination(&mut conn, &end.info, plan, &found, &mut ledger).await {
-            ledger.failure("DB_SERVICE_STATUS", PrecheckSide::Destination, &e);
+        if let (Some(from), Some(to)) = &ends {
+            pair::check(plan, (source, destination), from, to, &found.tables, &mut ledger);
         }
-        visibility::check(&mut conn, &end.info, plan, Side::Destination, &mut ledger).await;
-        ends.1 = Some(end);
-        close(conn).await;
-    } else {
-        ledger.not_checked(
-            "DB_SERVICE_STATUS",
-            PrecheckSide::Destination,
-            "there is no connection",
-        );
-    }
-    if let (Some(from), Some(to)) = &ends {
-        pair::check(plan, (source, destination), from, to, &found.tables, &mut ledger);
-    }
-    ledger.into_items()
+        ledger.into_items()
+    })
 }
 
 async fn close(conn: Conn) {

@@ -72,7 +72,7 @@ fn choose<'a>(
 
 async fn role(server: &Endpoint) -> Result<ServerRole, Failure> {
     let ask = async {
-        let mut conn = Box::pin(connect(server, Side::Source)).await?;
+        let mut conn = connect(server, Side::Source).await?;
         // Aurora's replicas have only the second of these on.
         let switches = ["read_only", "innodb_read_only"];
         let identity = ["server_uuid", "server_id", "hostname"];

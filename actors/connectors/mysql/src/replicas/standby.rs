@@ -41,7 +41,7 @@ impl Standby {
     /// # Errors
     /// `OMS-SRC-0032` says why not; those of connecting.
     pub async fn check(&self) -> Result<(), Failure> {
-        let conn = Box::pin(connect(&self.endpoint, Side::Source)).await;
+        let conn = connect(&self.endpoint, Side::Source).await;
         let mut conn = conn.map_err(|f| f.context("the standby"))?;
         self.compare(&mut conn).await?;
         let _ = conn.disconnect().await;
@@ -69,7 +69,7 @@ impl Standby {
 
     /// The transactions that the primary has committed by now; `None`: the standby has become the primary itself.
     async fn compare(&self, conn: &mut Conn) -> Result<Option<(Flavor, GtidState)>, Failure> {
-        let mut primary = Box::pin(connect(&self.primary, Side::Source)).await?;
+        let mut primary = connect(&self.primary, Side::Source).await?;
         let asked = unless_lost(&self.endpoint, Side::Source, self.ask(conn, &mut primary));
         let found = Box::pin(unless_lost(&self.primary, Side::Source, asked)).await;
         if found.is_ok() {

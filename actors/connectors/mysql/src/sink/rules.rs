@@ -28,7 +28,7 @@ impl MysqlValueRules {
     /// # Errors
     /// As [`connect`].
     pub async fn of(endpoint: &Endpoint) -> Result<Self, Failure> {
-        let mut conn = Box::pin(connect(endpoint, Side::Destination)).await?;
+        let mut conn = connect(endpoint, Side::Destination).await?;
         let server = ServerInfo::probe(&mut conn, Side::Destination).await?;
         let mut invalid_dates = true;
         if server.flavor == Flavor::OceanBase {

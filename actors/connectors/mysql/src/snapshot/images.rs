@@ -1,5 +1,6 @@
 //! Selects and decodes several images of a table row in one result row.
 
+use futures::future::BoxFuture;
 use mysql_async::Conn;
 use oms_core::{Column, Failure, Row, RowBuilder, codes};
 
@@ -10,10 +11,12 @@ use crate::connection::{Endpoint, Side, connect, failure};
 ///
 /// # Errors
 /// Any error of [`connect`].
-pub async fn connect_for_images(endpoint: &Endpoint, side: Side) -> Result<Conn, Failure> {
-    let mut conn = connect(endpoint, side).await?;
-    prepare(&mut conn).await.map_err(|e| failure(e, side))?;
-    Ok(conn)
+pub fn connect_for_images(endpoint: &Endpoint, side: Side) -> BoxFuture<'_, Result<Conn, Failure>> {
+    Box::pin(async move {
+        let mut conn = connect(endpoint, side).await?;
+        prepare(&mut conn).await.map_err(|e| failure(e, side))?;
+        Ok(conn)
+    })
 }
 
 /// The select list that [`image`] reads: all columns, of the table of this alias.

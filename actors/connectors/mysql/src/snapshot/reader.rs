@@ -9,6 +9,7 @@ mod stream;
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
+use futures::future::BoxFuture;
 use mysql_async::{Conn, prelude::Queryable};
 use oms_core::{
     ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
@@ -73,14 +74,16 @@ pub struct MysqlSnapshotReader {
 impl MysqlSnapshotReader {
     /// Opens a reader of a source (with positions for consistent snapshots) or, without `source`, of
     /// either side.
-    pub async fn open(
+    pub fn open(
         endpoint: Endpoint,
         side: Side,
         source: Option<Arc<dyn Source>>,
-    ) -> Result<Self, Failure> {
-        let mut reader = Self::unconnected(endpoint, side, source);
-        reader.conn().await?;
-        Ok(reader)
+    ) -> BoxFuture<'static, Result<Self, Failure>> {
+        Box::pin(async move {
+            let mut reader = Self::unconnected(endpoint, side, source);
+            reader.conn().await?;
+            Ok(reader)
+        })
     }
 
     /// Opens a reader of a standby, which has no consistent snapshots.

@@ -45,7 +45,7 @@ impl CheckedSource {
             }
             Self::Foreign(source) => {
                 let destination = MysqlFamilyDestination(destination.clone());
-                Box::pin(destination.plan(&**source, spec, selection)).await
+                destination.plan(&**source, spec, selection).await
             }
         }
     }

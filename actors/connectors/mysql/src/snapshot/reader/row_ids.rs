@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use futures::future::BoxFuture;
 use mysql_async::prelude::Queryable;
 use oms_core::{ChunkRange, Failure, Row, RowBuilder, TableName, TableSchema, Value, codes};
 
@@ -206,68 +207,78 @@ impl MysqlSnapshotReader {
     }
 
     /// [`oms_core::RangeReader::share_snapshot`] for the snapshot of [`Self::read_as_of`].
-    pub async fn share_row_ids(&mut self, table: &TableSchema, rows: u64) -> Result<Option<Row>, Failure> {
-        let Some(as_of) = self.as_of.filter(|_| table.row_key().is_none()) else {
-            return Ok(None);
-        };
-        self.idle().await?;
-        let (name, view) = (&table.name, self.view());
-        let (select, place) = (statement::select(table, view), statement::place(table, view));
-        let probe = format!("{select} '' FROM {place} LIMIT 1 OFFSET {rows}");
-        if self.first_text(name, probe).await?.is_none() {
-            return Ok(None);
-        }
-        let smallest = "COALESCE(NULLIF(subpartition_name, ''), partition_name)";
-        let snapshot = RowIdSnapshot {
-            as_of,
-            created: self.creation_time(name).await?,
-            partitions: self.catalog_values(name, "partitions", smallest).await?,
-        };
-        // Even a table without partitions is listed, unless the account cannot see it.
-        if snapshot.partitions.is_empty() {
-            return Ok(None);
-        }
-        snapshot.to_handle().map(Some)
+    pub fn share_row_ids<'f>(
+        &'f mut self,
+        table: &'f TableSchema,
+        rows: u64,
+    ) -> BoxFuture<'f, Result<Option<Row>, Failure>> {
+        Box::pin(async move {
+            let Some(as_of) = self.as_of.filter(|_| table.row_key().is_none()) else {
+                return Ok(None);
+            };
+            self.idle().await?;
+            let (name, view) = (&table.name, self.view());
+            let (select, place) = (statement::select(table, view), statement::place(table, view));
+            let probe = format!("{select} '' FROM {place} LIMIT 1 OFFSET {rows}");
+            if self.first_text(name, probe).await?.is_none() {
+                return Ok(None);
+            }
+            let smallest = "COALESCE(NULLIF(subpartition_name, ''), partition_name)";
+            let snapshot = RowIdSnapshot {
+                as_of,
+                created: self.creation_time(name).await?,
+                partitions: self.catalog_values(name, "partitions", smallest).await?,
+            };
+            // Even a table without partitions is listed, unless the account cannot see it.
+            if snapshot.partitions.is_empty() {
+                return Ok(None);
+            }
+            snapshot.to_handle().map(Some)
+        })
     }
 
     /// [`oms_core::RangeReader::range_end`], after [`Self::read_as_of`] with the snapshot's SCN or TSO. A range ends with its
     /// partition at the latest.
-    pub async fn row_id_end(
-        &mut self,
-        table: &TableName,
-        snapshot: &RowIdSnapshot,
-        after: Option<&Row>,
+    pub fn row_id_end<'f>(
+        &'f mut self,
+        table: &'f TableName,
+        snapshot: &'f RowIdSnapshot,
+        after: Option<&'f Row>,
         rows: u64,
-    ) -> Result<Option<Row>, Failure> {
-        self.confirm(table, snapshot).await?;
-        let (number, after) = bound(after)?.unwrap_or((0, None));
-        let index = usize::try_from(number).map_err(|_| damaged())?;
-        let partition = snapshot.partitions.get(index).ok_or_else(damaged)?;
-        let (view, column) = (self.view(), row_id(self.view()));
-        let conditions = Vec::from_iter(after.map(|id| format!("{column} > {id}")));
-        let sql = format!(
-            "{} ORDER BY {column} LIMIT 1 OFFSET {}",
-            select(table, partition, view, column, &conditions),
-            rows.saturating_sub(1)
-        );
-        match self.first_text(table, sql).await? {
-            Some(id) => encode(number, &[&id]).map(Some),
-            None if index + 1 < snapshot.partitions.len() => encode(number + 1, &[]).map(Some),
-            None => Ok(None),
-        }
+    ) -> BoxFuture<'f, Result<Option<Row>, Failure>> {
+        Box::pin(async move {
+            self.confirm(table, snapshot).await?;
+            let (number, after) = bound(after)?.unwrap_or((0, None));
+            let index = usize::try_from(number).map_err(|_| damaged())?;
+            let partition = snapshot.partitions.get(index).ok_or_else(damaged)?;
+            let (view, column) = (self.view(), row_id(self.view()));
+            let conditions = Vec::from_iter(after.map(|id| format!("{column} > {id}")));
+            let sql = format!(
+                "{} ORDER BY {column} LIMIT 1 OFFSET {}",
+                select(table, partition, view, column, &conditions),
+                rows.saturating_sub(1)
+            );
+            match self.first_text(table, sql).await? {
+                Some(id) => encode(number, &[&id]).map(Some),
+                None if index + 1 < snapshot.partitions.len() => encode(number + 1, &[]).map(Some),
+                None => Ok(None),
+            }
+        })
     }
 
     /// [`oms_core::RangeReader::read_range`], after [`Self::read_as_of`] with the snapshot's SCN or TSO.
-    pub async fn read_row_ids(
-        &mut self,
+    pub fn read_row_ids<'f>(
+        &'f mut self,
         table: Arc<TableSchema>,
-        snapshot: &RowIdSnapshot,
-        range: &ChunkRange,
-    ) -> Result<(), Failure> {
-        self.confirm(&table.name, snapshot).await?;
-        let (list, only) = (statement::all_columns(&table), self.only.get(&table.name));
-        let statements = snapshot.statements((&table.name, list.as_str()), range, self.view(), only)?;
-        self.start(table, statements).await
+        snapshot: &'f RowIdSnapshot,
+        range: &'f ChunkRange,
+    ) -> BoxFuture<'f, Result<(), Failure>> {
+        Box::pin(async move {
+            self.confirm(&table.name, snapshot).await?;
+            let (list, only) = (statement::all_columns(&table), self.only.get(&table.name));
+            let statements = snapshot.statements((&table.name, list.as_str()), range, self.view(), only)?;
+            self.start(table, statements).await
+        })
     }
 }
 

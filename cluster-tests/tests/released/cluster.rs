@@ -13,7 +13,7 @@ use super::databases::{ACCOUNT, FixedPorts};
 use super::routes::{WAIT, change, create, id, rows};
 use super::servers::{create_account, load_mysql, save_mysql};
 use super::stored::{pack, unpack};
-use super::{LEVEL_8, Release, command_line, http};
+use super::{LEVEL_8, Release, command_line};
 use crate::operations::{shell::Shell, sql, until};
 use crate::table_states::value;
 use crate::wording::SHARD_WORKS;
@@ -239,8 +239,8 @@ async fn group_continues(sites: &Sites, shell: &Shell) {
     }
 }
 
-/// Opens `cluster.tar.xz`, lets all work end, and lists the JSON output and the HTTP answers.
-pub(super) async fn open_folders(release: Release, expected: &BTreeSet<String>) -> BTreeSet<String> {
+/// Opens `cluster.tar.xz`, lets all work end, and lists the JSON output.
+pub(super) async fn open_folders(release: Release) -> BTreeSet<String> {
     let folder = tempfile::tempdir().unwrap();
     unpack(&release.fixture("cluster.tar.xz"), folder.path());
     let mut sites = Sites::start(release).await;
@@ -270,7 +270,8 @@ pub(super) async fn open_folders(release: Release, expected: &BTreeSet<String>) 
     })
     .await;
     assert!(is_listed(&shell, "Parked", "parked"));
-    let mut lines = command_line::json_shapes(&shell, &["project wait tables", "project show tables"]);
+    shell.refused("project wait tables", "OMS-APPLY-0019");
+    let mut lines = command_line::json_shapes(&shell, &["project show tables"]);
     shell.ok(&format!(
         "project rebuild tables --table tables.parked --until verified {WAIT}"
     ));
@@ -289,13 +290,13 @@ pub(super) async fn open_folders(release: Release, expected: &BTreeSet<String>) 
 
     shell.write("shop.yaml", GROUP);
     lines.extend(command_line::json_shapes(&shell, command_line::LEVEL_8_COMMANDS));
-    let (token, project) = (shell.ok("api-key create"), id(&shell, "tables"));
-    http::extend(&mut lines, expected, &nodes[0].address(), token.trim(), &project).await;
+    // A lag is left out while it is unknown, as after a restart or a resume.
+    lines.retain(|line| !line.contains(".lag_ms "));
     lines
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_table_copies_shards_and_a_switchover_carry_on() {
-    let lines = Box::pin(open_folders(LEVEL_8, &LEVEL_8.lines("cluster.txt"))).await;
+    let lines = Box::pin(open_folders(LEVEL_8)).await;
     LEVEL_8.assert_kept("cluster.txt", &lines);
 }

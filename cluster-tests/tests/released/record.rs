@@ -15,6 +15,7 @@ use oms_proto::v1::{
 use oms_testbed::{Client, OmsNode, Server};
 
 use super::databases::{ACCOUNT, FixtureDatabases, PROJECTS, dump};
+use super::servers::save_log;
 use super::stored::{self, WRITTEN, project, run};
 use super::{LATEST, cluster, routes};
 
@@ -63,10 +64,7 @@ async fn write_fixtures_of_a_cluster() {
     if !fixture("cluster.tar.xz").exists() {
         Box::pin(cluster::record(LATEST)).await;
     }
-    LATEST.save(
-        "cluster.txt",
-        Box::pin(cluster::open_folders(LATEST, &BTreeSet::new())).await,
-    );
+    LATEST.save("cluster.txt", Box::pin(cluster::open_folders(LATEST)).await);
 }
 
 fn spec(name: &str) -> ProjectSpec {
@@ -207,6 +205,15 @@ async fn stop_in_every_step() {
         .await
         .unwrap();
     databases.write("late", 1000, &WRITTEN).await;
+    // The last captured transaction proves the log's continuity, so it must not be the one that the test falsifies.
+    let mut source = databases.source.client().await.unwrap();
+    source
+        .run_all(&[
+            "INSERT INTO at_incr.keyless VALUES (8)",
+            "DELETE FROM at_incr.keyless WHERE n = 8",
+        ])
+        .await
+        .unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
 
     let request = oms_proto::v1::CreateProjectRequest {
@@ -245,5 +252,7 @@ async fn stop_in_every_step() {
     pack.args(["--owner=0", "--group=0", "--numeric-owner", "--sparse", "-czf"])
         .arg(fixture("node.tar.gz"));
     run(pack.arg("-C").arg(folder.path()).arg("node"));
+    save_log(&mut databases.source, &folder.path().join("source")).await;
+    stored::pack(&folder.path().join("source"), &fixture("source.tar.xz"));
     databases.stop().await;
 }

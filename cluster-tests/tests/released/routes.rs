@@ -108,7 +108,14 @@ fn addition(shell: &Shell) -> Value {
     shell.json("project objects changes added")[0].clone()
 }
 
-fn throttle_copies(shell: &Shell, rows_per_second: u32) {
+fn throttle_copies(release: Release, shell: &Shell, rows_per_second: u32) {
+    // From level 8 on, incremental synchronization makes these copies, and a project that adds tables keeps its options.
+    if release.level >= 8 {
+        shell.ok(&format!(
+            "project set recopied full.max_rows_per_second={rows_per_second}"
+        ));
+        return;
+    }
     for project in [addition(shell)["sub_project"].as_str().unwrap(), "recopied"] {
         shell.ok(&format!(
             "project tune {project} --full-rows-per-second {rows_per_second}"
@@ -182,20 +189,25 @@ async fn run_until_killed(servers: &FixtureServers, node: &mut OmsNode, lost_cha
     change_all(servers, 1).await;
     wait_caught_up(&shell);
 
-    shell.ok("project objects add added --table added.u");
-    shell.ok("project recopy recopied --table recopied.t");
-    throttle_copies(&shell, 2);
     let mut destination = servers.destination.client().await.unwrap();
-    for table in ["added.u", "recopied.t"] {
+    let mut partly_copied = async |table: &str| {
+        let query = format!("SELECT COUNT(*) FROM {table}");
         until(table, async || {
-            let count = destination
-                .query_count(&format!("SELECT COUNT(*) FROM {table}"))
-                .await
-                .ok()?;
+            let count = destination.query_count(&query).await.ok()?;
             (10..ROWS / 2).contains(&(count as usize)).then_some(())
         })
         .await;
+    };
+    shell.ok("project recopy recopied --table recopied.t");
+    if servers.release.level >= 8 {
+        // The added table cannot be slowed down, so it begins last.
+        throttle_copies(servers.release, &shell, 2);
+        partly_copied("recopied.t").await;
     }
+    shell.ok("project objects add added --table added.u");
+    throttle_copies(servers.release, &shell, 2);
+    partly_copied("added.u").await;
+    partly_copied("recopied.t").await;
     node.kill().unwrap();
     changefeed.stop().await;
 }
@@ -212,7 +224,7 @@ async fn carry_on(servers: &FixtureServers, data: &Path, is_same_oceanbase: bool
     );
     let shell = Shell::logged_in(&node, "ann");
     assert!(shell.ok("parameter list").contains(" 77 "));
-    throttle_copies(&shell, 0);
+    throttle_copies(servers.release, &shell, 0);
     if !is_same_oceanbase {
         // The stored SCN names its server.
         shell.refused(&format!("project watch polled {WAIT}"), "OMS-SRC-0014");

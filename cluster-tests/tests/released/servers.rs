@@ -20,6 +20,7 @@ use crate::tidb::encoder::Format;
 
 /// The servers behind the data sources, on the ports of a release.
 pub(super) struct FixtureServers {
+    pub(super) release: Release,
     pub(super) source: Server,
     pub(super) destination: Server,
     pub(super) oceanbase: Server,
@@ -42,9 +43,14 @@ pub(super) async fn create_account(server: &Server) {
     sql(server, &[&create, &format!("GRANT ALL ON *.* TO {ACCOUNT}")]).await;
 }
 
-/// Stops a MySQL server, and writes its identity and binary log to the directory `saved`, and its rows to `saved.sql`.
+/// [`save_log`], and writes the rows to `saved.sql`.
 pub(super) async fn save_mysql(server: &mut Server, saved: &Path) {
     dump(server, &saved.with_extension("sql")).await;
+    save_log(server, saved).await;
+}
+
+/// Stops a MySQL server, and writes its identity and binary log to the directory `saved`.
+pub(super) async fn save_log(server: &mut Server, saved: &Path) {
     server.stop().await.unwrap();
     let copy = r#"mkdir "$2"; cp "$1"/binlog.* "$1"/auto.cnf "$2""#;
     script(copy, &server.data_folder(), saved);
@@ -53,6 +59,11 @@ pub(super) async fn save_mysql(server: &mut Server, saved: &Path) {
 /// Loads the output of [`save_mysql`].
 pub(super) async fn load_mysql(server: &mut Server, saved: &Path) {
     run(client_program("mariadb", server).stdin(File::open(saved.with_extension("sql")).unwrap()));
+    load_log(server, saved).await;
+}
+
+/// Loads the output of [`save_log`].
+pub(super) async fn load_log(server: &mut Server, saved: &Path) {
     sql(server, &["RESET MASTER"]).await;
     server.stop().await.unwrap();
     script(
@@ -97,6 +108,7 @@ impl FixtureServers {
             .await;
         let changes = Topic::create(&kafka, "changes", 2).await;
         Self {
+            release,
             source,
             destination,
             oceanbase,

@@ -9,6 +9,7 @@ use oms_proto::v1::{ProjectState, StepKind, StepState, SwitchStepKind, SwitchSte
 use oms_testbed::{OmsNode, ProjectClient, Server, compare_tables};
 
 use super::databases::{FixtureDatabases, PROJECTS, TABLES};
+use super::servers::load_log;
 use super::{LEVEL_6, LEVEL_7, LEVEL_8, Release, command_line};
 use crate::operations::shell::Shell;
 
@@ -66,7 +67,7 @@ pub(super) fn client_program(name: &str, server: &Server) -> Command {
 /// Both databases as they were, and the node's folder unpacked to `node` in `folder`. With `falsified_log` the source's log has
 /// other values than its tables for the changes that the node had captured and not applied: only its change log has the right ones.
 pub(super) async fn restore(release: Release, folder: &Path, falsified_log: bool) -> FixtureDatabases {
-    let databases = FixtureDatabases::start(release).await;
+    let mut databases = FixtureDatabases::start(release).await;
     databases
         .source
         .client()
@@ -91,10 +92,27 @@ pub(super) async fn restore(release: Release, folder: &Path, falsified_log: bool
         .run_all(&unlogged)
         .await
         .unwrap();
+    if release.level >= 8 {
+        Box::pin(restore_log(release, &mut databases.source, falsified_log)).await;
+    }
     let dump = File::open(release.fixture("destination.sql")).unwrap();
     run(client_program("mariadb", &databases.destination).stdin(dump));
     unpack(&release.fixture("node.tar.gz"), folder);
     databases
+}
+
+/// Gives the source the recorded binary log. From level 8 on, a node notices one that was written again by the same statements.
+async fn restore_log(release: Release, source: &mut Server, falsified: bool) {
+    let saved = tempfile::tempdir().unwrap();
+    unpack(&release.fixture("source.tar.xz"), saved.path());
+    if falsified {
+        let path = saved.path().join("binlog.000001");
+        let mut log = std::fs::read(&path).unwrap();
+        let at = log.windows(4).rposition(|bytes| bytes == b"late").unwrap();
+        log[at..at + 4].copy_from_slice(b"fake");
+        std::fs::write(path, log).unwrap();
+    }
+    load_log(source, saved.path()).await;
 }
 
 /// Lets every project go to its end, with new writes on the way, and compares both sides.

@@ -1,7 +1,8 @@
-//! The gRPC API, the error codes and the flags of each release are still there.
+//! The gRPC API, the error codes, the flags and the metrics of each release are still there.
 
 mod api;
 mod flags;
+mod metrics;
 #[allow(dead_code, reason = "the tests of stored data use the rest")]
 #[path = "../../released/releases.rs"]
 mod releases;
@@ -29,4 +30,5 @@ fn write_fixtures() {
     LATEST.save("constants.txt", api::constants());
     LATEST.save("protobuf.txt", api::listing(oms_proto::DESCRIPTORS));
     LATEST.save("flags.txt", flags::flags());
+    LATEST.save("metrics.txt", metrics::metrics());
 }

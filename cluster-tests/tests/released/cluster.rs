@@ -290,8 +290,6 @@ pub(super) async fn open_folders(release: Release) -> BTreeSet<String> {
 
     shell.write("shop.yaml", GROUP);
     lines.extend(command_line::json_shapes(&shell, command_line::LEVEL_8_COMMANDS));
-    // A lag is left out while it is unknown, as after a restart or a resume.
-    lines.retain(|line| !line.contains(".lag_ms "));
     lines
 }
 

@@ -89,6 +89,8 @@ pub(super) fn json_shapes(shell: &Shell, commands: &[&str]) -> BTreeSet<String> 
             shape(&format!("{command}: "), &value.unwrap(), &mut lines);
         }
     }
+    // A lag is left out while it is unknown, as after a restart or a resume.
+    lines.retain(|line| !line.contains(".health.lag_ms "));
     lines
 }
 

@@ -1,6 +1,9 @@
 //! Writes the fixtures with a released binary. For a new release, set `LATEST` and run, in its checkout:
 //!
 //! `cargo build -p oms-cli && cargo test -p oms-cluster-tests --all-features -- --ignored write_fixtures`
+//!
+//! Copies of one seekdb template are the same server to a node. So once `routes.tar.xz` is written, delete the testbed's
+//! `templates/seekdb-*` and run it again.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -183,5 +183,6 @@ impl FixtureServers {
         script(r#"rm -r "$2"; mv "$1" "$2""#, &folder.join("rocketmq"), &store);
         self.rocketmq.restart(0).await.unwrap();
         topics::load(&self.bootstrap(), &fs::read(folder.join("kafka.json")).unwrap()).await;
+        topics::replace_markers(&self.bootstrap(), "Topic_kafka_t").await;
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::KafkaError;
-use rdkafka::producer::{FutureProducer, FutureRecord};
+use rdkafka::producer::{FutureProducer, FutureRecord, Producer as _};
 use rdkafka::types::RDKafkaErrorCode;
 use rdkafka::{ClientConfig, Message as _, Offset, TopicPartitionList};
 
@@ -85,4 +85,21 @@ pub(super) async fn load(bootstrap: &str, saved: &[u8]) {
             delivery.await.unwrap().unwrap();
         }
     }
+}
+
+/// Raises a loaded topic's end offset by an aborted transaction. The markers of the recorded transactions are not saved, and from
+/// level 8 on a project stops at a topic that has become shorter.
+pub(super) async fn replace_markers(bootstrap: &str, topic: &str) {
+    const MAX_MARKERS: usize = 50;
+    let producer: FutureProducer = config(bootstrap)
+        .set("transactional.id", "loader")
+        .create()
+        .unwrap();
+    producer.init_transactions(TIMEOUT).unwrap();
+    producer.begin_transaction().unwrap();
+    for _ in 0..MAX_MARKERS {
+        let record = FutureRecord::to(topic).key("aborted").payload("aborted");
+        producer.send(record, TIMEOUT).await.unwrap();
+    }
+    producer.abort_transaction(TIMEOUT).unwrap();
 }

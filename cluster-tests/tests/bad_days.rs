@@ -173,7 +173,7 @@ async fn every_step_is_killed_twice() {
 /// The Store's start takes milliseconds, so it is held: the source stands still from a point at which schema
 /// migration has read all that it needs, and the Store waits for an answer while the node is killed twice.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_store_is_killed_twice_before_it_started() {
+async fn the_store_is_killed_twice_before_it_started_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();
@@ -224,7 +224,7 @@ async fn created(there: &mut Client, what: &str, at_least: u64) {
 /// Schema migration is killed while it creates tables, while it creates views, and after an edited object: what was
 /// created is found to be there, and said to be what it was created as.
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_are_found_again_after_an_interruption() {
+async fn objects_are_found_again_after_an_interruption_long() {
     const VIEWS: u64 = 60;
     const TABLES: u64 = 60;
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
@@ -314,7 +314,7 @@ async fn objects_are_found_again_after_an_interruption() {
 /// A server carries out a statement to its end although its client was killed, so a table may come between the time at
 /// which schema migration checked and the time at which it creates: it is compared like one that was there before.
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_that_come_meanwhile_are_compared() {
+async fn tables_that_come_meanwhile_are_compared_long() {
     const TABLES: u64 = 150;
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await

@@ -102,7 +102,7 @@ async fn decisions_without_end_take_bounded_room_long() {
 
 /// The allocator reads its settings before anything else, so the daemon begins again with them, as the same process.
 #[tokio::test(flavor = "multi_thread")]
-async fn memory_of_large_values_is_not_kept() {
+async fn memory_of_large_values_is_not_kept_long() {
     let folder = tempfile::tempdir().unwrap();
     let node = OmsNode::start(&folder.path().join("node")).await.unwrap();
     let pid = node.pid().unwrap();

@@ -383,7 +383,7 @@ async fn mariadb_to_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_mariadb() {
+async fn mysql57_to_mariadb_long() {
     let (source, destination) = (ServerOptions::source(), ServerOptions::destination().binlog(true));
     let started = Scenario::start_with(ServerKind::Mysql57, source, ServerKind::MariaDb, destination);
     let scenario = started.await.unwrap();

@@ -62,7 +62,7 @@ async fn busy(d: &Deployment, region: &str) -> u8 {
 
 /// An echo would be a second entry in a table without a key, and go round for ever.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_dies_in_each_region() {
+async fn a_node_dies_in_each_region_long() {
     let options = DeploymentOptions {
         destination: ServerKind::MariaDb,
         both_ways: true,

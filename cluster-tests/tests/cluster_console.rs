@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_elsewhere_needs_tls_and_a_login_and_sees_a_failover() {
+async fn a_browser_elsewhere_needs_tls_and_a_login_and_sees_a_failover_long() {
     let folder = tempfile::tempdir().unwrap();
     let request =
         "req -x509 -newkey rsa:2048 -nodes -days 1 -subj /CN=console -keyout key.pem -out certificate.pem";

@@ -97,7 +97,7 @@ async fn the_store_goes_where_there_is_room() {
 
 /// The leader cannot write its log any more. It ends, another leads, and it is not let in again before there is room.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_has_no_room() {
+async fn the_leader_has_no_room_long() {
     let mut d = deployment().await;
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();

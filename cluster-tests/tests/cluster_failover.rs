@@ -222,7 +222,7 @@ async fn running_verification(d: &Deployment, asked: u8) -> (u8, u64) {
 /// The honest test of fencing: the owner stands still in the middle of its work, its successor continues, and it wakes. What
 /// it still sends must not arrive. The table without a key shows every row that was written twice.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_frozen_owner_wakes() {
+async fn the_frozen_owner_wakes_long() {
     frozen_owner(ServerKind::MariaDb).await;
 }
 

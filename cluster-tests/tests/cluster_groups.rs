@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_region_is_lost_and_returns() {
+async fn a_region_is_lost_and_returns_long() {
     let options = DeploymentOptions {
         both_ways: true,
         places: vec![

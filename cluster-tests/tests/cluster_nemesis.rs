@@ -15,7 +15,7 @@ fn asked(seconds: u64) -> (Duration, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_or_doubled() {
+async fn nothing_is_lost_or_doubled_long() {
     let (duration, seed) = asked(60);
     let options = NemesisOptions {
         duration,

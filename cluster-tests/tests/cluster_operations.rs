@@ -35,7 +35,7 @@ async fn succeeded(shell: &Shell, kind: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_of_it_survives_the_leader() {
+async fn all_of_it_survives_the_leader_long() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let leader = d.cluster.leader(1).await.unwrap();

@@ -83,7 +83,7 @@ async fn the_owner_is_cut_off() {
 /// Without a majority nothing is decided, and nothing wrong either: no node writes when its lease is over, and everything goes
 /// on after healing.
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_is_alone() {
+async fn everybody_is_alone_long() {
     let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();
@@ -132,7 +132,7 @@ enum NodeRole {
 /// All links of a node are slow, narrow and stall: the others take its work, or it continues slowly. Rows arrive meanwhile, and
 /// nothing is lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn all_links_of_a_node_are_slow() {
+async fn all_links_of_a_node_are_slow_long() {
     let options = DeploymentOptions {
         wan: true,
         ..DeploymentOptions::default()

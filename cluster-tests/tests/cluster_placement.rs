@@ -67,7 +67,7 @@ async fn progress(
 
 /// Every node reports the current progress of components, wherever they run, and never a stale one.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_tells_how_far_components_of_others_are() {
+async fn every_node_tells_how_far_components_of_others_are_long() {
     let d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     // On two nodes, so that no node has both.

@@ -16,7 +16,7 @@ use crate::postgres::{
 /// The destination stands still while the Store reads on. Then the Store's node freezes, and later another is lost with its
 /// disk: only the slot still has the changes in between.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_lost_with_the_node_of_the_store() {
+async fn nothing_is_lost_with_the_node_of_the_store_long() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = NodeCluster::create(folder.path(), false, &[]).await.unwrap();
     cluster

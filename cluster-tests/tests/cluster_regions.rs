@@ -63,7 +63,7 @@ fn far(d: &Deployment) {
 
 /// The log crosses the slow link once; stalls and resets cost time and nothing else.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_log_crosses_a_bad_link() {
+async fn the_log_crosses_a_bad_link_long() {
     let options = DeploymentOptions {
         places: places()[..3].to_vec(),
         regions: ("north", "south"),

@@ -99,7 +99,7 @@ async fn strict_order_on_lanes_that_are_found_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strict_order_on_six_lanes() {
+async fn strict_order_on_six_lanes_long() {
     with(IncrementalOptions {
         commit_order: CommitOrder::Strict as i32,
         concurrency: Concurrency::Custom as i32,

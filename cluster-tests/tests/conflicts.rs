@@ -193,7 +193,7 @@ async fn one_region_has_priority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_region_has_priority_over_oceanbase() {
+async fn one_region_has_priority_over_oceanbase_long() {
     let rule = ConflictOptions {
         winner: ConflictWinner::Source as i32,
         ..Default::default()

@@ -92,7 +92,7 @@ async fn a_whole_migration_is_done_in_the_browser_smoke() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_hundred_projects_are_filtered_sorted_and_batched() {
+async fn two_hundred_projects_are_filtered_sorted_and_batched_long() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

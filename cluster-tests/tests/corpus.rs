@@ -15,7 +15,7 @@ async fn mariadb_to_oceanbase_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_mysql97() {
+async fn mariadb_to_mysql97_long() {
     arrives(ServerKind::MariaDb, ServerKind::Mysql97).await;
 }
 

@@ -236,7 +236,7 @@ async fn from_oceanbase_to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mysql_97_to_mariadb() {
+async fn from_mysql_97_to_mariadb_long() {
     pair(ServerKind::Mysql97, ServerKind::MariaDb).await;
 }
 
@@ -389,7 +389,7 @@ async fn a_skipped_column_is_left_out() {
 /// Definitions change again and again under transfers on all lanes, while the node is killed; every transfer arrives
 /// once and nobody sees one half.
 #[tokio::test(flavor = "multi_thread")]
-async fn kills_around_statements_under_load() {
+async fn kills_around_statements_under_load_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();

@@ -24,7 +24,7 @@ async fn history(d: &Deployment, asked: u8) -> Vec<DdlStatement> {
 /// A reader of the destination keeps an ALTER waiting there, so that its node surely dies while it runs. Twice: the second
 /// time the reader goes before there is a new owner.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_alter_survives_its_node() {
+async fn an_alter_survives_its_node_long() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let options = BankOptions::default();
     Bank::prepare(&d.source, &options).await.unwrap();

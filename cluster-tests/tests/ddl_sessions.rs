@@ -198,7 +198,7 @@ async fn from_mariadb() {
 
 /// Only MySQL 5.7 changes one side of a foreign key at a time.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_script_of_mysql_57() {
+async fn an_upgrade_script_of_mysql_57_long() {
     let mut scenario = Scenario::start(ServerKind::Mysql57, ServerKind::SeekDb)
         .await
         .unwrap();

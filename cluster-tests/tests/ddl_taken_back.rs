@@ -149,7 +149,7 @@ async fn a_statement_that_is_followed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_index_behind_the_rows() {
+async fn an_index_behind_the_rows_long() {
     let mut bed = KeyBuildFixture::launch(|spec| {
         spec.schema = Some(SchemaOptions {
             postpone_indexes: true,

@@ -230,7 +230,7 @@ async fn from_mariadb_nothing_is_missed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_postgres_nothing_is_missed() {
+async fn from_postgres_nothing_is_missed_long() {
     let folder = tempfile::tempdir().unwrap();
     let source = Box::pin(Postgres::start(Postgres::USUAL, &[])).await.unwrap();
     let kafka = KafkaCluster::shared().await.unwrap();

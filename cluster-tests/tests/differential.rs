@@ -17,7 +17,7 @@ async fn end_rightly(pair: (ServerKind, ServerKind), seeds: std::ops::Range<u64>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_to_mysql97() {
+async fn mariadb_to_mysql97_long() {
     end_rightly((ServerKind::MariaDb, ServerKind::Mysql97), 0..6).await;
 }
 

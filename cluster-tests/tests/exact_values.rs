@@ -176,7 +176,7 @@ async fn mysql80_to_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql80_to_mariadb() {
+async fn mysql80_to_mariadb_long() {
     let mut scenario = Scenario::start(ServerKind::Mysql80, ServerKind::MariaDb)
         .await
         .unwrap();
@@ -212,7 +212,7 @@ async fn keep_invalid_dates(scenario: &Scenario, keeps: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn invalid_dates_stop_at_columns_of_the_older_format() {
+async fn invalid_dates_stop_at_columns_of_the_older_format_long() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb12)
         .await
         .unwrap();

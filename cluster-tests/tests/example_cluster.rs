@@ -185,7 +185,7 @@ async fn flows(bank: &Bank, destination: &Server, logs: &dyn Fn() -> String) {
 /// Three nodes by one command, a project, a node that is killed as the script says how: it continues; all is stopped, and a
 /// second run continues with what is there.
 #[tokio::test(flavor = "multi_thread")]
-async fn three_nodes_on_one_machine() {
+async fn three_nodes_on_one_machine_long() {
     let temporary = tempfile::tempdir().unwrap();
     let dir = temporary.path().join("nodes");
     let ports = three_ports();
@@ -473,7 +473,7 @@ fn compose_up(service: &str, ports: &BTreeMap<String, u16>, token: &str, folder:
 /// The commands of the Compose file in its order, with containers replaced by processes: three voters, and a node that
 /// starts again without a token.
 #[test]
-fn the_services_of_compose_become_a_cluster() {
+fn the_services_of_compose_become_a_cluster_long() {
     let temporary = tempfile::tempdir().unwrap();
     let leases = three_ports();
     let names: Vec<String> = services().into_keys().collect();

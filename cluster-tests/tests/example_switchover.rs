@@ -10,7 +10,7 @@ use crate::wording::{EXAMPLE_BALANCED, SWITCHOVER_DONE};
 
 /// The script itself compares both ends, and fails if an order was lost or doubled.
 #[test]
-fn the_drill_switches_there_and_back() {
+fn the_drill_switches_there_and_back_long() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().join("drill");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/examples/switchover");

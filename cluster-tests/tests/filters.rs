@@ -168,7 +168,7 @@ async fn a_choice_holds_under_load_from_mariadb_to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_choice_holds_under_load_from_mysql_to_oceanbase() {
+async fn a_choice_holds_under_load_from_mysql_to_oceanbase_long() {
     choice_under_load(ServerKind::Mysql97, ServerKind::SeekDb).await;
 }
 

@@ -69,7 +69,7 @@ async fn half_a_transaction_is_never_seen() {
 
 /// Brokers that are down when a project starts, and that hang while it runs; a table that its format cannot hold.
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_that_are_away_are_waited_for() {
+async fn brokers_that_are_away_are_waited_for_long() {
     let mut bed = KafkaFixture::start(
         1,
         &[

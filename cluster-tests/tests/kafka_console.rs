@@ -5,7 +5,7 @@ use oms_testbed::Listener;
 use crate::{console::browse, kafka_bed::KafkaFixture};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_project_to_kafka_is_made_in_the_browser() {
+async fn a_project_to_kafka_is_made_in_the_browser_long() {
     let statements = [
         "CREATE DATABASE shop",
         "CREATE TABLE shop.items (id INT PRIMARY KEY)",

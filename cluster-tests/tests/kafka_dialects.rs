@@ -327,7 +327,7 @@ fn tool_mistake(place: (&str, &str), full: bool, value: &mut Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn debeziums_dialect_is_debeziums() {
+async fn debeziums_dialect_is_debeziums_long() {
     let bed = DialectFixture::start().await;
     let bootstrap = bed.bootstrap();
     let corpus = corpus();

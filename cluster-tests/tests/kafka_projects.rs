@@ -287,7 +287,7 @@ async fn objects_come_and_go_and_logs_are_shared() {
 /// Three brokers that keep each message thrice, asked under TLS by an account with a password: the leader of a partition dies,
 /// topics grow, and a right is taken away and given back, while counters are counted up.
 #[tokio::test(flavor = "multi_thread")]
-async fn brokers_die_and_rights_change() {
+async fn brokers_die_and_rights_change_long() {
     const TOPIC: &str = "Topic_safe_counters";
     let mut bed = KafkaFixture::start(
         3,

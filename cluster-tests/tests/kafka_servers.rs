@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use oms_testbed::{KafkaCluster, Listener};
 
 #[tokio::test]
-async fn one_broker_starts_and_asks_who_comes() {
+async fn one_broker_starts_and_asks_who_comes_long() {
     let mut kafka = KafkaCluster::start(1).await.unwrap();
     assert_eq!(kafka.known_brokers(0).await.unwrap(), Some(1));
     assert!(kafka.lets_in(0, "oms", kafka.password()).await.unwrap());
@@ -38,7 +38,7 @@ async fn one_broker_starts_and_asks_who_comes() {
 }
 
 #[tokio::test]
-async fn three_brokers_go_on_without_one() {
+async fn three_brokers_go_on_without_one_long() {
     let mut kafka = KafkaCluster::start(3).await.unwrap();
     assert_eq!(kafka.len(), 3);
     assert_eq!(kafka.bootstrap(Listener::Plain).split(',').count(), 3);

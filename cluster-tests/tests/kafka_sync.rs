@@ -391,7 +391,7 @@ fn counted_up(bootstrap: &str, topic: &str) -> u64 {
 /// The owner's node dies, then the next owner freezes and wakes, while counters are counted up without a pause: another
 /// node continues each time, and what the frozen one had under way is never seen.
 #[tokio::test(flavor = "multi_thread")]
-async fn another_node_goes_on() {
+async fn another_node_goes_on_long() {
     const COUNTERS: u64 = 5;
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let kafka = KafkaCluster::start_at(1, d.cluster.lan().host()).await.unwrap();

@@ -121,7 +121,7 @@ async fn from_mysql97_that_commits_in_any_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mysql57_without_gtid() {
+async fn from_mysql57_without_gtid_long() {
     let options = ServerOptions::source().gtid(false);
     is_copied_exactly(ServerKind::Mysql57, options, ServerKind::MariaDb).await;
 }

@@ -161,7 +161,7 @@ fn running(project: &Project) -> String {
 
 /// Source and destination are restarted under load; the project continues by itself.
 #[tokio::test(flavor = "multi_thread")]
-async fn both_databases_are_restarted() {
+async fn both_databases_are_restarted_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();

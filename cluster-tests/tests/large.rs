@@ -151,7 +151,7 @@ async fn values_of_64_mb_to_seekdb_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_of_64_mb_to_mysql97() {
+async fn values_of_64_mb_to_mysql97_long() {
     large_values(ServerKind::Mysql97).await;
 }
 

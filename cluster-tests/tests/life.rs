@@ -25,7 +25,7 @@ async fn end_equal(route: Route, plans: Vec<LifeCyclePlan>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn seeded_lives_end_equal() {
+async fn seeded_lives_end_equal_long() {
     use Operation::*;
     let mut plans = [0, 1, 2, 3].map(LifeCyclePlan::random).to_vec();
     plans.push(LifeCyclePlan {
@@ -99,7 +99,7 @@ async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lives_from_postgres_and_to_kafka_end_equal() {
+async fn lives_from_postgres_and_to_kafka_end_equal_long() {
     use Operation::*;
     for (source, destination) in [
         (SourceKind::Postgres, Route::MARIADB.destination),

@@ -86,7 +86,7 @@ async fn mysql97_to_mariadb_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_mariadb() {
+async fn mysql57_to_mariadb_long() {
     moves(ServerKind::Mysql57, ServerKind::MariaDb).await;
 }
 

@@ -278,7 +278,7 @@ async fn tables_join_seekdb() {
 
 /// Nodes die while a table is imported and while it joins; others continue.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_joins_while_nodes_die() {
+async fn a_table_joins_while_nodes_die_long() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let options = LoadOptions::default();

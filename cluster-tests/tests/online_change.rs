@@ -124,7 +124,7 @@ async fn renaming_waits_for(client: &mut Client, table: &str) {
 /// Everything that gh-ost sends to a server, in its order and its words, on a table that is written to. gh-ost itself
 /// reads changes from the log and writes them to its table; here the rows are written once more under its last lock.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_statements_of_gh_ost() {
+async fn the_statements_of_gh_ost_long() {
     let (scenario, bank) = banking(ServerKind::Mysql97).await;
     let mut tool = scenario.source.client().await.unwrap();
     for statement in [

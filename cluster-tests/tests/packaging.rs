@@ -453,7 +453,7 @@ impl Drop for Pods {
 }
 
 #[test]
-fn the_pods_form_one_cluster_and_keep_it_when_nodes_die() {
+fn the_pods_form_one_cluster_and_keep_it_when_nodes_die_long() {
     let mut pods = Pods::new();
     for pod in 0..3 {
         pods.start(pod);

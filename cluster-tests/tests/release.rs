@@ -147,6 +147,6 @@ async fn a_release_waits_for_mariadb_or_is_forced() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_release_waits_for_oceanbase_or_is_forced() {
+async fn a_release_waits_for_oceanbase_or_is_forced_long() {
     Box::pin(trial(ServerKind::SeekDb)).await;
 }

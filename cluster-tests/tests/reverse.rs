@@ -360,7 +360,7 @@ async fn both_directions_run_at_once(left: ServerKind, right: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_and_mysql97() {
+async fn mariadb_and_mysql97_long() {
     both_directions_run_at_once(ServerKind::MariaDb, ServerKind::Mysql97).await;
 }
 
@@ -706,7 +706,7 @@ async fn back_from_mysql97_after_a_switchover_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn back_from_oceanbase_after_a_switchover() {
+async fn back_from_oceanbase_after_a_switchover_long() {
     changes_come_back_after_a_switchover(ServerKind::SeekDb).await;
 }
 

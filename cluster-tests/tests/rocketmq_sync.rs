@@ -318,7 +318,7 @@ async fn what_is_wrong_is_said_and_can_be_mended() {
 
 /// Canal's own messages under a tag, changes from a time on, two projects that read one log, heartbeats in every queue, and a preview.
 #[tokio::test(flavor = "multi_thread")]
-async fn its_options_are_those_of_kafka() {
+async fn its_options_are_those_of_kafka_long() {
     let bed = RocketmqFixture::start().await;
     let mut client = bed.source.client().await.unwrap();
     client
@@ -554,7 +554,7 @@ async fn statements_come_in_their_place() {
 /// A table comes to a project while it is written to, its topic gets more queues, the node is killed, and another table leaves: all
 /// messages about a row stay in its queue.
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_and_queues_come_and_go() {
+async fn objects_and_queues_come_and_go_long() {
     let cluster = RocketmqCluster::start(RocketmqRelease::V4, 1).await.unwrap();
     let mut bed = RocketmqFixture::start().await;
     bed.register("dst", connection(&cluster, ""), "").await.unwrap();

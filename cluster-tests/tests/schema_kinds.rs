@@ -249,7 +249,7 @@ async fn from_mysql_57_to_oceanbase() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mysql_97_to_mariadb() {
+async fn from_mysql_97_to_mariadb_long() {
     all_kinds(ServerKind::Mysql97, ServerKind::MariaDb).await;
 }
 

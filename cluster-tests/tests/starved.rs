@@ -35,7 +35,7 @@ async fn forward(listener: TcpListener, port: u16, delay: watch::Receiver<Durati
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_project_goes_on() {
+async fn a_project_goes_on_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

@@ -231,7 +231,7 @@ async fn full_import_waits_for_a_replica_of_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn full_import_waits_for_a_replica_of_mysql() {
+async fn full_import_waits_for_a_replica_of_mysql_long() {
     waits_for_a_replica(
         ServerKind::Mysql97,
         "REPLICATION SOURCE",

@@ -11,7 +11,7 @@ const TABLE: &str =
     "CREATE TABLE ${table} (K varbinary(64), Q varbinary(64), T bigint, V mediumblob, PRIMARY KEY (K, Q, T))";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_1_sends_a_backlog() {
+async fn release_1_sends_a_backlog_long() {
     Box::pin(sends_a_backlog(HbaseRelease::V1)).await;
 }
 

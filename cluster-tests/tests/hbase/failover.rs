@@ -10,7 +10,7 @@ use oms_testbed::{
 use super::{assert_same, spec, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_1_is_copied_while_nodes_die() {
+async fn release_1_is_copied_while_nodes_die_long() {
     Box::pin(is_copied(HbaseRelease::V1)).await;
 }
 

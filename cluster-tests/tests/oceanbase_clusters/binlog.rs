@@ -492,7 +492,7 @@ async fn a_tenant_switches_over_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_node_goes_on() {
+async fn another_node_goes_on_long() {
     let options = DeploymentOptions {
         source: ServerKind::SeekDb,
         wan: true,

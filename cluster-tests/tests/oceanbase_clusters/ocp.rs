@@ -145,7 +145,7 @@ async fn tenants_become_data_sources() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_sources_are_added_in_the_browser() {
+async fn data_sources_are_added_in_the_browser_long() {
     let folder = tempfile::tempdir().unwrap();
     let (tenant, proxy, ocp, node) = start(&folder.path().join("node")).await;
     let environment = [

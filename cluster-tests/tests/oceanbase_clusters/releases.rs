@@ -64,7 +64,7 @@ fn from(scenario: &Scenario, name: &str, proxy: &Proxy) -> ProjectSpec {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_polls_or_says_what_it_lacks() {
+async fn a_source_polls_or_says_what_it_lacks_long() {
     let scenario = Scenario::start(ServerKind::SeekDb12, ServerKind::MariaDb)
         .await
         .unwrap();

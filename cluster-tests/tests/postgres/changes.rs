@@ -196,7 +196,7 @@ async fn columns_are_followed(destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn columns_are_followed_at_mariadb() {
+async fn columns_are_followed_at_mariadb_long() {
     Box::pin(columns_are_followed(ServerKind::MariaDb)).await;
 }
 

@@ -202,7 +202,7 @@ async fn to_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn to_mysql() {
+async fn to_mysql_long() {
     every_type(Postgres::USUAL, ServerKind::Mysql84).await;
 }
 

@@ -221,7 +221,7 @@ async fn every_format_reaches_kafka() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_format_reaches_rocketmq() {
+async fn every_format_reaches_rocketmq_long() {
     let cluster = RocketmqCluster::start(RocketmqRelease::V5, 1).await.unwrap();
     let formats = &FORMATS[..8];
     send(

@@ -332,7 +332,7 @@ async fn to_oceanbase_and_back_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn to_mariadb_and_back_under_load() {
+async fn to_mariadb_and_back_under_load_long() {
     Box::pin(over_and_back(Postgres::USUAL, ServerKind::MariaDb)).await;
 }
 

@@ -172,7 +172,7 @@ async fn for_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn for_mysql() {
+async fn for_mysql_long() {
     translates(Postgres::USUAL, ServerKind::Mysql84).await;
 }
 

@@ -96,7 +96,7 @@ async fn mariadb_follows_the_primary() {
 }
 
 #[tokio::test]
-async fn mysql84_follows_the_primary() {
+async fn mysql84_follows_the_primary_long() {
     Box::pin(follows_the_primary(ServerKind::Mysql84)).await;
 }
 

@@ -17,7 +17,7 @@ use super::{
 
 /// The Store's node freezes and wakes; then the next one is lost with its disk. Transfers continue all the time.
 #[tokio::test(flavor = "multi_thread")]
-async fn another_node_goes_on() {
+async fn another_node_goes_on_long() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = NodeCluster::create(folder.path(), false, &[]).await.unwrap();
     let (host, options) = (

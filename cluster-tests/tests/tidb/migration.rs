@@ -272,7 +272,7 @@ async fn to_oceanbase_and_back(profile: TicdcProfile) {
 
 /// TiDB 5.4 has no savepoints.
 #[tokio::test(flavor = "multi_thread")]
-async fn canal_json_to_mysql_and_kafka_and_back() {
+async fn canal_json_to_mysql_and_kafka_and_back_long() {
     let options = ServerOptions::source().gtid(true);
     let mut bed = Box::pin(TidbFixture::start((5, 4), ServerKind::Mysql84, options)).await;
     let mut there = bed.there().await;

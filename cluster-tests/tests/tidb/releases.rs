@@ -19,7 +19,7 @@ const LINES: [&str; 11] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rows_older_than_their_columns_change_through_ticdc_61_and_8() {
+async fn rows_older_than_their_columns_change_through_ticdc_61_and_8_long() {
     let bed = Box::pin(TidbFixture::start(
         (6, 1),
         ServerKind::MariaDb,

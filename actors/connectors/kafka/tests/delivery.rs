@@ -367,7 +367,7 @@ pub(crate) fn copies(bootstrap: &str, topic: &str) -> usize {
 }
 
 #[tokio::test]
-async fn order_and_content_survive_the_loss_of_brokers() {
+async fn order_and_content_survive_the_loss_of_brokers_long() {
     let mut kafka = KafkaCluster::start(3).await.unwrap();
     let bootstrap = kafka.bootstrap(Listener::Plain);
     let sink = KafkaSink::new(KafkaSettings::new(&bootstrap));

@@ -186,6 +186,6 @@ async fn mysql97() {
 }
 
 #[tokio::test]
-async fn mysql97_without_gtid() {
+async fn mysql97_without_gtid_long() {
     restarts_at_every_border(ServerKind::Mysql97, ServerOptions::source().gtid(false), false).await;
 }

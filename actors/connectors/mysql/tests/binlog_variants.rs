@@ -240,12 +240,12 @@ async fn large_values_mariadb() {
 }
 
 #[tokio::test]
-async fn large_values_mysql57() {
+async fn large_values_mysql57_long() {
     values_of_many_packets(ServerKind::Mysql57).await;
 }
 
 #[tokio::test]
-async fn large_values_mysql97() {
+async fn large_values_mysql97_long() {
     values_of_many_packets(ServerKind::Mysql97).await;
 }
 

@@ -27,7 +27,7 @@ async fn a_frozen_owner_of_mariadb() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_owner_of_mysql_97() {
+async fn a_frozen_owner_of_mysql_97_long() {
     hold_when_frozen(MysqlSinkFixture::start(ServerKind::Mysql97, mysql).await).await;
 }
 

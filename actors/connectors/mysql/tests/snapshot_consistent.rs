@@ -214,7 +214,7 @@ async fn snapshots_of_mysql_97_equal_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshots_of_mysql_97_under_constant_writes_equal_its_log() {
+async fn snapshots_of_mysql_97_under_constant_writes_equal_its_log_long() {
     let options = ServerOptions::source();
     snapshot_equals_log(ServerKind::Mysql97, options, WritePattern::Constant).await;
 }
@@ -228,7 +228,7 @@ async fn snapshots_of_mysql_97_with_commits_in_any_order_equal_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshots_of_mysql_97_without_gtid_under_constant_writes_equal_its_log() {
+async fn snapshots_of_mysql_97_without_gtid_under_constant_writes_equal_its_log_long() {
     let options = ServerOptions::source().gtid(false);
     snapshot_equals_log(ServerKind::Mysql97, options, WritePattern::Constant).await;
 }
@@ -246,13 +246,13 @@ async fn snapshots_of_mysql_57_under_constant_writes_equal_its_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshots_of_mysql_57_that_syncs_under_constant_writes_equal_its_log() {
+async fn snapshots_of_mysql_57_that_syncs_under_constant_writes_equal_its_log_long() {
     let options = ServerOptions::source().durable(true);
     snapshot_equals_log(ServerKind::Mysql57, options, WritePattern::Constant).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshots_of_mysql_57_without_gtid_under_constant_writes_equal_its_log() {
+async fn snapshots_of_mysql_57_without_gtid_under_constant_writes_equal_its_log_long() {
     let options = ServerOptions::source().gtid(false);
     snapshot_equals_log(ServerKind::Mysql57, options, WritePattern::Constant).await;
 }

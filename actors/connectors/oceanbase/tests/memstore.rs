@@ -7,7 +7,7 @@ use oms_core::Sink;
 use oms_oceanbase::OceanBaseSink;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_grows_by_what_is_written() {
+async fn it_grows_by_what_is_written_long() {
     for kind in [ServerKind::SeekDb, ServerKind::SeekDb12] {
         let server = Server::start(kind, ServerOptions::destination()).await.unwrap();
         let mut gauge = OceanBaseSink::new(oms_endpoint(&server))

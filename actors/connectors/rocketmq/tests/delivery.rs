@@ -345,7 +345,7 @@ async fn with_accounts(releases: &[RocketmqRelease]) {
 
 /// Of two brokers one goes away: its queues keep their numbers, and are waited for.
 #[tokio::test(flavor = "multi_thread")]
-async fn queues_keep_their_numbers_while_a_broker_is_away() {
+async fn queues_keep_their_numbers_while_a_broker_is_away_long() {
     let mut cluster = RocketmqCluster::start(RocketmqRelease::V4, 2).await.unwrap();
     let sink = RocketmqSink::new(&settings(&cluster));
     topic(&sink, "orders", 2).await;

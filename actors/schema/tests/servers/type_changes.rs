@@ -252,6 +252,6 @@ async fn all(source: ServerKind, flavor: Flavor) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_stay_those_of_mysql() {
+async fn values_stay_those_of_mysql_long() {
     all(ServerKind::Mysql97, Flavor::MySql).await;
 }

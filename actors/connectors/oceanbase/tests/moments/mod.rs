@@ -367,7 +367,7 @@ async fn seekdb() {
 }
 
 #[tokio::test]
-async fn seekdb12() {
+async fn seekdb12_long() {
     all(ServerKind::SeekDb12, true).await;
 }
 

@@ -90,7 +90,7 @@ pub(crate) enum DdlHandling {
 
 /// Rows are compared.
 #[tokio::test(flavor = "multi_thread")]
-async fn rounds_give_what_was_written() {
+async fn rounds_give_what_was_written_long() {
     soak(ServerKind::SeekDb, DdlHandling::Stop).await;
 }
 

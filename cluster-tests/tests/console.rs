@@ -56,7 +56,7 @@ fn addresses(source: &Server, destination: &Server) -> Vec<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_whole_migration_is_done_in_the_browser_smoke() {
+async fn a_whole_migration_is_done_in_the_browser() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("node");
     let (source, destination, node) = tokio::join!(
@@ -115,7 +115,7 @@ async fn two_hundred_projects_are_filtered_sorted_and_batched_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stops_are_left_by_buttons_alone() {
+async fn stops_are_left_by_buttons_alone_smoke() {
     let scenario = oms_testbed::Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

@@ -120,7 +120,7 @@ fn assert_whole_transactions(bed: &KafkaFixture, topic: &str, table_topic: &str)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade_smoke() {
+async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade() {
     let mut bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.counters (id INT PRIMARY KEY, n INT)",
@@ -237,7 +237,7 @@ async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade_smo
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_without_all_rows_says_so_and_a_repair_sends_them() {
+async fn a_topic_without_all_rows_says_so_and_a_repair_sends_them_smoke() {
     let bed = KafkaFixture::shared(&[]).await;
     let source = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
     source.register(&bed.node, "pg").await.unwrap();

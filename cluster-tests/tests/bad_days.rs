@@ -123,7 +123,7 @@ async fn wait_running(scenario: &mut Scenario, step: StepKind) {
 /// Each step is killed while it runs, started again, and killed once more while it runs again. Only the Store's start
 /// has a test of its own.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_step_is_killed_twice() {
+async fn every_step_is_killed_twice_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();
@@ -457,7 +457,7 @@ async fn binlog_without_gtid_is_purged() {
 
 /// Either database and the node itself stand still for longer than any of them waits for an answer.
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_is_frozen_once() {
+async fn everybody_is_frozen_once_long() {
     // Longer than the five seconds after which a silent log stream counts as lost.
     const FROZEN: Duration = Duration::from_secs(8);
     let mut scenario = synchronizing(ServerKind::MariaDb, ServerKind::MariaDb).await;

@@ -80,7 +80,7 @@ async fn store_and_incr_sync_smoke() {
 
 /// Schema migration, full import and full verification of one project lose their nodes in the middle of their work.
 #[tokio::test(flavor = "multi_thread")]
-async fn schema_import_and_verification() {
+async fn schema_import_and_verification_long() {
     let mut d = Deployment::start(DeploymentOptions {
         destination: ServerKind::SeekDb,
         ..Default::default()
@@ -228,7 +228,7 @@ async fn the_frozen_owner_wakes_long() {
 
 /// Tests fencing at OceanBase, whose locks and sessions are of another kind.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_frozen_owner_wakes_at_oceanbase() {
+async fn the_frozen_owner_wakes_at_oceanbase_long() {
     frozen_owner(ServerKind::SeekDb).await;
 }
 

@@ -45,7 +45,7 @@ async fn owners(d: &Deployment) -> Vec<(String, u64, u64, u64)> {
 /// node 2: it goes there, comes back when that node was restarted in good order and when it was killed, and leaves it
 /// when it is drained. No component has another owner or epoch in the end, no lease ran out, and rows flow.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_leader_is_where_it_is_wanted_and_nothing_moves() {
+async fn the_leader_is_where_it_is_wanted_and_nothing_moves_long() {
     let options = DeploymentOptions {
         places: vec![
             NodeLocation::new("north", "a"),

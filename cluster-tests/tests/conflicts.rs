@@ -211,7 +211,7 @@ async fn one_oceanbase_region_has_priority_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_newest_wins() {
+async fn the_newest_wins_long() {
     let rule = ConflictOptions {
         winner: ConflictWinner::Newest as i32,
         column: "version".into(),

@@ -56,7 +56,7 @@ fn addresses(source: &Server, destination: &Server) -> Vec<(String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_whole_migration_is_done_in_the_browser() {
+async fn a_whole_migration_is_done_in_the_browser_long() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("node");
     let (source, destination, node) = tokio::join!(

@@ -101,7 +101,7 @@ async fn mariadb118_to_mariadb105_long() {
 
 /// The shapes that the tests above leave out are refused by name.
 #[tokio::test(flavor = "multi_thread")]
-async fn shapes_that_the_destination_cannot_take_are_refused() {
+async fn shapes_that_the_destination_cannot_take_are_refused_long() {
     let scenario = Scenario::start(ServerKind::Mysql97, ServerKind::SeekDb)
         .await
         .unwrap();

@@ -11,7 +11,7 @@ async fn arrives(run: CorpusRun) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql97_with_compressed_transactions_and_partial_json() {
+async fn mysql97_with_compressed_transactions_and_partial_json_long() {
     arrives(
         CorpusRun::new(ServerKind::Mysql97, ServerKind::Mysql97)
             .set("binlog_transaction_compression", "ON")
@@ -21,7 +21,7 @@ async fn mysql97_with_compressed_transactions_and_partial_json() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_with_compressed_events() {
+async fn mariadb_with_compressed_events_long() {
     arrives(
         CorpusRun::new(ServerKind::MariaDb, ServerKind::MariaDb)
             .set("log_bin_compress", "ON")

@@ -143,7 +143,7 @@ async fn update_and_delete(a: &mut Site<'_>, b: &mut Site<'_>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn oceanbase_stops_and_goes_on() {
+async fn oceanbase_stops_and_goes_on_long() {
     let (kind, options) = (ServerKind::SeekDb, ServerOptions::destination);
     let scenario = Scenario::start_with(kind, options(), kind, options())
         .await

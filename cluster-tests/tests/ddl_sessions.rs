@@ -187,7 +187,7 @@ async fn names(scenario: &mut Scenario) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_mariadb() {
+async fn from_mariadb_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();

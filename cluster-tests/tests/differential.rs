@@ -22,6 +22,6 @@ async fn mariadb_to_mysql97_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql57_to_oceanbase() {
+async fn mysql57_to_oceanbase_long() {
     end_rightly((ServerKind::Mysql57, ServerKind::SeekDb), 6..12).await;
 }

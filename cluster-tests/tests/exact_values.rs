@@ -165,7 +165,7 @@ fn project(scenario: &Scenario, words: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql80_to_oceanbase() {
+async fn mysql80_to_oceanbase_long() {
     let mut scenario = Scenario::start(ServerKind::Mysql80, ServerKind::SeekDb)
         .await
         .unwrap();

@@ -103,7 +103,7 @@ async fn bad_values_are_recorded_and_later_rows_arrive(s: &Scenario) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_fallback_lives_on() {
+async fn the_fallback_lives_on_long() {
     let mut s = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();

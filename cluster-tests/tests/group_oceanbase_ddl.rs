@@ -68,7 +68,7 @@ async fn follow_a_table(bed: &GroupBed) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ddl_from_mariadb_reaches_a_polled_site() {
+async fn ddl_from_mariadb_reaches_a_polled_site_long() {
     let bed = Box::pin(GroupBed::of_kinds(&[ServerKind::MariaDb, ServerKind::SeekDb])).await;
     let shop = [
         "CREATE DATABASE shop CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci",

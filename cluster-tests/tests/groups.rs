@@ -52,7 +52,7 @@ fn loss_of(bed: &GroupBed, note: &str) -> RowConflict {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_sites_converge_after_a_partition() {
+async fn three_sites_converge_after_a_partition_long() {
     let bed = Box::pin(mariadb(3)).await;
     let (east, west, north) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
     bed.shop.write_spec("east, west, north", COUNTERS);

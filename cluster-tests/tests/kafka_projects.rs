@@ -149,7 +149,7 @@ async fn changes_come_from_a_time_on() {
 /// A table comes to projects while it is written to, and another one leaves; two of the projects read one log. Topics get more
 /// partitions and the node is killed meanwhile. Each change is seen once, in order, in the partition of its row.
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_come_and_go_and_logs_are_shared() {
+async fn objects_come_and_go_and_logs_are_shared_long() {
     let table = |name: &str| format!("CREATE TABLE shop.{name} (id INT PRIMARY KEY, n INT NOT NULL)");
     let rows = |name: &str| format!("INSERT INTO shop.{name} VALUES (0,0),(1,0),(2,0),(3,0),(4,0)");
     let setup = [

@@ -189,7 +189,7 @@ async fn without_transactions(release: KafkaRelease, version: &str) {
 
 /// As after an upgrade of the brokers; needs no old ones.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_source_of_old_brokers_gets_each_change_at_least_once() {
+async fn a_data_source_of_old_brokers_gets_each_change_at_least_once_long() {
     without_transactions(KafkaRelease::V3_9, "0.10").await;
 }
 

@@ -17,7 +17,7 @@ const ALL: Steps = Steps {
 
 /// The last message of each key gives the table, whichever server it comes from; messages name the kind of the server.
 #[tokio::test(flavor = "multi_thread")]
-async fn every_source_is_sent() {
+async fn every_source_is_sent_long() {
     const KINDS: [(ServerKind, &str); 3] = [
         (ServerKind::Mysql57, "MYSQL"),
         (ServerKind::Mysql97, "MYSQL"),

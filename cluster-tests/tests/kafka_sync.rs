@@ -478,7 +478,7 @@ pub(crate) async fn moved(d: &Deployment, former: u8, epoch: u64) {
 
 /// A fault at the destination is reported before anything is sent, or stops the project with its code.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_named() {
+async fn what_is_wrong_is_named_long() {
     let bed = KafkaSyncFixture::start(KafkaCluster::start(1).await.unwrap()).await;
     let mut client = bed.source.client().await.unwrap();
     client.query_drop("CREATE DATABASE shop").await.unwrap();

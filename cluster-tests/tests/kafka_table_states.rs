@@ -207,7 +207,7 @@ async fn ddl_during_the_import_and_a_recopy_is_sent_and_its_tables_follow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back() {
+async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back_long() {
     const ADD: &str = "ALTER TABLE shop.people ADD w INT";
     const NARROW: &str = "ALTER TABLE shop.people MODIFY n SMALLINT";
     const OTHER: (&str, &str) = ("other", "SELECT * FROM shop.other");
@@ -296,7 +296,7 @@ async fn filtered_tables_are_rebuilt_unless_renamed_and_parked_ones_come_back() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent() {
+async fn lost_changes_and_ddl_of_a_polled_oceanbase_are_sent_long() {
     let bed = KafkaFixture::shared(&[]).await;
     let source = Server::start(ServerKind::SeekDb, ServerOptions::source())
         .await

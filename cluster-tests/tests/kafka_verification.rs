@@ -120,7 +120,7 @@ fn assert_whole_transactions(bed: &KafkaFixture, topic: &str, table_topic: &str)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade() {
+async fn topics_verify_after_ddl_and_a_kill_and_are_repaired_after_a_cascade_long() {
     let mut bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.counters (id INT PRIMARY KEY, n INT)",

@@ -183,7 +183,7 @@ async fn at_mysql97_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_oceanbase() {
+async fn at_oceanbase_long() {
     Box::pin(the_index_comes_and_goes(ServerKind::SeekDb)).await;
 }
 

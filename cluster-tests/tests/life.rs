@@ -63,7 +63,7 @@ async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore() {
+async fn a_migration_to_oceanbase_survives_a_backlog_and_every_restore_long() {
     use Operation::*;
     let events: [&[Operation]; 5] = [
         &[Write, CatchUp],

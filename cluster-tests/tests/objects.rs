@@ -272,7 +272,7 @@ async fn tables_join_by_hold_drain_and_join() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_join_seekdb() {
+async fn tables_join_seekdb_long() {
     Box::pin(tables_join_under_load(ServerKind::SeekDb, OnExistingRows::Stop)).await;
 }
 

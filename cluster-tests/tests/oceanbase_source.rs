@@ -262,7 +262,7 @@ async fn follows_definitions(source: ServerKind, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn follows_definitions_to_mariadb() {
+async fn follows_definitions_to_mariadb_long() {
     follows_definitions(ServerKind::SeekDb, ServerKind::MariaDb).await;
 }
 
@@ -347,7 +347,7 @@ async fn goes_on_where_changes_are_lost_to_oceanbase_long() {
 /// Nobody reads for so long that the server no longer knows what rows were like. It keeps them for longer than it has to, and
 /// forgets them within a minute when it merges what it has stored.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_skipped_that_the_source_has_forgotten() {
+async fn nothing_is_skipped_that_the_source_has_forgotten_long() {
     let mut scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
         .await
         .unwrap();
@@ -529,7 +529,7 @@ async fn idle_tables_cost_no_statements_of_their_own(scenario: &Scenario) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_are_added_and_removed_but_not_merged() {
+async fn tables_are_added_and_removed_but_not_merged_long() {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
         .await
         .unwrap();

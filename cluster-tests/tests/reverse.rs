@@ -510,7 +510,7 @@ async fn both_directions_with_oceanbase(left: ServerKind, right: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_and_oceanbase() {
+async fn mariadb_and_oceanbase_long() {
     both_directions_with_oceanbase(ServerKind::MariaDb, ServerKind::SeekDb).await;
 }
 

@@ -289,7 +289,7 @@ async fn mariadb_switches_over_to_mysql_under_load_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mariadb_switches_over_to_oceanbase_under_load() {
+async fn mariadb_switches_over_to_oceanbase_under_load_long() {
     Box::pin(switches_over_under_load(ServerKind::SeekDb)).await;
 }
 

@@ -100,7 +100,7 @@ async fn there_and_back(source: (ServerKind, &str), destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql80_to_seekdb_14_and_back() {
+async fn mysql80_to_seekdb_14_and_back_long() {
     Box::pin(there_and_back((ServerKind::Mysql80, "mysql"), ServerKind::SeekDb)).await;
 }
 

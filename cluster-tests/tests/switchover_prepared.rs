@@ -275,7 +275,7 @@ async fn whatever_happens_after_the_verification_is_found_in_the_write_stop() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_of_others_at_oceanbase_are_found() {
+async fn writes_of_others_at_oceanbase_are_found_long() {
     let SwitchoverFixture {
         scenario,
         mut source,

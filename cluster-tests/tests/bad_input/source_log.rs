@@ -144,7 +144,7 @@ async fn a_statement_in_the_middle_of_the_log() {
 
 /// Partial row images are refused by default, also from one session in the middle; by policy they are applied.
 #[tokio::test(flavor = "multi_thread")]
-async fn partial_rows() {
+async fn partial_rows_long() {
     let scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

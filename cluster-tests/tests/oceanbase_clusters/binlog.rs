@@ -227,7 +227,7 @@ async fn rows_and_ddl_arrive(profile: ServiceProfile) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_log_stops_the_project_until_it_is_copied_again() {
+async fn another_log_stops_the_project_until_it_is_copied_again_long() {
     let scenario = Scenario::start(ServerKind::SeekDb, ServerKind::MariaDb)
         .await
         .unwrap();
@@ -452,7 +452,7 @@ async fn switch_over(project: &ProjectClient, node: &OmsNode, writer: Background
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tenant_switches_over_and_back() {
+async fn a_tenant_switches_over_and_back_long() {
     let options = || ServerOptions::source().gtid(true);
     let scenario = Scenario::start_with(ServerKind::SeekDb, options(), ServerKind::MariaDb, options());
     let scenario = Box::pin(scenario).await.unwrap();

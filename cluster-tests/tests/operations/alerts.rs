@@ -137,7 +137,7 @@ async fn every_channel_hears_of_an_alert_and_of_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lag_retries_failures_and_load_raise_alerts_that_resolve() {
+async fn lag_retries_failures_and_load_raise_alerts_that_resolve_long() {
     let mut scenario = shop().await;
     let (webhook, shell) = (
         WebhookReceiver::start(Ipv4Addr::LOCALHOST).await,

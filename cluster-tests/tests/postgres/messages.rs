@@ -200,7 +200,7 @@ fn judge(format: &str, messages: &[Value]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_format_reaches_kafka() {
+async fn every_format_reaches_kafka_long() {
     let kafka = KafkaCluster::shared().await.unwrap();
     let bootstrap = kafka.bootstrap(Listener::Plain);
     send(

@@ -347,7 +347,7 @@ async fn release_18_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn open_transactions_delay_the_switchover_and_do_not_fail_it() {
+async fn open_transactions_delay_the_switchover_and_do_not_fail_it_long() {
     let bed = bed(16, ServerKind::MariaDb).await;
     bed.migrate("").await;
     let (job, elsewhere) = (

@@ -42,7 +42,7 @@ async fn deploy_with_rebuild(bed: &PostgresFixture, statement: &str, first: u32,
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tenants_are_altered_one_after_another_and_come_and_go() {
+async fn tenants_are_altered_one_after_another_and_come_and_go_long() {
     let bed = PostgresFixture::usual(&(tenant(1, "") + &tenant(2, ""))).await;
     let spec = "{name: test, source: src, destination: dst, merge_tables: true, \
                 rules: {include: ['t?.orders=shop.orders']}, incremental: {ddl: follow}}";

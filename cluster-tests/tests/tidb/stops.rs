@@ -295,7 +295,7 @@ fn spilled(pid: u32) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_wait_for_a_mark_on_disk_and_silence_is_told() {
+async fn changes_wait_for_a_mark_on_disk_and_silence_is_told_long() {
     const ROWS: usize = 2_600;
     let bed = bed().await;
     let changefeed = bed.changefeed(Format::Canal).await;

@@ -196,7 +196,7 @@ pub(crate) async fn written_exactly_once(kafka: &KafkaCluster) {
 }
 
 #[tokio::test]
-async fn errors_say_what_is_wrong() {
+async fn errors_say_what_is_wrong_long() {
     let mut kafka = KafkaCluster::start(1).await.unwrap();
     let plain = KafkaSink::new(KafkaSettings::new(kafka.bootstrap(Listener::Plain)));
     topic(&plain, "orders", 1).await;

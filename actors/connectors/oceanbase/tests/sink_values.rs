@@ -34,7 +34,7 @@ async fn seekdb() {
 
 /// Rows that were changed at both ends, on both releases.
 #[tokio::test(flavor = "multi_thread")]
-async fn conflicts_are_decided() {
+async fn conflicts_are_decided_long() {
     for kind in [ServerKind::SeekDb, ServerKind::SeekDb12] {
         let bed = MysqlSinkFixture::start(kind, |endpoint| Arc::new(OceanBaseSink::new(endpoint))).await;
         conflict_cases::all(&bed).await;

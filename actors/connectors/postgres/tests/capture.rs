@@ -135,7 +135,7 @@ async fn the_writes_of_the_other_direction_are_left_out() {
 
 /// The row needs 8 s, and the server gives up a reader that says nothing for 6 s.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_row_arrives_over_a_slow_link() {
+async fn a_large_row_arrives_over_a_slow_link_long() {
     let server = Postgres::start(Postgres::USUAL, &[]).await.unwrap();
     let (sql, admin) = (server.client().await.unwrap(), server.superuser().await.unwrap());
     for statement in [

@@ -284,7 +284,7 @@ async fn release_471_keeps_every_message_in_order_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn release_5_keeps_every_message_in_order() {
+async fn release_5_keeps_every_message_in_order_long() {
     one_after_the_other(RocketmqRelease::V5).await;
 }
 

@@ -390,36 +390,39 @@ fn fresh(folder: &Path) -> anyhow::Result<()> {
 }
 
 #[cfg(test)]
+#[cfg(feature = "system-tests")]
 mod tests {
-    use tempfile::TempDir;
+    mod servers {
+        use tempfile::TempDir;
 
-    use super::*;
+        use super::super::*;
 
-    #[tokio::test]
-    async fn ready_texts_make_the_same_tables() {
-        let rows = 5_003;
-        let source = Server::start(ServerKind::MariaDb, BenchServer::options(Role::Source, rows))
-            .await
-            .unwrap();
-        fill(&source, rows).await.unwrap();
-        let folder = TempDir::new().unwrap();
-        for texts in [PayloadKind::Files, PayloadKind::Inserts] {
-            let at = folder.path().join(texts.name());
-            let replay = PreparedPayloads::make(&source, texts, DATABASE, &TABLES, &at)
+        #[tokio::test]
+        async fn ready_texts_make_the_same_tables() {
+            let rows = 5_003;
+            let source = Server::start(ServerKind::MariaDb, BenchServer::options(Role::Source, rows))
                 .await
                 .unwrap();
-            let destination =
-                Server::start(ServerKind::MariaDb, BenchServer::options(Role::Destination, rows))
+            fill(&source, rows).await.unwrap();
+            let folder = TempDir::new().unwrap();
+            for texts in [PayloadKind::Files, PayloadKind::Inserts] {
+                let at = folder.path().join(texts.name());
+                let replay = PreparedPayloads::make(&source, texts, DATABASE, &TABLES, &at)
                     .await
                     .unwrap();
-            empty_tables(&destination).await.unwrap();
-            let content = DatabaseChecksums::compute(&source, DATABASE, &TABLES)
-                .await
-                .unwrap();
-            assert_eq!(content.rows(), rows);
-            assert!(content.ensure_at(&destination).await.is_err());
-            replay.run(&destination, 3).await.unwrap();
-            content.ensure_at(&destination).await.unwrap();
+                let destination =
+                    Server::start(ServerKind::MariaDb, BenchServer::options(Role::Destination, rows))
+                        .await
+                        .unwrap();
+                empty_tables(&destination).await.unwrap();
+                let content = DatabaseChecksums::compute(&source, DATABASE, &TABLES)
+                    .await
+                    .unwrap();
+                assert_eq!(content.rows(), rows);
+                assert!(content.ensure_at(&destination).await.is_err());
+                replay.run(&destination, 3).await.unwrap();
+                content.ensure_at(&destination).await.unwrap();
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
-use oms_core::{Capabilities, Failure};
+use oms_core::{Capabilities, Failure, IdentityCheck};
 use oms_proto::v1::{CaptureMethod, Connection, DataSourceKind, ServerFacts, SourceWrites, ValueOptions};
 
 use crate::{
@@ -70,6 +70,12 @@ pub trait Database: Any + Send + Sync {
     /// Connection errors.
     async fn identity(&self) -> Result<Option<String>, Failure> {
         Ok(None)
+    }
+
+    /// Returns this data source with a check that must admit the [`Database::identity`] of each new connection. May be `None`
+    /// only if no route leads to a kind with the same protocol: one server can then never answer at both ends.
+    fn with_identity_check(&self, _check: Arc<dyn IdentityCheck>) -> Option<Arc<dyn Database>> {
+        None
     }
 
     /// Returns when the server started, in seconds since 1970 by its own clock. `None` if it is not reported, or the server loses no commits

@@ -2,7 +2,7 @@
 
 use std::{any::Any, sync::Arc};
 
-use oms_core::{Capabilities, Failure, Sink, Source, codes};
+use oms_core::{Capabilities, Failure, IdentityCheck, Sink, Source, codes};
 use oms_proto::v1::{self, CaptureMethod, ServerFacts};
 
 use crate::{
@@ -43,6 +43,14 @@ impl DataSource {
         if dialect == Some(v1::MessageDialect::Debezium3)
             && let Some(database) = self.database.with_native_types()
         {
+            self.database = database;
+        }
+        self
+    }
+
+    /// As [`Database::with_identity_check`].
+    pub fn with_identity_check(mut self, check: Arc<dyn IdentityCheck>) -> Self {
+        if let Some(database) = self.database.with_identity_check(check) {
             self.database = database;
         }
         self

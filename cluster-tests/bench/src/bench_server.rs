@@ -98,6 +98,7 @@ impl BenchServer {
             password: Secret::new(server.password()),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            identity_check: None,
         }
     }
 

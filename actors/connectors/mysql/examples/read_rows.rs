@@ -25,6 +25,7 @@ async fn main() -> Result<(), Failure> {
         password: Secret::new(password),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        identity_check: None,
     };
     let source = MysqlSource::new(endpoint, CaptureOptions::default());
     let name = TableName::new(database, table);

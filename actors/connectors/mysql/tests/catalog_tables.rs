@@ -24,6 +24,7 @@ async fn start(kind: ServerKind, statements: &[&str]) -> (Server, mysql_async::C
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        identity_check: None,
     };
     let mut conn = connect(&endpoint, Side::Source).await.unwrap();
     let info = ServerInfo::probe(&mut conn, Side::Source).await.unwrap();

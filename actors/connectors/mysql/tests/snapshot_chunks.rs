@@ -42,6 +42,7 @@ async fn chunks_add_up(kind: ServerKind) {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        identity_check: None,
     };
     let mut conn = connect(&endpoint, Side::Source).await.unwrap();
     let info = ServerInfo::probe(&mut conn, Side::Source).await.unwrap();

@@ -98,6 +98,7 @@ async fn both_paths_agree(kind: ServerKind, options: ServerOptions) {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        identity_check: None,
     };
     let options = CaptureOptions {
         server_id: 4711,

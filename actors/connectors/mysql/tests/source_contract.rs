@@ -44,6 +44,7 @@ impl MysqlSourceFixture {
             password: Secret::new(server.password()),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            identity_check: None,
         };
         let capture = CaptureOptions {
             server_id: 900_000 + u32::from(server.port()),

@@ -47,6 +47,7 @@ async fn everything_captured_is_behind_the_start(kind: ServerKind) {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        identity_check: None,
     };
     let options = CaptureOptions {
         server_id: 4712,

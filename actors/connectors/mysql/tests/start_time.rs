@@ -18,6 +18,7 @@ fn source(server: &Server) -> MysqlSource {
         password: Secret::new(server.password()),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        identity_check: None,
     };
     let options = CaptureOptions {
         server_id: 4713,

@@ -40,6 +40,7 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         password: Secret::new(text(3)),
         tls: TlsMode::Disable,
         tls_ca_pem: String::new(),
+        identity_check: None,
     };
     let rows: u64 = text(4).parse().unwrap_or(200_000);
     let writers: u64 = text(5).parse().unwrap_or(1);

@@ -8,8 +8,8 @@ use oms_connector::{
     PreparedTransactions, Route, Routine, SchemaReader, SourceDatabase, SourceOptions,
 };
 use oms_core::{
-    CatalogObject, ClaimToken, Failure, Position, PrecheckItem, PrecheckPlan, PrecheckSide, ProjectId,
-    Source, SqlDialect, TableName, TableSchema, codes,
+    CatalogObject, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckPlan, PrecheckSide,
+    ProjectId, Source, SqlDialect, TableName, TableSchema, codes,
 };
 use oms_mysql::{MysqlSql, connection::Endpoint, precheck::run_source};
 use oms_mysql_control::MysqlFamilyDestination;
@@ -66,6 +66,12 @@ impl Database for TidbDatabase {
 
     async fn identity(&self) -> Result<Option<String>, Failure> {
         self.sql.identity().await
+    }
+
+    fn with_identity_check(&self, check: Arc<dyn IdentityCheck>) -> Option<Arc<dyn Database>> {
+        let family = self.family.clone().with_identity_check(check.clone());
+        let sql = self.sql.with_identity_check(check)?;
+        Some(Arc::new(Self::new(family, sql, self.changefeed.clone()).ok()?))
     }
 
     async fn link_probe(&self) -> Result<Option<Box<dyn LinkProbe>>, Failure> {

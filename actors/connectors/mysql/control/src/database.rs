@@ -10,8 +10,8 @@ use oms_connector::{
     SourceOptions, TableRebuilder, WriteFreeze,
 };
 use oms_core::{
-    Capabilities, ClaimToken, Failure, Position, PrecheckItem, PrecheckPlan, PrecheckSide, ProjectId, Secret,
-    Sink, Source, SqlDialect, TableName, ValueRules, are_connected, codes,
+    Capabilities, ClaimToken, Failure, IdentityCheck, Position, PrecheckItem, PrecheckPlan, PrecheckSide,
+    ProjectId, Secret, Sink, Source, SqlDialect, TableName, ValueRules, are_connected, codes,
 };
 use oms_mysql::{
     MysqlCollator, MysqlSql,
@@ -62,6 +62,7 @@ pub fn open(
             v1::TlsMode::Verify => TlsMode::Verify,
         },
         tls_ca_pem: connection.tls_ca_pem.clone(),
+        identity_check: None,
     };
     let at = |Address { host, port }| Endpoint {
         host,
@@ -120,7 +121,13 @@ impl Database for MysqlFamilyDatabase {
     }
 
     async fn identity(&self) -> Result<Option<String>, Failure> {
-        identity(&self.endpoint, self.member.flavor()).await.map(Some)
+        identity(&self.endpoint).await.map(Some)
+    }
+
+    fn with_identity_check(&self, check: Arc<dyn IdentityCheck>) -> Option<Arc<dyn Database>> {
+        let mut database = self.clone();
+        database.endpoint.identity_check = Some(check);
+        Some(Arc::new(database))
     }
 
     async fn started_at(&self) -> Result<Option<i64>, Failure> {

@@ -1,9 +1,11 @@
 //! A server's address, credentials and TLS settings.
 
-use oms_core::Secret;
+use std::sync::Arc;
+
+use oms_core::{IdentityCheck, Secret};
 
 /// A server's address and account.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Endpoint {
     /// Host name or address.
     pub host: String,
@@ -17,6 +19,8 @@ pub struct Endpoint {
     pub tls: TlsMode,
     /// PEM certificates that sign the server's, for [`TlsMode::Verify`]; empty: the built-in roots.
     pub tls_ca_pem: String,
+    /// Must admit the server of each connection that executes statements.
+    pub identity_check: Option<Arc<dyn IdentityCheck>>,
 }
 
 impl Endpoint {

@@ -9,10 +9,10 @@ use oms_core::Failure;
 use tokio::time::Instant;
 
 use super::{
-    Endpoint, Side, TlsMode,
+    Endpoint, Flavor, Side, TlsMode,
     failure::{ErrorClass, failure},
     greeting::{ProbeResult, ask},
-    session, unless_lost,
+    read_identity, session, unless_lost,
 };
 use crate::wire::login;
 
@@ -46,22 +46,33 @@ const MAX_LOGIN_ATTEMPTS: usize = 6;
 ///
 /// # Errors
 /// `OMS-SRC-0001` to `-0004` or `OMS-DST-0001` to `-0004`, as far as the cause can be determined. One that nobody answered says
-/// how long that lasted.
+/// how long that lasted. Also those of [`Endpoint::identity_check`].
 pub fn connect(endpoint: &Endpoint, side: Side) -> BoxFuture<'_, Result<Conn, Failure>> {
-    Box::pin(async move {
-        let place = format!("{}:{}", endpoint.host, endpoint.port);
-        let begun = Instant::now();
-        let mut conn = match open(endpoint, endpoint.tls, side).await {
-            Ok(conn) => conn,
-            Err(error) => return Err(explain(endpoint, side, error, begun).await.context(place)),
-        };
-        let prepared = async {
-            let prepared = session::prepare(&mut conn, side).await;
-            prepared.map_err(|error| failure(error, side).context(place))
-        };
-        Box::pin(set_up(endpoint, side, prepared)).await?;
-        Ok(conn)
-    })
+    Box::pin(async move { Ok(open_session(endpoint, side).await?.0) })
+}
+
+/// [`connect`], with the flavor of the server that answers.
+pub(super) async fn open_session(endpoint: &Endpoint, side: Side) -> Result<(Conn, Flavor), Failure> {
+    let begun = Instant::now();
+    let mut conn = match open(endpoint, endpoint.tls, side).await {
+        Ok(conn) => conn,
+        Err(error) => {
+            return Err(explain(endpoint, side, error, begun)
+                .await
+                .context(endpoint.place()));
+        }
+    };
+    let to_failure = |error| failure(error, side).context(endpoint.place());
+    let prepared = async {
+        let flavor = session::prepare(&mut conn, side).await.map_err(to_failure)?;
+        if let Some(check) = &endpoint.identity_check {
+            let identity = read_identity(&mut conn, flavor).await.map_err(to_failure)?;
+            check.admit(&identity).await?;
+        }
+        Ok(flavor)
+    };
+    let flavor = Box::pin(set_up(endpoint, side, prepared)).await?;
+    Ok((conn, flavor))
 }
 
 /// Waits for the statements that set a session up: long for a server that is slow, briefly for one that is lost.

@@ -130,6 +130,7 @@ mod tests {
             password: Secret::new("p"),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            identity_check: None,
         };
         (listener, endpoint)
     }

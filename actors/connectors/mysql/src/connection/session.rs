@@ -17,8 +17,8 @@ const SOURCE_MODE: &str = "";
 /// [`crate::binlog::OwnWrites`] knows its bits.
 const DESTINATION_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
 
-/// Sets what [`super::connect`] promises.
-pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<(), Error> {
+/// Sets what [`super::connect`] promises, and returns the server's flavor.
+pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<Flavor, Error> {
     let version: Option<String> = conn
         .query_first("SELECT CONCAT(VERSION(), ' ', @@version_comment)")
         .await?;
@@ -28,7 +28,7 @@ pub(super) async fn prepare(conn: &mut Conn, side: Side) -> Result<(), Error> {
         let outcome = conn.query_drop(statement).await;
         setup.advance(outcome)?;
     }
-    Ok(())
+    Ok(flavor)
 }
 
 /// One statement of a [`SessionSetup`].

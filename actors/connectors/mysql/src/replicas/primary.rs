@@ -110,6 +110,7 @@ mod tests {
             password: Secret::default(),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            identity_check: None,
         });
         let found = choose(&servers.each_ref(), &roles);
         found.map(|server| server.map(|s| s.port)).map_err(|f| f.code())

@@ -147,6 +147,14 @@ async fn open_own(endpoint: &Endpoint, flavor: Flavor) -> Result<Option<Client>,
         let outcome = client.rows(statement.as_bytes()).await;
         setup.advance(outcome.map(drop)).map_err(to_failure)?;
     }
+    if let Some(check) = &endpoint.identity_check {
+        let rows = client
+            .rows(connection::process_query().as_bytes())
+            .await
+            .map_err(to_failure)?;
+        let identity: Option<String> = rows.first().and_then(|row| row.get_opt(0)?.ok());
+        check.admit(&identity.unwrap_or_default()).await?;
+    }
     Ok(Some(client))
 }
 

@@ -309,6 +309,7 @@ mod tests {
             password: Secret::default(),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            identity_check: None,
         };
         let silent = open(
             &endpoint,
@@ -347,6 +348,7 @@ mod tests {
                 password: Secret::new(password),
                 tls,
                 tls_ca_pem: String::new(),
+                identity_check: None,
             }
         }
 

@@ -47,6 +47,7 @@ impl BinlogFixture {
             password: Secret::new(server.password()),
             tls: TlsMode::Disable,
             tls_ca_pem: String::new(),
+            identity_check: None,
         };
         Self {
             server,

@@ -6,7 +6,7 @@ use mysql_async::{Conn, Error, prelude::Queryable};
 use oms_core::{PrecheckPlan, PrecheckSide, TableSchema, codes};
 
 use super::ledger::PrecheckCollector;
-use crate::connection::{Endpoint, ServerInfo};
+use crate::connection::{ServerInfo, read_identity};
 
 const BOTH: PrecheckSide = PrecheckSide::Both;
 
@@ -14,6 +14,7 @@ const BOTH: PrecheckSide = PrecheckSide::Both;
 #[derive(Clone, Debug)]
 pub(super) struct ServerFacts {
     pub(super) info: ServerInfo,
+    identity: String,
     /// Its clock, in microseconds since the epoch, minus ours.
     pub(super) clock_ahead_us: i64,
     /// The current UTC offset of its default time zone, in seconds.
@@ -52,6 +53,7 @@ impl ServerFacts {
             }
         };
         Ok(Self {
+            identity: read_identity(conn, info.flavor).await?,
             info,
             clock_ahead_us: clock.unwrap_or(now_us) - now_us,
             zone_seconds: zone.flatten().unwrap_or(0),
@@ -75,13 +77,12 @@ fn offset(name: &str) -> Option<i64> {
 /// Adds the items that compare both ends.
 pub(super) fn check(
     plan: &PrecheckPlan,
-    endpoints: (&Endpoint, &Endpoint),
     source: &ServerFacts,
     destination: &ServerFacts,
     tables: &[TableSchema],
     ledger: &mut PrecheckCollector,
 ) {
-    same_table(plan, endpoints, source, destination, ledger);
+    same_table(plan, source, destination, ledger);
     case(source, destination, ledger);
     charsets(destination, tables, ledger);
     let (from, to) = (
@@ -137,16 +138,12 @@ pub(super) fn check(
 
 fn same_table(
     plan: &PrecheckPlan,
-    endpoints: (&Endpoint, &Endpoint),
     source: &ServerFacts,
     destination: &ServerFacts,
     ledger: &mut PrecheckCollector,
 ) {
     let key = "DB_TABLE_CYCLICALLY";
-    // A server identity may be absent or copied; an equal address is proof by itself.
-    let address = |e: &Endpoint| (e.host.to_lowercase(), e.port);
-    let identity = source.info.server == destination.info.server && !source.info.server.ends_with('@');
-    if !identity && address(endpoints.0) != address(endpoints.1) {
+    if source.identity != destination.identity {
         ledger.passed(key, BOTH, "source and destination are different servers");
         return;
     }

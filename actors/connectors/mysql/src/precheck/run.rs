@@ -102,7 +102,7 @@ pub fn run<'f>(
             );
         }
         if let (Some(from), Some(to)) = &ends {
-            pair::check(plan, (source, destination), from, to, &found.tables, &mut ledger);
+            pair::check(plan, from, to, &found.tables, &mut ledger);
         }
         ledger.into_items()
     })

@@ -18,6 +18,7 @@ mod log;
 mod log_file;
 mod metadata;
 mod observation;
+mod project_ends;
 mod reporter;
 mod shards;
 mod supervision;
@@ -49,6 +50,7 @@ pub use metadata::{Metadata, MetadataStore};
 pub use observation::{
     BEHIND_MS, ComponentObservation, ErrorStreakSummary, Progress, ProgressCell, RetriedError, RunState,
 };
+pub use project_ends::ProjectEnds;
 pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
 pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};

@@ -31,7 +31,7 @@ use oms_proto::{
 };
 
 use crate::{
-    Behavior, LiveOption, LogRegistry, Metadata, ShardRegistry,
+    Behavior, LiveOption, LogRegistry, Metadata, ProjectEnds, ShardRegistry,
     components::{
         AntiEntropyComponent, MissedTables, ObjectKeeper, Precheck, SchemaMigration, SchemaPhase, Switchover,
         TopicCreation,
@@ -104,19 +104,18 @@ impl ComponentFactory {
         let state = self.metadata.state()?;
         let mut spec = spec_of(project);
         restrict_to_level(&mut spec, state.feature_level());
+        let ProjectEnds { source, destination } = match id.kind() {
+            // The precheck reports one server at both ends as an item.
+            ComponentKind::Precheck => ProjectEnds::unchecked(&*self.metadata, &state, project)?,
+            _ => ProjectEnds::open(&*self.metadata, &state, project)?,
+        };
         Ok(AssignedComponent {
             factory: self,
             id,
             project,
             component,
-            source: self
-                .metadata
-                .data_source(&state, &project.source_id)?
-                .for_project(&spec),
-            destination: self
-                .metadata
-                .data_source(&state, &project.destination_id)?
-                .for_project(&spec),
+            source,
+            destination,
             spec,
         })
     }

@@ -14,7 +14,7 @@ use oms_plan::{
 };
 use oms_proto::{Feature, meta::ProjectRecord, v1::ObjectName};
 
-use crate::{MetadataStore, components::new_tables::new_tables};
+use crate::{MetadataStore, ProjectEnds, components::new_tables::new_tables};
 
 /// The source and the destination of a project, with the scope of its switchover.
 pub struct SwitchoverDatabases {
@@ -37,13 +37,11 @@ impl SwitchoverDatabases {
         let project = project.parse().map_err(|e| {
             Failure::new(codes::api::INTERNAL, format!("the project's id {project:?}")).with_source(e)
         })?;
-        let spec = spec_of(record);
+        let ProjectEnds { source, destination } = ProjectEnds::open(metadata, state, record)?;
         Ok(Self {
             id: ComponentId::new(project, ComponentKind::Switchover),
-            source: metadata.data_source(state, &record.source_id)?.for_project(&spec),
-            destination: metadata
-                .data_source(state, &record.destination_id)?
-                .for_project(&spec),
+            source,
+            destination,
             scope: SwitchoverScope::of(state, record),
             tracks_indirectly: state.supports(Feature::IndirectTracking),
         })

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use oms_actors::ProjectEnds;
 use oms_core::{Capabilities, Failure, TableName, TableSchema, codes};
 use oms_meta::{MetaCommand, MetaState, TIED_TO_REPAIR, combined_recopy, takes_table_requests};
 use oms_plan::{
@@ -40,6 +41,9 @@ impl ProjectApi {
         {
             return Err(refusal(obstacle));
         }
+        ProjectEnds::open(&*self.0.wiring, &state, record)?
+            .refuse_moved_address()
+            .await?;
         let invalid = |message: &str| Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
         let named: Tables = request
             .tables

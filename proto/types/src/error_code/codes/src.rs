@@ -118,4 +118,7 @@ area! {
     DDL_NOT_LOGGED = "OMS-SRC-0041", StopAndAsk, "the Binlog Service of OceanBase has left out a DDL statement",
         "The tenant has executed DDL on a selected table that is not in the binary log. From release 3.2 the service drops statements that it cannot convert. No later change was applied.",
         "Set binlog_ddl_convert_ignore_unsupported_ddl to false at the service. Give the destination's table the source's definition, then `omsnode project recopy PROJECT --all`. For a queue: `omsnode project restart-capture PROJECT --resend`.";
+    ADDRESS_MOVED = "OMS-SRC-0042", StopAndAsk, "an address has moved: source and destination are the same database",
+        "The DNS name, virtual IP or proxy of one data source now leads to the server of the other. The project would copy or replay tables onto themselves, so it does not use that connection.",
+        "Give each data source its server's own address with `omsnode datasource update NAME --host HOST --port PORT`, then resume. If the applications have moved without a switchover, their new rows are only at the destination: do not recopy or repair.";
 }

@@ -317,7 +317,7 @@ phrases! {
         NEEDS_LOGIN = "needs a login",
     }
     "node/src/agent.rs" {
-        ADDRESSES_CHANGED = "addresses of the source have changed",
+        ADDRESSES_CHANGED = "a data source has changed",
     }
     "node/src/api/component.rs" {
         QUOTA_REACHED = "components and may run",

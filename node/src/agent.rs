@@ -9,8 +9,8 @@ use oms_actors::{
 use oms_core::{ComponentId, ComponentKind, Epoch, Failure};
 use oms_meta::MetaState;
 use oms_proto::{
-    meta::{ComponentRecord, Desired, ProjectRecord},
-    v1::ComponentState,
+    meta::{ComponentRecord, DataSourceRecord, Desired, ProjectRecord},
+    v1::{ComponentState, Connection},
 };
 use oms_types::ProjectId;
 use tokio_util::sync::CancellationToken;
@@ -40,23 +40,22 @@ struct DesiredComponent {
     component: ComponentRecord,
 }
 
-/// Host, port, failover hosts, standby and changefeed of a source.
-type SourceEndpoints = (String, u32, String, String, [String; 3]);
+/// What the connections to a data source are opened with: its settings and its sealed secrets.
+type Login = (Option<Connection>, [Vec<u8>; 3]);
 
-fn servers_of(state: &MetaState, project: &ProjectRecord) -> Option<SourceEndpoints> {
-    let c = state
-        .data_source(&project.source_id)?
-        .public
-        .as_ref()?
-        .connection
-        .as_ref()?;
-    Some((
-        c.host.clone(),
-        c.port,
-        c.failover_hosts.clone(),
-        c.standby_host.clone(),
-        [&c.changefeed_kafka, &c.changefeed_topic, &c.changefeed_time_zone].map(String::clone),
-    ))
+fn login(record: &DataSourceRecord) -> Login {
+    let secrets = [
+        &record.sealed_password,
+        &record.sealed_tls_key,
+        &record.sealed_registry_password,
+    ];
+    (
+        record
+            .public
+            .as_ref()
+            .and_then(|public| public.connection.clone()),
+        secrets.map(|secret| secret.to_vec()),
+    )
 }
 
 impl Agent {
@@ -90,25 +89,21 @@ impl Agent {
         }
     }
 
-    /// Stops the components whose source has other servers than at the last call, so that the next round builds them again;
-    /// true if there were any. `known` is by project.
-    async fn interrupt_moved(
-        &self,
-        state: &MetaState,
-        known: &mut BTreeMap<String, SourceEndpoints>,
-    ) -> bool {
-        let of = |p: &ProjectRecord| Some((p.public.as_ref()?.id.clone(), servers_of(state, p)?));
-        let before = std::mem::replace(known, state.projects().filter_map(of).collect());
+    /// Stops the components with a data source that has changed since the last call, so that the next round builds them again;
+    /// true if there were any. `known` is by data source.
+    async fn interrupt_moved(&self, state: &MetaState, known: &mut BTreeMap<String, Login>) -> bool {
+        let of = |record: &DataSourceRecord| Some((record.public.as_ref()?.id.clone(), login(record)));
+        let before = std::mem::replace(known, state.data_sources().filter_map(of).collect());
+        let has_changed = |id: &String| before.get(id).is_some_and(|old| known.get(id) != Some(old));
+        let is_affected = |p: &ProjectRecord| has_changed(&p.source_id) || has_changed(&p.destination_id);
         let mut moved = self.host.list();
-        moved.retain(|(id, _)| {
-            let project = id.project().as_str();
-            before
-                .get(project)
-                .zip(known.get(project))
-                .is_some_and(|(old, new)| old != new)
+        moved.retain(|(id, _)| match id.kind() {
+            // Anti-entropy uses every site of its group.
+            ComponentKind::AntiEntropy => known.keys().any(has_changed),
+            _ => state.project(id.project().as_str()).is_some_and(is_affected),
         });
         let interruptions = moved.iter().map(|(id, _)| async move {
-            let why = "the addresses of the source have changed; starting again";
+            let why = "a data source has changed; starting again";
             if let Err(error) = self.host.interrupt(id, why, STOP_TIMEOUT).await {
                 tracing::error!(component = %id, "{error}");
             }

@@ -3,12 +3,14 @@
 
 mod channels;
 mod history;
+mod other_writers;
 mod primary;
 mod standby;
 mod standby_reader;
 mod successor;
 
 pub(crate) use history::{GtidHistory, logged};
+pub use other_writers::multi_primary_cluster;
 pub use primary::find_primary;
 pub use standby::Standby;
 pub(crate) use standby_reader::StandbyReader;

@@ -3,7 +3,7 @@
 use mysql_async::Conn;
 use oms_core::{Failure, MariaDbGtidPosition};
 
-use super::{GtidHistory, channels::ReplicationChannels};
+use super::{GtidHistory, channels::ReplicationChannels, multi_primary_cluster};
 use crate::{binlog::global_variable, connection::Flavor};
 
 /// Why the server's log does not hold exactly what follows a position of another server; `None`: it does.
@@ -13,6 +13,11 @@ pub(crate) async fn check_mariadb_successor(
     conn: &mut Conn,
     position: &MariaDbGtidPosition,
 ) -> Result<Option<String>, Failure> {
+    if let Some(cluster) = multi_primary_cluster(conn).await? {
+        return Ok(Some(format!(
+            "each node of a {cluster} cluster numbers transactions itself, so only the first node can continue there"
+        )));
+    }
     let history = GtidHistory::query(conn, Flavor::MariaDb).await?;
     if let Some(lacking) = history.describe_unlogged(position) {
         return Ok(Some(format!("its log lacks the transactions up to {lacking}")));

@@ -1,10 +1,11 @@
 //! Opens, reuses and abandons the snapshot reader's connection.
 
+use futures::FutureExt as _;
 use mysql_async::{BinaryProtocol, Conn, Error, QueryResult, prelude::Queryable};
 use oms_core::{Failure, codes};
 
 use super::MysqlSnapshotReader;
-use crate::connection::{Endpoint, Flavor, Side, connect, failure};
+use crate::connection::{Flavor, connect, failure};
 
 impl MysqlSnapshotReader {
     /// The connection; a new one if there is none.
@@ -65,8 +66,7 @@ impl MysqlSnapshotReader {
             conn.close(running).await.map_err(|e| self.fail(e))?;
             self.conn = Some(conn);
         } else {
-            // Dropping a connection would read the rest in the background; closing the socket does not.
-            abandon(conn, &self.endpoint, self.side).await;
+            abandon(conn);
         }
         Ok(())
     }
@@ -85,21 +85,17 @@ pub(in crate::snapshot) async fn prepare(conn: &mut Conn) -> Result<Flavor, Erro
     Ok(flavor)
 }
 
-/// Ends a connection whose result is not wanted any more: its thread at the server is killed from
-/// another connection, after which little is left to read.
-async fn abandon(conn: Conn, endpoint: &Endpoint, side: Side) {
-    let id = conn.id();
-    match connect(endpoint, side).await {
-        Ok(mut other) => {
-            if let Err(e) = other.query_drop(format!("KILL {id}")).await {
-                tracing::debug!(error = %e, "an abandoned read could not be ended early");
-            }
-            drop(conn);
-            let _ = other.disconnect().await;
-        }
-        Err(e) => {
-            tracing::debug!(error = %e, "an abandoned read could not be ended early");
-            drop(conn);
+/// Closes the socket of a connection whose result is not wanted any more. A dropped connection would read the rest in the
+/// background; one whose `disconnect` has begun does not.
+fn abandon(conn: Conn) {
+    let _ = conn.disconnect().now_or_never();
+}
+
+impl Drop for MysqlSnapshotReader {
+    fn drop(&mut self) {
+        let is_reading = self.reading.as_ref().is_some_and(|r| r.running.is_some());
+        if let Some(conn) = self.conn.take_if(|_| is_reading) {
+            abandon(conn);
         }
     }
 }

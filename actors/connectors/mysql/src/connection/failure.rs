@@ -5,7 +5,7 @@ use std::io;
 use mysql_async::{DriverError, Error, IoError, ServerError, TlsError};
 use oms_core::{ErrorCode, Failure, codes};
 
-use super::{Side, oceanbase_errors};
+use super::{ServerAssertion, Side, oceanbase_errors};
 
 /// The class of an error, independent of whether it occurred at the source or the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +57,12 @@ impl ErrorClass {
 /// The detail holds the server's error number and, unless the server quotes row values in this kind
 /// of message, its text.
 pub fn failure(error: Error, side: Side) -> Failure {
+    if matches!(&error, Error::Server(e) if ServerAssertion::has_failed(e)) {
+        return Failure::new(
+            codes::src::SPLIT_READS,
+            "a query for rows was sent to another server than the session's",
+        );
+    }
     match error {
         Error::Server(server) => {
             let meaning = server_meaning(&server);

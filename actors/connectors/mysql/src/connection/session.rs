@@ -170,6 +170,8 @@ fn optional_settings(flavor: Flavor, side: Side) -> Vec<&'static str> {
         Flavor::Mysql | Flavor::TiDb => all.push("SET SESSION max_execution_time = 0"),
         Flavor::MariaDb => all.push("SET SESSION max_statement_time = 0"),
         Flavor::OceanBase => {
+            // A tenant may read from lagging followers by default.
+            all.push("SET SESSION ob_read_consistency = 'STRONG'");
             // Microseconds. The default for a query is 10 s.
             all.push("SET SESSION ob_query_timeout = 86400000000, ob_trx_timeout = 86400000000");
             if side == Side::Destination {

@@ -105,13 +105,14 @@ impl ChunkHashQueries {
         table: &TableSchema,
         range: &ChunkRange,
         columns: &[DigestColumn],
-        flavor: Flavor,
+        view: impl Into<statement::QueryContext>,
     ) -> Result<Option<Self>, Failure> {
+        let view = view.into();
         let Some(parts) = parts(table, columns) else {
             return Ok(None);
         };
         let text = row_text(&parts);
-        let select = |order: &str| statement::aggregate(table, range, &aggregates(&text, order), flavor);
+        let select = |order: &str| statement::aggregate(table, range, &aggregates(&text, order), view);
         // Only InnoDB's rows always lie in the order of the primary key, and those of a partitioned table come partition by partition.
         let clustered = table.row_key().is_some_and(|key| key.primary) && table.engine == "InnoDB";
         let [database, name] = [&table.name.database, &table.name.table].map(hex::encode);
@@ -122,7 +123,7 @@ impl ChunkHashQueries {
         Ok(Some(Self {
             statement: select("")?,
             ordered: select(&statement::key_order(table)?)?,
-            kept: clustered && keeps(flavor),
+            kept: clustered && keeps(view.flavor),
             again,
         }))
     }

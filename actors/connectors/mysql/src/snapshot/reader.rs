@@ -27,7 +27,7 @@ use super::{
     statement::{self, KeyEnd, QueryContext},
 };
 use crate::{
-    connection::{Endpoint, Flavor, Side, failure},
+    connection::{Endpoint, Flavor, ServerAssertion, Side, failure},
     replicas::Standby,
 };
 
@@ -44,6 +44,8 @@ pub struct MysqlSnapshotReader {
     side: Side,
     flavor: Flavor,
     conn: Option<Conn>,
+    /// Of the connection's server, at a source that has replicas.
+    server: Option<ServerAssertion>,
     reading: Option<ActiveRead>,
     consistent: bool,
     /// Whether a lock may stand in for the snapshot that an engine does not have.
@@ -101,6 +103,7 @@ impl MysqlSnapshotReader {
             side,
             flavor: Flavor::Mysql,
             conn: None,
+            server: None,
             reading: None,
             consistent: false,
             may_lock: false,
@@ -141,6 +144,7 @@ impl MysqlSnapshotReader {
         QueryContext {
             flavor: self.flavor,
             as_of: self.as_of.filter(|_| self.flavor != Flavor::TiDb),
+            server: self.server,
         }
     }
 }
@@ -182,6 +186,7 @@ impl SnapshotReader for MysqlSnapshotReader {
         range: &ChunkRange,
         order: KeyOrder,
     ) -> Result<(), Failure> {
+        self.idle().await?;
         let only = self.only.get(&table.name).map(String::as_str);
         if order == KeyOrder::Any
             && self.room.is_some()
@@ -202,6 +207,7 @@ impl SnapshotReader for MysqlSnapshotReader {
     }
 
     async fn read_keys(&mut self, table: Arc<TableSchema>, keys: &[Row]) -> Result<(), Failure> {
+        self.idle().await?;
         let statements = statement::keys(&table, keys, self.view())?;
         self.start(table, statements).await
     }
@@ -250,6 +256,7 @@ impl SnapshotReader for MysqlSnapshotReader {
         let read = TableRead {
             estimated_rows: table.estimated_rows,
         };
+        self.idle().await?;
         let sql = statement::all(
             &table,
             self.only.get(&table.name).map(String::as_str),

@@ -4,7 +4,7 @@ use oms_core::{ChunkRange, Column, ColumnType, Failure, KeyOrder, Row, TableSche
 
 use super::literal;
 use crate::catalog::quoted;
-use crate::connection::Flavor;
+use crate::connection::{Flavor, ServerAssertion};
 
 /// The server flavor and snapshot SCN for which a query is built.
 #[derive(Clone, Copy, Debug)]
@@ -13,11 +13,17 @@ pub(super) struct QueryContext {
     pub(super) flavor: Flavor,
     /// The system change number at which OceanBase is asked for rows; `None`: as they are now.
     pub(super) as_of: Option<u64>,
+    /// Part of the condition of each query for rows or checksums.
+    pub(super) server: Option<ServerAssertion>,
 }
 
 impl From<Flavor> for QueryContext {
     fn from(flavor: Flavor) -> Self {
-        Self { flavor, as_of: None }
+        Self {
+            flavor,
+            as_of: None,
+            server: None,
+        }
     }
 }
 
@@ -179,7 +185,7 @@ fn within(
     key: &KeyColumns<'_>,
     range: &ChunkRange,
     ordered: bool,
-    flavor: Flavor,
+    view: QueryContext,
     only: Option<&str>,
 ) -> Result<String, Failure> {
     let mut conditions = Vec::new();
@@ -195,14 +201,19 @@ fn within(
     }
     let mut sql = String::new();
     if !conditions.is_empty() || ordered {
-        sql.push_str(&force(key, flavor));
+        sql.push_str(&force(key, view.flavor));
     }
     conditions.extend(only.map(str::to_owned));
-    if !conditions.is_empty() {
-        sql.push_str(" WHERE ");
-        sql.push_str(&conditions.join(" AND "));
+    Ok(sql + &where_clause(conditions, view))
+}
+
+/// The WHERE clause for all these conditions and the server's assertion; empty if there are none.
+fn where_clause(mut conditions: Vec<String>, view: QueryContext) -> String {
+    conditions.extend(view.server.map(|server| server.to_string()));
+    match conditions.is_empty() {
+        true => String::new(),
+        false => format!(" WHERE {}", conditions.join(" AND ")),
     }
-    Ok(sql)
 }
 
 /// Bytes of long columns above which a row is read alone.
@@ -242,7 +253,7 @@ pub(super) fn chunk_of_small(
         });
     }
     let key = key(table)?;
-    let within = within(&key, range, false, view.flavor, only)?;
+    let within = within(&key, range, false, view, only)?;
     Ok(Some(format!(
         "{} {}, {size} FROM {}{within}",
         select(table, view),
@@ -268,7 +279,7 @@ pub(super) fn chunk(
         all_columns(table),
         place(table, view)
     );
-    sql.push_str(&within(&key, range, ordered, view.flavor, only)?);
+    sql.push_str(&within(&key, range, ordered, view, only)?);
     if ordered {
         sql.push_str(&order_by(&key));
     }
@@ -289,7 +300,7 @@ pub(super) fn aggregate(
 ) -> Result<String, Failure> {
     let view = view.into();
     let key = key(table)?;
-    let within = within(&key, range, true, view.flavor, None)?;
+    let within = within(&key, range, true, view, None)?;
     let (select, place) = (select(table, view), place(table, view));
     Ok(format!("{select} {aggregates} FROM {place}{within}"))
 }
@@ -312,11 +323,12 @@ pub(super) fn key_at(
         .map(|c| format!("{}{descending}", quoted(&c.name)))
         .collect();
     let sql = format!(
-        "{} {} FROM {}{} ORDER BY {} LIMIT 1",
+        "{} {} FROM {}{}{} ORDER BY {} LIMIT 1",
         select(table, view),
         select_list(&key.columns, None),
         place(table, view),
         force(&key, view.flavor),
+        where_clause(Vec::new(), view),
         order.join(", ")
     );
     Ok((sql, key.columns))
@@ -344,7 +356,7 @@ pub(super) fn estimate(
         Flavor::OceanBase | Flavor::TiDb => return Ok(None),
     };
     let key = key(table)?;
-    let within = within(&key, range, true, view.flavor, None)?;
+    let within = within(&key, range, true, view, None)?;
     // MySQL since 8.0 does not dive into an index that is forced, unless rows are grouped.
     let name = &table.name;
     Ok(Some(format!("EXPLAIN{form} SELECT COUNT(*) FROM {name}{within}")))
@@ -462,8 +474,12 @@ pub(super) fn keys_with(
     list: &str,
 ) -> Result<Vec<String>, Failure> {
     let key = key(table)?;
+    let assertion = view
+        .server
+        .map(|server| format!("{server} AND "))
+        .unwrap_or_default();
     let head = format!(
-        "{} {list} FROM {} WHERE ",
+        "{} {list} FROM {} WHERE {assertion}",
         select(table, view),
         place(table, view)
     );
@@ -523,9 +539,7 @@ pub(super) fn keys_with(
 
 /// All rows that are wanted.
 pub(super) fn all(table: &TableSchema, only: Option<&str>, view: QueryContext) -> String {
-    let only = only
-        .map(|condition| format!(" WHERE {condition}"))
-        .unwrap_or_default();
+    let only = where_clause(Vec::from_iter(only.map(str::to_owned)), view);
     format!(
         "{} {} FROM {}{only}",
         select(table, view),

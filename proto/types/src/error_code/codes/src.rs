@@ -121,4 +121,7 @@ area! {
     ADDRESS_MOVED = "OMS-SRC-0042", StopAndAsk, "an address has moved: source and destination are the same database",
         "The DNS name, virtual IP or proxy of one data source now leads to the server of the other. The project would copy or replay tables onto themselves, so it does not use that connection.",
         "Give each data source its server's own address with `omsnode datasource update NAME --host HOST --port PORT`, then resume. If the applications have moved without a switchover, their new rows are only at the destination: do not recopy or repair.";
+    SPLIT_READS = "OMS-SRC-0043", StopAndAsk, "a proxy sends the source's reads to another server",
+        "A query for rows was executed by another server than the one that reports the log position. A replica may lack rows that the log no longer brings.",
+        "Give the data source the primary's own address with `omsnode datasource update NAME --host HOST --port PORT`, then resume. To read a replica safely, name it with `--standby-host`.";
 }

@@ -5,7 +5,7 @@ use mysql_async::{BinaryProtocol, Conn, Error, QueryResult, prelude::Queryable};
 use oms_core::{Failure, codes};
 
 use super::MysqlSnapshotReader;
-use crate::connection::{Flavor, connect, failure};
+use crate::connection::{Flavor, ServerAssertion, Side, connect, failure};
 
 impl MysqlSnapshotReader {
     /// The connection; a new one if there is none.
@@ -20,6 +20,10 @@ impl MysqlSnapshotReader {
                 Box::pin(standby.admit(&mut conn)).await?;
             }
             self.flavor = prepare(&mut conn).await.map_err(|e| failure(e, self.side))?;
+            self.server = None;
+            if self.side == Side::Source && matches!(self.flavor, Flavor::Mysql | Flavor::MariaDb) {
+                self.server = Some(ServerAssertion::read(&mut conn).await.map_err(|e| self.fail(e))?);
+            }
             self.conn = Some(conn);
             // Another server may answer at the same address.
             self.digests = None;

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use mysql_async::Error;
 use oms_core::{ChunkDigest, ChunkDigester, ChunkRange, DigestColumn, Failure, Row, RowDigest, TableSchema};
 
-use super::{MysqlSnapshotReader, key_queries::first};
+use super::{MysqlSnapshotReader, QueryContext, key_queries::first};
 use crate::snapshot::{digest, wire_row::build};
 
 impl MysqlSnapshotReader {
@@ -20,6 +20,14 @@ impl MysqlSnapshotReader {
         let able = able.map_err(|e| self.fail(e))?;
         self.digests = Some(able);
         Ok(able)
+    }
+
+    /// Checksums are of the present rows.
+    fn present(&self) -> QueryContext {
+        QueryContext {
+            as_of: None,
+            ..self.view()
+        }
     }
 
     /// Interprets the answer to a digest query. A server that refuses the statement may still give the rows; if not, reading them reports the cause.
@@ -49,7 +57,7 @@ impl ChunkDigester for MysqlSnapshotReader {
         if !self.can_digest().await? {
             return Ok(None);
         }
-        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.flavor)? else {
+        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.present())? else {
             return Ok(None);
         };
         // A dropped call may have changed what the connection keeps.
@@ -68,7 +76,7 @@ impl ChunkDigester for MysqlSnapshotReader {
         if !self.can_digest().await? {
             return Ok(None);
         }
-        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.flavor)? else {
+        let Some(rows) = digest::ChunkHashQueries::new(table, range, columns, self.present())? else {
             return Ok(None);
         };
         let last = self.digested.clone();

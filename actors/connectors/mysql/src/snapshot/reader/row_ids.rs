@@ -328,6 +328,7 @@ mod tests {
         let oceanbase = QueryContext {
             flavor: Flavor::OceanBase,
             as_of: Some(7),
+            server: None,
         };
         assert_eq!(
             queries(&[""], oceanbase, at(0, "1"), at(0, "18446744073709551615")),

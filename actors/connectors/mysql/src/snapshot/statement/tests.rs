@@ -147,6 +147,7 @@ fn a_moment_stands_behind_the_table() {
     let view = QueryContext {
         flavor: Flavor::OceanBase,
         as_of: Some(17),
+        server: None,
     };
     let range = ChunkRange {
         after: Some(bound(1, b"z")),

@@ -6,15 +6,13 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
     },
-    time::Duration,
 };
 
 use async_trait::async_trait;
 use mysql_async::Conn;
 use oms_core::{
-    BackfillValues, Capture, Failure, GtidState, LogDecoder, LogRetention, NamedPositions, Position,
-    RetentionReport, SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,
-    codes,
+    BackfillValues, Capture, Failure, LogDecoder, LogRetention, NamedPositions, Position, RetentionReport,
+    SnapshotReader, Source, SourceExtensions, TableMap, TableName, TableSchema, TimeSearch,
 };
 
 use crate::{
@@ -22,8 +20,8 @@ use crate::{
     catalog::Catalog,
     connection::{ConnectionLease, Endpoint, IdleSlot, ServerInfo, Side, connect, unless_lost},
     precheck::check_filters,
-    replicas::{GtidHistory, Standby, StandbyReader},
-    snapshot::MysqlSnapshotReader,
+    replicas::{Standby, StandbyReader},
+    snapshot::{MysqlSnapshotReader, await_visible},
 };
 
 /// Reads from MySQL or MariaDB. Cloning is cheap and gives the same source.
@@ -91,7 +89,7 @@ impl MysqlSource {
         }
     }
 
-    /// Refuses to open a reader at a promoted replica that has not reached the start of capture.
+    /// Lets readers use only a server at which everything before the start of capture is visible.
     #[must_use]
     pub fn captured_from(self, start: Option<Position>) -> Self {
         Self { start, ..self }
@@ -102,26 +100,6 @@ impl MysqlSource {
     pub fn capturing(self, databases: &[&str]) -> Self {
         let databases = databases.iter().map(|name| (*name).to_owned()).collect();
         Self { databases, ..self }
-    }
-
-    async fn check_start(&self) -> Result<(), Failure> {
-        let Some(Position::Binlog(start)) = &self.start else {
-            return Ok(());
-        };
-        let (mut conn, info) = self.open().await?;
-        // Without GTIDs it cannot be determined, and capture stops.
-        if info.server != start.server && start.gtid != GtidState::None {
-            let lacking = GtidHistory::wait_for(&mut conn, info.flavor, &start.gtid, Duration::ZERO);
-            if let Some(lacking) = self.unless_server_lost(lacking).await? {
-                let message = format!(
-                    "server {} lacks {lacking}, after which capture began",
-                    info.server
-                );
-                return Err(Failure::new(codes::src::SERVER_CHANGED, message));
-            }
-        }
-        close(conn).await;
-        Ok(())
     }
 
     /// A copy of the source with another server id as a log reader.
@@ -304,13 +282,20 @@ impl Source for MysqlSource {
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
         let source: Arc<dyn Source> = Arc::new(self.for_reader());
         let endpoint = self.inner.endpoint.clone();
-        Box::pin(self.check_start()).await?;
+
         let mut reader = MysqlSnapshotReader::unconnected(endpoint, Side::Source, Some(source));
         reader.allow_locks(self.may_lock);
+        reader.require_visible(self.start.clone());
         let Some(standby) = self.standby.clone() else {
             reader.idle().await?;
             return Ok(Box::new(reader));
         };
+        // The standby waits for what the primary has committed by now.
+        if let Some(Position::Binlog(start)) = &self.start {
+            let mut conn = connect(self.endpoint(), Side::Source).await?;
+            self.unless_server_lost(Box::pin(await_visible(&mut conn, start)))
+                .await?;
+        }
         let standby = MysqlSnapshotReader::of_standby(standby).await?;
         Ok(Box::new(StandbyReader::new(standby, reader)))
     }

@@ -166,9 +166,9 @@ impl Source for PostgresSource {
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
-        Ok(Box::new(
-            PostgresSnapshotReader::open(&self.endpoint, Side::Source, self.slot().ok()).await?,
-        ))
+        let start = self.options.as_of.as_ref().map(wal::lsn_position).transpose()?;
+        let reader = PostgresSnapshotReader::open(&self.endpoint, Side::Source, self.slot().ok()).await?;
+        Ok(Box::new(reader.captured_from(start).await?))
     }
 
     fn extensions(&self) -> SourceExtensions<'_> {

@@ -104,6 +104,20 @@ pub(crate) async fn inserted(session: &Session) -> Result<WalEnd, Failure> {
     })
 }
 
+/// Refuses another cluster, and a standby or a restored server that is before the position.
+pub(crate) async fn require_reached(session: &Session, position: Option<LsnPosition>) -> Result<(), Failure> {
+    let Some(position) = position else { return Ok(()) };
+    let end = inserted(session).await?.position;
+    if end.system == position.system && end.lsn >= position.lsn {
+        return Ok(());
+    }
+    let detail = format!(
+        "capture began at {position} of the cluster {}, and the server that answers is at {end} of {}",
+        position.system, end.system
+    );
+    Err(Failure::new(codes::src::SERVER_CHANGED, detail))
+}
+
 /// [`inserted`], which replication will reach also on an idle database.
 pub(crate) async fn reachable_end(session: &Session) -> Result<WalEnd, Failure> {
     let end = inserted(session).await?;

@@ -146,9 +146,17 @@ fn log_place(row: &Row) -> Result<BinlogCoordinates, Failure> {
     }
 }
 
-fn status(row: &Row) -> String {
+pub(super) fn status(row: &Row) -> String {
     let bytes: Option<Vec<u8>> = row.get(2);
     String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+}
+
+/// The part of the engine's status that lists transactions. `None`: the text is not complete or has another form.
+pub(super) fn transaction_list(text: &str) -> Option<&str> {
+    let (_, list) = text.split_once("\nLIST OF TRANSACTIONS FOR EACH SESSION:\n")?;
+    let is_whole =
+        text.trim_end().ends_with("============================") && !text.contains("... truncated...");
+    is_whole.then_some(list)
 }
 
 /// The numbers of the transactions that changed rows and are not committed, from the text of `SHOW ENGINE INNODB
@@ -157,10 +165,7 @@ fn status(row: &Row) -> String {
 /// Statements of sessions are part of the text and may hold anything. They come after the lines that matter of
 /// their transaction, and whatever they pretend can only add transactions.
 fn writers(text: &str) -> Option<BTreeSet<&str>> {
-    let (_, list) = text.split_once("\nLIST OF TRANSACTIONS FOR EACH SESSION:\n")?;
-    if !text.trim_end().ends_with("============================") || text.contains("... truncated...") {
-        return None;
-    }
+    let list = transaction_list(text)?;
     let mut writers = BTreeSet::new();
     let mut current = None;
     for line in list.lines() {

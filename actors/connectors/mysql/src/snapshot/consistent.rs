@@ -73,7 +73,7 @@ fn binlog(position: Position) -> Result<BinlogPosition, Failure> {
 
 /// MariaDB takes the snapshot between two group commits and reports its position
 /// (<https://mariadb.com/kb/en/enhancements-for-start-transaction-with-consistent-snapshot/>).
-async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, Failure> {
+pub(super) async fn snapshot_coordinates(conn: &mut Conn, server: String) -> Result<BinlogPosition, Failure> {
     let status: Vec<(String, String)> = conn
         .query("SHOW STATUS LIKE 'binlog_snapshot_%'")
         .await
@@ -89,8 +89,21 @@ async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, F
             "the server does not tell binlog_snapshot_file and binlog_snapshot_position",
         ));
     };
+    Ok(BinlogPosition {
+        server,
+        file,
+        offset,
+        gtid: GtidState::None,
+        proof: ContinuityProof::default(),
+    })
+}
+
+/// [`snapshot_coordinates`] with their GTIDs.
+async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, Failure> {
+    let coordinates = snapshot_coordinates(conn, server).await?;
+    let BinlogPosition { file, offset, .. } = &coordinates;
     let gtid: Option<Option<String>> = conn
-        .exec_first("SELECT BINLOG_GTID_POS(?, ?)", (&file, offset))
+        .exec_first("SELECT BINLOG_GTID_POS(?, ?)", (file, offset))
         .await
         .map_err(at_source)?;
     let gtid: MariaDbGtidPosition = gtid
@@ -99,11 +112,8 @@ async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, F
         .parse()
         .map_err(|e| unknown("the server's GTID position cannot be read").with_source(e))?;
     Ok(Position::from(BinlogPosition {
-        server,
-        file,
-        offset,
         gtid: GtidState::MariaDb(gtid),
-        proof: ContinuityProof::default(),
+        ..coordinates
     }))
 }
 

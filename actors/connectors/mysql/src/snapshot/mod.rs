@@ -14,8 +14,10 @@ mod literal;
 mod reader;
 mod rounds;
 mod statement;
+mod visibility;
 mod wire_row;
 
 pub use condition::sql_condition;
 pub use images::{connect_for_images, image, image_list};
 pub use reader::{MysqlSnapshotReader, RowIdSnapshot};
+pub(crate) use visibility::await_visible;

@@ -52,6 +52,8 @@ pub struct MysqlSnapshotReader {
     may_lock: bool,
     /// For the position of consistent snapshots; a destination has none.
     source: Option<Arc<dyn Source>>,
+    /// Each connection must see all transactions up to here.
+    start: Option<Position>,
     builder: RowBuilder,
     /// The memory budget for large rows that readers share, and its total of permits.
     room: Option<(Arc<Semaphore>, u32)>,
@@ -108,6 +110,7 @@ impl MysqlSnapshotReader {
             consistent: false,
             may_lock: false,
             source,
+            start: None,
             builder: RowBuilder::new(),
             room: None,
             digests: None,
@@ -138,6 +141,11 @@ impl MysqlSnapshotReader {
     /// Lets a consistent read of tables without transactions lock them until it ends.
     pub(crate) fn allow_locks(&mut self, allowed: bool) {
         self.may_lock = allowed;
+    }
+
+    /// Makes each new connection wait until it sees all transactions up to a position.
+    pub(crate) fn require_visible(&mut self, start: Option<Position>) {
+        self.start = start;
     }
 
     fn view(&self) -> QueryContext {

@@ -27,6 +27,8 @@ pub(crate) struct PostgresSnapshotReader {
     session: Session,
     /// The project's slot: with one, a consistent snapshot must have an exact position.
     slot: Option<Slot>,
+    /// Each connection must see all transactions up to here.
+    start: Option<LsnPosition>,
     /// Definitions as they were first read.
     tables: BTreeMap<TableName, Arc<Table>>,
     restrictions: BTreeMap<TableName, RowCondition>,
@@ -42,6 +44,7 @@ impl PostgresSnapshotReader {
             endpoint: endpoint.clone(),
             session: Session::open(endpoint, side).await?,
             slot,
+            start: None,
             tables: BTreeMap::new(),
             restrictions: BTreeMap::new(),
             search_path: String::new(),
@@ -50,11 +53,19 @@ impl PostgresSnapshotReader {
         })
     }
 
+    /// Refuses this and any later connection to a server that has not reached the start of capture.
+    pub(crate) async fn captured_from(self, start: Option<LsnPosition>) -> Result<Self, Failure> {
+        wal::require_reached(&self.session, start).await?;
+        Ok(Self { start, ..self })
+    }
+
     /// Gives up what was not read.
     async fn stop_reading(&mut self) -> Result<(), Failure> {
         // The driver reads the rest of a COPY before the next answer. Only a snapshot is worth that.
         if self.reading.take().is_some() && !self.in_snapshot {
-            self.session = Session::open(&self.endpoint, self.session.side).await?;
+            let session = Session::open(&self.endpoint, self.session.side).await?;
+            wal::require_reached(&session, self.start).await?;
+            self.session = session;
             self.search_path.clear();
         }
         Ok(())

@@ -2,10 +2,13 @@
 
 use futures::FutureExt as _;
 use mysql_async::{BinaryProtocol, Conn, Error, QueryResult, prelude::Queryable};
-use oms_core::{Failure, codes};
+use oms_core::{Failure, Position, codes};
 
 use super::MysqlSnapshotReader;
-use crate::connection::{Flavor, ServerAssertion, Side, connect, failure};
+use crate::{
+    connection::{Flavor, ServerAssertion, Side, connect, failure, unless_lost},
+    snapshot::await_visible,
+};
 
 impl MysqlSnapshotReader {
     /// The connection; a new one if there is none.
@@ -18,6 +21,14 @@ impl MysqlSnapshotReader {
             let mut conn = connect(&self.endpoint, self.side).await?;
             if let Some(standby) = &self.standby {
                 Box::pin(standby.admit(&mut conn)).await?;
+            }
+            if let Some(Position::Binlog(start)) = &self.start {
+                unless_lost(
+                    &self.endpoint,
+                    self.side,
+                    Box::pin(await_visible(&mut conn, start)),
+                )
+                .await?;
             }
             self.flavor = prepare(&mut conn).await.map_err(|e| failure(e, self.side))?;
             self.server = None;

@@ -42,6 +42,9 @@ pub enum KeyOrder {
 
 /// Reads table rows over one connection. Used by one caller at a time.
 ///
+/// At a source, a read or snapshot that DDL waits for ends within seconds, even between two calls. The next call then fails
+/// with a transient error.
+///
 /// A wrapper denies `clippy::missing_trait_methods`, so that no default body replaces the method of the reader that it wraps.
 #[async_trait]
 pub trait SnapshotReader: Send {

@@ -18,7 +18,7 @@ pub use endpoint::{Endpoint, Side, TlsMode};
 pub use failure::failure;
 pub(crate) use failure::{ErrorClass, io_meaning};
 pub use identity::identity;
-pub(crate) use identity::{process_query, read_identity};
+pub(crate) use identity::{PROCESS_IDENTITY, process_query, read_identity};
 pub(crate) use idle::{ConnectionLease, IdleSlot, ReusableConnection};
 pub use oms_core::Secret;
 pub use open::{CONNECT_TIMEOUT, connect};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use mysql_async::{Conn, prelude::Queryable};
 use oms_core::{
     BinlogPosition, ContinuityProof, Failure, GtidState, MariaDbGtidPosition, Position, Source,
-    StorageEngineClass, TableMap, TableName, TableSchema, codes,
+    StorageEngineClass, TableMap, TableSchema, codes,
 };
 
 use super::{by_engine, by_gtid, gap::LogGapReader};
@@ -21,10 +21,9 @@ pub(super) async fn begin(
     conn: &mut Conn,
     flavor: Flavor,
     source: &dyn Source,
-    tables: &[TableName],
+    schemas: Vec<TableSchema>,
     may_lock: bool,
 ) -> Result<Position, Failure> {
-    let schemas = source.load_tables(tables).await?;
     let foreign: Vec<String> = schemas
         .iter()
         .filter(|t| StorageEngineClass::of(&t.engine) != StorageEngineClass::Transactional)

@@ -3,6 +3,7 @@
 mod connection;
 mod digests;
 mod key_queries;
+mod lock_watch;
 mod row_ids;
 mod stream;
 
@@ -13,13 +14,17 @@ use futures::future::BoxFuture;
 use mysql_async::{Conn, prelude::Queryable};
 use oms_core::{
     ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
-    RowBuilder, RowCondition, SnapshotReader, Source, TableName, TableRead, TableSchema, codes,
+    RowBuilder, RowCondition, SnapshotReader, Source, StorageEngineClass, TableName, TableRead, TableSchema,
+    codes,
 };
 use tokio::sync::Semaphore;
 
 pub(super) use self::connection::prepare;
 pub use self::row_ids::RowIdSnapshot;
-use self::stream::ActiveRead;
+use self::{
+    lock_watch::{LockWatch, ReaderSession},
+    stream::ActiveRead,
+};
 use super::{
     consistent, digest,
     json_types::JsonTypeResolver,
@@ -46,6 +51,10 @@ pub struct MysqlSnapshotReader {
     conn: Option<Conn>,
     /// Of the connection's server, at a source that has replicas.
     server: Option<ServerAssertion>,
+    /// Set at a source whose reads hold metadata locks.
+    session: Option<ReaderSession>,
+    /// Runs during a consistent snapshot, and while rows are unread.
+    lock_watch: Option<LockWatch>,
     reading: Option<ActiveRead>,
     consistent: bool,
     /// Whether a lock may stand in for the snapshot that an engine does not have.
@@ -106,6 +115,8 @@ impl MysqlSnapshotReader {
             flavor: Flavor::Mysql,
             conn: None,
             server: None,
+            session: None,
+            lock_watch: None,
             reading: None,
             consistent: false,
             may_lock: false,
@@ -146,6 +157,23 @@ impl MysqlSnapshotReader {
     /// Makes each new connection wait until it sees all transactions up to a position.
     pub(crate) fn require_visible(&mut self, start: Option<Position>) {
         self.start = start;
+    }
+
+    /// Whether the connection has unread rows.
+    fn is_reading(&self) -> bool {
+        self.reading.as_ref().is_some_and(|r| r.running.is_some())
+    }
+
+    /// `None` for engines with table locks, where any waiting write would end the read.
+    fn watch_locks(&self, tables: &[TableSchema]) -> Option<LockWatch> {
+        let is_transactional =
+            |t: &TableSchema| StorageEngineClass::of(&t.engine) == StorageEngineClass::Transactional;
+        let session = self
+            .session
+            .clone()
+            .filter(|_| tables.iter().all(is_transactional))?;
+        let names = tables.iter().map(|table| table.name.clone()).collect();
+        Some(LockWatch::start(self.endpoint.clone(), session, names))
     }
 
     fn view(&self) -> QueryContext {
@@ -234,8 +262,11 @@ impl SnapshotReader for MysqlSnapshotReader {
         };
         self.conn().await?;
         let (flavor, may_lock) = (self.flavor, self.may_lock);
+        let schemas = source.load_tables(tables).await?;
+        let watch = self.watch_locks(&schemas);
         let conn = self.conn().await?;
-        let position = consistent::begin(conn, flavor, source.as_ref(), tables, may_lock).await?;
+        let position = consistent::begin(conn, flavor, source.as_ref(), schemas, may_lock).await?;
+        self.lock_watch = watch;
         self.consistent = true;
         Ok(position)
     }
@@ -245,8 +276,8 @@ impl SnapshotReader for MysqlSnapshotReader {
             return self.stop_reading().await;
         }
         // The connection's only use was the snapshot: a new one is as good and needs no clearing.
-        self.consistent = false;
-        if self.reading.as_ref().is_some_and(|r| r.running.is_some()) {
+        (self.consistent, self.lock_watch) = (false, None);
+        if self.is_reading() {
             return self.stop_reading().await;
         }
         self.reading = None;
@@ -275,7 +306,15 @@ impl SnapshotReader for MysqlSnapshotReader {
     }
 
     async fn next_batch(&mut self, max_bytes: usize) -> Result<Option<RowBatch>, Failure> {
-        let mut batch = self.read_batch(max_bytes).await?;
+        if let Some(interruption) = self.lock_watch.as_mut().and_then(LockWatch::interruption) {
+            (self.reading, self.conn) = (None, None);
+            return Err(interruption);
+        }
+        let batch = self.read_batch(max_bytes).await;
+        if !self.consistent && !self.is_reading() {
+            self.lock_watch = None;
+        }
+        let mut batch = batch?;
         // The query may have waited for an ALTER. Its chunk is not committed yet.
         if batch.is_none()
             && let Some(table) = self.reading.as_ref().map(|reading| reading.table.clone())

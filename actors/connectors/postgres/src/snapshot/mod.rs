@@ -1,5 +1,6 @@
 //! PostgreSQL's snapshot reader: reads rows by COPY.
 
+mod lock_watch;
 mod page_ranges;
 mod query;
 mod rows;
@@ -11,8 +12,9 @@ use oms_core::{
     ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, LsnPosition, Position, RangeReader, Row,
     RowBatch, RowCondition, SnapshotReader, TableName, TableRead, TableSchema, codes,
 };
+use tokio_util::task::AbortOnDropHandle;
 
-use self::{query::TableQuery, rows::CopyRows};
+use self::{lock_watch::ReaderSession, query::TableQuery, rows::CopyRows};
 use crate::{
     catalog::{self, Table},
     connection::{Endpoint, ReplicationConnection, Session, Side},
@@ -36,13 +38,19 @@ pub(crate) struct PostgresSnapshotReader {
     search_path: String,
     reading: Option<CopyRows>,
     in_snapshot: bool,
+    watched: Option<ReaderSession>,
+    /// Runs from a snapshot's first read to its end, and while rows are unread.
+    lock_watch: Option<AbortOnDropHandle<()>>,
 }
 
 impl PostgresSnapshotReader {
     pub(crate) async fn open(endpoint: &Endpoint, side: Side, slot: Option<Slot>) -> Result<Self, Failure> {
+        let session = Session::open(endpoint, side).await?;
         Ok(Self {
             endpoint: endpoint.clone(),
-            session: Session::open(endpoint, side).await?,
+            watched: ReaderSession::read(endpoint, &session).await?,
+            lock_watch: None,
+            session,
             slot,
             start: None,
             tables: BTreeMap::new(),
@@ -65,7 +73,8 @@ impl PostgresSnapshotReader {
         if self.reading.take().is_some() && !self.in_snapshot {
             let session = Session::open(&self.endpoint, self.session.side).await?;
             wal::require_reached(&session, self.start).await?;
-            self.session = session;
+            self.watched = ReaderSession::read(&self.endpoint, &session).await?;
+            (self.session, self.lock_watch) = (session, None);
             self.search_path.clear();
         }
         Ok(())
@@ -119,6 +128,9 @@ impl PostgresSnapshotReader {
                 .filter(|c| query.can_evaluate(c))
                 .map(dialect::row_condition),
         );
+        if self.lock_watch.is_none() {
+            self.lock_watch = self.watched.clone().map(ReaderSession::watch_locks);
+        }
         self.reading = Some(CopyRows::start(&self.session, query.rows(&conditions, order)).await?);
         Ok(())
     }
@@ -209,6 +221,7 @@ impl SnapshotReader for PostgresSnapshotReader {
     }
 
     async fn end_consistent(&mut self) -> Result<(), Failure> {
+        self.lock_watch = None;
         let was_in_snapshot = std::mem::take(&mut self.in_snapshot);
         if self.reading.is_some() {
             return self.stop_reading().await;
@@ -233,6 +246,7 @@ impl SnapshotReader for PostgresSnapshotReader {
         };
         let batch = reading.next_batch(max_bytes).await?;
         if reading.has_ended() {
+            self.lock_watch.take_if(|_| !self.in_snapshot);
             self.reading = None;
         }
         Ok(batch)

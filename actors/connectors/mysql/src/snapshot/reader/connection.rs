@@ -4,7 +4,7 @@ use futures::FutureExt as _;
 use mysql_async::{BinaryProtocol, Conn, Error, QueryResult, prelude::Queryable};
 use oms_core::{Failure, Position, codes};
 
-use super::MysqlSnapshotReader;
+use super::{MysqlSnapshotReader, ReaderSession};
 use crate::{
     connection::{Flavor, ServerAssertion, Side, connect, failure, unless_lost},
     snapshot::await_visible,
@@ -31,8 +31,9 @@ impl MysqlSnapshotReader {
                 .await?;
             }
             self.flavor = prepare(&mut conn).await.map_err(|e| failure(e, self.side))?;
-            self.server = None;
+            (self.server, self.session) = (None, None);
             if self.side == Side::Source && matches!(self.flavor, Flavor::Mysql | Flavor::MariaDb) {
+                self.session = ReaderSession::read(&mut conn).await.map_err(|e| self.fail(e))?;
                 self.server = Some(ServerAssertion::read(&mut conn).await.map_err(|e| self.fail(e))?);
             }
             self.conn = Some(conn);
@@ -64,6 +65,7 @@ impl MysqlSnapshotReader {
 
     /// Ends what is being read, so that the connection is free.
     pub(super) async fn stop_reading(&mut self) -> Result<(), Failure> {
+        self.lock_watch.take_if(|_| !self.consistent);
         let Some(reading) = self.reading.take() else {
             return Ok(());
         };
@@ -108,7 +110,7 @@ fn abandon(conn: Conn) {
 
 impl Drop for MysqlSnapshotReader {
     fn drop(&mut self) {
-        let is_reading = self.reading.as_ref().is_some_and(|r| r.running.is_some());
+        let is_reading = self.is_reading();
         if let Some(conn) = self.conn.take_if(|_| is_reading) {
             abandon(conn);
         }

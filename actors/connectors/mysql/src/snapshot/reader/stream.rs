@@ -94,6 +94,9 @@ impl MysqlSnapshotReader {
         if let Some(reading) = &mut self.reading {
             reading.running = Some(prepared);
         }
+        if let Some(reading) = self.reading.as_ref().filter(|_| !self.consistent) {
+            self.lock_watch = self.watch_locks(std::slice::from_ref(&reading.table));
+        }
         Ok(true)
     }
 

@@ -265,7 +265,7 @@ async fn membership(
         .collect();
     let mut dropped = catalog::relations_by_oid(session, &Vec::from_iter(published - &members)).await?;
     dropped.retain(|relation| relation.name.database != oms_core::META_DATABASE);
-    let dropping = slot.unpublish_statement(&dropped);
+    let dropping = slot.unpublish_statements(&dropped);
     Ok(dropping
         .into_iter()
         .chain(slot.publish_statements(session, wanted(), published))

@@ -4,12 +4,14 @@
 //! The changes are recorded in the comment of a publication without tables, each in the transaction that makes it. That
 //! publication outlives the project's own, because a published table must keep its identity.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use oms_core::{CapturedTables, Failure, OldRowNeeds, codes};
 use serde::{Deserialize, Serialize};
 
-use super::{Slot, follow, identity_statement, server_problem, unidentified, unpublishable};
+use super::{
+    Slot, follow, identity_statement, locking::execute_locking, server_problem, unidentified, unpublishable,
+};
 use crate::{
     catalog::{self, Relation, ReplicaIdentity, Table},
     connection::Session,
@@ -18,10 +20,6 @@ use crate::{
 
 /// The name prefix of the records' publications. Those of slots have a project's id after the first underscore.
 const PREFIX: &str = "omsnode__identity_";
-/// The application's queries of a table queue behind a waiting ALTER TABLE. Autovacuum gives way after one second.
-const BEGIN_ALTER: &str = "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '2s'";
-/// Tries to lock a table, and the pause between two.
-const RETRY_SCHEDULE: (u32, Duration) = (3, Duration::from_secs(3));
 
 /// The contents of the comment. The format is persistent: add fields with defaults, and change none.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -117,8 +115,12 @@ impl IdentityRecord {
                 };
                 self.tables.retain(|known| known.oid != leaf.oid);
                 self.tables.push(altered);
-                let statements = format!("{} {}", identity_statement(leaf), self.save_statement(name));
-                alter(session, leaf, &statements).await?;
+                execute_locking(
+                    session,
+                    vec![identity_statement(leaf)],
+                    &self.save_statement(name),
+                )
+                .await?;
                 has_altered = true;
             }
         }
@@ -149,11 +151,8 @@ impl IdentityRecord {
                 continue;
             };
             let table = sql::table(&leaf.name);
-            let statements = format!(
-                "ALTER TABLE {table} REPLICA IDENTITY {identity}; {}",
-                self.save_statement(name)
-            );
-            alter(session, leaf, &statements).await?;
+            let alter = format!("ALTER TABLE {table} REPLICA IDENTITY {identity}");
+            execute_locking(session, vec![alter], &self.save_statement(name)).await?;
         }
         let last = match self.tables.is_empty() {
             true => format!("DROP PUBLICATION IF EXISTS {}", sql::identifier(name)),
@@ -198,25 +197,6 @@ async fn publications_of(session: &Session, leaf: &Relation) -> Result<BTreeSet<
         WHERE (p.pubupdate OR p.pubdelete) AND c.oid IN (SELECT oid FROM line) AND (c.oid = $1::oid OR c.relkind = 'p')";
     let rows = session.rows(query, &[&leaf.oid]).await?;
     rows.iter().map(|row| session.get(row, 0)).collect()
-}
-
-/// Runs statements that lock a table exclusively, in one transaction.
-///
-/// # Errors
-/// `OMS-SRC-0036` when the lock is not granted.
-async fn alter(session: &Session, leaf: &Relation, statements: &str) -> Result<(), Failure> {
-    let mut tries = 1;
-    loop {
-        match session.execute(&format!("{BEGIN_ALTER}; {statements}")).await {
-            Err(failure) if failure.code() == codes::src::TRANSIENT && tries == RETRY_SCHEDULE.0 => {
-                let message = format!("{}: {}", leaf.name, failure.detail());
-                return Err(Failure::new(codes::src::TABLE_BUSY, message));
-            }
-            Err(failure) if failure.code() == codes::src::TRANSIENT => tries += 1,
-            ended => return ended,
-        }
-        tokio::time::sleep(RETRY_SCHEDULE.1).await;
-    }
 }
 
 impl Slot {

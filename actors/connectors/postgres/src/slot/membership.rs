@@ -7,6 +7,7 @@ use oms_core::{Failure, TableName};
 
 use super::{
     Slot,
+    locking::execute_locking,
     published::{PublicationRecord, PublishedTable, members, refuse_unpublishable},
 };
 use crate::{
@@ -14,9 +15,6 @@ use crate::{
     connection::Session,
     sql,
 };
-
-/// Begins the statements that change a publication. While one waits for a table, DDL of the application would queue behind it.
-pub(super) const BEGIN_CHANGE: &str = "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'";
 
 /// The first releases that do not lose changes of a table which is published while a transaction writes it.
 const PUBLISH_SAFELY: [u32; 5] = [130_021, 140_018, 150_013, 160_009, 170_005];
@@ -28,12 +26,11 @@ fn publishes_safely(version: u32) -> bool {
     first.map_or(version >= 180_000, |first| version >= *first)
 }
 
-fn names<'r>(relations: impl IntoIterator<Item = &'r Relation>) -> Option<String> {
-    let names: BTreeSet<String> = relations
+fn names<'r>(relations: impl IntoIterator<Item = &'r Relation>) -> BTreeSet<String> {
+    relations
         .into_iter()
         .map(|r| format!("ONLY {}", sql::table(&r.name)))
-        .collect();
-    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
+        .collect()
 }
 
 impl Slot {
@@ -47,7 +44,7 @@ impl Slot {
         rows.iter().map(|row| session.get(row, 0)).collect()
     }
 
-    /// The statements that publish what is lacking of these tables.
+    /// The statements that publish what is lacking of these tables, one entry for each relation.
     pub(super) fn publish_statements<'t>(
         &self,
         session: &Session,
@@ -63,25 +60,42 @@ impl Slot {
                 lacking.extend(members(session, table).filter(|m| !published.contains(&m.oid)));
             }
         }
-        let Some(names) = names(lacking) else {
-            return Vec::new();
+        let publish = |name: &String| {
+            let add = format!("ALTER PUBLICATION {} ADD TABLE {name}", self.name);
+            match publishes_safely(session.version) {
+                true => add,
+                false => format!("LOCK TABLE {name} IN SHARE MODE; {add}"),
+            }
         };
-        let lock = (!publishes_safely(session.version)).then(|| format!("LOCK TABLE {names} IN SHARE MODE"));
-        lock.into_iter()
-            .chain([format!("ALTER PUBLICATION {} ADD TABLE {names}", self.name)])
-            .collect()
+        names(lacking).iter().map(publish).collect()
     }
 
-    /// The statement that drops these relations, if there are any.
-    pub(super) fn unpublish_statement<'r>(
+    /// The statements that drop these relations, one for each.
+    pub(super) fn unpublish_statements<'r>(
         &self,
         relations: impl IntoIterator<Item = &'r Relation>,
-    ) -> Option<String> {
-        Some(format!(
-            "ALTER PUBLICATION {} DROP TABLE {}",
-            self.name,
-            names(relations)?
-        ))
+    ) -> Vec<String> {
+        let unpublish = |name: &String| format!("ALTER PUBLICATION {} DROP TABLE {name}", self.name);
+        names(relations).iter().map(unpublish).collect()
+    }
+
+    /// Publishes the recorded tables before the slot exists, each relation in a transaction of its own. Idempotent.
+    pub(super) async fn publish_recorded(
+        &self,
+        session: &Session,
+        record: &PublicationRecord,
+    ) -> Result<(), Failure> {
+        let oids: Vec<u32> = record.tables.iter().map(|table| table.oid).collect();
+        let tables =
+            catalog::load_relations(session, catalog::relations_by_oid(session, &oids).await?).await?;
+        refuse_unpublishable(&tables)?;
+        let published = self.published_relations(session).await?;
+        let members = tables.iter().flat_map(|table| members(session, table));
+        for name in names(members.filter(|member| !published.contains(&member.oid))) {
+            let add = format!("ALTER PUBLICATION {} ADD TABLE {name}", self.name);
+            execute_locking(session, vec![add], "").await?;
+        }
+        Ok(())
     }
 
     /// Records the project's options, and publishes the tables that were added to it with their present definitions. Under
@@ -145,14 +159,8 @@ impl Slot {
                 .iter()
                 .map(|table| PublishedTable::from_table(session, table)),
         );
-        let mut statements = vec![BEGIN_CHANGE.to_owned()];
-        statements.extend(self.publish_statements(
-            session,
-            &tables,
-            &self.published_relations(session).await?,
-        ));
-        statements.push(record.save_statements(self));
-        session.execute(&statements.join("; ")).await
+        let steps = self.publish_statements(session, &tables, &self.published_relations(session).await?);
+        execute_locking(session, steps, &record.save_statements(self)).await
     }
 
     /// As [`oms_connector::ColumnChanges::captures`].

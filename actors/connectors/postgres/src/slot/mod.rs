@@ -4,6 +4,7 @@ mod adoption;
 mod columns;
 mod follow;
 mod identity;
+mod locking;
 mod membership;
 mod published;
 mod requirements;
@@ -171,6 +172,7 @@ impl Slot {
         // A former owner may still wait in its creation, which ends with its connection.
         self.take_over(session).await?;
         if self.state(session).await?.is_none() {
+            Box::pin(self.publish_recorded(session, &published)).await?;
             session
                 .rows(
                     "SELECT 1 FROM pg_create_logical_replication_slot($1, 'pgoutput')",

@@ -223,11 +223,9 @@ impl PublicationRecord {
         self.compared.is_some() || self.is_for_messages
     }
 
-    /// Publishes the tables, unless that would make the application's writes fail.
+    /// Creates the publication with the record of these tables and no member, unless publishing them would make the application's writes fail.
     pub(super) async fn create(session: &Session, slot: &Slot, tables: &[Table]) -> Result<Self, Failure> {
         refuse_unpublishable(tables)?;
-        let members = tables.iter().flat_map(|table| members(session, table));
-        let members: Vec<String> = members.map(|m| format!("ONLY {}", sql::table(&m.name))).collect();
         let published = Self {
             tables: tables
                 .iter()
@@ -235,16 +233,10 @@ impl PublicationRecord {
                 .collect(),
             ..Self::default()
         };
-        let members = if members.is_empty() {
-            String::new()
-        } else {
-            format!("FOR TABLE {}", members.join(", "))
-        };
         // Version 18 refuses updates under REPLICA IDENTITY FULL unless stored generated columns are published.
         let options = session.since(180_000, "WITH (publish_generated_columns = stored)", "");
-        // While it waits for a table it holds others, and DDL of the application would queue behind it.
         let create = format!(
-            "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '10s'; CREATE PUBLICATION {} {members} {options}; {}",
+            "SET TRANSACTION READ WRITE; CREATE PUBLICATION {} {options}; {}",
             slot.name,
             published.save_statements(slot)
         );

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Slot, columns, follow,
-    membership::BEGIN_CHANGE,
+    locking::execute_locking,
     published::{Comparison, PublicationRecord, PublishedTable},
 };
 use crate::{
@@ -215,10 +215,8 @@ impl SchemaWatcher {
             lsn: wal::inserted(session).await?.position.lsn,
         });
         let updating = async {
-            let mut statements = vec![BEGIN_CHANGE.to_owned()];
-            statements.extend(follow::update(session, (&self.slot, tables), &mut record, members).await?);
-            statements.push(record.save_statements(&self.slot));
-            session.execute(&statements.join("; ")).await
+            let steps = follow::update(session, (&self.slot, tables), &mut record, members).await?;
+            execute_locking(session, steps, &record.save_statements(&self.slot)).await
         };
         match updating.await {
             Ok(()) => Ok(record),
@@ -294,10 +292,7 @@ impl SchemaWatcher {
             .iter()
             .chain([&table.relation])
             .filter(|member| members.contains(&member.oid));
-        match self.slot.unpublish_statement(all) {
-            Some(statement) => session.execute(&format!("{BEGIN_CHANGE}; {statement}")).await,
-            None => Ok(()),
-        }
+        execute_locking(session, self.slot.unpublish_statements(all), "").await
     }
 }
 

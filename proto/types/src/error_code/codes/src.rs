@@ -106,8 +106,8 @@ area! {
     LOG_DIVERGED = "OMS-SRC-0035", StopAndAsk, "the source went back in time",
         "The source no longer has the history that was captured: it was restored, lost commits in a crash, or its log or topic was created again. The destination may have rows that the source lost.",
         "Save the rows that only the destination has, if you need them, then `omsnode project recopy PROJECT --all`. Where that is refused, such as for a queue: `omsnode project restart-capture PROJECT`. Resuming helps only if the original source is back.";
-    TABLE_BUSY = "OMS-SRC-0036", Retry, "a table could not be locked to change its replica identity",
-        "Under `incremental.set_replica_identity`, ALTER TABLE needs an exclusive lock for a moment. Other transactions held the table for longer than omsnode lets the application wait.",
+    TABLE_BUSY = "OMS-SRC-0036", Retry, "a table could not be locked to publish it or to change its replica identity",
+        "ALTER PUBLICATION, and ALTER TABLE under `incremental.set_replica_identity`, lock a table for a moment. Other transactions held the table for longer than omsnode lets the application wait.",
         "Nothing: it is tried again. If it lasts, end the long transactions that use the table; pg_locks shows them.";
     VALUE_RULE_NOT_APPLICABLE = "OMS-SRC-0038", StopAndAsk, "a column cannot be converted as `values` says",
         "The spec names the column in `values.rules` or `values.large_objects`, but its type, its key or the size of a large object rules that out.",

@@ -213,6 +213,7 @@ async fn tables_and_definitions_are_compared(bed: &mut ExactnessFixture) {
     found.retain(|(table, _)| *table != "computed");
     found.sort_unstable();
     let wanted = [
+        ("_same_gho", "OMS-VERIFY-0006"),
         ("defaulted", "OMS-VERIFY-0007"),
         ("labelled", "OMS-VERIFY-0007"),
         ("later", "OMS-VERIFY-0006"),

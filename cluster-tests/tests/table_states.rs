@@ -228,8 +228,11 @@ async fn a_rebuild_is_the_way_out_of_a_stop_and_asks_where_it_would_lose_somethi
         ends(0, &s, "alert list").contains("oms_table_not_replicated")
     })
     .await;
-    let listed = ends(0, &s, "project show p");
-    assert!(listed.contains("d.later") && !listed.contains("_gho"), "{listed}");
+    until("both tables", async || {
+        let listed = ends(0, &s, "project show p");
+        listed.contains("d.later") && listed.contains("d._orders_gho")
+    })
+    .await;
     sql(&s.source, &["DROP TABLE d.later, d._orders_gho"]).await;
 
     sql(&s.destination, &["ALTER TABLE d.orders ADD own INT"]).await;

@@ -11,7 +11,6 @@ use oms_proto::{
     meta::{ProjectRecord, ReportNewTables},
     v1::ObjectName,
 };
-use oms_schema::OnlineTable;
 use tokio::time::Instant;
 
 use crate::{Context, Metadata};
@@ -106,11 +105,7 @@ fn unreplicated(
         .filter_map(|o| o.source.as_ref())
         .map(table_name)
         .collect();
-    let is_new = |name: &&TableName| {
-        !listed.contains(name)
-            && selection.destination(name).is_some()
-            && !OnlineTable::is_among(name, present)
-    };
+    let is_new = |name: &&TableName| !listed.contains(name) && selection.destination(name).is_some();
     let shown = |name: &TableName| ObjectName {
         database: name.database.clone(),
         table: name.table.clone(),

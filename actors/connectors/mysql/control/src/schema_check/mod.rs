@@ -18,7 +18,7 @@ use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{self, ObjectState, StepKind},
 };
-use oms_schema::{OnlineTable, TableDefinition};
+use oms_schema::TableDefinition;
 
 use crate::server::ServerSession;
 pub(crate) use source::{CheckedSource, OpenSource};
@@ -85,10 +85,7 @@ impl ProjectSchemaCheck {
             let tables = source.tables(&database).await?;
             for table in tables.iter().filter(|t| !listed.contains(&source.folded(t))) {
                 let name = TableName::new(&database, &table.table);
-                let Some(to) = selection
-                    .destination(&name)
-                    .filter(|_| !OnlineTable::is_among(table, &tables))
-                else {
+                let Some(to) = selection.destination(&name) else {
                     continue;
                 };
                 if !there.contains_key(&to.database) {

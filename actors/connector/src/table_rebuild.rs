@@ -83,11 +83,7 @@ pub trait TableRebuilder: Send + Sync {
     ) -> Result<(), Failure>;
 
     /// Reads the foreign keys that [`TableRebuilder::swap`] drops from other tables. The caller stores them before that.
-    async fn referring_keys(
-        &self,
-        project: &ProjectRecord,
-        tables: &[RebuiltTable],
-    ) -> Result<Vec<KeptForeignKey>, Failure>;
+    async fn referring_keys(&self, tables: &[RebuiltTable]) -> Result<Vec<KeptForeignKey>, Failure>;
 
     /// Replaces each table with its shadow table, so that a reader always finds one of the two. Then creates the `kept` foreign
     /// keys and those that the source has on and to these tables. A key that is refused is a warning.

@@ -56,7 +56,7 @@ impl TableStates {
             );
             let keys = match &batch.swap {
                 Some(keys) => keys.clone(),
-                None => rebuilder.referring_keys(&project, &rebuilt).await?,
+                None => rebuilder.referring_keys(&rebuilt).await?,
             };
             self.update(|record| {
                 record

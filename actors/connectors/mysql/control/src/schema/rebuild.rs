@@ -94,13 +94,9 @@ impl MysqlTableRebuilder {
     /// The destination's foreign keys on and to these tables: table, name and referenced table.
     async fn touching_keys(
         server: &mut ServerSession,
-        project: &ProjectRecord,
         tables: &BTreeSet<TableName>,
     ) -> Result<Vec<(TableName, String, TableName)>, Failure> {
-        let selected = project.selection.iter().filter_map(|o| o.destination.as_ref());
-        let databases: BTreeSet<String> = selected
-            .map(|name| server.folded(&table_name(name)).database)
-            .collect();
+        let databases = crate::user_databases(&mut server.catalog()).await?;
         let mut found = Vec::new();
         for database in databases {
             for key in server.catalog().foreign_keys(&database).await? {
@@ -111,6 +107,16 @@ impl MysqlTableRebuilder {
             }
         }
         Ok(found)
+    }
+
+    /// A foreign key that the account cannot see has followed the table to this name. Only the server's own check finds it.
+    async fn drop_retired(retired: &TableName, session: &mut dyn DdlExecutor) -> Result<(), Failure> {
+        session.execute("SET foreign_key_checks = 1").await?;
+        let dropped = session.execute(&format!("DROP TABLE {retired}")).await;
+        session.execute("SET foreign_key_checks = 0").await?;
+        dropped.map_err(|failure| {
+            failure.context(format!("dropping the replaced table {retired}; point any foreign key that still refers to it at the new table"))
+        })
     }
 
     async fn refuse_triggers(server: &mut ServerSession, tables: &[RebuiltTable]) -> Result<(), Failure> {
@@ -327,11 +333,7 @@ impl TableRebuilder for MysqlTableRebuilder {
         Ok(())
     }
 
-    async fn referring_keys(
-        &self,
-        project: &ProjectRecord,
-        tables: &[RebuiltTable],
-    ) -> Result<Vec<KeptForeignKey>, Failure> {
+    async fn referring_keys(&self, tables: &[RebuiltTable]) -> Result<Vec<KeptForeignKey>, Failure> {
         let mut server = self.server().await?;
         let names = |keeps: fn(&&RebuiltTable) -> bool| -> BTreeSet<TableName> {
             let kept = tables.iter().filter(keeps);
@@ -340,7 +342,7 @@ impl TableRebuilder for MysqlTableRebuilder {
         };
         let (all, replaced) = (names(|_| true), names(|table| !table.is_dropped));
         let mut kept = Vec::new();
-        for (table, name, parent) in Self::touching_keys(&mut server, project, &all).await? {
+        for (table, name, parent) in Self::touching_keys(&mut server, &all).await? {
             if all.contains(&table) || !replaced.contains(&parent) {
                 continue;
             }
@@ -389,7 +391,7 @@ impl TableRebuilder for MysqlTableRebuilder {
         }
         renames.append(&mut arrivals);
         // They would follow the old tables to their new names.
-        for (table, name, _) in Self::touching_keys(&mut server, project, &leaving).await? {
+        for (table, name, _) in Self::touching_keys(&mut server, &leaving).await? {
             let name = quote_identifier(&name);
             session
                 .execute(&format!("ALTER TABLE {table} DROP FOREIGN KEY {name}"))
@@ -402,7 +404,7 @@ impl TableRebuilder for MysqlTableRebuilder {
         }
         for retired in tables.iter().map(RebuiltTable::retired) {
             if outline_of(&mut server, &retired).await?.is_some() {
-                session.execute(&format!("DROP TABLE {retired}")).await?;
+                Self::drop_retired(&retired, session).await?;
             }
         }
         let mut warnings = Vec::new();

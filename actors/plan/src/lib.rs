@@ -17,6 +17,7 @@ mod messages;
 mod objects;
 mod old_rows;
 pub mod options;
+mod own_rows;
 mod record;
 mod reverse;
 mod selection;
@@ -44,6 +45,7 @@ pub use messages::{envelope_options, metadata_topics, names_log_events};
 pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use old_rows::old_row_needs;
 pub use options::conflicts::table_conflict_rule;
+pub use own_rows::tables_with_own_rows;
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, disallowed_reverse_keys, reverse_record};
 pub use selection::{

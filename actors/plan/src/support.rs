@@ -57,7 +57,7 @@ pub fn can_copy_added_tables(spec: &ProjectSpec, source: &Capabilities) -> bool 
         && !ignores_existing_rows(spec)
 }
 
-fn ignores_existing_rows(spec: &ProjectSpec) -> bool {
+pub(crate) fn ignores_existing_rows(spec: &ProjectSpec) -> bool {
     spec.full
         .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore)
 }

@@ -1,12 +1,15 @@
 //! Prepares a full import that copies tables again: fences incremental synchronization, then empties or repairs the
 //! tables.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 use async_trait::async_trait;
 use oms_core::{
     Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, Position, Sink, SinkOptions, Source,
-    TableNameMapping, TablePair, codes,
+    TableName, TableNameMapping, TablePair, codes,
 };
 use oms_meta::MetaCommand;
 use oms_proto::meta::ReportRecopy;
@@ -30,8 +33,8 @@ pub(crate) struct Recopy {
     pub(crate) sink: Arc<dyn Sink>,
     pub(crate) emptied: Vec<TableNameMapping>,
     pub(crate) repaired: Vec<TableNameMapping>,
-    /// A repair deletes nothing: the destination has rows of its own.
-    pub(crate) keeps_rows: bool,
+    /// A repair deletes nothing from these tables.
+    pub(crate) with_own_rows: BTreeSet<TableName>,
     pub(crate) merged: MergedTables,
     /// `None` in a project without incremental synchronization.
     pub(crate) sync: Option<StoppedSync>,
@@ -130,7 +133,7 @@ impl Recopy {
                     component: context.id.clone(),
                     epoch: context.epoch,
                 },
-                keeps_rows: self.keeps_rows,
+                keeps_rows: self.with_own_rows.contains(&table.source),
                 is_merged: self.merged.members(&table.source).is_some(),
             };
             let changes = repair.run(table, &state, &mut None).await?;

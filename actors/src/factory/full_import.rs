@@ -211,7 +211,7 @@ impl AssignedComponent<'_> {
                 false => named(project, &recopy.emptied),
             },
             repaired: named(project, &recopy.repaired),
-            keeps_rows: full::config(spec).existing == ExistingPolicy::Ignore,
+            with_own_rows: oms_plan::tables_with_own_rows(self.project),
             merged: oms_plan::merged(project),
             sync: steps_include(project, StepKind::IncrTransfer).then_some(sync),
             prepared: OnceLock::new(),

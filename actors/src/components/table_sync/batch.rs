@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_apply::ExistingPolicy;
 use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
 
 use super::{
@@ -162,9 +161,9 @@ impl TableStates {
             .map(|t| (t.name.clone(), t.row_key().is_some()))
             .collect();
         let (present, absent): (Vec<_>, Vec<_>) = waiting().partition(|(name, _)| has_key.contains_key(name));
-        let ignores_existing = self.settings.import.existing == ExistingPolicy::Ignore;
+        let with_own_rows = self.settings.with_project(oms_plan::tables_with_own_rows)?;
         let would_lose_rows = |(name, table): &&(&TableName, &DetachedTable)| {
-            let keeps_rows = ignores_existing || record.kept.contains(*name);
+            let keeps_rows = with_own_rows.contains(*name) || record.kept.contains(*name);
             keeps_rows && record.needs_unrequested_repair(table) && has_key.get(*name) == Some(&false)
         };
         if let Some((name, _)) = present.iter().find(would_lose_rows) {

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use oms_apply::{ExistingPolicy, ImportConfig, ImportEnd, ImportReport, Importer};
+use oms_apply::{ImportConfig, ImportEnd, ImportReport, Importer};
 use oms_connector::RebuiltTable;
 use oms_core::{
     Backoff, Claim, ClaimToken, DdlAnnouncement, DdlStatementKind, Failure, LaneState, Position, Record,
@@ -326,7 +326,9 @@ impl TableWorker {
             source: source.clone(),
             sink: settings.copy_sink.clone(),
             token: self.token()?,
-            keeps_rows: settings.import.existing == ExistingPolicy::Ignore
+            keeps_rows: settings
+                .with_project(oms_plan::tables_with_own_rows)?
+                .contains(&table.source)
                 || self.record.kept.contains(&table.source),
             is_merged: self
                 .batch

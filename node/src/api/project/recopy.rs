@@ -7,12 +7,12 @@ use oms_core::{Capabilities, Failure, TableName, TableSchema, codes};
 use oms_meta::{MetaCommand, MetaState, TIED_TO_REPAIR, combined_recopy, takes_table_requests};
 use oms_plan::{
     NewTables, Operation, all_mappings, filtered, mappings, qualified_name, spec_of, steps_include,
-    table_name, transformed,
+    table_name, tables_with_own_rows, transformed,
 };
 use oms_proto::{
     Feature,
     meta::{ProjectRecord, QualifiedName, Recopy, RequestTableCopy, StartRecopy, TableRequest},
-    v1::{ObjectName, OnExistingRows, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
+    v1::{ObjectName, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
 };
 
 use super::{ProjectApi, find, public, repair_scope::RepairScope};
@@ -239,11 +239,10 @@ impl ProjectApi {
                     keyed: keyed.map(|t| t.name.clone()).collect(),
                     states: states.collect(),
                     followers: followers.collect(),
-                    keeps_rows: spec
-                        .full
-                        .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore),
+                    keeps_rows: !tables_with_own_rows(record).is_disjoint(named),
                 };
                 request = scope.request(named);
+                refuse_emptying_own_rows(record, &request.emptied.iter().map(table_name).collect())?;
             }
             _ => request.emptied = recorded(&tied),
         }
@@ -324,12 +323,28 @@ impl ProjectApi {
             emptied.retain(|table| names.contains(table));
         }
         let emptied = with_merged(record, &emptied)?;
+        if repair {
+            refuse_emptying_own_rows(record, &emptied)?;
+        }
         Ok(Recopy {
             repaired: named.difference(&emptied).map(qualified_name).collect(),
             emptied: emptied.iter().map(qualified_name).collect(),
             ..Default::default()
         })
     }
+}
+
+/// A repair empties the tables that it cannot compare by key.
+fn refuse_emptying_own_rows(record: &ProjectRecord, emptied: &Tables) -> Result<(), Failure> {
+    let with_own_rows = tables_with_own_rows(record);
+    let Some(table) = emptied.intersection(&with_own_rows).next() else {
+        return Ok(());
+    };
+    let message = format!(
+        "this repair would empty {table}, which may have rows that only the destination has; correct it by hand, or \
+         give those rows up with `omsnode project recopy`"
+    );
+    Err(Failure::new(codes::api::WRONG_STATE, message))
 }
 
 fn to_object_name(name: TableName) -> ObjectName {

@@ -25,7 +25,24 @@ const CHANGES_LOST: [ErrorCode; 7] = [
     codes::hbase::BULK_LOAD,
 ];
 
+/// After these, the destination may have the only copy of some commits.
+const DESTINATION_MAY_BE_AHEAD: [ErrorCode; 2] = [codes::src::LOG_DIVERGED, codes::src::SERVER_CHANGED];
+
 pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Action> {
+    let mut actions = remedies(record, project);
+    let code = project.error.as_ref().map_or("", |error| error.code.as_str());
+    let is_queue = project.spec.as_ref().is_some_and(|spec| spec.publishes());
+    let may_be_ahead = !is_queue
+        && DESTINATION_MAY_BE_AHEAD
+            .iter()
+            .any(|known| known.as_str() == code);
+    if may_be_ahead {
+        actions.insert(0, Action::Verify);
+    }
+    actions
+}
+
+fn remedies(record: &ProjectRecord, project: &Project) -> Vec<Action> {
     use Action as A;
     let Some(error) = &project.error else {
         return vec![A::Resume];
@@ -80,6 +97,8 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
         then(or_all(for_tables(tables(), &[A::Recopy])), A::Resume)
     } else if is(&[codes::apply::DDL_TOO_EARLY]) {
         vec![A::RecopyAll, A::Resend]
+    } else if is(&CHANGES_LOST) && !oms_plan::tables_with_own_rows(record).is_empty() {
+        vec![A::RestartCapture, A::RecopyAll]
     } else if is(&CHANGES_LOST) {
         vec![A::RecopyAll, A::Resend, A::RestartCapture]
     } else if is(&[codes::src::SERVER_CHANGED]) {

@@ -313,8 +313,8 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
         A::Verify => (
             ("Compare again", "重新比较"),
             (
-                "All rows are verified again. Nothing is written.",
-                "重新校验所有行，不写入任何数据。",
+                "All rows are verified again, which also lists those that only the destination has. Nothing is written.",
+                "重新校验所有行，并列出仅目标端才有的行。不写入任何数据。",
             ),
         ),
         A::ConfirmWritesStopped => (

@@ -121,11 +121,15 @@ impl Source for PostgresSource {
             .map(drop)
     }
 
-    /// Only a capture can compare the proof, since that takes the slot.
+    /// Only a capture can compare the last transaction, since that takes the slot.
     async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
-        let end = wal::inserted(&self.session().await?).await?.position;
+        let session = self.session().await?;
+        let end = wal::inserted(&session).await?.position;
         match position {
             Position::Lsn(at) if **at > end => Err(wal::diverged(**at, &format!("it now ends at {end}"))),
+            Position::Lsn(at) if at.system == end.system && at.proof.0.is_some() => {
+                Box::pin(capture::check_timeline(&self.endpoint, session.version, **at)).await
+            }
             _ => Ok(()),
         }
     }

@@ -54,6 +54,16 @@ struct SlotCapture {
     _follower: AbortOnDropHandle<()>,
 }
 
+/// Checks that the server's history contains a position of its cluster. Needs no slot, which a promoted standby may lack.
+pub(crate) async fn check_timeline(
+    endpoint: &Endpoint,
+    version: u32,
+    at: LsnPosition,
+) -> Result<(), Failure> {
+    let mut replication = ReplicationConnection::open(endpoint, version).await?;
+    continuity::timeline(&mut replication, at).await.map(drop)
+}
+
 /// Begins to read after a position.
 pub(crate) async fn open(
     endpoint: &Endpoint,

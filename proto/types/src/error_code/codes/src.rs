@@ -42,7 +42,7 @@ area! {
         "Nothing: the component retries.";
     SERVER_CHANGED = "OMS-SRC-0014", StopAndAsk, "another server answers at the source's address",
         "The server's identity differs from the one the position belongs to, and the position cannot be translated.",
-        "If it is a promoted replica that still applies its relay log, wait and resume. Otherwise point the data source at the original server, or at a replica that has all its transactions, and resume; or go on with this one: `omsnode project recopy PROJECT --all`. Only with GTIDs can a project go on at another server.";
+        "If it is a promoted replica that still applies its relay log, wait and resume. Otherwise point the data source at the original server, or at a replica that has all its transactions, and resume; that needs GTIDs, and does not work between Galera nodes. To go on with this server, compare first (`omsnode project verify PROJECT --wait`), because the destination may have commits that it lacks; then `omsnode project recopy PROJECT --all`.";
     ROW_IMAGE = "OMS-SRC-0015", StopAndAsk, "the source logs partial rows",
         "binlog_row_image is not FULL and the project's policy refuses partial rows.",
         "Set binlog_row_image=FULL at the source.";
@@ -105,7 +105,7 @@ area! {
         "Nothing: the component waits. If it lasts, run SHOW BINLOG STATUS at the service.";
     LOG_DIVERGED = "OMS-SRC-0035", StopAndAsk, "the source went back in time",
         "The source no longer has the history that was captured: it was restored, lost commits in a crash, or its log or topic was created again. The destination may have rows that the source lost.",
-        "Save the rows that only the destination has, if you need them, then `omsnode project recopy PROJECT --all`. Where that is refused, such as for a queue: `omsnode project restart-capture PROJECT`. Resuming helps only if the original source is back.";
+        "The destination may have the only copy of some commits, so compare first: `omsnode project verify PROJECT --wait`, then `project diff`. Restore what you need at the source. Then `omsnode project restart-capture PROJECT`, `verify` and `repair` go on without emptying the destination; `omsnode project recopy PROJECT --all` empties it. Resuming helps only if the original source is back.";
     TABLE_BUSY = "OMS-SRC-0036", Retry, "a table could not be locked to publish it or to change its replica identity",
         "ALTER PUBLICATION, and ALTER TABLE under `incremental.set_replica_identity`, lock a table for a moment. Other transactions held the table for longer than omsnode lets the application wait.",
         "Nothing: it is tried again. If it lasts, end the long transactions that use the table; pg_locks shows them.";

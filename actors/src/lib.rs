@@ -30,8 +30,8 @@ pub use clock::{Clock, SystemClock};
 pub use components::DIVERGENCE_ALERT_MS;
 pub use components::{CheckedSite, group_prechecks, two_way_auto_increment};
 pub use components::{
-    DatabaseTimings, PrimaryWatch, SwitchoverDatabases, assess, precheck_items, refuse_cycles,
-    reverse_missing, shared_topics, sub_step, untracked_plan,
+    DatabaseTimings, PrimaryWatch, SwitchoverDatabases, assess, other_databases_item, precheck_items,
+    refuse_cycles, reverse_missing, shared_topics, sub_step, untracked_plan,
 };
 pub use components::{
     DdlDecision, DdlEntry, DdlPosition, DdlReplicationSettings, EntryState, EntryStep, FailedChange,

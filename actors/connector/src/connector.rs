@@ -143,6 +143,9 @@ pub trait Database: Any + Send + Sync {
 /// Stops application writes for a switchover. Every call is safe to repeat.
 #[async_trait]
 pub trait WriteFreeze: Send + Sync {
+    /// Predicts what [`WriteFreeze::freeze`] would do, and changes nothing.
+    async fn preview(&self) -> Result<FreezePreview, Failure>;
+
     /// Returns the current write settings. The caller records them before [`WriteFreeze::freeze`].
     async fn current(&self) -> Result<SourceWrites, Failure>;
 
@@ -155,4 +158,15 @@ pub trait WriteFreeze: Send + Sync {
 
     /// Restores the write settings `before`, and returns a description of what was done.
     async fn restore(&self, before: &SourceWrites) -> Result<String, Failure>;
+}
+
+/// The predicted effect of [`WriteFreeze::freeze`].
+#[derive(Clone, Debug)]
+pub struct FreezePreview {
+    /// What becomes read-only, and who can still write.
+    pub effect: &'static str,
+    /// The users' databases that become read-only, as far as the account sees them.
+    pub databases: Vec<String>,
+    /// Why it would fail, or would not stop all writers; with the remedy.
+    pub refusal: Option<String>,
 }

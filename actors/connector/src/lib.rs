@@ -28,7 +28,7 @@ mod table_rebuild;
 pub use address::Address;
 pub use application::{ApplicationCheck, RehearsedObjects, Workload};
 pub use column_changes::{CapturedTable, ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
-pub use connector::{Connector, ConnectorDescriptor, Database, WriteFreeze};
+pub use connector::{Connector, ConnectorDescriptor, Database, FreezePreview, WriteFreeze};
 pub use credentials::{Credentials, DataSourceLogin};
 pub use data_source::DataSource;
 pub use ddl_ports::{DdlPorts, SchemaReader, SourceDefinitions, SourceFacts, ZoneFacts};

@@ -78,7 +78,9 @@ pub use store::{LogReaders, Store, StoreSettings};
 pub(crate) use switchover::{
     CapturedLog, ContinuousVerification, LateSchemaChanges, ObjectKeeper, Switchover, VerificationFactory,
 };
-pub use switchover::{DatabaseTimings, SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
+pub use switchover::{
+    DatabaseTimings, SwitchoverDatabases, other_databases_item, reverse_missing, sub_step, untracked_plan,
+};
 pub use table_sync::SkippedChange;
 pub(crate) use table_sync::{
     CopySourceFactory, TableStates, TableSyncSettings, copy_component, edited_objects,

@@ -327,8 +327,8 @@ fn templates(action: &Action, to_queue: bool) -> (Template, Template) {
         A::ConfirmReadOnly => (
             ("Set the source read-only", "将源端设为只读"),
             (
-                "Applications can no longer write to the source. The switchover then applies the last changes, verifies them, and ends replication to the destination for good.",
-                "应用将无法再写入源端。随后切换将应用并校验最后的变更，并永久结束到目标端的同步。",
+                "Applications can no longer write to any database of the source's server; at PostgreSQL, to any schema of its database. The switchover then applies the last changes, verifies them, and ends replication to the destination for good.",
+                "应用将无法再写入源端服务器的任何数据库（PostgreSQL 则为该数据库的所有模式）。随后切换将应用并校验最后的变更，并永久结束到目标端的同步。",
             ),
         ),
         A::CompleteItem { .. } => (

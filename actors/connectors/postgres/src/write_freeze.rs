@@ -1,13 +1,13 @@
 //! Stops the writes of applications: sessions of the database become read-only by default, and those that exist are ended.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use async_trait::async_trait;
-use oms_connector::WriteFreeze;
+use oms_connector::{FreezePreview, WriteFreeze};
 use oms_core::{Failure, codes, listed};
 use oms_proto::v1::SourceWrites;
 
-use crate::{connection::Session, database::PostgresDatabase, sql};
+use crate::{catalog, connection::Session, database::PostgresDatabase, sql};
 
 /// The number of polls for terminated sessions, and the pause between two.
 const TERMINATION_POLL_SCHEDULE: (u32, Duration) = (300, Duration::from_millis(100));
@@ -81,6 +81,36 @@ impl PostgresDatabase {
 
 #[async_trait]
 impl WriteFreeze for PostgresDatabase {
+    async fn preview(&self) -> Result<FreezePreview, Failure> {
+        let session = self.session().await?;
+        let owns = "SELECT pg_has_role(datdba, 'USAGE') FROM pg_database WHERE datname = current_database()";
+        let foreign = "SELECT count(*) > 0 FROM pg_stat_activity WHERE datname = current_database() \
+            AND NOT pg_has_role(usesysid, 'USAGE') AND NOT pg_has_role('pg_signal_backend', 'USAGE')";
+        let refusal = if session.texts(owns).await? != ["t"] {
+            Some(
+                "to set the database read-only, the account must be a member of the role that owns it"
+                    .to_owned(),
+            )
+        } else if session.texts(foreign).await? == ["t"] {
+            Some(format!(
+                "to end the applications' sessions, run GRANT pg_signal_backend TO {}",
+                sql::identifier(&self.endpoint.user)
+            ))
+        } else {
+            None
+        };
+        let schemas = crate::slot::user_schemas(&session).await?;
+        let mut relations = catalog::relations_in(&session, &schemas).await?;
+        relations.retain(|r| r.is_table() && !r.is_partition && !r.of_extension);
+        let used: BTreeSet<String> = relations.into_iter().map(|r| r.name.database).collect();
+        Ok(FreezePreview {
+            effect: "the whole database is set read-only with all its schemas, and its sessions are ended; a session or role that \
+                asks for READ WRITE may still write",
+            databases: used.into_iter().collect(),
+            refusal,
+        })
+    }
+
     async fn current(&self) -> Result<SourceWrites, Failure> {
         let query = "SELECT split_part(s, '=', 2)::bool FROM pg_db_role_setting r JOIN pg_database d ON d.oid = r.setdatabase, unnest(r.setconfig) s \
             WHERE d.datname = current_database() AND r.setrole = 0 AND split_part(s, '=', 1) = 'default_transaction_read_only'";

@@ -11,6 +11,7 @@ mod logs;
 mod open_transactions;
 mod precheck;
 mod quiet;
+mod read_only;
 mod reverse;
 mod reverse_check;
 mod schema;
@@ -36,6 +37,7 @@ pub(crate) use captured_log::{CapturedLog, note_capture};
 pub use ends::SwitchoverDatabases;
 pub(crate) use kept_objects::ObjectKeeper;
 pub use logs::untracked_plan;
+pub use read_only::other_databases_item;
 use reverse::ReverseStep;
 pub use reverse::missing as reverse_missing;
 use reverse_check::ReverseCheck;
@@ -164,6 +166,10 @@ impl Switchover {
                 self.require_reverse_ready(context, ends).await?;
                 if let Some(detail) = ends.unwatched_writes() {
                     self.note(context, order, detail).await?;
+                }
+                if let Some(preview) = ends.read_only_preview().await? {
+                    self.note(context, order, format!("at the write stop, {}", preview.effect))
+                        .await?;
                 }
                 let report = Box::pin(precheck::look(ends)).await?;
                 Box::pin(schema::add_to_precheck(report, ends)).await?

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// `OMS-SWITCH-0001` when it has not arrived by then; `OMS-SWITCH-0006` when routines may be hidden from an account;
-/// `OMS-SWITCH-0010` when the source would not create its triggers again.
+/// `OMS-SWITCH-0010` when the source would not create its triggers again; `OMS-SWITCH-0004` when it cannot be set read-only.
 pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Failure> {
     let allowed = ends
         .scope
@@ -49,6 +49,7 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Fa
         "the destination had what the source's log held after {} ms; {deferred} foreign keys and checks wait",
         lag.as_millis()
     );
+    let other_databases = ends.check_read_only().await?;
     let objects = ends.server_objects()?;
     let hidden = objects.hidden().await?;
     if !hidden.is_empty() {
@@ -61,6 +62,7 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Fa
             return Err(Failure::new(codes::switchover::TRIGGER_NOT_REPLACEABLE, refusal));
         }
         let mut listed = objects.prepare().await?;
+        listed.items.extend(other_databases);
         items::close_unlisted(ends.scope.items(), &mut listed.items);
         let summary = format!("{said}; {}", listed.summary);
         return Ok(SubStepReport::with_objects(

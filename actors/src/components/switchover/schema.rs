@@ -139,6 +139,7 @@ pub(super) async fn apply(ends: &SwitchoverDatabases) -> Result<SubStepReport, F
         true => {
             let objects = ends.server_objects()?;
             let mut listed = objects.prepare().await?;
+            listed.items.extend(ends.check_read_only().await?);
             if objects.hidden().await?.is_empty() {
                 items::close_unlisted(ends.scope.items(), &mut listed.items);
             }

@@ -20,7 +20,7 @@ pub(super) struct SwitchoverArgs {
     /// After the verdict "equal", switch over. It asks whether writes have stopped; --yes says that they have
     #[arg(long, conflicts_with_all = ["no_incremental", "release"])]
     pub(super) switch_over: bool,
-    /// Set the source read-only instead of asking
+    /// Set the source's whole server read-only instead of asking
     #[arg(long, requires = "switch_over")]
     set_read_only: bool,
     /// Create the applications' accounts at the destination

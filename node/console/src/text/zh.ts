@@ -353,7 +353,8 @@ export const zh = {
   Sender: "发件人",
   "Separated by commas.": "以逗号分隔。",
   "Set the source read-only": "将源端设为只读",
-  "Set the source read-only, instead of waiting until I have stopped the writes": "将源端设为只读，而不是等我停止写入",
+  "Set the source read-only with all its databases, instead of waiting until I have stopped the writes":
+    "将源端及其所有数据库设为只读，而不是等我停止写入",
   Setting: "设置项",
   Settings: "设置",
   "Settings of the whole cluster": "集群级设置",

@@ -1,6 +1,6 @@
 //! Plans and starts a switchover, and records the user's decisions about it.
 
-use oms_actors::{SwitchoverDatabases, reverse_missing, sub_step, untracked_plan};
+use oms_actors::{SwitchoverDatabases, other_databases_item, reverse_missing, sub_step, untracked_plan};
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState, planned_switchover, switchover_missing};
 use oms_plan::{Operation, can_be_prepared, deferred, spec_of};
@@ -82,10 +82,21 @@ impl ProjectApi {
                 }
             }
             let reverse = wanted.way_back.as_ref().is_some_and(|w| w.left_out.is_empty());
-            let mut source_changes = Vec::new();
-            if wanted.set_read_only {
-                source_changes
-                    .push("it is set read-only, and stays so unless the switchover is cancelled".to_owned());
+            let (mut source_changes, mut other_databases) = (Vec::new(), None);
+            if can_begin {
+                let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
+                match ends.read_only_preview().await {
+                    Ok(Some(preview)) => {
+                        source_changes.push(format!(
+                            "{}. It stays so unless the switchover is cancelled",
+                            preview.effect
+                        ));
+                        other_databases = other_databases_item(&preview);
+                        missing.extend(preview.refusal);
+                    }
+                    Err(failure) if missing.is_empty() => missing.push(failure.text()),
+                    Ok(None) | Err(_) => {}
+                }
             }
             if can_begin && wanted.moves_programs {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
@@ -144,7 +155,7 @@ impl ProjectApi {
             };
             let estimates = write_stop.estimates();
             let mut switchover = planned_switchover(&wanted);
-            switchover.items = items;
+            switchover.items = other_databases.into_iter().chain(items).collect();
             return Ok(SwitchoverPlan {
                 switchover: Some(switchover),
                 missing,

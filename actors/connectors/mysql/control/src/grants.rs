@@ -169,7 +169,7 @@ fn for_options(flavor: Flavor, account: &str, scopes: &[String]) -> Vec<String> 
         lines.push(format!(
             "Only for --set-read-only (before {since}, grant SUPER instead):"
         ));
-        lines.push(format!("GRANT {privileges} ON *.* TO {account};"));
+        lines.push(format!("GRANT SHOW DATABASES, {privileges} ON *.* TO {account};"));
     }
     lines.push("Only for --move-accounts, with every privilege that the moved accounts have:".to_owned());
     lines.push(format!("GRANT CREATE USER ON *.* TO {account};"));

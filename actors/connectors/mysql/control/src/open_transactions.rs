@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::{OpenTransaction, OpenTransactions};
 use oms_core::{Failure, TableName};
-use oms_mysql::connection::Flavor;
+use oms_mysql::{connection::Flavor, replicas::multi_primary_cluster};
 
 use crate::server::{ServerSession, StatementResult};
 
@@ -48,7 +48,16 @@ pub(crate) async fn list(
         }
         _ => Vec::new(),
     };
-    Ok(OpenTransactions::Listed(possible_writers(&rows, &locks, tables)))
+    let writers = possible_writers(&rows, &locks, tables);
+    if writers.is_empty()
+        && matches!(server.info.flavor, Flavor::Mysql | Flavor::MariaDb)
+        && let Some(cluster) = multi_primary_cluster(&mut server.conn).await?
+    {
+        return Ok(OpenTransactions::Hidden(format!(
+            "whether other nodes of the {cluster} cluster have open transactions is not known; stop the writers at all of them"
+        )));
+    }
+    Ok(OpenTransactions::Listed(writers))
 }
 
 async fn of_innodb(server: &mut ServerSession) -> StatementResult<TransactionRows> {

@@ -4,12 +4,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use mysql_async::{Conn, Error, prelude::Queryable as _};
-use oms_connector::WriteFreeze;
+use oms_connector::{FreezePreview, WriteFreeze};
 use oms_core::{Failure, codes};
-use oms_mysql::connection::{Side, connect, failure};
+use oms_mysql::{
+    connection::{Side, connect, failure},
+    replicas::{is_running_replica, multi_primary_cluster},
+};
 use oms_proto::v1::SourceWrites;
 
-use crate::database::MysqlFamilyDatabase;
+use crate::{database::MysqlFamilyDatabase, server::ServerSession, user_databases};
 
 /// How long a setting may wait for transactions and locks of others.
 const LOCK_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,17 +20,32 @@ const LOCK_WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const READ_ONLY: u16 = 1290;
 /// `ER_UNKNOWN_SYSTEM_VARIABLE`.
 const UNKNOWN_VARIABLE: u16 = 1193;
+/// `ER_SPECIFIC_ACCESS_DENIED_ERROR`.
+const PRIVILEGE_MISSING: u16 = 1227;
 /// `ER_PARSE_ERROR`.
 const SYNTAX_ERROR: u16 = 1064;
 
 #[async_trait]
 impl WriteFreeze for MysqlFamilyDatabase {
+    async fn preview(&self) -> Result<FreezePreview, Failure> {
+        let mut server = ServerSession::open(&self.endpoint, Side::Source).await?;
+        Ok(FreezePreview {
+            effect: "the whole server is set read-only, including databases that omsnode's account cannot see; accounts with SUPER, \
+                READ_ONLY ADMIN or CONNECTION_ADMIN may still write",
+            databases: user_databases(&mut server.catalog()).await?,
+            refusal: refusal(&mut server.conn).await?,
+        })
+    }
+
     async fn current(&self) -> Result<SourceWrites, Failure> {
         read(&mut connect(&self.endpoint, Side::Source).await?).await
     }
 
     async fn freeze(&self, reverse: bool) -> Result<(), Failure> {
         let mut conn = connect(&self.endpoint, Side::Source).await?;
+        if let Some(refusal) = refusal(&mut conn).await? {
+            return Err(Failure::new(codes::switchover::CANNOT_STOP_WRITES, refusal));
+        }
         let has_super = read(&mut conn).await?.super_read_only.is_some();
         set(&mut conn, "read_only", true).await?;
         if reverse {
@@ -53,6 +71,28 @@ impl WriteFreeze for MysqlFamilyDatabase {
         descriptions.push(format!("read_only is {}", on_or_off(before.read_only)));
         Ok(descriptions.join(" and "))
     }
+}
+
+/// As [`FreezePreview::refusal`].
+async fn refusal(conn: &mut Conn) -> Result<Option<String>, Failure> {
+    let reason = if let Some(cluster) = multi_primary_cluster(conn).await? {
+        format!("read_only would stop only one node of this {cluster} cluster;")
+    } else if is_running_replica(conn).await? {
+        "the source is a running replica, and read_only would not stop the writers of its primary;".to_owned()
+    } else {
+        // The server checks the privilege before it refuses the value.
+        match conn.query_drop("SET GLOBAL read_only = 'omsnode'").await {
+            Err(Error::Server(e)) if e.code == PRIVILEGE_MISSING => format!(
+                "the account may not SET GLOBAL read_only ({} {}); grant that, or",
+                e.code, e.message
+            ),
+            Ok(()) | Err(Error::Server(_)) => return Ok(None),
+            Err(e) => return Err(failure(e, Side::Source)),
+        }
+    };
+    Ok(Some(format!(
+        "{reason} stop the writers yourself, in a switchover without --set-read-only"
+    )))
 }
 
 async fn read(conn: &mut Conn) -> Result<SourceWrites, Failure> {

@@ -54,6 +54,16 @@ impl ReplicationChannels {
         self.0.is_empty()
     }
 
+    /// Whether a channel applies changes.
+    pub(super) fn is_running(&self) -> bool {
+        let applies = |channel: &Row| {
+            ["Slave_SQL_Running", "Replica_SQL_Running"]
+                .iter()
+                .any(|name| matches!(channel.get_opt::<String, _>(*name), Some(Ok(value)) if value == "Yes"))
+        };
+        self.0.iter().any(applies)
+    }
+
     /// A filter that may leave out rows of users, as `name = value`.
     pub(super) fn filter(&self) -> Option<String> {
         let of = |channel: &Row| {

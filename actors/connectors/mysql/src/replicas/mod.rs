@@ -10,7 +10,7 @@ mod standby_reader;
 mod successor;
 
 pub(crate) use history::{GtidHistory, logged};
-pub use other_writers::multi_primary_cluster;
+pub use other_writers::{is_running_replica, multi_primary_cluster};
 pub use primary::find_primary;
 pub use standby::Standby;
 pub(crate) use standby_reader::StandbyReader;

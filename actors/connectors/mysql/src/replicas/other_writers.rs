@@ -1,8 +1,9 @@
 //! Recognizes a server whose tables other servers write, too.
 
-use mysql_async::Conn;
+use mysql_async::{Conn, prelude::Queryable as _};
 use oms_core::Failure;
 
+use super::channels::ReplicationChannels;
 use crate::connection::{Side, failure, variables};
 
 /// The kind of cluster, if the server is one of several primaries. Its `read_only` and its list of transactions then cover
@@ -25,4 +26,22 @@ pub async fn multi_primary_cluster(conn: &mut Conn) -> Result<Option<&'static st
         [_, _, Some("OFF")] => Some("multi-primary Group Replication"),
         _ => None,
     })
+}
+
+/// Whether the server applies the changes of a primary, which `read_only` does not stop.
+///
+/// # Errors
+/// Those of the connection.
+pub async fn is_running_replica(conn: &mut Conn) -> Result<bool, Failure> {
+    match ReplicationChannels::query(conn).await {
+        // MariaDB shows its channels only with SLAVE MONITOR, and their number to all.
+        Err(refusal) if !refusal.is_transient() => {
+            let running = conn
+                .query_first::<(String, u64), _>("SHOW GLOBAL STATUS LIKE 'Slaves_running'")
+                .await;
+            let (_, count) = running.map_err(|e| failure(e, Side::Source))?.ok_or(refusal)?;
+            Ok(count > 0)
+        }
+        channels => Ok(channels?.is_running()),
+    }
 }

@@ -26,7 +26,7 @@ pub(crate) enum SwitchoverCommand {
     Start {
         /// The project's name or id
         name: String,
-        /// Set the source read-only instead of waiting for a confirmation that writes have stopped; a cancellation undoes it
+        /// Set the source's whole server read-only instead of waiting for a confirmation that writes have stopped; a cancellation undoes it
         #[arg(long)]
         set_read_only: bool,
         /// With --set-read-only: wait for `confirm NAME writes-stopped` before the source is set read-only

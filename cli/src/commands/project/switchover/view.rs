@@ -139,7 +139,9 @@ fn user_instructions(name: &str, switchover: &Switchover, step: &SwitchStep) -> 
             ": do not stop writes yet. Do or accept each open item, then `omsnode project switchover accept {name} ITEM...`"
         ),
         (SwitchStepState::NeedsUser, SwitchStepKind::WritesStopped) if switchover.set_read_only => {
-            format!(": `omsnode project switchover confirm {name} writes-stopped` sets the source read-only")
+            format!(
+                ": `omsnode project switchover confirm {name} writes-stopped` sets the source read-only, with all its databases"
+            )
         }
         (SwitchStepState::NeedsUser, SwitchStepKind::WritesStopped) => format!(
             ": stop everything that writes to the source, then `omsnode project switchover confirm {name} writes-stopped`"

@@ -20,7 +20,7 @@ area! {
         "Look at them (`omsnode project diff`), correct the destination, and `omsnode project switchover retry`; or cancel the \
          switchover.";
     CANNOT_STOP_WRITES = "OMS-SWITCH-0004", StopAndAsk, "the source could not be set read-only",
-        "The account may not change `read_only`, or a transaction or lock at the source kept it from being set.",
+        "The account may not change `read_only`, or a transaction or lock at the source kept it from being set. At a replica or one of several primaries, it would not stop all writers.",
         "Grant READ_ONLY ADMIN (MariaDB), SYSTEM_VARIABLES_ADMIN (MySQL) or SUPER, end what blocks, and `omsnode project switchover retry`; or \
          cancel, begin without `--set-read-only` and stop the writers yourself.";
     NO_REVERSE = "OMS-SWITCH-0005", StopAndAsk, "changes of the destination cannot come back",

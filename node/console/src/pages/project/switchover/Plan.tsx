@@ -47,7 +47,7 @@ export function Plan({ project }: { project: Project }): ReactNode {
       }
     >
       <Check
-        label={t("Set the source read-only, instead of waiting until I have stopped the writes")}
+        label={t("Set the source read-only with all its databases, instead of waiting until I have stopped the writes")}
         checked={setReadOnly}
         onChange={() => setSetReadOnly(!setReadOnly)}
       />
@@ -121,6 +121,11 @@ export function Plan({ project }: { project: Project }): ReactNode {
                       ? t("You will be asked before the source is set read-only. Until then you can cancel.")
                       : t("You will be asked to stop the writes at the source. Until then you can cancel.")}
                 </p>
+                {switchover?.items
+                  .filter((item) => item.name === "other-databases")
+                  .map((item) => (
+                    <p key={item.name}>{item.error}</p>
+                  ))}
                 {!isReversed && (
                   <Field name="reason" label={t("Why is no reverse synchronization needed?")} isRequired />
                 )}

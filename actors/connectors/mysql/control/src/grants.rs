@@ -34,6 +34,10 @@ pub fn grants(flavor: Flavor, request: &GrantRequest) -> Vec<String> {
     if moves_programs {
         statements.extend(for_stored_programs(flavor, &account));
     }
+    // A managed service refuses it, and has a parameter instead.
+    if moves_programs && flavor != Flavor::OceanBase {
+        statements.push("SET GLOBAL log_bin_trust_function_creators = ON;".to_owned());
+    }
     if moves_programs && !newer.is_empty() {
         statements.push("-- A release that refuses one of these does not need it:".to_owned());
     }
@@ -133,7 +137,6 @@ fn for_stored_programs(flavor: Flavor, account: &str) -> Vec<String> {
     let mut lines = vec!["-- To move triggers, routines and events with their definers:".to_owned()];
     if flavor != Flavor::OceanBase {
         lines.push(format!("GRANT SELECT ON `mysql`.* TO {account};"));
-        lines.push("SET GLOBAL log_bin_trust_function_creators = ON;".to_owned());
     }
     match flavor {
         // Only global SELECT shows the body of another account's routine, which switching back reads.

@@ -318,7 +318,7 @@ async fn an_older_version_is_upgraded_on_every_route_long() {
     let old = std::env::var("OMSNODE_OLD_BIN").expect("deploy/test --long sets OMSNODE_OLD_BIN");
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("node");
-    let servers = Box::pin(FixtureServers::start(LEVEL_7)).await;
+    let servers = Box::pin(FixtureServers::start(LEVEL_8)).await;
     let mut node = OmsNode::start_with(&data, &[("OMSNODE_BIN", &old)])
         .await
         .unwrap();

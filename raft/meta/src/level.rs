@@ -16,7 +16,7 @@ use crate::{MetaCommand, capabilities_of, switchover::clears_alert};
 /// does, is added.
 ///
 /// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
-pub const FEATURE_LEVEL: u32 = 8;
+pub const FEATURE_LEVEL: u32 = 9;
 
 const BASE: u32 = Feature::Base.level();
 

@@ -36,8 +36,8 @@ pub use constant_default::constant_default;
 pub use construct::Construct;
 pub use convert::{
     CharsetRules, CheckPolicy, ConversionNote, ConversionOutcome, ConversionRefusal, ConvertOptions,
-    ConvertedObject, DEFERRABLE_KEY, DestinationStatement, ForeignKeyPolicy, IndexPolicy, NoteSeverity,
-    convert_database, convert_table, convert_view,
+    ConvertedObject, DEFERRABLE_KEY, DestinationStatement, ForeignKeyPolicy, IndexPolicy,
+    NOT_NULL_CHECK_PREFIX, NoteSeverity, convert_database, convert_table, convert_view,
 };
 pub use convert_ddl::{
     ConvertedDdl, DdlOutcome, DdlPart, DdlPostcondition, DdlRequest, DdlSelection, DdlSession, DdlStep,

@@ -1,6 +1,6 @@
 //! Converts CHECK constraints and foreign keys for the destination.
 
-use super::{expression, report::ConversionReport, table::ConversionContext};
+use super::{NOT_NULL_CHECK_PREFIX, expression, report::ConversionReport, table::ConversionContext};
 use crate::{CheckDefinition, Flavor, ForeignKeyDefinition, ReferenceAction, TableName, syntax};
 
 /// `None` if it is left out.
@@ -14,6 +14,17 @@ pub(super) fn check(
         Some(name) => format!("check {}", syntax::identifier(name)),
         None => "check".to_owned(),
     };
+    // The old database of a reverse project has the NOT NULL itself.
+    if !work.options.switches_over
+        && check
+            .name
+            .as_ref()
+            .is_some_and(|name| name.starts_with(NOT_NULL_CHECK_PREFIX))
+        && work.destination.flavor != Flavor::OceanBase
+    {
+        report.dropped(&label, "omsnode's check for NOT NULL", &check.expression);
+        return None;
+    }
     let mut new = check.clone();
     if !check.enforced && !supports.unenforced_checks {
         report.dropped(&label, "a check that is not enforced", &check.expression);

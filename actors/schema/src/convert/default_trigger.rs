@@ -1,21 +1,26 @@
 //! Emulates the defaults of TEXT, BLOB and JSON columns, which OceanBase does not allow, with triggers created at the switchover.
 //!
-//! A long VARCHAR could have a default, but would not hold all values. A trigger cannot tell a column that was left out from NULL.
-//! OceanBase refuses an INSERT without a NOT NULL column before any trigger runs, so such a column is created nullable, and a second
-//! trigger refuses NULL in updates.
+//! A trigger cannot tell a column that was left out from NULL. OceanBase refuses an INSERT without a NOT NULL column before any
+//! trigger runs, so such a column is created nullable and gets a check. No UPDATE trigger is used: with one, OceanBase runs the
+//! actions of foreign keys as if the key had changed.
 
 use std::mem::discriminant;
 
 use oms_core::{ObjectKind, ObjectName};
 
 use super::{
-    DestinationStatement, expression, report::ConversionReport, table::ConversionContext,
-    time_zone::trigger_name,
+    DestinationStatement, expression,
+    report::ConversionReport,
+    table::ConversionContext,
+    time_zone::{name_checksum, trigger_name},
 };
 use crate::{
     ColumnDefinition, DataType, DefaultValue, Flavor, IndexPart, IndexPartKey, TableDefinition, TableName,
     syntax,
 };
+
+/// How the names begin of the checks that stand for NOT NULL.
+pub const NOT_NULL_CHECK_PREFIX: &str = "omsnode_not_null_";
 
 /// The words that a default may use. A trigger with a function that the server lacks is created, and then fails every
 /// INSERT.
@@ -107,11 +112,12 @@ pub(super) fn replaces_default(
     true
 }
 
-fn refusal(column: &str) -> String {
+/// The name of the check that keeps NULL out of a column. Names of checks are unique in a database.
+fn check_name(table: &str, column: &str) -> String {
+    let stem: String = column.chars().take(32).collect();
     format!(
-        "IF NEW.{} IS NULL THEN SIGNAL SQLSTATE '23000' SET MYSQL_ERRNO = 1048, MESSAGE_TEXT = {}; END IF;",
-        syntax::identifier(column),
-        syntax::text(&format!("Column '{column}' cannot be null"))
+        "{NOT_NULL_CHECK_PREFIX}{stem}_{:08x}",
+        name_checksum(&format!("{table}.{column}"))
     )
 }
 
@@ -121,40 +127,43 @@ pub(super) fn statements(
     name: &TableName,
     converted: &TableDefinition,
 ) -> Vec<DestinationStatement> {
-    let (mut defaults, mut refusals) = (Vec::new(), Vec::new());
+    let statement = |kind, part: &str, sql| DestinationStatement {
+        object: ObjectName {
+            kind,
+            database: name.database.clone(),
+            table: name.table.clone(),
+            part: part.to_owned(),
+        },
+        sql,
+    };
+    let (mut defaults, mut list) = (Vec::new(), Vec::new());
     for column in &converted.columns {
         let Some(value) = value(work, column) else {
             continue;
         };
-        let new = format!("NEW.{}", syntax::identifier(&column.name));
-        defaults.push(format!("IF {new} IS NULL THEN SET {new} = {value}; END IF;"));
-        if work.table.column(&column.name).is_some_and(|c| !c.nullable) {
-            refusals.push(refusal(&column.name));
+        let quoted = syntax::identifier(&column.name);
+        defaults.push(format!(
+            "IF NEW.{quoted} IS NULL THEN SET NEW.{quoted} = {value}; END IF;"
+        ));
+        if work.destination.supports.checks && work.table.column(&column.name).is_some_and(|c| !c.nullable) {
+            let check = check_name(&name.table, &column.name);
+            let add = format!(
+                "ALTER TABLE {name} ADD CONSTRAINT {} CHECK ({quoted} IS NOT NULL)",
+                syntax::identifier(&check)
+            );
+            list.push(statement(ObjectKind::Check, &check, add));
         }
     }
-    let mut list = Vec::new();
-    for (event, body) in [("UPDATE", refusals), ("INSERT", defaults)] {
-        if body.is_empty() {
-            continue;
-        }
-        let trigger = trigger_name(&name.table, "default", event);
-        let object = ObjectName {
-            kind: ObjectKind::Trigger,
-            database: name.database.clone(),
-            table: name.table.clone(),
-            part: trigger.clone(),
-        };
+    if !defaults.is_empty() {
+        let trigger = trigger_name(&name.table, "default", "INSERT");
         let create = format!(
-            "CREATE TRIGGER {} BEFORE {event} ON {name} FOR EACH ROW BEGIN {} END",
+            "CREATE TRIGGER {} BEFORE INSERT ON {name} FOR EACH ROW BEGIN {} END",
             TableName::new(&name.database, &trigger),
-            body.join(" ")
+            defaults.join(" ")
         );
         // OceanBase wants a default database, even with all names in full.
         let database = format!("USE {}", syntax::identifier(&name.database));
-        list.extend([database, create].map(|sql| DestinationStatement {
-            object: object.clone(),
-            sql,
-        }));
+        list.extend([database, create].map(|sql| statement(ObjectKind::Trigger, &trigger, sql)));
     }
     list
 }

@@ -24,6 +24,7 @@ pub use charset::CharsetRules;
 pub(crate) use charset::same_bytes;
 pub(crate) use constraint::is_generated_check_name;
 pub use database::convert_database;
+pub use default_trigger::NOT_NULL_CHECK_PREFIX;
 pub(crate) use divergence::{BYTE_FUNCTIONS, Divergence, DivergenceFinder};
 pub(crate) use index::is_multivalued;
 pub use table::convert_table;

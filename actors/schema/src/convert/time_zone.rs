@@ -309,6 +309,11 @@ fn redefined(name: &TableName, table: &TableDefinition, column: &ColumnDefinitio
     ]
 }
 
+pub(super) fn name_checksum(name: &str) -> u32 {
+    name.bytes()
+        .fold(0, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()))
+}
+
 /// A name of at most 64 characters that no other table's trigger has.
 pub(super) fn trigger_name(table: &str, purpose: &str, event: &str) -> String {
     const MAX_STEM_CHARACTERS: usize = 47;
@@ -316,9 +321,7 @@ pub(super) fn trigger_name(table: &str, purpose: &str, event: &str) -> String {
     if table.chars().count() <= MAX_STEM_CHARACTERS {
         return format!("{table}_{purpose}_{event}");
     }
-    let sum = table
-        .bytes()
-        .fold(0u32, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into()));
+    let sum = name_checksum(table);
     let stem: String = table.chars().take(MAX_STEM_CHARACTERS - 9).collect();
     format!("{stem}_{sum:08x}_{purpose}_{event}")
 }

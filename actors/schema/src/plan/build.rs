@@ -346,6 +346,10 @@ impl PlanBuilder<'_> {
         let mut list = vec!["SET time_zone = DEFAULT".to_owned()];
         list.extend(statements.iter().map(|s| s.sql.clone()));
         list.push("SET time_zone = '+00:00'".to_owned());
+        // Without the settings it counts as an ordinary check, which may be added before writes stop.
+        if part.name.part.starts_with(crate::NOT_NULL_CHECK_PREFIX) {
+            list = statements.iter().map(|s| s.sql.clone()).collect();
+        }
         part.ready(list, Vec::new());
         self.complete_if_there(&mut part);
         Some(PlannedObject {

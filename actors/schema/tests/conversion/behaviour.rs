@@ -20,12 +20,14 @@ fn triggers_keep_large_defaults_from_the_switchover_on() {
     let later: Vec<&str> = result.zone_dependent.iter().map(|s| s.sql.as_str()).collect();
     let later = later.join("\n");
     for part in [
-        "IF NEW.`a` IS NULL THEN SIGNAL",
+        "CHECK (`a` IS NOT NULL)",
         "IF NEW.`a` IS NULL THEN SET NEW.`a` = 'x'; END IF; IF NEW.`j` IS NULL THEN SET NEW.`j` = json_array(); END IF; END",
     ] {
         assert!(later.contains(part), "{part}: {later}");
     }
-    assert!(!later.contains("ALTER"), "{later}");
+    for absent in ["UPDATE", "MODIFY", "CHECK (`j`"] {
+        assert!(!later.contains(absent), "{later}");
+    }
     assert!(!result.statements[0].sql.contains("NOT NULL"));
     let lossy = result.notes.iter().filter(|note| note.lossy);
     let lossy: Vec<(&str, bool)> = lossy

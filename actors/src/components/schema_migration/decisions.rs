@@ -49,7 +49,7 @@ pub(super) fn is_announced_loss(object: &SchemaObject, items: &[v1::SwitchoverIt
     ];
     object.kind() == v1::ObjectKind::Trigger
         && object.state() == ObjectState::Failed
-        && (object.part.ends_with("_default_insert") || object.part.ends_with("_default_update"))
+        && object.part.ends_with("_default_insert")
         && items.iter().any(|i| !i.automatic && names.contains(&i.name))
 }
 

@@ -19,7 +19,6 @@ use crate::{
 
 /// A planned trigger, on the scratch table of its database.
 struct TriggerTrial {
-    event: &'static str,
     table: String,
     trigger: String,
 }
@@ -27,14 +26,14 @@ struct TriggerTrial {
 /// `None`: the object is no trigger for defaults that is still to be created.
 fn pending_trial(plan: &MigrationPlan, record: &ObjectRecord) -> Option<TriggerTrial> {
     let name = &record.name;
-    if name.kind != ObjectKind::Trigger || record.state != ObjectState::Ready {
+    if name.kind != ObjectKind::Trigger
+        || record.state != ObjectState::Ready
+        || !name.part.ends_with("_default_insert")
+    {
         return None;
     }
-    let (_, event) = [("_default_insert", "INSERT"), ("_default_update", "UPDATE")]
-        .into_iter()
-        .find(|(suffix, _)| name.part.ends_with(*suffix))?;
     let head = format!(
-        "CREATE TRIGGER {} BEFORE {event} ON {} ",
+        "CREATE TRIGGER {} BEFORE INSERT ON {} ",
         TableName::new(&name.database, &name.part),
         TableName::new(&name.database, &name.table)
     );
@@ -52,9 +51,8 @@ fn pending_trial(plan: &MigrationPlan, record: &ObjectRecord) -> Option<TriggerT
     };
     let scratch = TableName::new(&name.database, SCRATCH);
     Some(TriggerTrial {
-        event,
         table: table.to_sql(&scratch, Flavor::OceanBase),
-        trigger: format!("CREATE TRIGGER {scratch} BEFORE {event} ON {scratch} {body}"),
+        trigger: format!("CREATE TRIGGER {scratch} BEFORE INSERT ON {scratch} {body}"),
     })
 }
 
@@ -66,8 +64,8 @@ impl SchemaComparison<'_> {
         destination: &Endpoint,
     ) -> Result<(), Failure> {
         let mut scratch = ScratchSession::new(destination);
-        // The triggers of one event differ only in columns and values, so one stands for those of its database.
-        let mut obstacles: BTreeMap<(String, &'static str), Option<String>> = BTreeMap::new();
+        // The triggers differ only in columns and values, so one stands for those of its database.
+        let mut obstacles: BTreeMap<String, Option<String>> = BTreeMap::new();
         for object in &plan.objects {
             let record = &object.record;
             let table = TableName::new(&record.source.database, &record.source.table);
@@ -76,8 +74,8 @@ impl SchemaComparison<'_> {
                 continue;
             };
             let database = &record.name.database;
-            let key = (database.clone(), trial.event);
-            let known = obstacles.get(&key).cloned();
+
+            let known = obstacles.get(database).cloned();
             let obstacle = match known {
                 _ if self.is_skipped(record) => Some("its trigger was skipped".to_owned()),
                 Some(obstacle) => obstacle,
@@ -92,13 +90,13 @@ impl SchemaComparison<'_> {
                             Some(format!("no trigger could be tried ({why})"))
                         }
                     };
-                    obstacles.insert(key, obstacle.clone());
+                    obstacles.insert(database.clone(), obstacle.clone());
                     obstacle
                 }
             };
             if let Some(obstacle) = obstacle {
                 let why = format!(
-                    "TEXT, BLOB and JSON columns would get NULL instead of their defaults. omsnode's account needs CREATE, DROP and \
+                    "TEXT, BLOB and JSON columns would lack their defaults. omsnode's account needs CREATE, DROP and \
                      TRIGGER on the database; {obstacle}"
                 );
                 self.found.open(item, &why, &record.statements);
@@ -175,10 +173,10 @@ mod tests {
             .iter()
             .filter_map(|o| pending_trial(&planned, &o.record))
             .collect();
-        assert_eq!(trials.len(), 2, "{planned:#?}");
-        assert!(trials[1].table.contains("`a` text"));
+        assert_eq!(trials.len(), 1, "{planned:#?}");
+        assert!(trials[0].table.contains("`a` text"));
         assert_eq!(
-            trials[1].trigger,
+            trials[0].trigger,
             "CREATE TRIGGER `d`.`_omsnode_probe` BEFORE INSERT ON `d`.`_omsnode_probe` FOR EACH ROW \
              BEGIN IF NEW.`a` IS NULL THEN SET NEW.`a` = 'x'; END IF; END"
         );

@@ -18,10 +18,12 @@ use super::{saved, triggers::drop_trigger};
 use crate::server::ServerSession;
 
 const DEFAULT_INSERT: &str = "_default_insert";
+/// Only feature level 8 created it. It makes OceanBase run the actions of foreign keys, so it is never restored.
+pub(super) const DEFAULT_UPDATE: &str = "_default_update";
 /// The end of each such trigger's name, and a part of its body in lower case.
 const TRIGGER_PATTERNS: [(&str, &str); 4] = [
     (DEFAULT_INSERT, "` is null then set new.`"),
-    ("_default_update", "` is null then signal sqlstate '23000'"),
+    (DEFAULT_UPDATE, "` is null then signal sqlstate '23000'"),
     ("_generated_insert", "set new.`"),
     ("_generated_update", "set new.`"),
 ];

@@ -265,6 +265,7 @@ fn restore(ends: &SwitchoverServers, unchanged: &RoutineTarget, all: &mut Vec<Pl
                 }
             }
             None if item.automatic && !conversion_triggers::is_saved(&saved) => {}
+            None if item.automatic && saved.name.ends_with(conversion_triggers::DEFAULT_UPDATE) => {}
             None => all.push(PlannedRoutine {
                 name: format!("{}/{}.{}", original.kind, original.database, original.name),
                 database: original.database.clone(),

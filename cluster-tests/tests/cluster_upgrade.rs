@@ -8,7 +8,7 @@ use anyhow::ensure;
 use oms_proto::error_of;
 use oms_proto::v1::{
     CreateProjectRequest, ObjectKind, ProjectRequest, ProjectSpec, ProjectState, PutTemplateRequest,
-    ResumeProjectRequest, StepKind, StepState,
+    StepKind, StepState,
 };
 use oms_testbed::{
     Auditor, Bank, BankOptions, Deployment, DeploymentOptions, NodeLocation, OmsNode, ProjectClient,
@@ -123,20 +123,32 @@ async fn template(
     }
 }
 
-/// The code with which a node refuses a command of this version's feature level that does not fit a running project.
-async fn refusal_of_newest(d: &Deployment, through: u8) -> String {
-    let request = ResumeProjectRequest {
-        project: d.project.name.clone(),
-        accept_destination: true,
-        ..Default::default()
-    };
-    let mut client = d.cluster.node(through).projects().await.unwrap();
-    error_of(&client.resume_project(request).await.unwrap_err()).code
+/// The conversion level of a project that is created through a node. An older node would not know a higher one than its own.
+async fn conversion_level(d: &Deployment, through: u8) -> u32 {
+    let (node, project) = (
+        d.cluster.node(through),
+        ProjectClient {
+            name: "probe".to_owned(),
+        },
+    );
+    let mut spec = project.spec(&["bank"]);
+    spec.databases[0].rename_to = "probe".to_owned();
+    let request = CreateProjectRequest { spec: Some(spec) };
+    let created = node
+        .projects()
+        .await
+        .unwrap()
+        .create_project(request)
+        .await
+        .unwrap()
+        .into_inner();
+    project.delete(node).await.unwrap().unwrap();
+    created.spec.unwrap().schema.unwrap().conversion_level
 }
 
 /// While an old node is there, nothing that it would not understand is let in, whoever is asked, and everything else is.
 async fn mixed(d: &Deployment, bank: &Bank, (new, old): (u8, u8), level: u32, when: &str) {
-    assert_eq!(refusal_of_newest(d, new).await, "OMS-CLUSTER-0020", "{when}");
+    assert_eq!(conversion_level(d, new).await, level, "{when}");
     for through in [new, old] {
         let name = format!("{when} {new} {through}").replace(' ', "_");
         let said = template(d, through, &name, ProjectSpec::default()).await;
@@ -294,7 +306,7 @@ async fn an_older_version_is_upgraded_node_by_node_long() {
     restart(&mut d, &bank, leader, "upgraded").await;
     assert_eq!(d.cluster.cluster(leader).await.unwrap().feature_level, LEVEL);
     for number in d.cluster.numbers() {
-        assert_eq!(refusal_of_newest(&d, number).await, "OMS-API-0004");
+        assert_eq!(conversion_level(&d, number).await, LEVEL);
     }
 
     // From now on the older version stays outside, as a newcomer and as a member that goes back.

@@ -136,6 +136,8 @@ pub enum Feature {
     Shards,
     /// Replication groups.
     ReplicationGroups,
+    /// At OceanBase, TEXT and BLOB columns become VARCHAR and VARBINARY to keep their defaults.
+    NativeDefaults,
 }
 
 impl Feature {
@@ -202,6 +204,7 @@ impl Feature {
             | Self::Shards
             | Self::ReplicationGroups
             | Self::CycleCheck => 8,
+            Self::NativeDefaults => 9,
         }
     }
 }

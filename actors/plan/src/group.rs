@@ -1,8 +1,9 @@
 //! Validates the spec of a replication group and derives its links. See `node/docs/design/replication-groups.md`.
 
 use oms_core::{Capabilities, Failure, LoopPrevention, codes};
-use oms_meta::{FEATURE_LEVEL, LinkEnds, group_id};
+use oms_meta::{LinkEnds, group_id};
 use oms_proto::{
+    Feature,
     meta::{GroupRecord, ProjectRecord, SelectedObject},
     v1::{
         Concurrency, ConflictOptions, ConflictWinner, DdlSynchronization, Group, GroupSpec,
@@ -202,7 +203,7 @@ pub fn link_spec(
         alert_level: spec.alert_level,
         ..ProjectSpec::default()
     };
-    choose_conversions(&mut link, FEATURE_LEVEL);
+    choose_conversions(&mut link, Feature::ReplicationGroups.level());
     link
 }
 

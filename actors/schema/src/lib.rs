@@ -36,7 +36,7 @@ pub use constant_default::constant_default;
 pub use construct::Construct;
 pub use convert::{
     CharsetRules, CheckPolicy, ConversionNote, ConversionOutcome, ConversionRefusal, ConvertOptions,
-    ConvertedObject, DEFERRABLE_KEY, DestinationStatement, ForeignKeyPolicy, IndexPolicy,
+    ConvertedObject, DEFERRABLE_KEY, DestinationStatement, ForeignKeyPolicy, IndexPolicy, LIMITED_TEXT_NOTE,
     NOT_NULL_CHECK_PREFIX, NoteSeverity, convert_database, convert_table, convert_view,
 };
 pub use convert_ddl::{

@@ -53,7 +53,7 @@ pub fn choose_conversions(spec: &mut ProjectSpec, feature_level: u32) {
     if feature_level >= level && !spec.publishes() {
         let schema = spec.schema.get_or_insert_default();
         if schema.conversion_level == 0 {
-            schema.conversion_level = level;
+            schema.conversion_level = Feature::NativeDefaults.level();
         }
     }
     if let Some(schema) = &mut spec.schema {
@@ -103,6 +103,10 @@ pub fn convert_options(spec: &ProjectSpec, selection: &[SelectedObject]) -> Conv
         keep_generated: schema.keep_generated_columns
             || spec.steps.is_some_and(|steps| steps.schema && !steps.incremental),
         keeps_behaviour: schema.conversion_level >= Feature::KeptBehaviour.level(),
+        // Applications that write at both ends need the same limits there.
+        native_defaults: schema.conversion_level >= Feature::NativeDefaults.level()
+            && !spec.is_bidirectional(),
+        longest_values: Default::default(),
         // No chosen step means all. Applications write at an active-active destination without a switchover.
         switches_over: !(spec.is_bidirectional() && spec.conflicts.is_some())
             && spec

@@ -4,7 +4,7 @@ use oms_core::codes;
 
 use super::{
     charset::{MappedCharset, grows},
-    default_trigger, expression,
+    default_trigger, expression, native_default,
     report::ConversionReport,
     table::ConversionContext,
 };
@@ -22,6 +22,7 @@ pub(super) fn convert(
     let label = format!("column {}", syntax::identifier(&column.name));
     let mut new = column.clone();
     data_type(work, &mut new, &label, report);
+    native_default::convert(work, &mut new, &label, report);
     charset(work, column, &mut new, &label, report);
     generated(work, &mut new, &label, report);
     default(work, &mut new, &label, report);
@@ -88,7 +89,7 @@ fn charset(
             mapped.collation = format!("{}_bin", mapped.charset);
         }
         note_charset(work, old, (&charset, &collation), &mapped, label, report);
-        if let DataType::Text(tier @ 1..=3) = old.ty
+        if let DataType::Text(tier @ 1..=3) = new.ty
             && grows(&charset, &mapped.charset)
         {
             let larger = DataType::Text(tier + 1);

@@ -15,8 +15,7 @@ use super::{
     time_zone::{name_checksum, trigger_name},
 };
 use crate::{
-    ColumnDefinition, DataType, DefaultValue, Flavor, IndexPart, IndexPartKey, TableDefinition, TableName,
-    syntax,
+    ColumnDefinition, DataType, DefaultValue, IndexPart, IndexPartKey, TableDefinition, TableName, syntax,
 };
 
 /// How the names begin of the checks that stand for NOT NULL.
@@ -44,9 +43,7 @@ fn value(work: &ConversionContext<'_>, column: &ColumnDefinition) -> Option<Stri
     let (options, destination) = (work.options, work.destination);
     let applies = options.keeps_behaviour
         && options.switches_over
-        && destination.flavor == Flavor::OceanBase
-        && !destination.supports.literal_default_on_large
-        && !destination.supports.expression_default_on_large
+        && destination.lacks_large_defaults()
         && matches!(column.ty, DataType::Text(_) | DataType::Blob(_) | DataType::Json);
     if !applies || is_redefined(work, column) || is_in_primary_key(work, column) {
         return None;

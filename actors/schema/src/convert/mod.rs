@@ -10,12 +10,15 @@ mod engine;
 mod expression;
 mod index;
 mod key_length;
+mod native_default;
 mod partition;
 mod repeated_expression;
 mod report;
 mod table;
 mod time_zone;
 mod view;
+
+use std::collections::BTreeMap;
 
 use oms_core::{ErrorCode, ObjectName};
 use serde::{Deserialize, Serialize};
@@ -27,6 +30,7 @@ pub use database::convert_database;
 pub use default_trigger::NOT_NULL_CHECK_PREFIX;
 pub(crate) use divergence::{BYTE_FUNCTIONS, Divergence, DivergenceFinder};
 pub(crate) use index::is_multivalued;
+pub use native_default::LIMITED_TEXT_NOTE;
 pub use table::convert_table;
 pub(crate) use table::{convert_existing_table, write_statements};
 pub use time_zone::DEFERRABLE_KEY;
@@ -207,6 +211,12 @@ pub struct ConvertOptions {
     /// Whether the conversions of feature level 8 apply, which keep more defaults, unique keys and generated columns.
     #[serde(default)]
     pub keeps_behaviour: bool,
+    /// Whether the conversion of feature level 9 applies, by which TEXT and BLOB columns change their type to keep a default.
+    #[serde(default)]
+    pub native_defaults: bool,
+    /// For a source whose text has no declared length: the bytes of each table's longest value in such columns, where measured.
+    #[serde(skip)]
+    pub longest_values: BTreeMap<crate::TableName, u64>,
     /// Whether the project can switch over, and so create what waits for that.
     #[serde(default)]
     pub switches_over: bool,

@@ -1,5 +1,6 @@
 //! Tests the conversion of defaults and keys that the destination keeps in another form.
 
+use oms_core::TableName;
 use oms_schema::{ConvertOptions, ConvertedObject, DEFERRABLE_KEY};
 
 use crate::conversion::case::{MY, TAIL, converted};
@@ -35,6 +36,61 @@ fn triggers_keep_large_defaults_from_the_switchover_on() {
         .collect();
     assert_eq!(lossy, [("column `j`", false), ("column `r`", true)]);
     assert!(for_oceanbase(body, false).zone_dependent.is_empty());
+}
+
+/// The converted types, if the longest value of the unlimited columns has so many bytes.
+fn native_types(types: &[&str], longest: Option<u64>) -> String {
+    let columns: Vec<String> = (0..)
+        .zip(types)
+        .map(|(n, ty)| format!("`c{n}` {ty} NOT NULL DEFAULT ('x')"))
+        .collect();
+    let options = ConvertOptions {
+        native_defaults: true,
+        longest_values: longest
+            .map(|bytes| (TableName::new("d", "t"), bytes))
+            .into_iter()
+            .collect(),
+        ..ConvertOptions::default()
+    };
+    let table = converted(MY, "seekdb", &format!("{}{TAIL}", columns.join(", ")), &options)
+        .definition
+        .unwrap();
+    assert!(
+        table
+            .columns
+            .iter()
+            .all(|c| !c.nullable && c.default.is_some() != c.ty.is_large())
+    );
+    table
+        .columns
+        .iter()
+        .map(|c| c.ty.to_string())
+        .collect::<Vec<_>>()
+        .join(" ")
+}
+
+#[test]
+fn a_type_that_holds_all_values_keeps_the_default_while_the_row_has_room() {
+    assert_eq!(
+        native_types(&["tinytext", "text", "blob", "mediumtext", "json"], None),
+        "varchar(255) varchar(65535) varbinary(65535) mediumtext json"
+    );
+    assert_eq!(
+        native_types(&["text"; 5], None),
+        "varchar(65535) ".repeat(4) + "text"
+    );
+}
+
+#[test]
+fn unlimited_text_gets_a_length_only_far_above_its_measured_values() {
+    assert_eq!(native_types(&["longtext"], Some(65_536)), "varchar(262144)");
+    assert_eq!(native_types(&["longtext"], Some(65_537)), "longtext");
+    assert_eq!(native_types(&["longtext"], None), "longtext");
+    assert_eq!(
+        native_types(&["longtext"; 2], Some(0)),
+        "varchar(131072) varchar(131072)"
+    );
+    assert!(!native_types(&["longtext"; 17], Some(0)).contains("varchar"));
 }
 
 #[test]

@@ -49,6 +49,12 @@ pub trait ForeignSource: Send + Sync {
         options: &ConvertOptions,
     ) -> Result<Vec<(SourceObject, Vec<ConversionNote>)>, Failure>;
 
+    /// Returns, for as many of these tables as can be measured in some seconds, the bytes of the longest value in their columns that
+    /// have a default and no declared length. The default is for sources whose types say how long their values are meant to be.
+    async fn longest_values(&self, _tables: &[TableName]) -> Result<BTreeMap<TableName, u64>, Failure> {
+        Ok(BTreeMap::new())
+    }
+
     /// Returns the kinds of generated columns whose values the source's changes carry.
     fn logged_generated(&self) -> Vec<oms_core::GeneratedKind> {
         Vec::new()
@@ -198,6 +204,18 @@ impl MysqlFamilyDestination {
         }
         let (existing_tables, existing_objects) =
             schema::existing(&mut server.catalog(), selection, &options.renames).await?;
+        // Merged tables must get one definition.
+        if options.native_defaults && destination.lacks_large_defaults() && !spec.merge_tables {
+            let tables = selection
+                .iter()
+                .filter(|o| !o.view)
+                .filter_map(|o| o.source.as_ref())
+                .map(oms_plan::table_name);
+            let new: Vec<TableName> = tables
+                .filter(|name| !existing_tables.contains_key(&options.renames.table(name)))
+                .collect();
+            options.longest_values = source.longest_values(&new).await?;
+        }
         let mut plan = plan(PlanRequest {
             objects,
             source: &translated_traits(source),

@@ -10,6 +10,7 @@ mod notes;
 mod table;
 mod tokens;
 mod unique;
+mod value_lengths;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -149,6 +150,13 @@ impl ForeignSource for PostgresDatabase {
             ));
         }
         Ok(objects)
+    }
+
+    async fn longest_values(&self, tables: &[TableName]) -> Result<BTreeMap<TableName, u64>, Failure> {
+        if tables.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        value_lengths::longest_values(self.session().await?, tables).await
     }
 
     fn logged_generated(&self) -> Vec<oms_core::GeneratedKind> {

@@ -10,8 +10,8 @@ use oms_proto::{
     v1::{self, ConstraintMoment, ObjectState, SchemaBaseline},
 };
 use oms_schema::{
-    DriftOrigin, DriftPart, MigrationPlan, ObjectRecord, PlanRequest, SourceObject, SourceTraits,
-    TableDefinition, TableDrift, plan, table_drift,
+    DriftOrigin, DriftPart, LIMITED_TEXT_NOTE, MigrationPlan, ObjectRecord, PlanRequest, SourceObject,
+    SourceTraits, TableDefinition, TableDrift, plan, table_drift,
 };
 
 use super::{
@@ -72,6 +72,10 @@ impl SchemaComparison<'_> {
             .objects
             .iter()
             .filter(|o| o.record.source.kind == ObjectKind::Table);
+        let limited = tables
+            .clone()
+            .filter(|o| o.record.notes.iter().any(|note| note.what == LIMITED_TEXT_NOTE));
+        options.longest_values = limited.map(|o| (source_of(&o.record), 0)).collect();
         let objects = tables.filter_map(|o| {
             Some(SourceObject {
                 name: o.record.source.clone(),

@@ -9,6 +9,7 @@ mod catalog;
 mod column_changes;
 mod database;
 mod ddl;
+mod definers;
 mod family_destination;
 mod grants;
 mod loop_test;

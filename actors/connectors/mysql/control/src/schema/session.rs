@@ -4,12 +4,15 @@ use async_trait::async_trait;
 use mysql_async::{Conn, Error, prelude::Queryable as _};
 use oms_connector::{CreateError, SchemaSession};
 use oms_core::{Failure, codes};
-use oms_mysql::connection::{Endpoint, Side, failure};
+use oms_mysql::{
+    connection::{Endpoint, Side, failure},
+    precheck::account_name,
+};
 use oms_plan::label;
 use oms_proto::v1::SchemaObject;
 
 use super::existing_view;
-use crate::{server::ServerSession, traits::destination_traits};
+use crate::{definers::Definers, server::ServerSession, traits::destination_traits};
 
 /// The errors for an existing object: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
 const ALREADY_EXISTS_ERRORS: [u16; 4] = [1007, 1050, 1061, 1826];
@@ -21,27 +24,32 @@ const ROUTINE_EXISTS: u16 = 1304;
 const NOTHING_TO_DROP: u16 = 1091;
 
 /// A connection with the settings that converted definitions expect.
-pub(crate) struct MysqlSchemaSession(Conn);
+pub(crate) struct MysqlSchemaSession {
+    conn: Conn,
+    /// The definer of the triggers that omsnode writes.
+    definer: Option<&'static str>,
+}
 
 impl MysqlSchemaSession {
     pub(crate) async fn open(destination: &Endpoint) -> Result<Self, Failure> {
-        let ServerSession { mut conn, info, .. } =
-            ServerSession::open(destination, Side::Destination).await?;
+        let mut server = ServerSession::open(destination, Side::Destination).await?;
+        let definer = Definers::read(&mut server).await?.choose("");
+        let ServerSession { mut conn, info, .. } = server;
         for statement in destination_traits(&mut conn, &info).await?.session_statements() {
             set(&mut conn, statement).await?;
         }
-        Ok(Self(conn))
+        Ok(Self { conn, definer })
     }
 }
 
 #[async_trait]
 impl SchemaSession for MysqlSchemaSession {
     async fn create(&mut self, object: &SchemaObject) -> Result<(), CreateError> {
-        execute(&mut self.0, object).await
+        execute(&mut self.conn, object, self.definer).await
     }
 
     async fn has_view(&mut self, view: &SchemaObject) -> Result<bool, Failure> {
-        existing_view::is_wanted(&mut self.0, view).await
+        existing_view::is_wanted(&mut self.conn, view).await
     }
 }
 
@@ -80,9 +88,15 @@ async fn set(conn: &mut Conn, statement: &str) -> Result<(), Failure> {
     }
 }
 
-async fn execute(conn: &mut Conn, object: &SchemaObject) -> Result<(), CreateError> {
+async fn execute(conn: &mut Conn, object: &SchemaObject, definer: Option<&str>) -> Result<(), CreateError> {
     for statement in &object.statements {
-        match conn.query_drop(statement.as_str()).await {
+        let statement = match statement.strip_prefix("CREATE TRIGGER ").zip(definer) {
+            Some((rest, definer)) if !object.edited => {
+                format!("CREATE DEFINER = {} TRIGGER {rest}", account_name(definer))
+            }
+            _ => statement.clone(),
+        };
+        match conn.query_drop(statement).await {
             Ok(()) => {}
             // Another view that calls the function came first.
             Err(Error::Server(e)) if e.code == ROUTINE_EXISTS && !object.edited => {}

@@ -68,6 +68,11 @@ impl DriftFindings {
         self.items.insert(name, item);
     }
 
+    /// Records an item that has its own texts.
+    pub(super) fn add(&mut self, item: SwitchoverItem) {
+        self.items.insert(item.name.clone(), item);
+    }
+
     /// Records an item that was applied or needs no action.
     pub(super) fn record_resolved(&mut self, name: String, what: &str, baseline: Option<SchemaBaseline>) {
         let item = SwitchoverItem {

@@ -2,6 +2,7 @@
 //! The argument is in `node/docs/design/switchover.md`.
 
 mod default_triggers;
+mod dependents;
 mod findings;
 mod losses;
 mod tables;
@@ -21,6 +22,7 @@ use oms_proto::{
 use oms_schema::DestinationTraits;
 
 use crate::{
+    definers::Definers,
     schema_check::{CheckedSource, OpenSource},
     server::{ServerSession, StatementResult},
     traits::destination_traits,
@@ -34,6 +36,9 @@ struct SchemaComparison<'a> {
     action: DriftAction,
     destination: ServerSession,
     traits: DestinationTraits,
+    definers: Definers,
+    /// The objects that get omsnode's account as their definer.
+    dependents: Vec<String>,
     /// Whether omsnode made the schema of one end. Otherwise the destination's is the user's, and is not changed.
     owns_schema: bool,
     /// Whether the project executes the DDL of the source's log.
@@ -128,6 +133,8 @@ async fn compare_into(
         scope,
         spec: spec_of(record),
         action,
+        definers: Definers::read(&mut destination).await?,
+        dependents: Vec::new(),
         destination,
         traits,
         owns_schema: steps_include(record, StepKind::StructTransfer)
@@ -166,7 +173,7 @@ async fn compare_into(
             Box::pin(comparison.view(&view.record)).await?;
         }
     }
-    Ok(())
+    Box::pin(comparison.report_dependents(&mut open)).await
 }
 
 /// See [`crate::MysqlFamilyDestination::changed_views`].

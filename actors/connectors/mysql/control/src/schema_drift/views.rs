@@ -261,16 +261,17 @@ impl SchemaComparison<'_> {
         let has_security = printed.is_some();
         let kept = self.baselines.get(&from).map(|b| (b.definer.clone(), b.invoker));
         let (source_definer, invoker) = printed.or(kept).unwrap_or_default();
-        let mut definer = Some(source_definer.clone()).filter(|d| !d.is_empty());
-        let own = self
-            .destination
-            .value("SELECT CURRENT_USER()", 0)
-            .await?
-            .unwrap_or_default();
+        let mut definer = self.definers.choose(&source_definer).map(str::to_owned);
+        let own = self.definers.own.clone();
         if let ExistingView::Present(view, _) = &there
             && view.definer.as_ref().is_some_and(|d| *d != own)
         {
             definer.clone_from(&view.definer);
+        }
+        // The views of OceanBase work without their definer.
+        let needs_definer = self.traits.supports.view_attributes && self.owns_schema && !invoker;
+        if needs_definer && definer.is_none() {
+            self.note_dependent(name.clone(), &source_definer);
         }
         if is_due {
             let mut view = match wanted {
@@ -323,6 +324,9 @@ impl SchemaComparison<'_> {
             && view.definer.as_ref().is_some_and(|d| d != definer)
         {
             if let Err(refusal) = with_definer(&mut self.destination, &to, view, definer).await? {
+                if needs_definer {
+                    self.note_dependent(name.clone(), definer);
+                }
                 what.push_str(&format!(
                     "; its definer is omsnode's account instead of {definer} ({refusal})"
                 ));

@@ -12,6 +12,7 @@ use super::{
     find_hidden_programs, is_application_trigger,
 };
 use crate::{
+    definers::Definers,
     routines::{
         RenderedRoutine, SCRATCH,
         constructs::Construct,
@@ -59,14 +60,11 @@ pub(super) async fn copy(
         ));
     }
     programs.retain(|p| p.program.kind != "trigger" || is_application_trigger(&p.program.name));
-    let accounts = editor.server.accounts().await?.unwrap_or_default();
+    let definers = Definers::read(&mut editor.server).await?;
     let mut copier = Box::new(ProgramCopier {
         editor,
         copies,
-        accounts: accounts
-            .into_iter()
-            .map(|(user, host)| format!("{user}@{host}"))
-            .collect(),
+        definers,
         missing: BTreeSet::new(),
         report,
     });
@@ -90,8 +88,7 @@ fn key(planned: &PlannedRoutine) -> (String, TableName) {
 struct ProgramCopier<'c> {
     editor: TriggerEditor,
     copies: &'c mut ProgramCopies,
-    /// The destination's accounts, as `user@host`.
-    accounts: BTreeSet<String>,
+    definers: Definers,
     /// Functions and procedures that the destination lacks.
     missing: BTreeSet<Construct>,
     report: ProgramReport,
@@ -151,7 +148,7 @@ impl ProgramCopier<'_> {
             table: rendered.table.clone(),
             statement: rendered.statement(None),
             // With a definer that does not exist it would be created, and fail when it runs.
-            definer: self.accounts.get(definer).cloned().unwrap_or_default(),
+            definer: self.definers.choose(definer).unwrap_or_default().to_owned(),
             ..planned.program.clone()
         };
         if let Some(there) = there {

@@ -24,6 +24,7 @@ use super::{
     triggers::{drop_trigger, probe},
 };
 use crate::{
+    definers::Definers,
     routines::{RenderedRoutine, constructs::Construct, is_same, timing},
     server::ServerSession,
 };
@@ -126,17 +127,15 @@ pub(super) async fn create_programs(
     if stage == CreationStage::Final {
         drop_guarded(ends, programs, destination).await?;
     }
-    let accounts = destination.accounts().await?.unwrap_or_default();
+
+    let definers = Definers::read(destination).await?;
     let mut creator = ProgramCreator {
         ends,
         stage,
         session: ServerSession::open(&ends.destination, Side::Destination).await?,
         destination,
         scratch,
-        accounts: accounts
-            .into_iter()
-            .map(|(user, host)| format!("{user}@{host}"))
-            .collect(),
+        definers,
         incomplete: BTreeSet::new(),
         missing: BTreeSet::new(),
     };
@@ -247,8 +246,7 @@ struct ProgramCreator<'a> {
     /// Gets the settings of each routine.
     session: ServerSession,
     scratch: ScratchSession,
-    /// The destination's accounts, as `user@host`.
-    accounts: BTreeSet<String>,
+    definers: Definers,
     /// Database, table and timing of triggers that are left to the user.
     incomplete: BTreeSet<(String, String, String)>,
     /// Functions and procedures that the destination neither has nor gets.
@@ -323,11 +321,7 @@ impl ProgramCreator<'_> {
     ) -> Result<CreationOutcome, Failure> {
         let (program, ends) = (&planned.program, self.ends);
         let is_routine = planned.as_callee().is_some();
-        // With a definer that does not exist it would be created, and fail when it runs.
-        let definer = self
-            .accounts
-            .contains(&program.definer)
-            .then_some(program.definer.as_str());
+        let definer = self.definers.choose(&program.definer);
         let sent = format!(
             "{:x}",
             server_id(&format!(
@@ -343,11 +337,9 @@ impl ProgramCreator<'_> {
         let created = |has_definer: bool| {
             let mut what = vec!["created at the destination".to_owned()];
             what.extend(rendered.notes.iter().cloned());
-            if !has_definer {
-                what.push(format!(
-                    "its definer is omsnode's account instead of {}",
-                    program.definer
-                ));
+            let actual = definer.filter(|_| has_definer).unwrap_or("omsnode's account");
+            if actual != program.definer {
+                what.push(format!("its definer is {actual} instead of {}", program.definer));
             }
             what.join("; ")
         };
@@ -360,14 +352,17 @@ impl ProgramCreator<'_> {
         if is_own && known == mark(there.as_ref()) {
             let has_definer = there
                 .as_ref()
-                .is_none_or(|there| there.definer == program.definer);
+                .is_none_or(|there| Some(there.definer.as_str()) == definer);
             return Ok(Ok((created(has_definer), known.to_owned())));
         }
-        if !is_own
-            && there
-                .as_ref()
-                .is_some_and(|there| is_same(program, rendered, there))
-        {
+        let same = there.as_ref().filter(|there| is_same(program, rendered, there));
+        // Schema migration creates the functions of views with omsnode's account as their definer.
+        let own = self.definers.own.as_str();
+        let is_own = is_own
+            || is_routine
+                && same.is_some_and(|there| there.definer == own)
+                && definer.is_some_and(|d| d != own);
+        if !is_own && same.is_some() {
             return Ok(Ok(("the destination has it".to_owned(), mark(there.as_ref()))));
         }
         if self.stage == CreationStage::Rehearsal || (self.stage == CreationStage::Early && !is_routine) {

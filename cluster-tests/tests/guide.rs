@@ -168,7 +168,7 @@ async fn migrate_switches_over(scenario: &Scenario, exported: &str) {
     let directory = tempfile::tempdir().unwrap();
     run(destination, &["DROP DATABASE shop"]).await;
     let notes = [
-        "CREATE TABLE shop.notes (id INT PRIMARY KEY, n INT, body TEXT DEFAULT 'none')",
+        "CREATE TABLE shop.notes (id INT PRIMARY KEY, n INT, body LONGTEXT DEFAULT 'none')",
         "CREATE TRIGGER shop.more BEFORE INSERT ON shop.notes FOR EACH ROW SET NEW.n = NEW.n + 1",
     ];
     run(source, &notes).await;
@@ -186,7 +186,7 @@ async fn migrate_switches_over(scenario: &Scenario, exported: &str) {
     for name in ["shop.notes.more", "warning: "] {
         assert!(said.contains(name), "{name}: {said}");
     }
-    let item = "default/shop.notes.body";
+    let item = "emulations";
     let said = migrate(" --switch-over --yes", 5);
     assert!(said.contains(item), "{said}");
     let said = migrate(" --switch-over --set-read-only --yes", 2);

@@ -118,7 +118,7 @@ async fn write_at(server: &Server, bank: &str) -> Bank {
 
 async fn there_and_back(destination: ServerKind) {
     let mut scenario = two_ends(destination).await;
-    let notes = "CREATE TABLE first.notes (id INT PRIMARY KEY, note TEXT NOT NULL DEFAULT 'none')";
+    let notes = "CREATE TABLE first.notes (id INT PRIMARY KEY, note LONGTEXT NOT NULL DEFAULT 'none', tag TEXT NOT NULL DEFAULT 'new')";
     sql(&scenario.source, &[notes]).await;
     scenario.launch(scenario.spec(&BANKS)).await.unwrap();
     let forward = scenario.project.clone();
@@ -140,7 +140,7 @@ async fn there_and_back(destination: ServerKind) {
         .await
         .unwrap();
 
-    // OceanBase gives the default by a trigger.
+    // OceanBase gives one default by a trigger, and the other by its type.
     sql(
         &scenario.destination,
         &["INSERT INTO first.notes (id) VALUES (1)"],
@@ -185,7 +185,7 @@ async fn there_and_back(destination: ServerKind) {
     let mut rows = 2;
     if matches!(destination, ServerKind::SeekDb) {
         // A further switchover restores the trigger.
-        command(
+        let said = command(
             &scenario,
             &[
                 "start",
@@ -200,7 +200,8 @@ async fn there_and_back(destination: ServerKind) {
         );
         assert_eq!(
             again.get(&scenario.node).await.unwrap().state(),
-            ProjectState::Finished
+            ProjectState::Finished,
+            "{said}"
         );
         sql(
             &scenario.destination,
@@ -209,7 +210,7 @@ async fn there_and_back(destination: ServerKind) {
         .await;
         rows += 1;
     }
-    let defaults = "SELECT COUNT(*) FROM first.notes WHERE note = 'none'";
+    let defaults = "SELECT COUNT(*) FROM first.notes WHERE note = 'none' AND tag = 'new'";
     assert_eq!(here.query_count(defaults).await.unwrap(), 2);
     assert_eq!(there.query_count(defaults).await.unwrap(), rows);
 }

@@ -47,7 +47,7 @@ async fn views_follow_to_oceanbase_and_back_and_losses_wait_before_the_stop() {
     let setup = [
         all,
         "CREATE DATABASE d",
-        "CREATE TABLE d.t (id INT PRIMARY KEY, note TEXT DEFAULT 'none')",
+        "CREATE TABLE d.t (id INT PRIMARY KEY, note LONGTEXT DEFAULT 'none')",
         "INSERT INTO d.t (id) VALUES (1), (2), (3)",
         "CREATE VIEW d.changed AS SELECT id FROM d.t",
         "CREATE VIEW d.dropped AS SELECT id FROM d.t",
@@ -75,7 +75,7 @@ async fn views_follow_to_oceanbase_and_back_and_losses_wait_before_the_stop() {
         "`changed`",
         "`added`",
         "`dropped`",
-        "default/d.t.note",
+        "emulations",
         "view-security/d.invoked",
     ] {
         assert!(plan.contains(name), "{name}: {plan}");
@@ -86,7 +86,7 @@ async fn views_follow_to_oceanbase_and_back_and_losses_wait_before_the_stop() {
         &scenario,
         &["start", "test", "--set-read-only", "--watch", "--timeout", "3m"],
     );
-    assert!(said.contains("OMS-SWITCH-0011 default/d.t.note"), "{said}");
+    assert!(said.contains("OMS-SWITCH-0011 emulations"), "{said}");
     let until_done = "project switchover show test --until done --timeout 3m";
     ends(5, &scenario, until_done);
     assert_eq!(answer(&mut old, "SELECT @@read_only + 0").await, "0");
@@ -96,7 +96,7 @@ async fn views_follow_to_oceanbase_and_back_and_losses_wait_before_the_stop() {
         .unwrap();
     switch(
         &scenario,
-        &["accept", "test", "default/d.t.note", "view-security/d.invoked"],
+        &["accept", "test", "emulations", "view-security/d.invoked"],
     );
     ends(0, &scenario, until_done);
     let switchover = last(&scenario, "test").await;
@@ -195,7 +195,12 @@ async fn a_view_gets_its_definer_only_if_it_works_with_it() {
     let open = held.items.iter().filter(|i| i.needs_user());
     let mut open: Vec<&str> = open.map(|i| i.name.as_str()).collect();
     open.sort_unstable();
-    assert_eq!(open, ["event-scheduler", "procedure/d.obsolete"], "{held:#?}");
+    assert_eq!(
+        open,
+        ["definers", "event-scheduler", "procedure/d.obsolete"],
+        "{held:#?}"
+    );
+    switch(&scenario, &["accept", "test", "definers"]);
     old.query_drop("DROP PROCEDURE d.obsolete").await.unwrap();
     new.query_drop("SET GLOBAL event_scheduler = ON").await.unwrap();
     switch(&scenario, &["retry", "test"]);

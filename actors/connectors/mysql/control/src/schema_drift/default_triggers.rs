@@ -119,7 +119,7 @@ impl SchemaComparison<'_> {
                 .any(|i| i.name == item && i.completed_at_ms == 0)
     }
 
-    fn is_skipped(&self, trigger: &ObjectRecord) -> bool {
+    pub(super) fn is_skipped(&self, trigger: &ObjectRecord) -> bool {
         let name = &trigger.source;
         self.scope.record.objects.iter().any(|o| {
             (&o.database, &o.table, &o.part) == (&name.database, &name.table, &name.part)

@@ -4,9 +4,6 @@ use oms_schema::{ConversionNote, TableDefinition};
 
 /// The one item for all deferrable foreign keys. Frameworks declare every key so.
 pub(super) const DEFERRED_FOREIGN_KEYS: &str = "deferred-foreign-keys";
-/// How the note begins of a default that a trigger gives.
-pub(super) const REPLACES_NULL: &str = "default that also replaces NULL";
-
 /// A behaviour of the source that a converted table or view lacks.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LostBehaviour {
@@ -24,7 +21,7 @@ impl LostBehaviour {
         let kind = match subject {
             _ if !note.lossy || is_chosen => return None,
             "column" if is_left_out && what.starts_with("default") => "default",
-            "column" if what.starts_with(REPLACES_NULL) => "default",
+
             "column" if is_left_out && what.starts_with("generated column") => "generated",
             "column" if what.starts_with("collation; values are compared") => "case-insensitive",
             "column" if what.starts_with("collation; comparisons ignore accents") => "accents",
@@ -108,7 +105,7 @@ mod tests {
         assert!(wanted.is_made_up_for(&table));
         assert_eq!(losses, [wanted], "{notes:?}");
 
-        // A trigger keeps the default, at the cost of NULL if the column takes that.
+        // The item `emulations` stands for all defaults that triggers keep.
         let options = ConvertOptions {
             keeps_behaviour: true,
             switches_over: true,
@@ -118,15 +115,7 @@ mod tests {
             let mut table = table.clone();
             table.columns[1].nullable = nullable;
             let notes = convert_table(&table, "d", &source, &destination, &options).notes;
-            let lost: Vec<&ConversionNote> = notes
-                .iter()
-                .filter(|note| LostBehaviour::from_note(note).is_some())
-                .collect();
-            assert_eq!(lost.len(), usize::from(nullable), "{notes:?}");
-            assert!(
-                lost.iter().all(|note| note.what.starts_with(REPLACES_NULL)),
-                "{notes:?}"
-            );
+            assert_eq!(notes.iter().find_map(LostBehaviour::from_note), None);
         }
     }
 }

@@ -3,6 +3,7 @@
 
 mod default_triggers;
 mod dependents;
+mod emulations;
 mod findings;
 mod losses;
 mod tables;
@@ -164,6 +165,8 @@ async fn compare_into(
     let of_source = open.traits().await?;
     Box::pin(comparison.tables(&plan, &of_source, &selection)).await?;
     Box::pin(comparison.default_triggers(&plan, endpoint)).await?;
+    comparison.report_emulations(&plan);
+    comparison.report_text_limits(&plan);
     for (from, to) in &views.dropped {
         comparison.dropped_view(from, to).await?;
     }

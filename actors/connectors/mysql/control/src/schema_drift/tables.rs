@@ -17,7 +17,7 @@ use oms_schema::{
 use super::{
     SchemaComparison,
     findings::item_name,
-    losses::{DEFERRED_FOREIGN_KEYS, LostBehaviour, REPLACES_NULL, describe_loss},
+    losses::{DEFERRED_FOREIGN_KEYS, LostBehaviour, describe_loss},
     recorded_definition,
 };
 use crate::switchover::conversion_triggers::restores_default;
@@ -135,9 +135,10 @@ impl SchemaComparison<'_> {
             };
             let mut accepted = shown.iter().flat_map(|o| &o.conversions);
             // No definition of the user's can have these.
-            let is_inevitable = matches!(loss.kind, "row-security" | "policy" | "rule" | DEFERRED_FOREIGN_KEYS)
-                // The trigger is created for an edited table, too.
-                || (self.owns_schema && note.what.starts_with(REPLACES_NULL));
+            let is_inevitable = matches!(
+                loss.kind,
+                "row-security" | "policy" | "rule" | DEFERRED_FOREIGN_KEYS
+            );
             if (is_inevitable || !is_users) && !accepted.any(|c| c.part == note.object && c.what == note.what)
             {
                 losses.push((loss, describe_loss(note)));

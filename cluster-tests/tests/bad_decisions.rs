@@ -445,22 +445,7 @@ async fn pause_everywhere_then_release_and_start_over() {
         .query_strings("SELECT table_name FROM information_schema.tables WHERE table_schema = 'omsnode_meta'")
         .await
         .unwrap();
-    for table in &hidden {
-        let text = there
-            .query_strings(&format!("SELECT * FROM omsnode_meta.`{}`", table[0]))
-            .await
-            .unwrap();
-        // Only the record of its end stays, for full import and incr-sync.
-        let left = text.iter().filter(|row| row.concat().contains(&id));
-        let epochs: Vec<_> = left.map(|row| row[2].clone()).collect();
-        let ends = if table[0] == "fence_v1" { 2 } else { 0 };
-        assert_eq!(
-            epochs,
-            vec![oms_types::Epoch::ENDED.0.to_string(); ends],
-            "{table:?} still has {text:?}"
-        );
-    }
-    assert!(!hidden.is_empty());
+    assert!(hidden.is_empty(), "{hidden:?}");
     // The record can be read until it is deleted.
     assert_eq!(project.get(node).await.unwrap().state(), ProjectState::Released);
     project.delete(node).await.unwrap().unwrap();

@@ -89,11 +89,15 @@ async fn trial(destination: ServerKind) {
     let released = wait(&scenario, "release", |p| p.state() == ProjectState::Released).await;
     assert_eq!(released.error, None);
     assert!(released.left_behind.is_empty(), "{:?}", released.left_behind);
-    // Only the record of its end stays.
-    let ends = ["full-import", "incr-sync"].map(|kind| format!("fence_v1 {}.{kind}", waiting.id));
-    assert_eq!(hidden_rows(&scenario, &waiting.id).await, ends);
-    scenario.project.delete(&scenario.node).await.unwrap().unwrap();
     let mut there = scenario.destination.client().await.unwrap();
+    assert_eq!(
+        there
+            .query_one("SHOW DATABASES LIKE 'omsnode_meta'")
+            .await
+            .unwrap(),
+        None
+    );
+    scenario.project.delete(&scenario.node).await.unwrap().unwrap();
     there.query_drop("DROP DATABASE d").await.unwrap();
 
     // By force it ends, and says what stays where; that is what is there.

@@ -138,6 +138,8 @@ pub enum Feature {
     ReplicationGroups,
     /// At OceanBase, TEXT and BLOB columns become VARCHAR and VARBINARY to keep their defaults.
     NativeDefaults,
+    /// The release of a server's last project drops the hidden tables there.
+    HiddenTablesDropped,
 }
 
 impl Feature {
@@ -204,7 +206,7 @@ impl Feature {
             | Self::Shards
             | Self::ReplicationGroups
             | Self::CycleCheck => 8,
-            Self::NativeDefaults => 9,
+            Self::NativeDefaults | Self::HiddenTablesDropped => 9,
         }
     }
 }

@@ -61,6 +61,9 @@ pub trait DestinationDatabase: Send + Sync {
         Ok(None)
     }
 
+    /// Drops omsnode's hidden tables, unless they hold anything but the end records of projects. Idempotent.
+    async fn drop_hidden_tables(&self) -> Result<(), Failure>;
+
     /// Describes a session that blocks all DDL, if one is visible. Called while a statement is taking long.
     async fn blocking_session(&self) -> Option<Failure> {
         None

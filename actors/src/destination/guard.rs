@@ -16,6 +16,7 @@ use super::{
     ProjectDestination,
     continuity::{is_lost, noted_position, precedes_manual_ddl},
     end::{parent, writers},
+    hidden_tables,
 };
 use crate::{Behavior, Context, Metadata, ReportedFact, RunCompletion};
 
@@ -377,7 +378,8 @@ impl Behavior for GuardedBehavior {
 
     async fn remove(&self, context: &Context) -> Result<(), Failure> {
         self.guard.record_end(context).await?;
-        self.inner.remove(context).await
+        self.inner.remove(context).await?;
+        hidden_tables::drop_unused(&*self.guard.metadata, context).await
     }
 
     fn keeps(&self, context: &Context) -> String {

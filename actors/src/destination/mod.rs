@@ -4,6 +4,7 @@
 mod continuity;
 mod end;
 mod guard;
+mod hidden_tables;
 mod marker;
 mod pending_ends;
 

@@ -298,14 +298,8 @@ async fn over_and_back(release: u32, destination: ServerKind) {
         omsnode(&bed.node, 0, &format!("project release {project} --watch"));
     }
     assert_eq!(bed.kept().await, "0 0");
-    assert_eq!(
-        bed.sql
-            .query_one("SELECT string_agg(coalesce(epoch, 0)::text, ' ') FROM omsnode_meta.fence")
-            .await
-            .unwrap(),
-        format!("{0} {0}", oms_core::Epoch::ENDED),
-        "only the ends of the direction and of its switchover stay"
-    );
+    let hidden = "SELECT count(*) FROM pg_namespace WHERE nspname = 'omsnode_meta'";
+    assert_eq!(bed.sql.query_one(hidden).await.unwrap(), "0");
 }
 
 fn omsnode_grants() -> String {

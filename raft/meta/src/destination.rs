@@ -92,8 +92,9 @@ pub(crate) fn accept(record: &mut ProjectRecord) -> CommandResult {
     Ok(0)
 }
 
-/// Prepares [`may_have_ended`] for a project that is restored from a lower level, before its epochs are raised.
-pub(crate) fn note_restore(record: &mut ProjectRecord) {
+/// Prepares [`may_have_ended`] for a restored project, before its epochs are raised. `records_ends`: a later switchover has
+/// left its end record, unless the release has dropped the whole fence.
+pub(crate) fn note_restore(record: &mut ProjectRecord, records_ends: bool) {
     let of = |kind: ComponentKind| record.components.iter().find(|c| c.kind == kind.as_str());
     let epoch = |kind| of(kind).map_or(1, |c| c.epoch);
     let switches = record.public.as_ref().and_then(under_way).is_some();
@@ -101,15 +102,19 @@ pub(crate) fn note_restore(record: &mut ProjectRecord) {
         // Draining and verifying each take a new epoch, unless the backup has it already.
         incr_sync: epoch(ComponentKind::IncrSync).saturating_add(u64::from(!(switches && record.settle))),
         verification: match switches {
+            _ if records_ends => u64::MAX,
             true => 0,
             false => of(ComponentKind::FullVerification).map_or(1, |c| c.epoch.saturating_add(1)),
         },
-        claimed: of(ComponentKind::FullImport).is_some_and(|c| c.state() != ComponentState::Assigned),
+        claimed: of(ComponentKind::FullImport).is_some_and(|c| c.state() != ComponentState::Assigned)
+            || of(ComponentKind::IncrSync)
+                .and_then(|c| c.facts.as_ref())
+                .is_some_and(|facts| !facts.applied.is_empty()),
     };
     record.destination.get_or_insert_default().restored = Some(restored);
 }
 
-/// Whether the fence looks as it would after a switchover or a release by a version that recorded neither. `fence` gives the
+/// Whether the fence looks as it would after a release, or after a switchover that left no end record. `fence` gives the
 /// epoch that has claimed for a component, or 0.
 pub fn may_have_ended(record: &ProjectRecord, fence: impl Fn(ComponentKind) -> u64) -> bool {
     let Some(restored) = record.destination.as_ref().and_then(|d| d.restored) else {
@@ -148,7 +153,7 @@ mod tests {
             components: KINDS.map(component).into(),
             ..Default::default()
         };
-        note_restore(&mut record);
+        note_restore(&mut record, false);
         record
     }
 

@@ -93,6 +93,19 @@ impl MetaState {
         None
     }
 
+    /// Whether a project that is not released, nor being released, reads or writes at a data source's address.
+    pub fn is_server_in_use(&self, data_source: &str) -> bool {
+        let is_released = |r: &ProjectRecord| {
+            r.public
+                .as_ref()
+                .is_some_and(|p| matches!(p.state(), ProjectState::Releasing | ProjectState::Released))
+        };
+        self.projects()
+            .filter(|r| !is_released(r))
+            .flat_map(|r| [&r.source_id, &r.destination_id])
+            .any(|end| self.same_server(end, data_source))
+    }
+
     fn same_server(&self, one: &str, other: &str) -> bool {
         let address = |id: &str| {
             let record = self.data_sources.get(id)?;

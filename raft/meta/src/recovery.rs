@@ -23,10 +23,9 @@ impl MetaState {
     /// destination once the new one has claimed it. Join tokens and freezes end, because both were
     /// decided about nodes that are no more.
     pub fn recover(&mut self, now_ms: i64, survivor: NodeRecord) -> u64 {
-        if !self.supports(Feature::DestinationTracking) {
-            for project in self.projects.values_mut() {
-                destination::note_restore(Arc::make_mut(project));
-            }
+        let records_ends = self.supports(Feature::DestinationTracking);
+        for project in self.projects.values_mut() {
+            destination::note_restore(Arc::make_mut(project), records_ends);
         }
         let id = match survivor.id {
             0 => self.last_node_id.saturating_add(1),

@@ -19,7 +19,7 @@ use crate::{
     database::PostgresDatabase,
     dialect::PostgresSql,
     precheck,
-    sink::{PostgresSink, no_schema_migration},
+    sink::{PostgresSink, drop_if_unused, no_schema_migration},
     switchover::ToPostgresObjects,
 };
 
@@ -34,6 +34,10 @@ impl DestinationDatabase for PostgresDatabase {
 
     fn dialect(&self) -> Arc<dyn SqlDialect> {
         Arc::new(PostgresSql)
+    }
+
+    async fn drop_hidden_tables(&self) -> Result<(), Failure> {
+        drop_if_unused(&self.session().await?).await
     }
 
     async fn schema_session(&self) -> Result<Box<dyn SchemaSession>, Failure> {

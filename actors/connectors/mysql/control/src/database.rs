@@ -25,8 +25,8 @@ use oms_proto::v1::{self, CaptureMethod, Connection, ServerFacts};
 use oms_schema::ConvertOptions;
 
 use crate::{
-    MysqlFamilyMember, ddl::DdlSchemaReader, loop_test, open_transactions, route::MysqlFamilyRoute, schema,
-    server::ServerSession,
+    MysqlFamilyMember, ddl::DdlSchemaReader, hidden_tables, loop_test, open_transactions,
+    route::MysqlFamilyRoute, schema, server::ServerSession,
 };
 
 /// A server of the MySQL family, as a source or a destination.
@@ -314,6 +314,14 @@ impl DestinationDatabase for MysqlFamilyDatabase {
     async fn value_rules(&self) -> Result<Option<Box<dyn ValueRules>>, Failure> {
         let rules = Box::pin(MysqlValueRules::of(&self.endpoint)).await?;
         Ok(Some(Box::new(rules)))
+    }
+
+    async fn drop_hidden_tables(&self) -> Result<(), Failure> {
+        let ServerSession { mut conn, side, .. } =
+            ServerSession::open(&self.endpoint, Side::Destination).await?;
+        hidden_tables::drop_if_unused(&mut conn)
+            .await
+            .map_err(|e| failure(e, side))
     }
 
     async fn blocking_session(&self) -> Option<Failure> {

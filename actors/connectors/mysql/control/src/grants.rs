@@ -88,7 +88,7 @@ fn privileges(
         // The precheck of schema migration rehearses on a scratch table there.
         let on_checkpoints = match is_destination && (steps.schema || switches) {
             true => "SELECT, INSERT, UPDATE, DELETE, CREATE, ALTER, INDEX, DROP",
-            false => "SELECT, INSERT, UPDATE, DELETE, CREATE",
+            false => "SELECT, INSERT, UPDATE, DELETE, CREATE, DROP",
         };
         others.push((on_checkpoints, "`omsnode_meta`.*"));
     } else {

@@ -12,6 +12,7 @@ mod ddl;
 mod definers;
 mod family_destination;
 mod grants;
+mod hidden_tables;
 mod loop_test;
 mod member;
 mod mysql;

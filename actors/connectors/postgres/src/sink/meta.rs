@@ -1,6 +1,6 @@
 //! omsnode's metadata tables at a destination. Their format is persistent: add columns with defaults, and change none.
 
-use oms_core::{Failure, ProjectId};
+use oms_core::{Epoch, Failure, ProjectId};
 
 use crate::{connection::Session, slot::Slot, sql};
 
@@ -41,6 +41,20 @@ pub(super) async fn create(session: &Session) -> Result<(), Failure> {
         .execute(&statements)
         .await
         .map_err(|failure| failure.context("creating the schema omsnode_meta"))
+}
+
+/// As [`oms_connector::DestinationDatabase::drop_hidden_tables`].
+pub(crate) async fn drop_if_unused(session: &Session) -> Result<(), Failure> {
+    if !exists(session).await? {
+        return Ok(());
+    }
+    let statements = format!(
+        "SET TRANSACTION READ WRITE; SET LOCAL lock_timeout = '2s'; {SETUP}; DO $$ BEGIN \
+         IF NOT EXISTS (SELECT FROM {FENCE} WHERE lane <> -1 OR epoch <> {} UNION ALL SELECT FROM {RECEIPT} UNION ALL SELECT FROM {RECORD}) \
+         THEN DROP TABLE {FENCE}, {RECEIPT}, {RECORD}, {MARKER}; DROP SCHEMA omsnode_meta; END IF; END $$",
+        Epoch::ENDED
+    );
+    session.execute(&statements).await
 }
 
 /// The publications of the project's family that lack the marker.

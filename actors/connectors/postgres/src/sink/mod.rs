@@ -22,7 +22,7 @@ use oms_core::{
 };
 
 pub(crate) use self::{
-    meta::{has_marker, publish_marker},
+    meta::{drop_if_unused, has_marker, publish_marker},
     plan::destination_schema,
 };
 use crate::{

@@ -59,7 +59,7 @@ area! {
         "The destination records that this project has ended. This cluster's metadata is older: it was restored or cut off. Nothing was written.",
         "Remove it here, too: `omsnode project release PROJECT --force`. That changes no rows.";
     DIRECTION_MAY_HAVE_ENDED = "OMS-APPLY-0018", StopAndAsk, "the project may have ended after the backup",
-        "The backup is of a version that did not record a switchover or a release at the destination, and the destination looks as it would after one. Nothing was written.",
+        "The project was restored from a backup, and the destination looks as it would after a release, or after a switchover by a version that did not record it. Nothing was written.",
         "If it has ended, `omsnode project release PROJECT --force`. If it has not, `omsnode project resume PROJECT --accept-destination`.";
     TABLE_NOT_STREAMING = "OMS-APPLY-0019", StopAndAsk, "a table is not being replicated",
         "It is parked after an error, or its definition has changed and it is not rebuilt without your consent. `omsnode project show` names the cause.",

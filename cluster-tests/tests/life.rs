@@ -35,6 +35,25 @@ async fn seeded_lives_end_equal_long() {
     end_equal(Route::MARIADB, plans).await;
 }
 
+fn plan_of(operations: &[Operation]) -> LifeCyclePlan {
+    LifeCyclePlan {
+        operations: operations.to_vec(),
+        ..LifeCyclePlan::random(1)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_offered_action_changes_a_database_that_is_at_both_ends() {
+    use Operation::*;
+    let plan = plan_of(&[
+        MoveSourceAddress,
+        MoveDestinationAddress,
+        SwitchOverWithReverse,
+        MoveSourceAddress,
+    ]);
+    assert_eq!(end_equal(Route::MARIADB, vec![plan]).await, ["OMS-SRC-0042"; 2]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
     use Operation::*;

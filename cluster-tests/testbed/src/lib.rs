@@ -12,6 +12,7 @@ mod cluster;
 mod corpus;
 mod error;
 mod load;
+mod movable_address;
 mod node;
 mod port;
 mod seed;
@@ -32,6 +33,7 @@ pub use cluster::{
 pub use corpus::Corpus;
 pub use error::{Result, TestbedError};
 pub use load::{LOAD_TABLES, Load, LoadCounters, LoadOptions};
+pub use movable_address::MovableAddress;
 pub use node::{CallResult, CorpusRun, JoinArguments, OmsNode, ProjectClient, Scenario, data_source_kind};
 pub use port::PortLease;
 pub use seed::seed;

@@ -31,7 +31,16 @@ impl Destination {
     /// Gives the next life a destination without rows or messages.
     pub(super) async fn reset(&mut self) -> anyhow::Result<()> {
         match self {
-            Self::Database(server) => clear(server).await?,
+            Self::Database(server) => {
+                let user = server.oms_user();
+                let account = [
+                    format!("CREATE USER IF NOT EXISTS {user}"),
+                    format!("ALTER USER {user} IDENTIFIED BY '{}'", server.password()),
+                    format!("GRANT ALL ON *.* TO {user}"),
+                ];
+                server.client().await?.run_all(&account).await?;
+                clear(server).await?;
+            }
             Self::Kafka(topic) => topic.take_new_name(),
         }
         Ok(())

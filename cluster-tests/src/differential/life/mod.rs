@@ -4,6 +4,7 @@
 //! A [`LifeCyclePlan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
 //! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so.
 
+mod addresses;
 mod application;
 mod backup;
 mod destination;

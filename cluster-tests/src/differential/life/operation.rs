@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{
     Route,
+    addresses::End,
     backup::{DiskSnapshot, reset_log},
     project::LifeCycleRun,
     stops::StopCause,
@@ -70,6 +71,10 @@ pub enum Operation {
     BackUpMetadata,
     /// Replace the node by one from the last backup
     RestoreMetadata,
+    /// Lead the source's address to the destination for a while; may also follow `switch-over-with-reverse`
+    MoveSourceAddress,
+    /// Lead the destination's address to the source for a while
+    MoveDestinationAddress,
     /// Switch over without reverse replication. Only `restore-metadata` may follow
     SwitchOver,
     /// The same with reverse replication
@@ -83,10 +88,16 @@ impl Operation {
     fn is_possible(self, route: Route, no_restores: bool) -> bool {
         use Operation::*;
         match self {
-            BackUpSource | RestoreSource | ResetLog | BackUpDestination | DumpDestination
-            | RestoreDestination | BackUpMetadata | RestoreMetadata => {
-                route.is_mysql_family() && !no_restores
-            }
+            BackUpSource
+            | RestoreSource
+            | ResetLog
+            | BackUpDestination
+            | DumpDestination
+            | RestoreDestination
+            | BackUpMetadata
+            | RestoreMetadata
+            | MoveSourceAddress
+            | MoveDestinationAddress => route.is_mysql_family() && !no_restores,
             SwitchOverWithReverse | SwitchOverAndBack => route.is_mysql_family(),
             // The broker is shared, so it is never killed.
             Verify | SwitchOver | CrashDestination => !route.is_to_kafka(),
@@ -131,6 +142,8 @@ const EPISODES: &[(u32, &[Operation])] = {
             ],
         ),
         (1, &[Write, ResetLog, Write]),
+        (1, &[MoveSourceAddress, Write]),
+        (1, &[MoveDestinationAddress, Write]),
         (2, &[BackUpDestination, Write, CatchUp, RestoreDestination]),
         (1, &[DumpDestination, Write, RestoreDestination, Write]),
         (2, &[BackUpMetadata, Write, RestoreMetadata]),
@@ -194,6 +207,8 @@ impl LifeCyclePlan {
                 operations.pop();
                 operations.push(Operation::SwitchOverAndBack);
             } else {
+                let is_reversed = operations.last() == Some(&Operation::SwitchOverWithReverse);
+                operations.extend((has_restores && is_reversed).then_some(Operation::MoveSourceAddress));
                 operations.extend(has_restores.then_some(Operation::RestoreMetadata));
             }
         }
@@ -208,6 +223,12 @@ impl LifeCyclePlan {
             no_restores,
             operations,
         }
+    }
+
+    pub(super) fn has_any(&self, operations: &[Operation]) -> bool {
+        operations
+            .iter()
+            .any(|operation| self.operations.contains(operation))
     }
 
     /// Fails if a life on the route cannot follow the plan.
@@ -247,7 +268,9 @@ impl LifeCycleRun<'_> {
         use Operation::*;
         match operation {
             RestoreMetadata if self.is_switched_over => self.restore_after_switchover().await?,
+            MoveSourceAddress => Box::pin(self.move_address(End::Source)).await?,
             _ if self.is_switched_over => anyhow::bail!("{operation} cannot follow a switchover"),
+            MoveDestinationAddress => Box::pin(self.move_address(End::Destination)).await?,
             Write => self.write().await?,
             ChangeTables if self.ddl == DdlMode::Follow => self.change_schema(DdlKind::Tables).await?,
             Alter | ChangeTables => self.change_schema(DdlKind::Alter).await?,

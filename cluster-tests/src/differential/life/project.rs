@@ -11,13 +11,13 @@ use oms_proto::v1::{
     DdlSynchronization, IncrementalOptions, Project, ProjectSpec, ProjectState, StepKind, StepState, Steps,
     VerifyOptions,
 };
-use oms_testbed::{OmsNode, ProjectClient, Server};
+use oms_testbed::{MovableAddress, OmsNode, ProjectClient, Server};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
 
 use super::{
-    DdlMode, LifeCyclePlan, NAME, Route,
+    DdlMode, LifeCyclePlan, NAME, Operation, Route,
     backup::{DestinationBackup, DiskSnapshot},
     destination::Destination,
     judge::{ContentOracle, check_destination},
@@ -55,6 +55,8 @@ pub(super) struct LifeCycleRun<'s> {
     pub(super) source: &'s mut Source,
     pub(super) destination: &'s mut Destination,
     pub(super) node: OmsNode,
+    /// Of the source and the destination, if the plan moves one.
+    pub(super) addresses: Vec<MovableAddress>,
     pub(super) ddl: DdlMode,
     /// [`LifeCyclePlan::no_restores`].
     pub(super) no_restores: bool,
@@ -122,6 +124,7 @@ impl<'s> LifeCycleRun<'s> {
             destination,
             trace: OperationLog::new(),
             node: OmsNode::start(&directory.path().join("node")).await?,
+            addresses: Vec::new(),
             ddl: plan.ddl,
             no_restores: plan.no_restores,
             judge,
@@ -143,7 +146,7 @@ impl<'s> LifeCycleRun<'s> {
 
     /// Performs the plan, and ends with both sides equal or at a counted stop without a way out.
     pub(super) async fn run(&mut self, plan: &LifeCyclePlan) -> anyhow::Result<()> {
-        Box::pin(self.launch()).await?;
+        Box::pin(self.launch(plan)).await?;
         match Box::pin(self.perform_all(plan)).await {
             Err(error) if error.is::<NoWayOut>() => {
                 self.trace.add(error);
@@ -182,14 +185,18 @@ impl<'s> LifeCycleRun<'s> {
         Ok(())
     }
 
-    async fn launch(&mut self) -> anyhow::Result<()> {
+    async fn launch(&mut self, plan: &LifeCyclePlan) -> anyhow::Result<()> {
         for _ in 0..2 {
             let create = self.workload.create_table();
             self.at_source(&create).await?;
             self.write().await?;
         }
-        self.source.register(&self.node).await?;
-        self.destination.register(&self.node).await?;
+        if plan.has_any(&[Operation::MoveSourceAddress, Operation::MoveDestinationAddress]) {
+            self.register_movable().await?;
+        } else {
+            self.source.register(&self.node).await?;
+            self.destination.register(&self.node).await?;
+        }
         self.node.launch(self.spec()).await?;
         let begun = [StepState::Running, StepState::Finished];
         client()

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, fmt};
 
 use anyhow::{Context, ensure};
-use oms_proto::v1::{ErrorInfo, Project, TableState};
-use rand::Rng;
+use oms_proto::v1::{ErrorInfo, Project, ProjectAction, TableState, TakeActionRequest};
+use rand::{Rng, seq::IteratorRandom as _};
 
 use super::project::{LifeCycleRun, tables};
 
@@ -14,6 +14,15 @@ const MAX_STOPS: usize = 25;
 const MAX_REPEATS: usize = 3;
 /// The code with which `project wait` reports a parked table.
 const TABLE_PARKED: &str = "OMS-APPLY-0019";
+
+/// The offered actions that are taken at random. The others give changes up, or need the user's work beforehand.
+const DRAWN_ACTIONS: [&str; 5] = [
+    "resume",
+    "verify",
+    "repair-table",
+    "recopy-table",
+    "rebuild-table",
+];
 
 /// A counted stop that ends its life.
 #[derive(Debug)]
@@ -47,6 +56,8 @@ pub(super) enum StopCause {
     SourceWentBack,
     DestinationWentBack,
     MetadataWentBack,
+    /// It has moved back since.
+    AddressMoved,
     /// Metadata from the middle of a copy was restored, so DDL since then has run during that copy.
     DdlDuringCopy,
     /// `recopy --all` has passed over a part of the log, and with it over tables that came or went.
@@ -55,6 +66,8 @@ pub(super) enum StopCause {
 
 #[derive(Clone, Copy)]
 enum WayOut {
+    Resume,
+    AcceptDestination,
     ApplyDdl,
     RecopyAll,
     RemoveTables,
@@ -77,6 +90,8 @@ const STOPS: &[(&str, &[StopCause], WayOut)] = {
             &[DestinationWentBack, MetadataWentBack],
             RecopyAll,
         ),
+        // Restored metadata takes a fence that is gone for a release.
+        ("OMS-APPLY-0018", &[DestinationWentBack], AcceptDestination),
         ("OMS-APPLY-0011", &[], RebuildTables),
         (TABLE_PARKED, &[], RebuildTables),
         ("OMS-APPLY-0012", &[DdlDuringCopy], RecopyAll),
@@ -87,6 +102,7 @@ const STOPS: &[(&str, &[StopCause], WayOut)] = {
         ("OMS-SRC-0011", &[DdlDuringCopy], RecopyAll),
         ("OMS-SRC-0014", &[SourceWentBack], RecopyAll),
         ("OMS-SRC-0035", &[SourceWentBack], RecopyAll),
+        ("OMS-SRC-0042", &[AddressMoved], Resume),
     ]
 };
 
@@ -114,7 +130,36 @@ impl LifeCycleRun<'_> {
         if self.tries_resume_first() {
             return self.attempt("project resume life").await.map(drop);
         }
-        self.take(*way_out, &error.message).await
+        let is_drawn = |action: &&ProjectAction| DRAWN_ACTIONS.iter().any(|kind| action.id.starts_with(kind));
+        let offered = project
+            .health
+            .iter()
+            .flat_map(|health| &health.actions)
+            .filter(is_drawn)
+            .choose(&mut self.timing);
+        match offered.filter(|_| self.timing.random_bool(0.3)) {
+            Some(action) => {
+                self.is_copying |= action.destroys_data;
+                self.take_action(action).await
+            }
+            None => self.take(*way_out, &error.message).await,
+        }
+    }
+
+    /// Takes an action that was offered. It may be refused, if the project has moved on.
+    pub(super) async fn take_action(&mut self, action: &ProjectAction) -> anyhow::Result<()> {
+        let request = TakeActionRequest {
+            project: action.project.clone(),
+            action: action.id.clone(),
+            accept_data_loss: true,
+        };
+        let refusal = self.node.projects().await?.take_action(request).await.err();
+        self.trace.add(format!(
+            "action {}: {}",
+            action.id,
+            refusal.as_ref().map_or("taken", |status| status.message())
+        ));
+        Ok(())
     }
 
     /// Takes the code's way out whatever the cause, or resumes if it has none.
@@ -129,6 +174,8 @@ impl LifeCycleRun<'_> {
 
     async fn take(&mut self, way_out: WayOut, message: &str) -> anyhow::Result<()> {
         match way_out {
+            WayOut::Resume => self.command("project resume life").await,
+            WayOut::AcceptDestination => self.command("project resume life --accept-destination").await,
             WayOut::ApplyDdl => self.apply_ddl(message).await,
             WayOut::RecopyAll => self.recopy_all().await,
             WayOut::RemoveTables => self.remove_tables(message).await,

@@ -12,9 +12,9 @@ use super::{
     stops::NoWayOut,
 };
 
-const REVERSE: &str = "life (reverse)";
+pub(super) const REVERSE: &str = "life (reverse)";
 
-fn named(name: &str) -> ProjectClient {
+pub(super) fn named(name: &str) -> ProjectClient {
     ProjectClient {
         name: name.to_owned(),
     }
@@ -33,11 +33,15 @@ impl LifeCycleRun<'_> {
         self.is_switched_over = true;
         self.write().await?;
         if with_reverse {
-            named(REVERSE).wait_caught_up(&self.node).await?;
-            let production = content(&mut self.destination.database()?.client().await?).await?;
-            check_claim("caught up in reverse", &production, self.source.mysql()?).await?;
+            self.check_reverse().await?;
         }
         Ok(())
+    }
+
+    pub(super) async fn check_reverse(&mut self) -> anyhow::Result<()> {
+        named(REVERSE).wait_caught_up(&self.node).await?;
+        let production = content(&mut self.destination.database()?.client().await?).await?;
+        check_claim("caught up in reverse", &production, self.source.mysql()?).await
     }
 
     /// Ends with the application at the source again, whose writes reach the destination. Nothing may follow.

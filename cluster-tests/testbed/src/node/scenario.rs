@@ -23,16 +23,28 @@ pub fn data_source_kind(kind: ServerKind) -> DataSourceKind {
 impl OmsNode {
     /// Registers a server as a data source.
     pub async fn register(&self, name: &str, server: &Server) -> anyhow::Result<()> {
+        self.register_at(name, server, server.port(), server.password())
+            .await
+    }
+
+    /// As [`Self::register`], with another port and password.
+    pub async fn register_at(
+        &self,
+        name: &str,
+        server: &Server,
+        port: u16,
+        password: &str,
+    ) -> anyhow::Result<()> {
         let request = CreateDataSourceRequest {
             name: name.to_owned(),
             connection: Some(Connection {
                 kind: data_source_kind(server.kind()) as i32,
                 host: server.host().to_owned(),
-                port: u32::from(server.port()),
+                port: u32::from(port),
                 user: server.oms_user().to_owned(),
                 ..Default::default()
             }),
-            password: server.password().to_owned(),
+            password: password.to_owned(),
             ..Default::default()
         };
         self.data_sources().await?.create_data_source(request).await?;

@@ -54,6 +54,27 @@ async fn no_offered_action_changes_a_database_that_is_at_both_ends() {
     assert_eq!(end_equal(Route::MARIADB, vec![plan]).await, ["OMS-SRC-0042"; 2]);
 }
 
+async fn application_is_unharmed(source: SourceKind, destination: ServerKind) {
+    let route = Route {
+        source,
+        destination: DestinationKind::Database(destination),
+    };
+    let plan = plan_of(&[Operation::LockDuringCopy, Operation::SwitchOverAndLeave]);
+    assert_eq!(end_equal(route, vec![plan]).await, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_application_goes_first_and_works_at_oceanbase_without_omsnode() {
+    application_is_unharmed(Route::MARIADB.source, ServerKind::SeekDb).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_application_goes_first_and_works_without_omsnode_on_further_routes_long() {
+    application_is_unharmed(SourceKind::Postgres, ServerKind::SeekDb).await;
+    application_is_unharmed(SourceKind::Postgres, ServerKind::MariaDb).await;
+    application_is_unharmed(SourceKind::Mysql(ServerKind::Mysql80), ServerKind::Mysql97).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
     use Operation::*;

@@ -7,7 +7,7 @@ use oms_testbed::{RawValue, Server, ServerKind};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::{HIDDEN, NAME, project::LifeCycleRun, stops::StopCause};
+use super::{APPLICATION, HIDDEN, NAME, project::LifeCycleRun, stops::StopCause};
 
 /// A crash-consistent copy of a server's data directory, binary log included.
 pub(super) struct DiskSnapshot(TempDir);
@@ -50,7 +50,7 @@ pub(super) async fn reset_log(server: &Server) -> anyhow::Result<()> {
 
 /// Removes the databases and the binary log of the last life.
 pub(super) async fn clear(server: &Server) -> anyhow::Result<()> {
-    let drops = [NAME, HIDDEN].map(|database| format!("DROP DATABASE IF EXISTS {database}"));
+    let drops = [NAME, APPLICATION, HIDDEN].map(|database| format!("DROP DATABASE IF EXISTS {database}"));
     server.client().await?.run_all(&drops).await?;
     if !server.kind().is_oceanbase() {
         reset_log(server).await?;

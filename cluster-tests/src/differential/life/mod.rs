@@ -2,7 +2,7 @@
 //! (`node/docs/design/testing.md`). One such run is a "life".
 //!
 //! A [`LifeCyclePlan`] lists operations on the databases, the node and the project. The judge checks two rules throughout: the destination
-//! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so.
+//! never gets a row that the source never had, and whenever omsnode says caught up, equal or done, it is so. [`production`] adds two rules.
 
 mod addresses;
 mod application;
@@ -12,6 +12,7 @@ mod fold;
 mod judge;
 mod operation;
 mod postgres_ddl;
+mod production;
 mod project;
 mod route;
 mod run;
@@ -32,3 +33,5 @@ pub use run::{LifeCycleReport, run};
 const NAME: &str = "life";
 /// omsnode's hidden database.
 const HIDDEN: &str = "omsnode_meta";
+/// The database of [`production`].
+const APPLICATION: &str = "club";

@@ -6,10 +6,11 @@ use std::fmt;
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
+use oms_testbed::ServerKind;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 
 use super::{
-    Route,
+    DestinationKind, Route, SourceKind,
     addresses::End,
     backup::{DiskSnapshot, reset_log},
     project::LifeCycleRun,
@@ -49,6 +50,8 @@ pub enum Operation {
     Verify,
     /// Begin to copy one table again
     Recopy,
+    /// Lock a table as DDL does, during its throttled copy
+    LockDuringCopy,
     /// Kill the node, which stays down until an operation needs it
     KillNode,
     /// Kill and restart the source
@@ -81,6 +84,8 @@ pub enum Operation {
     SwitchOverWithReverse,
     /// Switch over, write at the destination, and switch back
     SwitchOverAndBack,
+    /// Switch over, release, drop omsnode's account, and run the same statements at both ends
+    SwitchOverAndLeave,
 }
 
 impl Operation {
@@ -99,6 +104,12 @@ impl Operation {
             | MoveSourceAddress
             | MoveDestinationAddress => route.is_mysql_family() && !no_restores,
             SwitchOverWithReverse | SwitchOverAndBack => route.is_mysql_family(),
+            // MySQL 5.7 has no default of a TEXT column.
+            LockDuringCopy | SwitchOverAndLeave => {
+                !route.is_to_kafka()
+                    && route.source != SourceKind::Mysql(ServerKind::Mysql57)
+                    && route.destination != DestinationKind::Database(ServerKind::Mysql57)
+            }
             // The broker is shared, so it is never killed.
             Verify | SwitchOver | CrashDestination => !route.is_to_kafka(),
             Write | Alter | MoveColumn | ChangeTables | Pause | Resume | CatchUp | AwaitStop | Recopy
@@ -212,6 +223,10 @@ impl LifeCyclePlan {
                 operations.extend(has_restores.then_some(Operation::RestoreMetadata));
             }
         }
+        if !switches_over && random.random_bool(0.3) && is_possible(Operation::SwitchOverAndLeave) {
+            operations.extend(random.random_bool(0.4).then_some(Operation::LockDuringCopy));
+            operations.push(Operation::SwitchOverAndLeave);
+        }
         let ddl = if has_restores && seed.is_multiple_of(2) {
             DdlMode::Stop
         } else {
@@ -282,6 +297,8 @@ impl LifeCycleRun<'_> {
             AwaitStop => drop(self.attempt("project wait life --timeout 2m").await?),
             Verify => drop(self.verify().await?),
             Recopy => self.recopy_table().await?,
+            LockDuringCopy => Box::pin(self.lock_during_copy()).await?,
+            SwitchOverAndLeave => Box::pin(self.switch_over_and_leave()).await?,
             KillNode => self.kill_node()?,
             CrashSource => self.source.crash().await?,
             CrashDestination => {

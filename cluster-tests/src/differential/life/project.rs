@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
 
 use super::{
-    DdlMode, LifeCyclePlan, NAME, Operation, Route,
+    APPLICATION, DdlMode, LifeCyclePlan, NAME, Operation, Route,
     backup::{DestinationBackup, DiskSnapshot},
     destination::Destination,
     judge::{ContentOracle, check_destination},
@@ -197,7 +197,12 @@ impl<'s> LifeCycleRun<'s> {
             self.source.register(&self.node).await?;
             self.destination.register(&self.node).await?;
         }
-        self.node.launch(self.spec()).await?;
+        let mut databases = vec![NAME];
+        if plan.has_any(&[Operation::LockDuringCopy, Operation::SwitchOverAndLeave]) {
+            self.create_application().await?;
+            databases.push(APPLICATION);
+        }
+        self.node.launch(self.spec(&databases)).await?;
         let begun = [StepState::Running, StepState::Finished];
         client()
             .wait_step(&self.node, StepKind::FullTransfer, &begun)
@@ -205,12 +210,12 @@ impl<'s> LifeCycleRun<'s> {
         Ok(())
     }
 
-    fn spec(&self) -> ProjectSpec {
+    fn spec(&self, databases: &[&str]) -> ProjectSpec {
         let ddl = match self.ddl {
             DdlMode::Stop => DdlSynchronization::Stop,
             DdlMode::Follow => DdlSynchronization::Follow,
         };
-        let mut spec = client().spec(&[NAME]);
+        let mut spec = client().spec(databases);
         let mut incremental = IncrementalOptions {
             ddl: ddl as i32,
             ..Default::default()

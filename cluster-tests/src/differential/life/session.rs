@@ -1,5 +1,8 @@
 //! A connection of the application, to a server of the MySQL family or to PostgreSQL.
 
+use std::time::Duration;
+
+use anyhow::Context as _;
 use oms_testbed::{Client, NamedRow, Postgres, PostgresClient, Server};
 
 use super::{
@@ -17,6 +20,9 @@ const POSTGRES_COLUMNS: &str = "
     FROM pg_class c JOIN pg_attribute a ON a.attrelid = c.oid JOIN pg_namespace n ON n.oid = c.relnamespace
     WHERE n.nspname = current_schema() AND c.relkind = 'r' AND a.attnum > 0 AND NOT a.attisdropped
     ORDER BY c.relname, a.attnum";
+
+/// Rule 3, with room for a busy machine.
+const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
 /// The SQL that a server takes.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,8 +46,7 @@ impl Session {
 
     pub(super) async fn postgres(server: &Postgres) -> anyhow::Result<Self> {
         let client = Box::pin(server.client()).await?;
-        // DDL that waits for a lock of the project must fail the life instead of hanging it.
-        let settings = format!("SET search_path = {NAME}; SET lock_timeout = '3min'");
+        let settings = format!("SET search_path = {NAME}");
         client.execute(&settings).await?;
         Ok(Self::Postgres(Box::new(client)))
     }
@@ -54,11 +59,21 @@ impl Session {
     }
 
     pub(super) async fn execute(&mut self, statement: &str) -> anyhow::Result<()> {
+        let running = async {
+            match self {
+                Self::Mysql(client) => client.query_drop(statement).await,
+                Self::Postgres(client) => client.execute(statement).await,
+            }
+        };
+        let ended = tokio::time::timeout(LONGEST_WAIT, running).await;
+        Ok(ended.with_context(|| format!("rule 3: {statement} waited for {LONGEST_WAIT:?}"))??)
+    }
+
+    pub(super) async fn rows(&mut self, query: &str) -> oms_testbed::Result<Vec<Vec<String>>> {
         match self {
-            Self::Mysql(client) => client.query_drop(statement).await?,
-            Self::Postgres(client) => client.execute(statement).await?,
+            Self::Mysql(client) => client.query_strings(query).await,
+            Self::Postgres(client) => client.query_strings(query).await,
         }
-        Ok(())
     }
 
     pub(super) async fn tables(&mut self) -> anyhow::Result<Vec<Table>> {

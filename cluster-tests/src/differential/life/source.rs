@@ -4,7 +4,7 @@ use anyhow::bail;
 use oms_testbed::{OmsNode, Postgres, Server, ServerOptions};
 
 use super::{
-    HIDDEN, NAME, SourceKind, backup::clear, postgres_ddl::CREATE_ENUM, project::Deadline,
+    APPLICATION, HIDDEN, NAME, SourceKind, backup::clear, postgres_ddl::CREATE_ENUM, project::Deadline,
     server_options::small, session::Session,
 };
 
@@ -22,8 +22,8 @@ impl Source {
         };
         let server = Box::pin(Server::start(kind, small(kind, ServerOptions::source()))).await?;
         // For reverse replication.
-        let grants =
-            [NAME, HIDDEN].map(|database| format!("GRANT ALL ON {database}.* TO {}", server.oms_user()));
+        let grants = [NAME, APPLICATION, HIDDEN]
+            .map(|database| format!("GRANT ALL ON {database}.* TO {}", server.oms_user()));
         server.client().await?.run_all(&grants).await?;
         Ok(Self::Mysql(Box::new(server)))
     }
@@ -105,6 +105,6 @@ async fn clear_postgres(server: &Postgres) -> anyhow::Result<()> {
     for publication in client.query_strings(publications).await?.concat() {
         client.execute(&format!("DROP PUBLICATION {publication}")).await?;
     }
-    let drop_schemas = format!("DROP SCHEMA IF EXISTS {NAME}, {HIDDEN} CASCADE");
+    let drop_schemas = format!("DROP SCHEMA IF EXISTS {NAME}, {APPLICATION}, {HIDDEN} CASCADE");
     Ok(client.execute(&drop_schemas).await?)
 }

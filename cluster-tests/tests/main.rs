@@ -95,6 +95,7 @@ mod operations;
 mod packaging;
 mod postgres;
 mod precheck_retry;
+mod production;
 mod recopy;
 mod release;
 mod released;

@@ -200,3 +200,13 @@ async fn tables_that_change_during_the_import_are_rebuilt() {
     bed.assert_same("*", "c").await;
     assert_eq!(bed.at_destination(NAMES).await, [["a"], ["c"]]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn publishing_new_tables_does_not_deadlock_with_the_upgrade_that_indexes_them() {
+    let bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY)").await;
+    bed.migrate("incremental: {ddl: follow}").await;
+    bed.run("BEGIN; CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (id int PRIMARY KEY, n int); COMMIT; \
+        BEGIN; CREATE INDEX ON b (n); SELECT pg_sleep(4); CREATE INDEX ON a (n); INSERT INTO a VALUES (1, 1); COMMIT").await;
+    bed.caught_up().await;
+    bed.assert_same("*", "a").await;
+}

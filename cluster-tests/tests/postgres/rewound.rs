@@ -86,3 +86,34 @@ async fn only_a_server_with_the_captured_history_is_read() {
     bed.caught_up().await;
     bed.assert_same("*", "t").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commits_that_a_promoted_standby_lacks_are_compared_first() {
+    let mut bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY); CREATE SCHEMA other").await;
+    bed.source.stop().await.unwrap();
+    let without_slot = DiskSnapshot::take(bed.source.data_folder());
+    start_source(&mut bed, false).await;
+    bed.migrate("verify: {recheck_rounds: 1}").await;
+    bed.run("INSERT INTO t VALUES (1)").await;
+    bed.caught_up().await;
+    bed.node.kill().unwrap();
+    bed.source.stop().await.unwrap();
+    without_slot.restore();
+    start_source(&mut bed, true).await;
+    bed.run("CREATE TABLE other.noise AS SELECT generate_series(1, 50000)")
+        .await;
+    bed.node.restart().await.unwrap();
+    assert_diverged(&bed.project, &bed.node).await;
+    assert_eq!(
+        bed.project.get(&bed.node).await.unwrap().health.unwrap().actions[0].id,
+        "verify"
+    );
+    let _differs = bed
+        .node
+        .client(&["project", "verify", "test", "--wait", "--timeout", "2m"])
+        .unwrap_err();
+    assert_eq!(
+        bed.project.verified_tables(&bed.node).await.unwrap()[0].destination_only,
+        1
+    );
+}

@@ -37,7 +37,7 @@ pub(crate) fn mysqld_arguments(
     command.arg(format!("--pid-file={}", folder.join("server.pid").display()));
     command.arg(format!("--tmpdir={}", folder.display()));
     command.arg(format!("--port={}", launch.port));
-    if rustix::process::geteuid().is_root() {
+    if rustix::process::geteuid().is_root() && !launch.options.variables.contains_key("user") {
         command.arg("--user=root");
     }
     if let Some(file) = launch.init_file {

@@ -23,7 +23,7 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
         let accepts_rows = error.is_some_and(|e| e.code == not_empty || e.message.contains(not_empty));
         return vec![Action::RetryAddition { accepts_rows }, Action::AbortAddition];
     }
-    let mut actions = interrupted_tables(project);
+    let mut actions = interrupted_tables(record, project);
     let differs = project
         .verification
         .as_ref()
@@ -51,7 +51,7 @@ pub(super) fn candidates(record: &ProjectRecord, project: &Project) -> Vec<Actio
 }
 
 /// For the parked tables or, if there are none, the incomplete ones.
-fn interrupted_tables(project: &Project) -> Vec<Action> {
+fn interrupted_tables(record: &ProjectRecord, project: &Project) -> Vec<Action> {
     let having = |state: TableState| -> Vec<&TableStatus> {
         project
             .table_states
@@ -79,6 +79,11 @@ fn interrupted_tables(project: &Project) -> Vec<Action> {
         for_tables(tables(&parked), &[Action::Repair, Action::Recopy, remove])
     } else {
         let mut actions = super::streams::for_parked(project, &parked);
+        let with_own_rows = oms_plan::tables_with_own_rows(record);
+        // A rebuild or a recopy would delete them.
+        if tables(&parked).iter().any(|name| with_own_rows.contains(name)) {
+            actions.push(Action::Repair(tables(&parked)));
+        }
         actions.extend(for_tables(
             tables(&parked),
             &[Action::Rebuild, Action::Recopy, remove],

@@ -86,6 +86,7 @@ async fn a_reset_during_the_import_and_a_restore_before_manual_ddl_are_named() {
     };
     let plans = vec![
         plan(&[Write, ResetLog, Write]),
+        plan(&[Recopy, Write, ResetLog, Write]),
         plan(&[
             CatchUp,
             MoveColumn,

@@ -23,8 +23,8 @@ pub use self::settings::{
     DdlReplicationSettings, IncrSyncSettings, SafeModeTables, SettleTarget, UserInterventions,
 };
 use super::{
-    NewTableWatch, ObjectKeeper, TableStates, definitions::HistorySettings, log_registry::LogRegistry,
-    truncation::Truncation,
+    NewTableWatch, ObjectKeeper, TableStates, continuity::find_reset, definitions::HistorySettings,
+    log_registry::LogRegistry, truncation::Truncation,
 };
 use crate::{Behavior, Context, LiveOption, RunCompletion, destination::DestinationGuard};
 
@@ -261,10 +261,20 @@ impl Behavior for IncrSync {
                 None => std::future::pending().await,
             }
         };
-        tokio::select! {
+        let end = tokio::select! {
             end = Box::pin(self.synchronize_across_upgrade(context)) => end,
             never = watching => match never {},
             never = keeping => match never {},
+        };
+        // Positions of a log that was reset cause other errors, whose remedies would delete rows.
+        let committed = context.progress.read().0.committed;
+        match (end, committed) {
+            (Err(failure), Some(at)) if !failure.is_transient() && !failure.is_fenced() => {
+                Err(find_reset(&*self.source, &at.watermark.position)
+                    .await
+                    .unwrap_or(failure))
+            }
+            (end, _) => end,
         }
     }
 

@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     Context,
+    components::continuity::find_reset,
     components::{
         ImportLogSettings,
         full_import::verdict,
@@ -114,6 +115,11 @@ impl TableWorker {
         let publishes = self.states.settings.publishes();
         loop {
             let source = self.source(&as_of)?;
+            // Capture notices a reset only after seconds, and the copy would delete the rows that the source has lost.
+            let applied = self.main.borrow().clone();
+            if let Some(reset) = find_reset(&*source, &applied).await {
+                return Err(reset);
+            }
             let failure = match Box::pin(self.attempt(source)).await {
                 Ok(caught_up) => return Ok(caught_up),
                 Err(failure) => failure,

@@ -416,7 +416,7 @@ impl ActionCase {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_offered_action_does_what_it_says() {
+async fn every_offered_action_does_what_it_says_long() {
     let mut scenario = Scenario::start(ServerKind::MariaDb, ServerKind::MariaDb)
         .await
         .unwrap();

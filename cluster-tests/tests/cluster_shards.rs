@@ -55,7 +55,7 @@ async fn block_writers(d: &Deployment) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_join_an_import_and_lost_ones_cost_only_their_chunks() {
+async fn nodes_join_an_import_and_lost_ones_cost_only_their_chunks_long() {
     let options = DeploymentOptions {
         places: vec![NodeLocation::new("default", "a")],
         ..DeploymentOptions::default()

@@ -85,7 +85,7 @@ async fn restart(d: &mut Deployment, bank: &Bank, number: u8, what: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_restarted_one_after_the_other() {
+async fn nodes_are_restarted_one_after_the_other_long() {
     let mut d = Deployment::start(DeploymentOptions::default()).await.unwrap();
     let bank = d.follow_bank(&BankOptions::default()).await.unwrap();
     let auditor = Auditor::start(&d.destination, bank.database()).await.unwrap();

@@ -65,7 +65,7 @@ async fn mysql80_to_oceanbase_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mysql84_to_oceanbase() {
+async fn mysql84_to_oceanbase_long() {
     arrives(ServerKind::Mysql84, ServerKind::SeekDb).await;
 }
 

@@ -231,7 +231,7 @@ async fn from_mariadb_to_oceanbase_smoke() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn from_oceanbase_to_mariadb() {
+async fn from_oceanbase_to_mariadb_long() {
     pair(ServerKind::SeekDb, ServerKind::MariaDb).await;
 }
 

@@ -191,7 +191,7 @@ async fn a_client_certificate_and_a_registry_login_are_used_and_kept_sealed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_are_renewed() {
+async fn tokens_are_renewed_long() {
     count_with_tokens(false).await;
 }
 

@@ -68,7 +68,7 @@ async fn await_ids(bed: &KafkaFixture, topic: &str, wanted: &[i64]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen() {
+async fn cascades_truncations_and_new_snapshots_leave_no_topic_stale_unseen_long() {
     let bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.orders (id INT PRIMARY KEY, n INT) SELECT seq AS id, 0 AS n FROM shop.seq_1_to_3",

@@ -130,7 +130,7 @@ async fn await_state(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ddl_during_the_import_and_a_recopy_is_sent_and_its_tables_follow() {
+async fn ddl_during_the_import_and_a_recopy_is_sent_and_its_tables_follow_long() {
     const DURING_IMPORT: [&str; 7] = [
         "ALTER TABLE shop.big ADD w INT DEFAULT 4, DROP v",
         // It cannot be parsed.

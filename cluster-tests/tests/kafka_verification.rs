@@ -283,7 +283,7 @@ async fn a_topic_without_all_rows_says_so_and_a_repair_sends_them_smoke() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_table_without_a_key_is_not_sent_again() {
+async fn an_interrupted_table_without_a_key_is_not_sent_again_long() {
     let mut bed = KafkaFixture::shared(&[
         "CREATE DATABASE shop",
         "CREATE TABLE shop.visits (n INT, note TEXT)",

@@ -140,7 +140,7 @@ async fn merged_under_load(source: ServerKind, destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_merge_under_load_from_mariadb_to_oceanbase() {
+async fn tables_merge_under_load_from_mariadb_to_oceanbase_long() {
     merged_under_load(ServerKind::MariaDb, ServerKind::SeekDb).await;
 }
 

@@ -335,7 +335,7 @@ async fn goes_on_where_changes_are_lost(destination: ServerKind) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn goes_on_where_changes_are_lost_to_mariadb() {
+async fn goes_on_where_changes_are_lost_to_mariadb_long() {
     goes_on_where_changes_are_lost(ServerKind::MariaDb).await;
 }
 

@@ -47,7 +47,7 @@ async fn under_load(source: ServerKind, destination: ServerKind, commands: &[&st
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_change_is_lost_or_doubled() {
+async fn no_change_is_lost_or_doubled_long() {
     let tables = "--table load.load_single --table load.load_nokey";
     let commands = [
         &*format!("recopy p {tables}"),

@@ -260,7 +260,7 @@ async fn kill_while_myisam_is_written(scenario: &mut Scenario, back: &ProjectCli
 
 /// The old source stays read-only for all but the way back, and is opened again when it takes over.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_that_was_set_read_only_is_written_by_the_way_back_alone() {
+async fn a_source_that_was_set_read_only_is_written_by_the_way_back_alone_long() {
     let mut scenario = two_ends(ServerKind::Mysql97).await;
     let statements = [
         "CREATE TABLE first.words (id INT PRIMARY KEY, n INT) ENGINE=MyISAM",

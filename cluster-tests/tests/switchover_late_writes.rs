@@ -72,7 +72,7 @@ async fn written(s: &Scenario, name: &str, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence() {
+async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
     let mut s = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
         .await
         .unwrap();

@@ -115,7 +115,7 @@ const SPEND: [&str; 3] = ["BEGIN", "INSERT INTO Album (n) VALUES (0), (0), (0)",
 const EVENT: &str = "SELECT status FROM information_schema.events WHERE event_name = 'tidy'";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn counters_and_programs_go_to_oceanbase_and_back_under_names_with_capitals() {
+async fn counters_and_programs_go_to_oceanbase_and_back_under_names_with_capitals_long() {
     let mut ends = ProgramsFixture::start(ServerKind::MariaDb, ServerKind::SeekDb).await;
     let setup = [
         "GRANT ALL PRIVILEGES ON *.* TO 'oms'@'%'",

@@ -281,7 +281,7 @@ fn with_rows(mut records: Vec<TopicRecord>) -> Vec<TopicRecord> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_from_mysql_are_debeziums() {
+async fn messages_from_mysql_are_debeziums_long() {
     let folder = tempfile::tempdir().unwrap();
     let options = ServerOptions::source()
         .gtid(true)

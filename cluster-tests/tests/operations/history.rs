@@ -88,7 +88,7 @@ async fn history_and_logs_outlive_a_restart_and_influxdb_has_the_samples() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn diagnose_names_the_bottleneck() {
+async fn diagnose_names_the_bottleneck_long() {
     let options = DeploymentOptions {
         places: vec![NodeLocation::new("default", "a")],
         wan: true,

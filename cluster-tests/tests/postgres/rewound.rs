@@ -17,7 +17,7 @@ async fn start_source(bed: &mut PostgresFixture, promotes: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_server_with_the_captured_history_is_read() {
+async fn only_a_server_with_the_captured_history_is_read_long() {
     let mut bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (0); CREATE SCHEMA other; CREATE TABLE other.noise (n int)").await;
     bed.migrate("").await;
     assert_eq!(

@@ -115,7 +115,7 @@ async fn reads_a_lagging_standby(kind: ServerKind) {
 }
 
 #[tokio::test]
-async fn mariadb_reads_a_lagging_standby() {
+async fn mariadb_reads_a_lagging_standby_long() {
     Box::pin(reads_a_lagging_standby(ServerKind::MariaDb)).await;
 }
 

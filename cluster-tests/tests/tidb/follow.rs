@@ -15,7 +15,7 @@ fn remove(bed: &TidbFixture) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deployment_stops_nothing_and_a_backup_catches_up() {
+async fn a_deployment_stops_nothing_and_a_backup_catches_up_long() {
     let bed = Box::pin(TidbFixture::start(
         (8, 5),
         ServerKind::MariaDb,

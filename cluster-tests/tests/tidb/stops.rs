@@ -169,7 +169,7 @@ async fn settings_and_prechecks_say_what_is_wrong() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost() {
+async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost_long() {
     const FORMAT: Format = Format::OpenWithoutOldValues;
     let mut bed = bed().await;
     let changefeed = bed.changefeed(FORMAT).await;

@@ -12,11 +12,11 @@ pub struct Undecodable;
 #[derive(Clone)]
 pub struct Decoder {
     name: String,
-    form: EncodingForm,
+    pub(crate) form: EncodingForm,
 }
 
 #[derive(Clone)]
-enum EncodingForm {
+pub(crate) enum EncodingForm {
     Utf8,
     Utf16 {
         little: bool,

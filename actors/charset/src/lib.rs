@@ -8,8 +8,10 @@
 
 mod charsets;
 mod decoder;
+mod encoder;
 mod tables;
 
 pub use charsets::{Charsets, ServerCharsets, Utf8Charsets, is_utf8_family};
 pub use decoder::{Decoder, Undecodable};
+pub use encoder::Encoder;
 pub use tables::{pack, unpack};

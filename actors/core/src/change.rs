@@ -6,7 +6,7 @@ use crate::{EventCoordinates, Gtid, Position, Row, TableName, TableSchema};
 
 /// An event of a source's log, decoded.
 ///
-/// A transaction is `Begin`, any number of `Row`, then `Commit` or `Abort`. Only `Coordinates`
+/// A transaction is `Begin`, any number of `Row`, then `Commit` or `Abort`. Only `Coordinates` and `Note`
 /// may lie between them. Tables outside the project give no `Row`, but their transactions still give
 /// `Begin` and `Commit`, so that counting commits gives every reader of a log the same numbers.
 #[derive(Clone, Debug)]
@@ -18,6 +18,8 @@ pub enum LogEvent {
     },
     /// The log event that the following rows of this transaction are from. Only from a source that was asked for it.
     Coordinates(Box<EventCoordinates>),
+    /// What a link has published with this transaction ([`crate::SiteWriter::publish`]). Readers that have no use for it ignore it.
+    Note(bytes::Bytes),
     /// One row changed.
     Row(RowChange),
     /// The transaction is complete.

@@ -160,6 +160,9 @@ pub struct RowConflict {
     /// Why a row was given up.
     #[serde(default)]
     pub cause: ConflictCause,
+    /// The site that wrote the losing row, if other sites record the same conflict.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub losing_site: Option<u64>,
 }
 
 /// The cause of a conflict.

@@ -55,6 +55,7 @@ mod secret;
 mod shard;
 mod shard_balancer;
 mod sink;
+mod site_writer;
 mod snapshot_reader;
 mod source;
 mod source_extensions;
@@ -124,6 +125,7 @@ pub use sink::{
     DdlStatementKind, ExistingRows, FenceEpochs, LaneId, META_DATABASE, RowOp, Sink, SinkOptions,
     TransactionOrigin, WriteOutcome,
 };
+pub use site_writer::{LostRow, MERGED_CYCLES, SITE_STATE, SiteWriter, site_component};
 pub use snapshot_reader::{ChunkRange, KeyOrder, RowBatch, SnapshotReader, TableRead};
 pub use source::{BackfillValues, Capture, CapturedRecord, DecodeProgress, LogDecoder, Source};
 pub use source_extensions::{

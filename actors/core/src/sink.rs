@@ -259,6 +259,17 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
     /// Opens the writer of a lane, on its own connection. At most one per lane may exist at a time.
     async fn applier(&self, lane: LaneId) -> Result<Box<dyn Applier>, Failure>;
 
+    /// Opens the writer of lane 0, in place of its applier. Each of `tables` pairs a destination table with itself.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0014` if the destination cannot resolve conflicts.
+    async fn site_writer(&self, _tables: Arc<Vec<TablePair>>) -> Result<Box<dyn crate::SiteWriter>, Failure> {
+        Err(Failure::new(
+            codes::apply::CONFLICT,
+            "this destination has no rules for conflicts",
+        ))
+    }
+
     /// Opens a writer of import chunks, on its own connection. Any number may exist at a time.
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure>;
 

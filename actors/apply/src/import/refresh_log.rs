@@ -150,7 +150,7 @@ impl<'c> LogCursor<'c> {
                     self.is_in_transaction = true;
                     continue;
                 }
-                LogEvent::Coordinates(_) => continue,
+                LogEvent::Coordinates(_) | LogEvent::Note(_) => continue,
                 LogEvent::Abort => {
                     self.is_in_transaction = false;
                     continue;

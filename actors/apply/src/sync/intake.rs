@@ -144,6 +144,7 @@ impl<'a> TransactionAssembler<'a> {
                     self.on_coordinates(running, event);
                     false
                 }
+                LogEvent::Note(_) => false,
                 LogEvent::Row(change) => self.on_row(running, change).await?,
                 LogEvent::Abort => self.on_abort(running).await?,
                 LogEvent::Commit {

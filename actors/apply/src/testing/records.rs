@@ -47,7 +47,7 @@ fn record(names: &[TableName], event: &LogEvent) -> CapturedRecord {
             payload.put_u8(COMMIT);
             (RecordFlags::TXN_LAST, Some(position), *source_time_us)
         }
-        LogEvent::Coordinates(_) => (RecordFlags::CONTEXT, None, 0),
+        LogEvent::Coordinates(_) | LogEvent::Note(_) => (RecordFlags::CONTEXT, None, 0),
         LogEvent::Abort => (RecordFlags::TXN_ABORT, None, 0),
         LogEvent::Ddl(ddl) => {
             payload.put_u8(DDL);

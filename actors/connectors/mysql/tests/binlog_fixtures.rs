@@ -129,7 +129,7 @@ fn describe(event: &LogEvent) -> String {
             row(&c.after)
         ),
         LogEvent::Commit { .. } => "commit".to_owned(),
-        LogEvent::Coordinates(_) => "coordinates".to_owned(),
+        LogEvent::Coordinates(_) | LogEvent::Note(_) => "coordinates".to_owned(),
         LogEvent::Abort => "abort".to_owned(),
         LogEvent::Ddl(ddl) => format!("ddl in {}: {}", ddl.database, ddl.statement),
         LogEvent::Heartbeat { .. } => "heartbeat".to_owned(),

@@ -389,7 +389,7 @@ pub async fn decoding_gives_whole_transactions(bed: &dyn SourceFixture) {
             }
             LogEvent::Ddl(ddl) => panic!("{}", ddl.statement),
             LogEvent::Heartbeat { .. } => assert!(!inside),
-            LogEvent::Coordinates(_) => assert!(inside),
+            LogEvent::Coordinates(_) | LogEvent::Note(_) => assert!(inside),
         }
     }
     assert!(!inside && commits >= w.commits, "{commits} of {}", w.commits);

@@ -183,7 +183,11 @@ pub(super) async fn for_each_ddl(
                     position
                 }
                 LogEvent::Commit { position, .. } | LogEvent::Heartbeat { position, .. } => position,
-                LogEvent::Begin { .. } | LogEvent::Coordinates(_) | LogEvent::Row(_) | LogEvent::Abort => {
+                LogEvent::Begin { .. }
+                | LogEvent::Coordinates(_)
+                | LogEvent::Note(_)
+                | LogEvent::Row(_)
+                | LogEvent::Abort => {
                     continue;
                 }
             };

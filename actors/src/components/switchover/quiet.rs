@@ -82,7 +82,7 @@ impl WriteScan {
                 }
             }
             LogEvent::Ddl(ddl) => writes.push(LoggedWrite::Ddl(ddl)),
-            LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) => {}
+            LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) | LogEvent::Note(_) => {}
         }
     }
 }

@@ -249,7 +249,7 @@ impl LogConnection {
                             return Ok(targets);
                         }
                     }
-                    LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) => {}
+                    LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) | LogEvent::Note(_) => {}
                 }
             }
             if progress == DecodeProgress::Done {

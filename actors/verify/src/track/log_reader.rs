@@ -204,7 +204,7 @@ impl LogReader {
                         }
                         // The keys of a transaction that is aborted are compared, too, which does no harm.
                         LogEvent::Begin { .. } | LogEvent::Abort => self.uncommitted.clear(),
-                        LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) => {}
+                        LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) | LogEvent::Note(_) => {}
                     }
                 }
                 if ddl.is_some() || progress == DecodeProgress::Done {

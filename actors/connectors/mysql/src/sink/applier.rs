@@ -41,9 +41,9 @@ enum TransactionState {
 /// Applies transactions for one apply worker.
 #[derive(Debug)]
 pub(crate) struct MysqlApplier {
-    session: Session,
+    pub(super) session: Session,
     fence: Fence,
-    plans: Arc<TablePlans>,
+    pub(super) plans: Arc<TablePlans>,
     stage: TransactionState,
     /// The session has the time bound of streamed transactions.
     streamed: bool,
@@ -60,7 +60,7 @@ pub(crate) struct MysqlApplier {
     /// Writes the tables without transactions, if there are any.
     non_transactional: Option<NonTransactionalWriter>,
     /// The open transaction has changed rows.
-    has_written: bool,
+    pub(super) has_written: bool,
 }
 
 /// The way an update or delete identifies its row.
@@ -562,7 +562,7 @@ async fn insert(
 }
 
 /// The items, and the last one again until there are as many as wanted.
-fn padded<T>(items: &[T], length: Option<usize>) -> impl Iterator<Item = &T> + Clone {
+pub(super) fn padded<T>(items: &[T], length: Option<usize>) -> impl Iterator<Item = &T> + Clone {
     let missing = length.unwrap_or_default().saturating_sub(items.len());
     items.iter().chain(items.last().into_iter().cycle().take(missing))
 }

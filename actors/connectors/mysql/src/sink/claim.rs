@@ -8,13 +8,14 @@ use std::{
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, ClaimToken, DdlExecutor,
-    Failure, LaneId, LaneState, RecordWriter, Row, RowOp, SinkOptions, TableName, TablePair,
-    WriterDelegation, WriterSlot, codes,
+    Failure, LaneId, LaneState, RecordWriter, Row, RowOp, SinkOptions, SiteWriter, TableName, TablePair,
+    WriterDelegation, WriterSlot, codes, site_component,
 };
 
 use super::{
     applier::{self, MysqlApplier, RowMatching},
     chunk_writer::MysqlChunkWriter,
+    conflict_log::ConflictLog,
     corrector::MysqlCorrector,
     definer::MysqlDefiner,
     delegation,
@@ -28,8 +29,10 @@ use super::{
     read_sessions::ReadSessions,
     receipt,
     record::MysqlRecordWriter,
+    redefined,
     resolver::ConflictResolver,
     session::{Session, SinkContext, SqlError, impossible},
+    site_writer::MysqlSiteWriter,
     table_rule,
 };
 use crate::connection::ServerInfo;
@@ -381,6 +384,30 @@ impl Claim for MysqlClaim {
             LookupIndexer::new(&self.shared, &self.server),
             non_transactional,
         )))
+    }
+
+    async fn site_writer(&self, tables: Arc<Vec<TablePair>>) -> Result<Box<dyn SiteWriter>, Failure> {
+        let mut plans = TablePlans::new(&tables, &self.server, self.shared.dialect.as_ref())?;
+        redefined::allow_absent(&mut plans, &tables);
+        let mut session = self.session().await?;
+        let fence = Fence::open(&mut session, &self.holder, 0).await?;
+        let (own, site) = (
+            &self.holder.component,
+            site_component(self.holder.component.project()),
+        );
+        let journal = |component| {
+            self.shared
+                .journals
+                .then(|| Journal::new(&self.shared.meta, component))
+        };
+        let indexer = LookupIndexer::new(&self.shared, &self.server);
+        Ok(Box::new(MysqlSiteWriter {
+            applier: MysqlApplier::new(session, fence, Arc::new(plans), None, journal(own), indexer, None),
+            tables,
+            conflicts: ConflictLog::new(self.holder.clone(), LaneId(0)),
+            component: fence::component_literal(&site),
+            journal: journal(&site),
+        }))
     }
 
     async fn chunk_writer(&self) -> Result<Box<dyn ChunkWriter>, Failure> {

@@ -5,12 +5,12 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use oms_core::{CONFLICTS, ColumnType, Failure, LaneId, Row, RowConflict, Value, json};
+use oms_core::{CONFLICTS, ColumnType, Failure, LaneId, LostRow, Row, RowConflict, Value, json};
 
 use super::{
     fence::ClaimHolder,
     literal,
-    plan::ColumnPlan,
+    plan::{ColumnPlan, TablePlan},
     session::{Session, impossible},
     value,
 };
@@ -38,6 +38,33 @@ pub(super) fn no_single_row(why: &str) -> (String, String) {
 pub(super) fn now_us() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(now.as_micros()).unwrap_or_default()
+}
+
+/// The record of a lost row, without the columns that its images lack.
+pub(super) fn describe(plan: &TablePlan, row: &LostRow) -> RowConflict {
+    let image = |row: &Row| {
+        cells(
+            plan.columns.iter().filter(|c| !row.get(c.source).is_absent()),
+            row,
+        )
+    };
+    let key = match plan.key {
+        Some(_) => cells(plan.key_plans(), &row.key),
+        // A copy that was removed here is restored by an insert. Any other may still be at its site.
+        None if row.source_won && row.lost.is_some() => Vec::new(),
+        None => [image(&row.key), vec![no_single_row("the table has no key")]].concat(),
+    };
+    RowConflict {
+        at_us: now_us(),
+        table: plan.name.clone(),
+        change: row.change,
+        source_won: row.source_won,
+        key,
+        lost: row.lost.as_ref().map(image),
+        kept: row.kept.as_ref().map(image),
+        cause: row.cause,
+        losing_site: row.losing_site,
+    }
 }
 
 /// Writes the conflict records of one lane.

@@ -98,7 +98,10 @@ impl Connection {
             return Err(Error::Other("this connection reads no binary rows".into()));
         };
         let prepared = conn.prep(Cow::Borrowed(sql)).await?;
-        conn.exec(&prepared, Params::Empty).await
+        let rows = conn.exec(&prepared, Params::Empty).await?;
+        // Its literals make it useless for another call.
+        conn.close(prepared).await?;
+        Ok(rows)
     }
 
     /// Executes one statement with long values for its parameters.

@@ -367,6 +367,7 @@ fn conflict(plans: &TablePlans, replacement: &RowReplacement) -> Result<Option<R
             _ => ChangeKind::Update,
         },
         source_won: true,
+        losing_site: None,
         key,
         lost: replacement.expected.as_ref().map(shown).transpose()?,
         kept: replacement.new.as_ref().map(shown).transpose()?,

@@ -63,14 +63,15 @@ pub struct WrittenKey {
 
 /// Journals the writes of one apply worker.
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub struct Journal {
     table: String,
     component: String,
     item: u64,
 }
 
 impl Journal {
-    pub(crate) fn new(meta: &MetaTables, component: &ComponentId) -> Self {
+    /// Writes entries under this component's name.
+    pub fn new(meta: &MetaTables, component: &ComponentId) -> Self {
         Self {
             table: meta.journal().to_owned(),
             component: component_literal(component),
@@ -111,44 +112,39 @@ impl Journal {
                 keys.add(op.table, plan, &whole, CAME)?;
             }
             if keys.bytes.len() >= ROW_BYTES {
-                all.push(self.insert(&std::mem::take(&mut keys)));
+                all.extend(self.insert(&std::mem::take(&mut keys)));
             }
         }
         if !keys.bytes.is_empty() || all.is_empty() {
-            all.push(self.insert(&keys));
+            all.extend(self.insert(&keys));
         }
-        if self.item % REMOVED_EVERY < all.len() as u64 {
-            let old = format!(
-                "DELETE FROM {} WHERE component={} AND made < UNIX_TIMESTAMP() - {} LIMIT {REMOVED_ROWS}",
-                self.table,
-                self.component,
-                (RETENTION + MAX_COMMIT_DELAY).as_secs()
-            );
-            all.push((
-                plain(old.into_bytes()),
-                ExpectedOutcome::Any,
-                origin("removing old entries"),
-            ));
-        }
-        Ok(all)
+        let queued = |sql| (plain(sql), ExpectedOutcome::Any, origin("noting what is written"));
+        Ok(all.into_iter().map(queued).collect())
     }
 
-    fn insert(&mut self, keys: &KeyEncoder) -> (Statement, ExpectedOutcome, StatementOrigin) {
+    fn insert(&mut self, keys: &KeyEncoder) -> Vec<Vec<u8>> {
+        self.append(&[&[VERSION], &keys.bytes[..]].concat())
+    }
+
+    /// The statement that adds an entry, and now and then one that removes old entries.
+    pub fn append(&mut self, entry: &[u8]) -> Vec<Vec<u8>> {
         self.item += 1;
+        let Self {
+            table,
+            component,
+            item,
+        } = &*self;
         let mut sql = format!(
-            "INSERT INTO {} (component, made, session, item, written) VALUES ({}, UNIX_TIMESTAMP(), CONNECTION_ID(), {}, ",
-            self.table, self.component, self.item
-        )
-        .into_bytes();
-        let mut written = vec![VERSION];
-        written.extend_from_slice(&keys.bytes);
-        literal::hexadecimal(&mut sql, &written);
+            "INSERT INTO {table} (component, made, session, item, written) VALUES ({component}, UNIX_TIMESTAMP(), CONNECTION_ID(), {item}, "
+        ).into_bytes();
+        literal::hexadecimal(&mut sql, entry);
         sql.push(b')');
-        (
-            plain(sql),
-            ExpectedOutcome::Rows(1),
-            origin("noting what is written"),
-        )
+        let mut all = vec![sql];
+        if item.is_multiple_of(REMOVED_EVERY) {
+            let age = (RETENTION + MAX_COMMIT_DELAY).as_secs();
+            all.push(format!("DELETE FROM {table} WHERE component={component} AND made < UNIX_TIMESTAMP() - {age} LIMIT {REMOVED_ROWS}").into_bytes());
+        }
+        all
     }
 }
 

@@ -52,6 +52,7 @@ mod row_comparison;
 mod rules;
 mod screening;
 mod session;
+mod site_writer;
 mod statement;
 mod table_rule;
 mod value;

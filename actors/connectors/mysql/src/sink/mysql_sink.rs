@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use oms_core::{
     ApplyCheckpoint, CONFLICTS, Claim, ClaimToken, ComponentId, Epoch, Failure, FenceEpochs, PressureGauge,
     ProjectId, RecordReader, RowConflict, Sink, SinkOptions, SnapshotReader, TableName, TableSchema,
+    site_component,
 };
 
 use super::{
@@ -160,8 +161,30 @@ impl MysqlSink {
 /// Removes a component's hidden rows. `records` is appended to the condition for its records.
 async fn forget(shared: &Arc<SinkContext>, component: &ComponentId, records: &str) -> Result<(), Failure> {
     let mut session = Session::open(shared).await?;
-    let (id, component) = (component, fence::component_literal(component));
-    let meta = &shared.meta;
+    delete_hidden_rows(&mut session, component, records).await?;
+    if direct_load::applies(&session.server, component) {
+        Box::pin(direct_load::forget(&mut session, component)).await?;
+    }
+    // The site's state goes with the last writer of its topology. Ids have only letters, digits and `_`.
+    let (table, family) = (shared.meta.fence(), component.project().family());
+    let writers = format!(
+        "SELECT 1 FROM {table} WHERE component>'{family}' AND component<'{family}~' AND lane=0 LIMIT 1"
+    );
+    match session.rows::<(u8,)>(writers).await {
+        Ok(writers) if writers.is_empty() => {
+            delete_hidden_rows(&mut session, &site_component(component.project()), "").await
+        }
+        Err(error) if !matches!(error.number, Some(1146 | 1049)) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+async fn delete_hidden_rows(
+    session: &mut Session,
+    component: &ComponentId,
+    records: &str,
+) -> Result<(), Failure> {
+    let (component, meta) = (fence::component_literal(component), session.meta().clone());
     // The fences first: what is removed after them stays removed.
     let unless_ended = format!(" AND (lane<>{} OR epoch<>{})", fence::COMPONENT_ROW, Epoch::ENDED);
     for (table, condition) in [
@@ -181,9 +204,7 @@ async fn forget(shared: &Arc<SinkContext>, component: &ComponentId, records: &st
             }
         }
     }
-    if direct_load::applies(&session.server, id) {
-        Box::pin(direct_load::forget(&mut session, id)).await?;
-    }
+
     Ok(())
 }
 

@@ -90,6 +90,8 @@ pub(crate) struct ColumnPlan {
     pub(crate) uniform: bool,
     /// As [`TablePair::is_redefinable`].
     pub(crate) is_redefinable: bool,
+    /// What an insert writes for an absent value. `None`: that is an error.
+    pub(crate) default: Option<&'static str>,
 }
 
 /// The way a column's text is encoded for the server.
@@ -313,6 +315,7 @@ impl ColumnPlan {
             members: member_numbers(&from.ty, &to.ty),
             uniform: is_uniform(&to.ty, &text),
             is_redefinable: false,
+            default: None,
             from: from.ty.clone(),
             to: to.ty.clone(),
             text,

@@ -2,7 +2,12 @@
 
 use oms_core::{ColumnType, TablePair, Value};
 
-use super::{form::ValueFormat, literal, plan::ColumnPlan, value::UnfitValue};
+use super::{
+    form::ValueFormat,
+    literal,
+    plan::{ColumnPlan, TablePlans},
+    value::UnfitValue,
+};
 
 /// The added columns that an insert must fill, and their values. Each list begins with a comma unless it is empty.
 #[derive(Debug, Default)]
@@ -27,6 +32,17 @@ impl FilledColumns {
             }
         }
         filled
+    }
+}
+
+/// Lets inserts fill the columns that their rows lack.
+pub(super) fn allow_absent(plans: &mut TablePlans, pairs: &[TablePair]) {
+    for (plan, pair) in plans.iter_mut().zip(pairs) {
+        plan.filled = FilledColumns::default();
+        for column in &mut plan.columns {
+            let implicit = implicit_default(&column.to).filter(|_| pair.filled.contains(&column.source));
+            column.default = implicit.or(Some("DEFAULT"));
+        }
     }
 }
 

@@ -83,6 +83,7 @@ fn conflict(plan: &TablePlan, op: &RowOp, local: Option<ComparedRow>) -> Option<
         table: plan.name.clone(),
         change,
         source_won: false,
+        losing_site: None,
         key: cells(plan.key_plans(), base),
         lost: op.after.as_ref().map(|row| cells(plan.columns.iter(), row)),
         kept: local.map(|row| row.cells),

@@ -147,6 +147,10 @@ impl RowsStatement {
                 self.sql.push(b',');
             }
             let value = row.get(column.source);
+            if let (Value::Absent, Some(default)) = (value, column.default) {
+                self.sql.extend_from_slice(default.as_bytes());
+                continue;
+            }
             if plan.max_literal_bytes.is_none()
                 && let Some(long) = value::long(column, value).map_err(|e| unfit_in(plan, row, column, e))?
             {
@@ -264,6 +268,9 @@ pub(crate) fn condition(sql: &mut Vec<u8>, plan: &TablePlan, before: &Row) -> Re
     } else {
         for column in &plan.columns {
             let value = before.get(column.source);
+            if value.is_absent() && column.default.is_some() {
+                continue;
+            }
             // Texts are compared by their bytes, which no index finds.
             if plan.lookup.exists() && is_short_text(column, value) {
                 and(sql);
@@ -317,6 +324,17 @@ fn keys<'r>(
     row_constructors: bool,
 ) -> Result<(), Failure> {
     let columns: Vec<&ColumnPlan> = plan.key_plans().collect();
+    any_of(sql, plan, &columns, rows, row_constructors)
+}
+
+/// The condition that finds the rows which equal one of `rows` in these columns.
+pub(super) fn any_of<'r>(
+    sql: &mut Vec<u8>,
+    plan: &TablePlan,
+    columns: &[&ColumnPlan],
+    rows: impl Iterator<Item = &'r Row>,
+    row_constructors: bool,
+) -> Result<(), Failure> {
     let list = columns.len() == 1 || row_constructors;
     if list {
         let open = columns.len() > 1;
@@ -359,8 +377,10 @@ fn keys<'r>(
             if n > 0 {
                 sql.extend_from_slice(b" OR ");
             }
-            sql.push(b'(');
-            condition(sql, plan, row)?;
+            for (i, column) in columns.iter().enumerate() {
+                sql.extend_from_slice(if i == 0 { b"(" } else { b" AND " });
+                value::equals(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
+            }
             sql.push(b')');
         }
         sql.push(b')');

@@ -148,7 +148,7 @@ impl<'m, M: Fn(Option<&Gtid>) -> SnapshotMembership> PositionSearch<'m, M> {
             }
             // What a change of the definition does to the snapshot is not worth to be found out.
             LogEvent::Ddl(ddl) if ddl.position > self.low => return false,
-            LogEvent::Ddl(_) | LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) => {}
+            LogEvent::Ddl(_) | LogEvent::Heartbeat { .. } | LogEvent::Coordinates(_) | LogEvent::Note(_) => {}
         }
         true
     }

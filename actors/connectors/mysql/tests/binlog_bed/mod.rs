@@ -169,7 +169,7 @@ pub fn apply(content: &mut RowCounts, events: &[LogEvent]) {
             LogEvent::Abort => panic!("an abort"),
             LogEvent::Ddl(ddl) => panic!("unexpected: {}", ddl.statement),
             LogEvent::Heartbeat { .. } => assert!(!inside),
-            LogEvent::Coordinates(_) => assert!(inside),
+            LogEvent::Coordinates(_) | LogEvent::Note(_) => assert!(inside),
         }
     }
     content.retain(|_, n| *n != 0);

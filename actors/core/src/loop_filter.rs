@@ -21,6 +21,7 @@ pub const UNSEEN_WRITES: &str = "/* omsnode_unseen_writes */";
 pub struct LoopFilter {
     project: ProjectId,
     guesses: bool,
+    reads_notes: bool,
     left_out: Arc<AtomicU64>,
     markers: Arc<AtomicU64>,
 }
@@ -31,6 +32,7 @@ impl LoopFilter {
         Self {
             project: project.clone(),
             guesses: false,
+            reads_notes: false,
             left_out: Arc::default(),
             markers: Arc::default(),
         }
@@ -49,6 +51,20 @@ impl LoopFilter {
     /// Whether it is [`LoopFilter::guessing`].
     pub fn guesses(&self) -> bool {
         self.guesses
+    }
+
+    /// Makes a binary log give the [notes](crate::LogEvent::Note) of the skipped transactions.
+    #[must_use]
+    pub fn with_notes(self) -> Self {
+        Self {
+            reads_notes: true,
+            ..self
+        }
+    }
+
+    /// Whether it is [`LoopFilter::with_notes`].
+    pub fn reads_notes(&self) -> bool {
+        self.reads_notes
     }
 
     /// One of these projects.

@@ -108,6 +108,8 @@ enum TableRole {
     Rows(Arc<TablePlan>),
     /// The table in which its own writes are marked.
     Marks(Arc<TablePlan>),
+    /// The table in which links publish notes.
+    Notes(Arc<TablePlan>),
 }
 
 impl BinlogDecoder {
@@ -510,9 +512,11 @@ impl BinlogDecoder {
                 Err(error) => return Err(error),
             },
             None => match &self.own {
-                Some(own) => own
-                    .plan(&event)?
-                    .map_or(TableRole::Nothing, |plan| TableRole::Marks(Arc::new(plan))),
+                Some(own) => match (own.plan(&event)?, own.notes_plan(&event)?) {
+                    (Some(plan), _) => TableRole::Marks(Arc::new(plan)),
+                    (_, Some(plan)) => TableRole::Notes(Arc::new(plan)),
+                    _ => TableRole::Nothing,
+                },
                 None => TableRole::Nothing,
             },
         };
@@ -536,6 +540,7 @@ impl BinlogDecoder {
             Some(table) if table.transaction == self.transaction => match &table.holds {
                 TableRole::Rows(plan) => (plan, false),
                 TableRole::Marks(plan) => (plan, true),
+                TableRole::Notes(plan) => return self.notes(&plan.clone(), kind, body, out),
                 TableRole::Nothing => return Ok(()),
             },
             _ => {
@@ -632,6 +637,40 @@ impl BinlogDecoder {
         Ok(())
     }
 
+    fn notes(
+        &mut self,
+        plan: &TablePlan,
+        kind: u8,
+        body: &[u8],
+        out: &mut Vec<LogEvent>,
+    ) -> Result<(), EventError> {
+        let (Some(own), Some(open)) = (&self.own, self.open.as_mut().filter(|open| open.own)) else {
+            return Ok(());
+        };
+        let event = RowsEvent::parse(kind, body, self.limit)?;
+        if event.columns != plan.event_columns() {
+            return Err(EventError::corrupt(format!(
+                "{}: rows and table map differ",
+                plan.name
+            )));
+        }
+        // A note is the only row of its statement.
+        let mut change = RowChange::EMPTY;
+        plan.read_change(
+            &mut BytesReader::new(&event.rows),
+            &event,
+            &mut self.scratch,
+            &mut change,
+        )?;
+        if let Some(note) = own.note(&change) {
+            if !std::mem::replace(&mut open.begun, true) {
+                out.push(LogEvent::Begin { id: open.id.take() });
+            }
+            out.push(LogEvent::Note(note));
+        }
+        Ok(())
+    }
+
     fn finish(&mut self, record: &CapturedRecord, out: &mut Vec<LogEvent>) -> Result<(), Failure> {
         let position = record.position.clone().ok_or_else(|| no_position(&self.last))?;
         let source_time_us = record.source_time_us;
@@ -719,6 +758,7 @@ fn size(event: &LogEvent) -> usize {
             .flatten()
             .map(|r| r.size() + 64)
             .sum(),
+        LogEvent::Note(note) => note.len(),
         _ => 64,
     }
 }

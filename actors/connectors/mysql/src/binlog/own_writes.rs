@@ -1,9 +1,13 @@
 //! Loop prevention: recognizes the transactions that the opposite direction of a replication link wrote.
 
-use oms_core::{Column, ColumnType, LoopFilter, ProjectId, RowChange, TableName, TableSchema, Value, codes};
+use bytes::Bytes;
+use oms_core::{
+    Column, ColumnType, LoopFilter, ProjectId, RowChange, TableName, TableSchema, Value, codes,
+    site_component,
+};
 
 use super::{error::EventError, table_map::TableMapEvent, table_plan::TablePlan};
-use crate::sink::{FENCE_TABLE, META_DATABASE};
+use crate::sink::{FENCE_TABLE, META_DATABASE, RECORD_TABLE};
 
 /// The bits of a sink's `sql_mode`: NO_AUTO_VALUE_ON_ZERO and ALLOW_INVALID_DATES, and mostly STRICT_ALL_TABLES.
 const SINK_MODE: u64 = (1 << 19) | (1 << 25);
@@ -41,6 +45,31 @@ impl OwnWrites {
         }
     }
 
+    /// How rows of the record table are read, if it is that and notes are wanted.
+    pub(super) fn notes_plan(&self, map: &TableMapEvent<'_>) -> Result<Option<TablePlan>, EventError> {
+        let is_wanted = self.0.reads_notes()
+            && map.database == META_DATABASE.as_bytes()
+            && map.table == RECORD_TABLE.as_bytes();
+        is_wanted
+            .then(|| TablePlan::new(u32::MAX, &record_table(), map))
+            .transpose()
+    }
+
+    /// The note that a change of the record table publishes, if any.
+    pub(super) fn note(&self, change: &RowChange) -> Option<Bytes> {
+        let (after, site) = (
+            change.after.as_ref()?,
+            site_component(self.0.project()).to_string(),
+        );
+        let is_of_site = change.before.as_ref().unwrap_or(after).get(0) == Value::Bytes(site.as_bytes());
+        match after.get(4) {
+            Value::Bytes(content) if is_of_site && !content.is_empty() => {
+                Some(after.as_bytes().slice_ref(content))
+            }
+            _ => None,
+        }
+    }
+
     /// Whether a change of the fence table's row was made by the family. The component is part of the row's key, which every
     /// image has.
     ///
@@ -68,36 +97,60 @@ impl OwnWrites {
     }
 }
 
-/// The fence table as sinks create it; the layout's version is part of its name.
+const NUMBER: ColumnType = ColumnType::Integer {
+    bytes: 8,
+    unsigned: true,
+};
+const COMPONENT: ColumnType = ColumnType::VarBinary { length: 96 };
+const CONTENT: ColumnType = ColumnType::Blob { tier: 4 };
+
 fn fence_table() -> TableSchema {
-    let column = |name: &str, ty: ColumnType, nullable: bool| Column {
-        name: name.to_owned(),
-        ty,
-        nullable,
-        generated: None,
-        invisible: false,
-        declared: Default::default(),
-    };
-    let number = || ColumnType::Integer {
-        bytes: 8,
-        unsigned: true,
-    };
     let lane = ColumnType::Integer {
         bytes: 4,
         unsigned: false,
     };
-    TableSchema {
-        name: TableName::new(META_DATABASE, FENCE_TABLE),
-        engine: "InnoDB".to_owned(),
-        columns: vec![
-            column("component", ColumnType::VarBinary { length: 96 }, false),
-            column("lane", lane, false),
-            column("epoch", number(), false),
-            column("claim", number(), false),
-            column("turn", number(), false),
-            column("connection", number(), false),
-            column("state", ColumnType::Blob { tier: 4 }, true),
+    hidden_table(
+        FENCE_TABLE,
+        &[
+            ("component", COMPONENT),
+            ("lane", lane),
+            ("epoch", NUMBER),
+            ("claim", NUMBER),
+            ("turn", NUMBER),
+            ("connection", NUMBER),
+            ("state", CONTENT),
         ],
+    )
+}
+
+fn record_table() -> TableSchema {
+    let list = ColumnType::VarBinary { length: 64 };
+    hidden_table(
+        RECORD_TABLE,
+        &[
+            ("component", COMPONENT),
+            ("list_name", list),
+            ("item", NUMBER),
+            ("epoch", NUMBER),
+            ("content", CONTENT),
+        ],
+    )
+}
+
+/// A table as sinks create it; the layout's version is part of its name.
+fn hidden_table(name: &str, columns: &[(&str, ColumnType)]) -> TableSchema {
+    let column = |(name, ty): &(&str, ColumnType)| Column {
+        name: (*name).to_owned(),
+        ty: ty.clone(),
+        nullable: true,
+        generated: None,
+        invisible: false,
+        declared: Default::default(),
+    };
+    TableSchema {
+        name: TableName::new(META_DATABASE, name),
+        engine: "InnoDB".to_owned(),
+        columns: columns.iter().map(column).collect(),
         keys: Vec::new(),
         estimated_rows: 0,
         estimated_bytes: 0,

@@ -7,6 +7,8 @@ use super::literal;
 
 /// The table that every transaction of a sink changes first.
 pub const FENCE_TABLE: &str = "fence_v1";
+/// The table of the components' records.
+pub const RECORD_TABLE: &str = "record_v1";
 /// The journal of written rows, for a bidirectional link without a log that shows their origin.
 pub const JOURNAL_TABLE: &str = "journal_v1";
 
@@ -43,7 +45,7 @@ impl MetaTables {
             database: database.to_owned(),
             fence: table(FENCE_TABLE),
             receipt: table("receipt_v1"),
-            record: table("record_v1"),
+            record: table(RECORD_TABLE),
             journal: table(JOURNAL_TABLE),
         }
     }

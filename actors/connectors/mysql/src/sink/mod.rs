@@ -60,6 +60,6 @@ mod value;
 pub(crate) use collision::is_no_pad;
 pub use dialect::{Dialect, MysqlDialect, SessionFacts};
 pub use lookup_index::LOOKUP_INDEX;
-pub use meta::{FENCE_TABLE, JOURNAL_TABLE, META_DATABASE, MetaTables};
+pub use meta::{FENCE_TABLE, JOURNAL_TABLE, META_DATABASE, MetaTables, RECORD_TABLE};
 pub use mysql_sink::MysqlSink;
 pub use rules::MysqlValueRules;

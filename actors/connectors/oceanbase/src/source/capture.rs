@@ -89,6 +89,9 @@ async fn poll_forever(
         let pause = match rounds.next().await? {
             PollOutcome::Round => {
                 last = Instant::now();
+                if rounds.is_behind() {
+                    continue;
+                }
                 (begun.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE)
             }
             PollOutcome::Nothing if last.elapsed() > MAX_POSTPONEMENT => {

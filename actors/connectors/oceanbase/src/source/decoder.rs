@@ -9,6 +9,7 @@ use oms_core::{
 use super::{
     batch::{BatchDecodeError, BatchReader, DiffChange, columns_digest},
     definition::DdlPayload,
+    record_encoder::NOTE,
 };
 
 /// Decodes the records of polling cycles; each cycle is one transaction.
@@ -65,7 +66,10 @@ impl LogDecoder for PollingDecoder {
         if flags.has(RecordFlags::TXN_FIRST) {
             out.push(LogEvent::Begin { id: None });
         }
-        self.rows(record, out)?;
+        match record.payload.first() {
+            Some(&NOTE) => out.push(LogEvent::Note(record.payload.slice(1..))),
+            _ => self.rows(record, out)?,
+        }
         if flags.has(RecordFlags::TXN_LAST) {
             out.push(LogEvent::Commit {
                 position: position()?,
@@ -222,7 +226,7 @@ mod tests {
         };
         assert_eq!(refused(bytes), codes::schema::DEFINITION_DIFFERS);
         assert_eq!(
-            refused(bytes::Bytes::from_static(&[3])),
+            refused(bytes::Bytes::from_static(&[NOTE + 1])),
             codes::src::UNKNOWN_EVENT
         );
         assert_eq!(

@@ -20,6 +20,7 @@ mod round;
 mod rounds;
 mod selection;
 mod shape;
+mod shared_cycles;
 mod statement;
 
 use std::{sync::Arc, time::Duration};

@@ -67,10 +67,10 @@ impl ReplicatedWrites {
             return Err(Failure::new(codes::src::LOG_PURGED, message));
         }
         let made = (b.from / 1_000_000_000).saturating_sub(journal::MAX_COMMIT_DELAY.as_secs());
-        let family = project.family();
+        let (family, site) = (project.family(), oms_core::site_component(project));
         let query = format!(
             "SELECT j.ora_rowscn, j.written FROM {META_DATABASE}.{} j WHERE j.component >= '{family}' AND j.component < '{family}~' \
-             AND j.made >= {made} AND j.ora_rowscn > {} AND j.ora_rowscn <= {} ORDER BY j.ora_rowscn, j.session, j.item",
+             AND j.component <> '{site}' AND j.made >= {made} AND j.ora_rowscn > {} AND j.ora_rowscn <= {} ORDER BY j.ora_rowscn, j.session, j.item",
             JOURNAL_TABLE, b.from, b.to
         );
         let rows: Vec<(u64, Vec<u8>)> = match conn.query(query).await {

@@ -14,6 +14,9 @@ use super::{
 /// A batch is closed when it has so many bytes.
 const BATCH_BYTES: usize = 256 << 10;
 
+/// The first byte of a record with a link's note, where batches of changes have their version.
+pub(super) const NOTE: u8 = 3;
+
 /// The receiver of the records was dropped, so the polling cycle is no longer needed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReceiverGone;
@@ -42,11 +45,6 @@ impl<'s> RecordEncoder<'s> {
             changes: 0,
             batch: None,
         }
-    }
-
-    /// Whether anything was given away.
-    pub(super) fn has_begun(&self) -> bool {
-        self.begun
     }
 
     /// Whether the cycle has no change so far.
@@ -80,13 +78,22 @@ impl<'s> RecordEncoder<'s> {
         let Some((_, batch)) = self.batch.take() else {
             return Ok(());
         };
+        self.send_part(batch.finish()).await
+    }
+
+    /// Adds a link's note, before all changes.
+    pub(super) async fn note(&mut self, note: &[u8]) -> Result<(), ReceiverGone> {
+        self.send_part([&[NOTE], note].concat().into()).await
+    }
+
+    async fn send_part(&mut self, payload: Bytes) -> Result<(), ReceiverGone> {
         let flags = if self.begun {
             RecordFlags::default()
         } else {
             RecordFlags::TXN_FIRST
         };
         self.begun = true;
-        self.send(flags, None, batch.finish()).await
+        self.send(flags, None, payload).await
     }
 
     async fn send(

@@ -31,6 +31,7 @@ use super::{
     scn,
     selection::{self, SelectionHistory},
     shape::{self, CapturedLayout, DictionaryColumns},
+    shared_cycles::SharedCycles,
     statement::{DiffMethod, ScnInterval, delta_probe, scopes, scopes_after_ddl},
 };
 
@@ -52,6 +53,7 @@ pub(super) struct SnapshotPoller<'s> {
     added: BTreeSet<TableName>,
     /// The project, if what its family writes there is left out.
     own: Option<&'s ProjectId>,
+    shared: Option<SharedCycles>,
     records: &'s RecordSender,
     connections: PollConnections,
     lower_case: bool,
@@ -104,6 +106,7 @@ impl<'s> SnapshotPoller<'s> {
             history,
             added,
             own,
+            shared: own.map(SharedCycles::new),
             records,
             connections,
             lower_case: info.lower_case_table_names == 1,
@@ -172,9 +175,22 @@ impl<'s> SnapshotPoller<'s> {
     /// # Errors
     /// `OMS-SRC-0019` where DDL is not replicated and there was one; those of [`compare`].
     pub(super) async fn next(&mut self) -> Result<PollOutcome, PollAbort> {
-        let to = scn::current(&mut self.connections.other).await?;
+        let conn = &mut self.connections.other;
+        let present = scn::current(conn).await?;
+        let mut to = present;
         if to <= self.from.scn {
             return Ok(PollOutcome::Nothing);
+        }
+        if let Some(shared) = &mut self.shared {
+            let mut least = self.from.scn;
+            // Rows are read with the present layout, so a cycle cannot end before a statement.
+            if self.tables.has_ddl()
+                && let Some(last) = operations::read(conn, least, self.lower_case).await?.last()
+            {
+                least = last.at.scn;
+                shared.expect_changes();
+            }
+            to = shared.next_end(conn, self.from.scn, least, to).await?;
         }
         // The table layout is read after the cycle's end and after its last read: whatever was
         // done to them before either shows.
@@ -188,7 +204,8 @@ impl<'s> SnapshotPoller<'s> {
             return Ok(PollOutcome::Nothing);
         }
         self.seen = to;
-        let Some(statements) = operations::lasting_statements(&all, self.from.defined, to) else {
+        // A shared end does not move, so a statement would never grow old by it.
+        let Some(statements) = operations::lasting_statements(&all, self.from.defined, present) else {
             return Ok(PollOutcome::Nothing);
         };
         let same = self.known.as_ref().is_some_and(|(known, _)| *known == now);
@@ -197,6 +214,13 @@ impl<'s> SnapshotPoller<'s> {
         } else {
             self.cross_ddl(to, now, &all, &statements).await
         }
+    }
+
+    /// Whether the next cycle's end has passed already.
+    pub(super) fn is_behind(&self) -> bool {
+        self.shared
+            .as_ref()
+            .is_some_and(|shared| shared.is_behind(self.from.scn))
     }
 
     /// Whether the tables were redefined while a polling cycle read them. One that was renamed and has its old name again looks
@@ -238,21 +262,25 @@ impl<'s> SnapshotPoller<'s> {
             .await;
         let failed = explicable_failure(done)?;
         // Rows of a table that is redefined meanwhile do not add up, or are refused: that is the reason to report then.
-        if self.tables.has_ddl() {
-            if self.was_redefined(&known, failed.as_ref()).await? {
-                record_encoder.abort_cycle().await?;
-                let fresh = compared.into_iter().map(|polled| PolledScope::from(polled.scope));
-                self.known = Some((known, fresh.collect()));
-                return Ok(PollOutcome::Nothing);
-            }
-        } else {
+        if !self.tables.has_ddl() {
             self.current_layout().await?.must_equal(&known)?;
+        }
+        let has_changes = record_encoder.changes > 0;
+        let lacks_end = self
+            .shared
+            .as_mut()
+            .is_some_and(|shared| !shared.accepts(to, has_changes));
+        if lacks_end || self.tables.has_ddl() && self.was_redefined(&known, failed.as_ref()).await? {
+            record_encoder.abort_cycle().await?;
+            let fresh = compared.into_iter().map(|polled| PolledScope::from(polled.scope));
+            self.known = Some((known, fresh.collect()));
+            return Ok(PollOutcome::Nothing);
         }
         if let Some(failure) = &failed
             && self.reading == DiffMethod::Delta
-            && !record_encoder.has_begun()
             && is_refused(failure)
         {
+            record_encoder.abort_cycle().await?;
             tracing::warn!("the delta scan fails; rows are compared from now on: {failure}");
             self.reading = DiffMethod::Difference;
             for polled in &mut compared {
@@ -323,6 +351,11 @@ impl<'s> SnapshotPoller<'s> {
             Some(own) => ReplicatedWrites::read(&mut self.connections.other, own, between, crossing).await?,
             None => ReplicatedWrites::default(),
         };
+        if let Some(shared) = &self.shared {
+            shared
+                .emit_notes(&mut self.connections.other, between, record_encoder)
+                .await?;
+        }
         // The groups are fixed, so that the server keeps the plans of those in which nothing changes.
         for group in all.chunks_mut(probe::SCOPES_PER_PROBE) {
             let probed: Vec<(usize, &PolledScope)> = group

@@ -1,0 +1,131 @@
+//! Makes all readers of an active-active site end their polling cycles at the same SCNs, and emits the links' notes.
+//!
+//! A cycle with changes ends at the commit of an empty journal entry. That is later than any cycle in which a reader found none.
+
+use mysql_async::{Conn, prelude::Queryable as _};
+use oms_core::{ComponentId, Failure, MERGED_CYCLES, ProjectId, site_component};
+use oms_mysql::{
+    connection::{Side, failure},
+    sink::{
+        JOURNAL_TABLE, META_DATABASE, MetaTables, RECORD_TABLE,
+        journal::{self, Journal},
+    },
+};
+
+use super::{record_encoder::RecordEncoder, round::PollAbort, statement::ScnInterval};
+
+/// The ends of cycles that one reader knows.
+pub(super) struct SharedCycles {
+    component: ComponentId,
+    journal: Journal,
+    /// The site has a state, so links decide by versions there.
+    is_active: bool,
+    /// Those after the reader's position, in order.
+    ends: Vec<u64>,
+    /// The last cycle had changes, so the next is expected to.
+    is_busy: bool,
+}
+
+fn at_source(error: mysql_async::Error) -> Failure {
+    failure(error, Side::Source).context("the journal's polling cycles")
+}
+
+impl SharedCycles {
+    pub(super) fn new(project: &ProjectId) -> Self {
+        let component = site_component(project);
+        Self {
+            journal: Journal::new(&MetaTables::default(), &component),
+            component,
+            is_active: false,
+            ends: Vec::new(),
+            is_busy: false,
+        }
+    }
+
+    fn entries_after(&self, scn: u64) -> String {
+        let made = (scn / 1_000_000_000).saturating_sub(journal::MAX_COMMIT_DELAY.as_secs());
+        format!(
+            "{META_DATABASE}.{JOURNAL_TABLE} j WHERE j.component = '{}' AND j.made >= {made} AND j.ora_rowscn > {scn}",
+            self.component
+        )
+    }
+
+    /// The end of the cycle after `from`, at `least` or later. `now` was read before the call.
+    pub(super) async fn next_end(
+        &mut self,
+        conn: &mut Conn,
+        from: u64,
+        least: u64,
+        now: u64,
+    ) -> Result<u64, Failure> {
+        if !self.is_active {
+            let query = format!(
+                "SELECT 1 FROM {META_DATABASE}.{RECORD_TABLE} WHERE component = '{}' LIMIT 1",
+                self.component
+            );
+            match conn.query_first::<u8, _>(query).await {
+                Ok(Some(_)) => self.is_active = true,
+                Err(mysql_async::Error::Server(e)) if [1146, 1049].contains(&e.code) => return Ok(now),
+                other => return other.map(|_| now).map_err(at_source),
+            }
+        }
+        self.ends.retain(|end| *end > from);
+        let query = format!(
+            "SELECT j.ora_rowscn FROM {} AND LENGTH(j.written) = 0 ORDER BY 1",
+            self.entries_after(from)
+        );
+        if self.ends.last() < Some(&least) {
+            self.ends = conn.query(&query).await.map_err(at_source)?;
+        }
+        if self.ends.last() < Some(&least) && self.is_busy {
+            for sql in self.journal.append(b"") {
+                conn.query_drop(sql).await.map_err(at_source)?;
+            }
+            self.ends = conn.query(&query).await.map_err(at_source)?;
+        }
+        Ok(self.ends.iter().copied().find(|end| *end >= least).unwrap_or(now))
+    }
+
+    /// Whether another reader has ended a cycle after this SCN.
+    pub(super) fn is_behind(&self, scn: u64) -> bool {
+        self.ends.last() > Some(&scn)
+    }
+
+    /// Whether a cycle may end as it is. Otherwise it must be repeated with a shared end.
+    pub(super) fn accepts(&mut self, to: u64, has_changes: bool) -> bool {
+        self.is_busy = has_changes;
+        !self.is_active || !has_changes || self.ends.last() >= Some(&to)
+    }
+
+    /// Makes the next end a shared one.
+    pub(super) fn expect_changes(&mut self) {
+        self.is_busy = true;
+    }
+
+    /// Emits the notes of a cycle, which precede its rows.
+    pub(super) async fn emit_notes(
+        &self,
+        conn: &mut Conn,
+        cycle: ScnInterval,
+        records: &mut RecordEncoder<'_>,
+    ) -> Result<(), PollAbort> {
+        if !self.is_active {
+            return Ok(());
+        }
+        if self.ends.first().is_some_and(|end| *end < cycle.to) {
+            records.note(MERGED_CYCLES).await?;
+        }
+        let query = format!(
+            "SELECT j.written FROM {} AND j.ora_rowscn <= {} AND LENGTH(j.written) > 0 ORDER BY j.ora_rowscn, j.session, j.item",
+            self.entries_after(cycle.from),
+            cycle.to
+        );
+        let mut rows = conn.query_iter(query).await.map_err(at_source)?;
+        while let Some(row) = rows.next().await.map_err(at_source)? {
+            if let Some(mysql_async::Value::Bytes(note)) = row.as_ref(0) {
+                records.note(note).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -419,6 +419,9 @@ pub struct RowOp {
 }
 
 impl RowOp {
+    /// The table of an op that carries writes of other sites in its `after` image, for an applier that resolves conflicts.
+    pub const RELAYED: u32 = u32::MAX;
+
     /// The deletion of exactly one row.
     pub fn strict_delete(table: u32, row: Row) -> Self {
         Self {
@@ -447,7 +450,7 @@ pub struct TransactionOrigin {
     /// The change's log event, where the source reports it. Changes of one event then share one origin, and no others
     /// do.
     pub event: Option<Box<crate::EventCoordinates>>,
-    /// The position after it. Only beside `event` and `source_time_us`.
+    /// The position after it. Only beside `event` and `source_time_us`, or for an applier that resolves conflicts.
     pub end: Option<Position>,
 }
 

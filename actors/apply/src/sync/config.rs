@@ -97,6 +97,9 @@ pub struct SyncConfig {
     /// Others write the same rows of the destination. After a transient failure, such as a deadlock, source transactions are then
     /// committed one by one for a while: a batch locks its rows in an order that no application has.
     pub shares_rows: bool,
+    /// The applier resolves conflicts. Every origin then has its transaction's end, [`oms_core::RowOp::RELAYED`] is passed on, and
+    /// `cascades` keeps its meaning from the log, because the applier runs the actions.
+    pub resolves_conflicts: bool,
 }
 
 impl SyncConfig {
@@ -110,6 +113,20 @@ impl SyncConfig {
             keys = keys.with_range_deletes();
         }
         keys
+    }
+
+    /// Adapts the configuration to an applier that resolves conflicts, which takes the transactions in log order.
+    #[must_use]
+    pub fn resolving_conflicts(self) -> Self {
+        Self {
+            lanes: 1,
+            adaptive: None,
+            commit_order: CommitOrder::Relaxed,
+            origins: true,
+            resolves_conflicts: true,
+            mark_interval: Duration::from_millis(250),
+            ..self
+        }
     }
 
     /// Adapts the configuration to a message queue. Ending a transaction costs it as much as thousands of messages, so
@@ -157,6 +174,7 @@ impl Default for SyncConfig {
             reselect: ReselectScope::Never,
             unlogged_keys: false,
             shares_rows: false,
+            resolves_conflicts: false,
         }
     }
 }

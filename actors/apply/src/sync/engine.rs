@@ -137,11 +137,10 @@ impl Synchronizer {
         }
     }
 
-    /// Sets [`SyncConfig::heartbeat`].
+    /// Replaces the configuration.
     #[must_use]
-    pub fn with_heartbeat(mut self, heartbeat: Option<std::time::Duration>) -> Self {
-        self.config.heartbeat = heartbeat;
-        self
+    pub fn with_config(self, config: SyncConfig) -> Self {
+        Self { config, ..self }
     }
 
     /// Rows, bytes and transactions that were committed.
@@ -185,6 +184,7 @@ impl Synchronizer {
         let reselector = database.map(|database| Reselector::new(database, self.plan.tables.clone(), scope));
         let environment = RunContext {
             plan: &self.plan,
+            source,
             config: &self.config,
             counters: &self.counters,
             statistics: &self.statistics,
@@ -199,7 +199,8 @@ impl Synchronizer {
         let mut intake = TransactionAssembler::new(source, &self.config, window, above, tables);
         intake.definitions = self.definitions.as_deref();
         intake.drain = self.drain.clone();
-        intake.cascades = crate::cascade::CascadeActions::for_tables(&self.plan.tables);
+        intake.cascades = crate::cascade::CascadeActions::for_tables(&self.plan.tables)
+            .filter(|_| !self.config.resolves_conflicts);
         // A message names the values that it lacks.
         intake.generated = generated.filter(|_| scope != ReselectScope::Generated);
         let ended = Box::pin(intake.run(&mut running)).await;

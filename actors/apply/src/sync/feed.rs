@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_core::{Failure, LogEvent, Position, Source};
+use oms_core::{Failure, LogEvent, Position, Source, Watermark};
 
 /// Opens feeds of one source's decoded log.
 #[async_trait]
@@ -11,6 +11,12 @@ pub trait EventSource: Send + Sync {
     /// Opens a feed of the events after a position, which is a transaction boundary. Opening twice at the same position
     /// gives the same transactions in the same order.
     async fn open(&self, from: &Position) -> Result<Box<dyn EventFeed>, Failure>;
+
+    /// Whether a transaction without rows should be committed. By the default, two opposite links answer each other's
+    /// checkpoints for ever.
+    fn needs_checkpoint(&self, durable: &Watermark, reached: &Watermark) -> bool {
+        durable != reached
+    }
 
     /// The source whose log it is, if its present rows can be read.
     fn database(&self) -> Option<Arc<dyn Source>> {

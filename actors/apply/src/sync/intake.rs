@@ -79,9 +79,9 @@ pub(super) struct TransactionAssembler<'a> {
     open: Option<OpenTransaction>,
     /// Aborted transactions since the last position.
     aborts: u32,
-    /// Where a large transaction ends that was read once for this, and which one: its number, and
+    /// Where and when a large transaction ends that was read once for this, and which one: its number, and
     /// the aborted ones directly before it.
-    measured: Option<(u64, u32, Position)>,
+    measured: Option<(u64, u32, Position, i64)>,
     /// The feed, while a DDL statement is dealt with: what follows it is not read ahead.
     held: Option<Box<dyn EventFeed>>,
     pub(super) generated: Option<super::generated::GeneratedColumnCheck>,
@@ -261,9 +261,14 @@ impl<'a> TransactionAssembler<'a> {
         }
     }
 
+    fn keeps_cascades(&self) -> bool {
+        self.cascades.is_some() || self.config.range_deletes || self.config.resolves_conflicts
+    }
+
     /// Takes the leading rows that only have to be collected, as nearly all do. Others are left to
     /// [`TransactionAssembler::on_row`].
     fn collect_rows(&mut self) {
+        let keeps_cascades = self.keeps_cascades();
         let Some(OpenTransaction {
             stage: AssemblyMode::Collect(ops),
             rows,
@@ -289,7 +294,7 @@ impl<'a> TransactionAssembler<'a> {
                 before: change.before.take(),
                 after: change.after.take(),
                 origin: origin.clone(),
-                cascades: change.cascades && (self.cascades.is_some() || self.config.range_deletes),
+                cascades: change.cascades && keeps_cascades,
             });
             self.events.pop_front();
         }
@@ -301,7 +306,9 @@ impl<'a> TransactionAssembler<'a> {
         change: RowChange,
     ) -> Result<bool, RunInterruption> {
         let bytes = change_bytes(change.before.as_ref(), change.after.as_ref());
-        if change.table as usize >= self.tables {
+        let keeps_cascades = self.keeps_cascades();
+        let is_relayed = self.config.resolves_conflicts && change.table == RowOp::RELAYED;
+        if change.table as usize >= self.tables && !is_relayed {
             return Err(ApplyError::Protocol(format!("a change of table number {}", change.table)).into());
         }
         let Some(open) = &mut self.open else {
@@ -313,7 +320,7 @@ impl<'a> TransactionAssembler<'a> {
             before: change.before,
             after: change.after,
             origin: open.origin.clone(),
-            cascades: change.cascades && (self.cascades.is_some() || self.config.range_deletes),
+            cascades: change.cascades && keeps_cascades,
         };
         match &mut open.stage {
             AssemblyMode::Skip | AssemblyMode::Measure => running.gauge.remove(bytes),
@@ -342,9 +349,10 @@ impl<'a> TransactionAssembler<'a> {
             return Ok(());
         };
         let known = match &self.measured {
-            Some((number, aborts, end)) if (*number, *aborts) == (open.number, self.aborts) => {
+            Some((number, aborts, end, _)) if (*number, *aborts) == (open.number, self.aborts) => {
                 Some(self.window.treatment(end)?)
             }
+            _ if self.config.resolves_conflicts => None,
             // Later ones are applied already. If this one will be aborted it was never compared
             // with them and may not fit; so it must not be written before its end is known.
             _ if self.above.ranges().last().is_some_and(|r| r.1 > open.number) => None,
@@ -358,13 +366,14 @@ impl<'a> TransactionAssembler<'a> {
         };
         let number = open.number;
         if self.config.origins && open.origin.is_none() {
+            let measured = self.measured.as_ref().filter(|_| self.config.resolves_conflicts);
             open.origin = Some(Arc::new(TransactionOrigin {
                 number,
                 id: open.id.clone(),
-                source_time_us: None,
+                source_time_us: measured.map(|m| m.3),
                 behind: running.tracker.last_position().clone(),
                 event: None,
-                end: None,
+                end: measured.map(|m| m.2.clone()),
             }));
         }
         let origin = open.origin.clone();
@@ -420,7 +429,7 @@ impl<'a> TransactionAssembler<'a> {
         let aborts = std::mem::take(&mut self.aborts);
         match open.stage {
             AssemblyMode::Measure => {
-                self.measured = Some((open.number, aborts, position));
+                self.measured = Some((open.number, aborts, position, time_us));
                 self.reopen(running).await?;
                 return Ok(false);
             }
@@ -442,7 +451,7 @@ impl<'a> TransactionAssembler<'a> {
                         source_time_us: Some(time_us),
                         behind: running.tracker.last_position().clone(),
                         event: None,
-                        end: None,
+                        end: self.config.resolves_conflicts.then(|| position.clone()),
                     })
                 });
                 let mut events = CommittedOrigins::new(&position, time_us);

@@ -220,7 +220,7 @@ impl Lane {
             let (ops, bytes, what) = self.gather(&mut batch);
             if !ops.is_empty() {
                 batch.rows += ops.len();
-                self.tally.add(&ops);
+                self.tally.add(&ops, &self.config);
                 if !open && self.may_go_at_once(&batch) {
                     let tried = self.try_at_once(&ops, &batch.numbers).await;
                     committed = tried.map_err(|leave| leave.with_context(what.clone()))?;
@@ -472,7 +472,7 @@ impl Lane {
             match part {
                 Some(StreamPart::Rows(ops, bytes)) => {
                     rows += ops.len() as u64;
-                    self.tally.add(&ops);
+                    self.tally.add(&ops, &self.config);
                     total += bytes as u64;
                     let written = self.call_applier(ApplierCall::Write(&ops)).await;
                     drop(ops);

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ApplyProgress, CommitOrder, FailureMemory, MemoryGauge, SyncConfig, SyncPlan, WatermarkTracker,
     batch_size::BatchSize,
+    feed::EventSource,
     lane::{Lane, LaneReport, LaneWork, QueuedTransaction, TimedWatermark},
     opening::open_appliers,
     pace::LaneScaler,
@@ -69,6 +70,7 @@ pub(super) struct RunDispatcher<'a> {
     progress: &'a watch::Sender<ApplyProgress>,
     cancel: &'a CancellationToken,
     claim: &'a dyn Claim,
+    source: &'a dyn EventSource,
     reselector: Option<Arc<Reselector>>,
     keys: KeyExtractor,
     graph: ConflictGraph,
@@ -104,6 +106,7 @@ pub(super) struct RunDispatcher<'a> {
 /// The plan, configuration and shared handles that a run borrows.
 pub(super) struct RunContext<'a> {
     pub(super) plan: &'a SyncPlan,
+    pub(super) source: &'a dyn EventSource,
     pub(super) config: &'a SyncConfig,
     pub(super) counters: &'a ProgressCounters,
     pub(super) statistics: &'a Arc<ApplyStatistics>,
@@ -123,6 +126,7 @@ impl<'a> RunDispatcher<'a> {
     ) -> Result<Self, Failure> {
         let RunContext {
             plan,
+            source,
             config,
             counters,
             statistics,
@@ -154,6 +158,7 @@ impl<'a> RunDispatcher<'a> {
             keys,
             graph: ConflictGraph::new(),
             claim,
+            source,
             reselector,
             lanes: Vec::new(),
             pace: LaneScaler::new(config, failure_memory, watermark.applied),
@@ -347,7 +352,10 @@ impl<'a> RunDispatcher<'a> {
 
     fn on_tick(&mut self) -> Result<(), RunInterruption> {
         let idle = self.lanes.first().is_some_and(|lane| lane.in_flight.is_empty());
-        let moved = idle && self.durable != *self.tracker.watermark();
+        let moved = idle
+            && self
+                .source
+                .needs_checkpoint(&self.durable, self.tracker.watermark());
         // Not only where nothing happens: one table may be idle while others change.
         let timed = self
             .config
@@ -481,7 +489,7 @@ impl<'a> RunDispatcher<'a> {
             (Some(row), None) | (None, Some(row)) => !row.is_partial(),
             (None, None) => false,
         };
-        if self.config.lanes <= 1 && transaction.ops.iter().all(whole) {
+        if self.config.resolves_conflicts || self.config.lanes <= 1 && transaction.ops.iter().all(whole) {
             return Ok(TransactionKeys::default());
         }
         self.keys

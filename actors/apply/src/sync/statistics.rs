@@ -7,6 +7,8 @@ use std::{
 
 use oms_core::{RowOp, TableName, TablePair};
 
+use super::config::SyncConfig;
+
 /// Committed changes of one table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChangeCounts {
@@ -73,8 +75,8 @@ impl UncommittedCounts {
     }
 
     /// An action of a foreign key is not counted: how many rows it changes is not known.
-    pub(super) fn add(&mut self, ops: &[RowOp]) {
-        for op in ops.iter().filter(|op| !op.cascades) {
+    pub(super) fn add(&mut self, ops: &[RowOp], config: &SyncConfig) {
+        for op in ops.iter().filter(|op| !op.cascades || config.resolves_conflicts) {
             let counts = self.open.entry(op.table).or_default();
             match (&op.before, &op.after) {
                 (None, _) => counts.inserts += 1,

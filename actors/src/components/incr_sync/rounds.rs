@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use oms_apply::{DdlHandler, SyncEnd, SyncPlan, Synchronizer};
+use oms_apply::{DdlHandler, SyncConfig, SyncEnd, SyncPlan, Synchronizer};
 use oms_core::{Failure, TableName, codes};
 use oms_plan::server_charsets;
 use oms_transform::MergedSource;
@@ -355,7 +355,11 @@ impl IncrSync {
             };
             let drain = CancellationToken::new();
             // A heartbeat says that all earlier changes were sent.
-            let next = next.with_heartbeat(config.heartbeat.filter(|_| self.detached().is_empty()));
+            let heartbeat = config.heartbeat.filter(|_| self.detached().is_empty());
+            let next = next.with_config(SyncConfig {
+                heartbeat,
+                ..config.clone()
+            });
             let next = next.following(ddl).remembering(self.failure_memory.clone());
             let next = &*synchronizer.insert(next.draining(drain.clone()));
             let tables = (coordinator.as_ref(), &drain);

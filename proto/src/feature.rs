@@ -140,6 +140,8 @@ pub enum Feature {
     NativeDefaults,
     /// The release of a server's last project drops the hidden tables there.
     HiddenTablesDropped,
+    /// Links decide conflicts by version vectors and relay writes; sites are repaired on request.
+    VersionVectors,
 }
 
 impl Feature {
@@ -206,7 +208,7 @@ impl Feature {
             | Self::Shards
             | Self::ReplicationGroups
             | Self::CycleCheck => 8,
-            Self::NativeDefaults | Self::HiddenTablesDropped => 9,
+            Self::NativeDefaults | Self::HiddenTablesDropped | Self::VersionVectors => 9,
         }
     }
 }

@@ -61,6 +61,12 @@ pub trait NamedPositions: Send + Sync {
     /// `OMS-SRC-0008` when the log does not reach back that far; `OMS-API-0001` if the text names no position between two of its
     /// transactions.
     async fn position_named(&self, text: &str) -> Result<Position, Failure>;
+
+    /// Returns a position of another server without the transactions that this server lacks, as a promoted replica may. It has no
+    /// proof. `None` for this server's own position, and if the two share no history.
+    async fn shared_position(&self, _read: &Position) -> Result<Option<Position>, Failure> {
+        Ok(None)
+    }
 }
 
 /// Reports how much log the source retains. Changes nothing at the source.

@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use oms_changelog::{ChangeLog, ChangeLogError, NewRecord, RetentionPolicy};
 use oms_connector::DataSource;
-use oms_core::{Failure, Position, RecordFlags, Sink, Source, codes};
+use oms_core::{ComponentId, ComponentKind, Failure, Position, RecordFlags, Sink, Source, codes};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::{Instant, interval, sleep},
@@ -173,17 +173,38 @@ impl Store {
         }
     }
 
-    /// Restarts capture where this server last started: what was committed there since its restore is not skipped.
+    /// Restarts capture where this server's history leaves the applied one, so that no commit after its promotion or restore is skipped.
     pub(crate) fn starting_with_server(mut self, server: Option<DataSource>) -> Self {
         self.restarted_server = server;
         self
     }
 
     /// The position at which capture restarts.
-    async fn restart_position(&self) -> Result<Position, Failure> {
+    async fn restart_position(&self, context: &Context) -> Result<Position, Failure> {
         let Some(server) = &self.restarted_server else {
             return self.source.start_position().await;
         };
+        let sync = ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync);
+        if let Some((sink, _)) = &self.moves_checkpoint
+            && let Some(checkpoint) = sink.applied(&sync).await?
+        {
+            // A link commits in log order.
+            let mut applied = checkpoint
+                .newest
+                .0
+                .map_or(checkpoint.watermark.position, |(_, end)| end);
+            if let Some(positions) = self.source.extensions().named_positions {
+                applied = positions.shared_position(&applied).await?.unwrap_or(applied);
+            }
+            match self.source.check_continuity(&applied).await {
+                Err(failure) if failure.code() == codes::src::LOG_DIVERGED => {}
+                checked => {
+                    return checked
+                        .and(self.source.check_position(&applied).await)
+                        .map(|()| applied);
+                }
+            }
+        }
         match server.started_at().await? {
             Some(seconds) => self.source.position_at(seconds.saturating_mul(1_000_000)).await,
             None => Err(Failure::new(
@@ -520,7 +541,7 @@ impl Store {
             self.source.prepare().await?;
         }
         if begins_again {
-            let present = self.restart_position().await?;
+            let present = self.restart_position(context).await?;
             if let Some((sink, sync)) = &self.moves_checkpoint {
                 let sync = StoppedSync {
                     restart: Some(present.clone()),

@@ -322,6 +322,15 @@ impl TimeSearch for MysqlSource {
 
 #[async_trait]
 impl NamedPositions for MysqlSource {
+    async fn shared_position(&self, read: &Position) -> Result<Option<Position>, Failure> {
+        let (mut conn, info) = self.open().await?;
+        let shared = self
+            .unless_server_lost(binlog::shared_position(&mut conn, &info, read))
+            .await?;
+        close(conn).await;
+        Ok(shared)
+    }
+
     async fn position_named(&self, text: &str) -> Result<Position, Failure> {
         let position = Box::pin(binlog::position_named(
             &self.inner.endpoint,

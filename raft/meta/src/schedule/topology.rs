@@ -86,12 +86,15 @@ impl SchedulerPass<'_> {
         host.is_some_and(|host| self.may_correct(host))
     }
 
-    /// Restarts the capture of a group's link whose source has lost commits. Anti-entropy then restores them.
+    /// Restarts the capture of a group's link whose source has lost commits.
     pub(super) fn after_rewind(&self, record: &ProjectRecord) -> Option<MetaCommand> {
         let project = record.public.as_ref()?;
+        let code = project.error.as_ref()?.code.as_str();
+        let is_promoted = code == codes::src::SERVER_CHANGED.as_str()
+            && self.state.supports(oms_proto::Feature::VersionVectors);
         let is_rewound = !project.group.is_empty()
             && project.state() == ProjectState::Failed
-            && project.error.as_ref()?.code == codes::src::LOG_DIVERGED.as_str();
+            && (code == codes::src::LOG_DIVERGED.as_str() || is_promoted);
         let recopy = Recopy {
             all: true,
             capture_only: true,

@@ -69,6 +69,7 @@ pub use log_file::{decode_bytes, events_of_file};
 pub(crate) use named_position::position_named;
 pub use own_writes::OwnWrites;
 pub(crate) use owned::owned;
+pub(crate) use place::shared_position;
 pub use place::{check_position, current_position, log_end, start_position};
 pub(crate) use place::{gtid_mode, parse as parse_gtids, variable as global_variable};
 pub(crate) use start_time::position_at;

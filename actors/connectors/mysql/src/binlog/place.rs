@@ -121,6 +121,47 @@ pub async fn check_position(conn: &mut Conn, info: &ServerInfo, position: &Posit
     start(conn, info, position).await.map(drop)
 }
 
+/// As [`oms_core::NamedPositions::shared_position`].
+pub(crate) async fn shared_position(
+    conn: &mut Conn,
+    info: &ServerInfo,
+    read: &Position,
+) -> Result<Option<Position>, Failure> {
+    let mut shared = match read {
+        Position::Binlog(at) if at.server != info.server => BinlogPosition::clone(at),
+        _ => return Ok(None),
+    };
+    match &mut shared.gtid {
+        GtidState::Mysql(set) if info.flavor == Flavor::Mysql => {
+            let executed: MysqlGtidSet = parse(&variable(conn, "gtid_executed").await?)?;
+            *set = set.difference(&set.difference(&executed));
+            if set.is_empty() {
+                return Ok(None);
+            }
+        }
+        // A restored server keeps its id, and repeats its GTIDs.
+        GtidState::MariaDb(last)
+            if info.flavor == Flavor::MariaDb
+                && !shared.server.starts_with(&format!("{}@", info.server_id)) =>
+        {
+            let logged = variable(conn, "gtid_binlog_state").await?;
+            for (domain, server, sequence) in last.clone().iter() {
+                let prefix = format!("{domain}-{server}-");
+                match logged
+                    .split(',')
+                    .find_map(|gtid| gtid.strip_prefix(&prefix)?.parse().ok())
+                {
+                    Some(reached) => last.set(domain, server, sequence.min(reached)),
+                    None => return Ok(None),
+                }
+            }
+        }
+        _ => return Ok(None),
+    }
+    shared.proof = ContinuityProof::default();
+    Ok(Some(shared.into()))
+}
+
 /// Where a dump that continues after `position` starts on this server, after checking that it can.
 pub(crate) async fn start(
     conn: &mut Conn,

@@ -20,6 +20,8 @@ pub enum ConflictRule {
     Source,
     /// The row stays as it is.
     Destination,
+    /// The later commit wins. Where its time is not known, the row stays.
+    LastWriter,
     /// The row with the greater value of a column stays or comes; NULL is less than every value. Where one side has deleted
     /// the row nothing can be compared: see [`ConflictRules::is_provisional`].
     Newest {
@@ -123,7 +125,7 @@ impl ConflictRule {
         match (self, found) {
             (Self::Stop, _) => ConflictDecision::Undecided("the rule is to stop"),
             (Self::Source, _) => ConflictDecision::SourceWins,
-            (Self::Destination, _) => ConflictDecision::DestinationWins,
+            (Self::Destination | Self::LastWriter, _) => ConflictDecision::DestinationWins,
             (Self::Newest { source_wins_ties, .. }, Some(row)) if after => match row.newer {
                 Ordering::Greater => ConflictDecision::SourceWins,
                 Ordering::Equal if *source_wins_ties => ConflictDecision::SourceWins,

@@ -34,6 +34,7 @@ pub mod testing;
 mod track;
 mod verifier;
 
+pub use compare::is_same_document;
 pub use compare::{Charsets, Utf8Charsets};
 pub use copied_rows::DatabaseCopyReader;
 pub use error::VerifyError;

@@ -19,6 +19,7 @@ mod header;
 mod memory;
 mod sled_engine;
 mod space;
+mod temporary;
 #[cfg(feature = "testing")]
 pub mod testing;
 
@@ -32,3 +33,4 @@ pub use header::DataHeader;
 pub use memory::MemoryEngine;
 pub use sled_engine::{FileSync, OsFileSync, SledEngine, SledOptions};
 pub use space::{KeyCodec, KeyRange, KeySpace, SpaceId};
+pub use temporary::TemporaryMap;

@@ -23,8 +23,8 @@ pub fn conflict_rules(options: &ConflictOptions) -> ConflictRules {
 fn link_rule(options: &ConflictOptions, winner: ConflictWinner, column: &str) -> ConflictRule {
     match winner {
         ConflictWinner::Source | ConflictWinner::Priority => ConflictRule::Source,
-        // A row does not carry its commit time, so it stays until anti-entropy has compared the logs.
-        ConflictWinner::Destination | ConflictWinner::LastWriter => ConflictRule::Destination,
+        ConflictWinner::Destination => ConflictRule::Destination,
+        ConflictWinner::LastWriter => ConflictRule::LastWriter,
         ConflictWinner::Newest => ConflictRule::Newest {
             column: column.to_owned(),
             source_wins_ties: preferred_end(options) == ConflictWinner::Source,
@@ -342,8 +342,8 @@ mod tests {
         assert_eq!(of(&back, "west", "stock").counters, ["sold"]);
         assert_eq!(of(&forward, "shop", "notes").rule, newest(true));
         assert_eq!(of(&back, "shop", "notes").rule, newest(false));
-        assert_eq!(of(&forward, "shop", "carts").rule, ConflictRule::Destination);
-        assert_eq!(of(&back, "shop", "carts").rule, ConflictRule::Destination);
+        assert_eq!(of(&forward, "shop", "carts").rule, ConflictRule::LastWriter);
+        assert_eq!(of(&back, "shop", "carts").rule, ConflictRule::LastWriter);
 
         let spec = ProjectSpec {
             conflicts: Some(options),

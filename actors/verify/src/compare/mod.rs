@@ -14,5 +14,10 @@ pub(crate) use oms_charset::is_utf8_family;
 pub use oms_charset::{Charsets, Utf8Charsets};
 pub(crate) use table_rule::{RowDigest, TableRule};
 
+/// Whether two values of JSON columns have the same content.
+pub fn is_same_document(a: &str, b: &str) -> bool {
+    json::canonical(a, true).is_some_and(|a| json::canonical(b, true) == Some(a))
+}
+
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,385 @@
+//! Applies transactions to rows that others write too: locks the rows, decides in memory, and writes the net result.
+
+mod corrections;
+mod decision;
+mod foreign_keys;
+mod keyless;
+mod refusals;
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use oms_core::{
+    ApplyMode, ChangeKind, ConflictCause, ErrorCode, Failure, LostRow, Row, RowOp, SiteWriter, codes,
+};
+
+pub(crate) use self::corrections::read_corrections;
+use self::{corrections::DueCorrections, foreign_keys::ParentChange};
+use crate::{
+    counters::Counts,
+    history::Chain,
+    site_history::SiteHistory,
+    table::{RowId, SiteTable},
+    tables::SiteTables,
+    transaction::{Change, Stamp, Transaction},
+    vector::{SiteId, VersionVector},
+};
+
+/// A row that the open transaction has read.
+struct LockedRow {
+    table: u32,
+    /// What the database has, and what it is to have.
+    stored: Option<Row>,
+    decided: Option<Row>,
+    /// The last image that was read or has arrived.
+    image: Row,
+    /// The last transaction that arrived for it.
+    writer: Option<Arc<Stamp>>,
+    /// Its counters, even if it has lost its unique value and is gone.
+    counts: Counts,
+    /// The arriving transactions write it. Other rows were found by a query.
+    is_written: bool,
+}
+
+impl LockedRow {
+    fn absent(number: u32, table: &SiteTable, image: &Row) -> Self {
+        Self {
+            table: number,
+            stored: None,
+            decided: None,
+            image: image.clone(),
+            writer: None,
+            counts: Counts::of(table, None),
+            is_written: false,
+        }
+    }
+
+    fn set_stored(&mut self, table: &SiteTable, row: Row) {
+        self.counts = Counts::of(table, Some(&row));
+        (self.stored, self.decided) = (Some(row.clone()), Some(row));
+    }
+}
+
+pub(crate) struct Resolver {
+    pub(crate) writer: Box<dyn SiteWriter>,
+    tables: Arc<SiteTables>,
+    history: Option<Arc<SiteHistory>>,
+    /// The site follows its donor, so it records and corrects nothing.
+    pub(crate) is_joining: bool,
+    /// The serial of the last transaction of another link at the site.
+    pub(crate) foreign_serial: u64,
+    /// The local writes that were known before the last read.
+    pub(crate) known: VersionVector,
+    /// The history has all writes of the locked rows.
+    is_current: bool,
+    rows: HashMap<RowId, LockedRow>,
+    changed: Vec<RowId>,
+    keyless: Vec<(RowOp, Arc<Stamp>)>,
+    /// Changes whose actions are to be reproduced, and those that may have left orphans.
+    cascading: Vec<ParentChange>,
+    removed_parents: Vec<ParentChange>,
+    losses: Vec<LostRow>,
+    corrections: DueCorrections,
+    /// Changes that other sites must apply like an application's.
+    own_changes: Vec<Change>,
+}
+
+pub(crate) fn strict_op(table: u32, before: Option<Row>, after: Option<Row>) -> RowOp {
+    RowOp {
+        table,
+        mode: ApplyMode::Strict,
+        before,
+        after,
+        origin: None,
+        cascades: false,
+    }
+}
+
+/// The errors with which a constraint refuses a row, or a row without a key is not found.
+fn is_refusal(code: ErrorCode) -> bool {
+    [
+        codes::apply::ROW_EXISTS,
+        codes::apply::ROW_MISSING,
+        codes::dst::VALUE_NOT_REPRESENTABLE,
+        codes::dst::STATEMENT_FAILED,
+    ]
+    .contains(&code)
+}
+
+/// Locks the rows with the keys of these images, table by table.
+async fn lock_keys(
+    writer: &mut dyn SiteWriter,
+    tables: &SiteTables,
+    images: BTreeMap<u32, Vec<Row>>,
+) -> Result<Vec<(RowId, Row)>, Failure> {
+    let mut found = Vec::new();
+    for (number, images) in images {
+        let table = &tables[number];
+        let rows = writer
+            .lock_rows(number, table.identifying(), &images, images.len())
+            .await?;
+        found.extend(rows.into_iter().map(|row| (table.id(&row), row)));
+    }
+    Ok(found)
+}
+
+impl Resolver {
+    pub(crate) fn new(
+        writer: Box<dyn SiteWriter>,
+        tables: Arc<SiteTables>,
+        history: Option<Arc<SiteHistory>>,
+    ) -> Self {
+        Self {
+            writer,
+            tables,
+            history,
+            is_joining: false,
+            foreign_serial: 0,
+            known: VersionVector::default(),
+            is_current: false,
+            rows: HashMap::new(),
+            changed: Vec::new(),
+            keyless: Vec::new(),
+            cascading: Vec::new(),
+            removed_parents: Vec::new(),
+            losses: Vec::new(),
+            corrections: BTreeMap::new(),
+            own_changes: Vec::new(),
+        }
+    }
+
+    /// Applies transactions in causal order, and marks the changes that lose.
+    pub(crate) async fn apply(&mut self, transactions: &mut [Transaction]) -> Result<(), Failure> {
+        self.lock_rows_of(transactions).await?;
+        let tables = self.tables.clone();
+        for Transaction {
+            stamp,
+            changes,
+            overlaps,
+        } in transactions
+        {
+            for change in changes {
+                if self.must_cascade_before(stamp, change) {
+                    self.run_cascades().await?;
+                }
+                let table = &tables[change.table];
+                if table.key.is_none() {
+                    self.add_keyless(stamp, change)?;
+                    continue;
+                }
+                let (mut has_lost, mut is_applied) = (change.has_lost, None);
+                for (write, has_lost) in change.writes(table).zip(&mut has_lost) {
+                    if self.is_surprising(stamp, &write)? {
+                        self.catch_up().await?;
+                    }
+                    let applied = self.decide(stamp, change, &write, *overlaps, has_lost)?;
+                    is_applied.get_or_insert(applied);
+                }
+                change.has_lost = has_lost;
+                self.note_cascade(stamp, change, is_applied == Some(true));
+            }
+        }
+        self.run_cascades().await?;
+        if self.has_many_removed_parents() {
+            self.remove_orphans().await?;
+        }
+        self.end_part().await
+    }
+
+    async fn lock_rows_of(&mut self, transactions: &[Transaction]) -> Result<(), Failure> {
+        let (tables, mut images) = (self.tables.clone(), BTreeMap::<u32, Vec<Row>>::new());
+        for change in transactions.iter().flat_map(|transaction| &transaction.changes) {
+            let table = &tables[change.table];
+            for write in change.writes(table).filter(|_| table.key.is_some()) {
+                self.rows.entry(write.id).or_insert_with(|| {
+                    images.entry(change.table).or_default().push(write.image.clone());
+                    LockedRow {
+                        is_written: true,
+                        ..LockedRow::absent(change.table, table, write.image)
+                    }
+                });
+            }
+        }
+        if let Some(history) = &self.history {
+            // Even a delayed log must be read as far as the other links' writes, and the local ones that these have seen.
+            if history.lock().serial < self.foreign_serial {
+                history.catch_up_under_locks().await?;
+            }
+            if history.log.is_delayed() {
+                history.catch_up_with(transactions).await?;
+            }
+            self.known = history.lock().local.clone();
+        }
+        for (id, row) in lock_keys(&mut *self.writer, &tables, images).await? {
+            if let Some(locked) = self.rows.get_mut(&id) {
+                locked.set_stored(&tables[locked.table], row);
+            }
+        }
+        self.is_current = false;
+        if !self.is_delayed() {
+            self.catch_up().await?;
+        }
+        if let Some(history) = &self.history {
+            history.lock().is_uncommitted = true;
+        }
+        Ok(())
+    }
+
+    fn is_delayed(&self) -> bool {
+        self.history
+            .as_ref()
+            .is_some_and(|history| history.log.is_delayed())
+    }
+
+    async fn catch_up(&mut self) -> Result<(), Failure> {
+        match &self.history {
+            Some(history) if !std::mem::replace(&mut self.is_current, true) => {
+                history.catch_up_under_locks().await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn chain(&self, row: RowId) -> Result<Chain, Failure> {
+        self.history.as_ref().map_or_else(
+            || Ok(Chain::default()),
+            |history| history.lock().writes.chain(row),
+        )
+    }
+
+    /// Takes up a row that a query has locked.
+    fn adopt(&mut self, number: u32, row: Row) -> RowId {
+        let table = &self.tables[number];
+        let id = table.id(&row);
+        let locked = self
+            .rows
+            .entry(id)
+            .or_insert_with(|| LockedRow::absent(number, table, &row));
+        if locked.stored.is_none() {
+            self.is_current = false;
+            locked.set_stored(table, row);
+        }
+        id
+    }
+
+    fn set(&mut self, id: RowId, row: Option<Row>) {
+        if let Some(locked) = self.rows.get_mut(&id) {
+            locked.decided = row;
+            self.changed.push(id);
+        }
+    }
+
+    /// Records that a version of a locked row is given up. `source_won`: it is the site's own, and not the arriving one.
+    fn record(
+        &mut self,
+        id: RowId,
+        (lost, kept): (Option<&Row>, Option<&Row>),
+        source_won: bool,
+        cause: ConflictCause,
+        losing_site: Option<SiteId>,
+    ) -> &mut LostRow {
+        let (row, arriving) = (&self.rows[&id], if source_won { kept } else { lost });
+        let change = match (&row.stored, arriving) {
+            (_, None) => ChangeKind::Delete,
+            (None, _) => ChangeKind::Insert,
+            _ => ChangeKind::Update,
+        };
+        let at = self.losses.len();
+        self.losses.push(LostRow {
+            table: row.table,
+            key: row.image.clone(),
+            change,
+            source_won,
+            lost: lost.cloned(),
+            kept: kept.cloned(),
+            cause,
+            losing_site,
+        });
+        &mut self.losses[at]
+    }
+
+    fn suspect(&self, table: u32) {
+        if let Some(history) = self
+            .history
+            .as_ref()
+            .filter(|_| self.tables[table].rule.is_some())
+        {
+            history.suspect(self.tables[table].schema.name.clone());
+        }
+    }
+
+    /// Writes in bulk, and bisects where that is refused. Returns the indexes of the refused ops, in order.
+    async fn write_accepted(&mut self, ops: &[RowOp]) -> Result<Vec<usize>, Failure> {
+        let (mut waiting, mut refused) = (vec![(0, ops.len())], Vec::new());
+        while let Some((start, end)) = waiting.pop() {
+            if start < end
+                && self
+                    .writer
+                    .try_write(&ops[start..end], is_refusal)
+                    .await?
+                    .is_some()
+            {
+                match start.midpoint(end) {
+                    middle if middle == start => refused.push(start),
+                    middle => waiting.extend([(middle, end), (start, middle)]),
+                }
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Makes the database have the decided rows.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let mut pending = Vec::new();
+        for id in self.changed.drain(..) {
+            if let Some(row) = self.rows.get_mut(&id).filter(|row| row.stored != row.decided) {
+                pending.push((
+                    id,
+                    strict_op(
+                        row.table,
+                        std::mem::replace(&mut row.stored, row.decided.clone()),
+                        row.decided.clone(),
+                    ),
+                ));
+            }
+        }
+        // Deletes free unique values.
+        pending.sort_by_key(|(_, op)| op.after.is_some());
+        let (ids, ops): (Vec<RowId>, Vec<RowOp>) = pending.into_iter().unzip();
+        let refused = self.write_accepted(&ops).await?;
+        if !refused.is_empty() {
+            Box::pin(
+                self.settle_refused(
+                    refused
+                        .into_iter()
+                        .map(|at| (ids[at], ops[at].before.clone()))
+                        .collect(),
+                ),
+            )
+            .await?;
+        }
+        self.flush_keyless().await
+    }
+
+    /// Writes all that was decided, and frees its memory.
+    async fn end_part(&mut self) -> Result<(), Failure> {
+        self.flush().await?;
+        self.pass_counts_on().await?;
+        self.rows.clear();
+        let losses = std::mem::take(&mut self.losses);
+        match losses.is_empty() || self.is_joining {
+            true => Ok(()),
+            false => self.writer.record(&losses).await,
+        }
+    }
+
+    /// Follows the last part of a transaction. Returns the changes that other sites must apply like an application's.
+    pub(crate) async fn finish(&mut self) -> Result<Vec<Change>, Failure> {
+        self.remove_orphans().await?;
+        self.end_part().await?;
+        self.correct_races()?;
+        Ok(std::mem::take(&mut self.own_changes))
+    }
+}

@@ -1,0 +1,185 @@
+//! A site's history as its reader and a link share it, and the link's waits for the reader.
+
+use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_core::{Failure, Position, TableName, codes};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+
+use crate::{
+    history::History,
+    transaction::Transaction,
+    vector::{SiteId, VersionVector},
+};
+
+/// How long a link waits for the log while it holds row locks. A delayed log may take a whole polling cycle.
+const LOCKED_WAIT: Duration = Duration::from_secs(5);
+const DELAYED_LOCKED_WAIT: Duration = Duration::from_secs(180);
+
+/// Asks a site where its log ends.
+#[async_trait]
+pub trait LogEnd: Send + Sync {
+    /// A position after all that was committed before the call.
+    async fn log_end(&self) -> Result<Position, Failure>;
+
+    /// Whether commits take about a second or more to show in the log, so that a link should seldom wait for it.
+    fn is_delayed(&self) -> bool;
+}
+
+/// The history, and how far the site's log was read for it.
+pub(crate) struct HistoryState {
+    pub(crate) writes: History,
+    pub(crate) position: Option<Position>,
+    /// The applications' writes up to there.
+    pub(crate) local: VersionVector,
+    /// The vector and serial of the last state that was read.
+    pub(crate) logged: VersionVector,
+    pub(crate) serial: u64,
+    /// The writes that the site is known to have committed.
+    pub(crate) committed: VersionVector,
+    /// Local writes that could not be read.
+    pub(crate) gap: VersionVector,
+    pub(crate) suspects: BTreeSet<TableName>,
+    /// It has writes of a transaction that has not committed.
+    pub(crate) is_uncommitted: bool,
+    pub(crate) failure: Option<Failure>,
+}
+
+/// The history of one link's destination.
+pub struct SiteHistory {
+    pub(crate) site: SiteId,
+    /// Marks the batches that its link has added itself.
+    pub(crate) id: u64,
+    pub(crate) dir: PathBuf,
+    pub(crate) log: Arc<dyn LogEnd>,
+    pub(crate) advanced: Notify,
+    state: Mutex<HistoryState>,
+}
+
+impl SiteHistory {
+    /// An empty history. What does not fit into memory goes to temporary files in `dir`.
+    pub fn new(site: SiteId, priority: Vec<SiteId>, log: Arc<dyn LogEnd>, dir: PathBuf) -> Self {
+        let state = HistoryState {
+            writes: History::new(site, priority, dir.clone()),
+            position: None,
+            local: VersionVector::default(),
+            logged: VersionVector::default(),
+            serial: 0,
+            committed: VersionVector::default(),
+            gap: VersionVector::default(),
+            suspects: BTreeSet::new(),
+            is_uncommitted: false,
+            failure: None,
+        };
+        Self {
+            site,
+            id: rand::random(),
+            dir,
+            log,
+            advanced: Notify::new(),
+            state: Mutex::new(state),
+        }
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, HistoryState> {
+        self.state.lock()
+    }
+
+    /// Whether another run of the link may use it. Otherwise it must be read again.
+    pub fn is_usable(&self) -> bool {
+        let state = self.lock();
+        !state.is_uncommitted && state.failure.is_none()
+    }
+
+    /// Reports that the log can no longer be read, which ends the link's run.
+    pub fn fail(&self, failure: Failure) {
+        self.lock().failure = Some(failure);
+        self.advanced.notify_waiters();
+    }
+
+    /// Reports that the log before this position could not be read.
+    pub fn note_gap(&self, end: &Position) {
+        self.lock().gap.add_all(&VersionVector::before(self.site, end));
+    }
+
+    /// Has a table verified.
+    pub fn suspect(&self, table: TableName) {
+        self.lock().suspects.insert(table);
+    }
+
+    /// The writes so far.
+    pub fn writes(&self) -> VersionVector {
+        self.lock().writes.added.clone()
+    }
+
+    /// Whether a history that lacks these writes would decide the same.
+    pub fn can_forget(&self, writes: &VersionVector) -> bool {
+        let state = self.lock();
+        state.writes.stable.covers(writes) && state.writes.races.is_empty()
+    }
+
+    pub(crate) async fn wait_until(&self, is_reached: impl Fn(&HistoryState) -> bool) -> Result<(), Failure> {
+        loop {
+            let advanced = self.advanced.notified();
+            match &*self.lock() {
+                HistoryState {
+                    failure: Some(failure),
+                    ..
+                } => {
+                    return Err(Failure::new(
+                        failure.code(),
+                        format!("the destination's log: {}", failure.detail()),
+                    ));
+                }
+                state if is_reached(state) => return Ok(()),
+                _ => {}
+            }
+            advanced.await;
+        }
+    }
+
+    /// Returns when the history has all that was committed before the call.
+    pub async fn catch_up(&self) -> Result<(), Failure> {
+        let end = self.log.log_end().await?;
+        self.wait_until(|state| state.position.as_ref().is_some_and(|read| *read >= end))
+            .await
+    }
+
+    /// Returns when the history has the local writes that these transactions had seen.
+    pub(crate) async fn catch_up_with(&self, transactions: &[Transaction]) -> Result<(), Failure> {
+        let mut seen = VersionVector::default();
+        transactions
+            .iter()
+            .flat_map(|transaction| &transaction.stamp.seen)
+            .for_each(|vector| seen.add_all(vector));
+        let is_read = |position: &Position| {
+            let read = VersionVector::before(self.site, position);
+            read.dots
+                .iter()
+                .all(|dot| seen.get(dot.origin).is_none_or(|last| read.contains(last)))
+        };
+        tokio::select! {
+            biased;
+            read = self.wait_until(|state| state.position.as_ref().is_some_and(is_read)) => read,
+            // The site may have lost them.
+            read = self.catch_up_under_locks() => read,
+        }
+    }
+
+    /// As [`SiteHistory::catch_up`], but gives up in time for the applications that wait for the link's locks.
+    pub(crate) async fn catch_up_under_locks(&self) -> Result<(), Failure> {
+        let limit = if self.log.is_delayed() {
+            DELAYED_LOCKED_WAIT
+        } else {
+            LOCKED_WAIT
+        };
+        let late = |_| {
+            Failure::new(
+                codes::dst::TRANSIENT,
+                "the destination's log was not read to its end in time",
+            )
+        };
+        tokio::time::timeout(limit, self.catch_up()).await.map_err(late)?
+    }
+}

@@ -1,0 +1,226 @@
+//! One table of a site with its conflict rule: identifies and compares its rows. Pure.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use oms_core::{
+    ColumnType, ConflictRule, Failure, Row, RowBuilder, TablePair, TableResolution, TableSchema, Value,
+};
+
+use crate::{damaged, precedence, transaction::RowWrite, vector::checksum};
+
+/// The checksum of a table's name and a row's key; without a key, of all its values.
+pub(crate) type RowId = u128;
+
+/// Columns are indexes into `schema`.
+pub struct SiteTable {
+    pub(crate) schema: Arc<TableSchema>,
+    /// The names and types of its columns, as JSON.
+    pub(crate) layout: Bytes,
+    identity: String,
+    pub(crate) key: Option<Vec<usize>>,
+    /// The columns that links write.
+    written: Vec<usize>,
+    /// Those of unique keys in which rows with different ids can collide.
+    pub(crate) unique: Vec<usize>,
+    pub(crate) counters: Vec<usize>,
+    /// `None`: the sites may differ on purpose, and only crossing updates are decided.
+    pub(crate) rule: Option<ConflictRule>,
+    deciding: Option<usize>,
+}
+
+/// Builds a row from the value of each column.
+pub(crate) fn build_row<'v>(columns: usize, value: impl Fn(usize) -> Value<'v>) -> Result<Row, Failure> {
+    RowBuilder::build((0..columns).map(value)).map_err(damaged)
+}
+
+/// `row` with the values that `other` has in the chosen columns.
+pub(crate) fn overlay(row: &Row, other: &Row, is_chosen: impl Fn(usize) -> bool) -> Result<Row, Failure> {
+    build_row(row.len(), |at| match other.get(at) {
+        value if is_chosen(at) && !value.is_absent() => value,
+        _ => row.get(at),
+    })
+}
+
+/// The row with all other columns absent.
+pub(crate) fn project(row: &Row, columns: &[usize]) -> Result<Row, Failure> {
+    build_row(row.len(), |at| {
+        if columns.contains(&at) {
+            row.get(at)
+        } else {
+            Value::Absent
+        }
+    })
+}
+
+/// Whether two rows are equal in a column, as far as both have it.
+pub(crate) fn is_equal_at(a: &Row, b: &Row, at: usize) -> bool {
+    a.cell(at) == b.cell(at)
+        || match (a.get(at), b.get(at)) {
+            (Value::Json(a), Value::Json(b)) => oms_verify::is_same_document(a, b),
+            (a, b) => a.is_absent() || b.is_absent(),
+        }
+}
+
+impl SiteTable {
+    /// The destination of a pair. `identity` stands for its name in row ids.
+    pub(crate) fn new(pair: &TablePair, identity: String, resolution: Option<&TableResolution>) -> Self {
+        let schema = pair.destination.clone();
+        let written: Vec<usize> = pair.columns.iter().map(|column| column.destination).collect();
+        let key = pair.key.as_ref().map(|paired| {
+            let own = schema
+                .row_key_columns()
+                .filter(|key| key.iter().all(|at| written.contains(at)));
+            own.unwrap_or_else(|| paired.iter().map(|at| written[*at]).collect())
+        });
+        let mut unique = Vec::new();
+        for other in &schema.keys {
+            let columns: Vec<usize> = other.parts.iter().filter_map(|part| part.column).collect();
+            if Some(&columns) != key.as_ref()
+                || columns
+                    .iter()
+                    .any(|at| schema.columns[*at].ty.collation().is_some())
+            {
+                unique.extend(columns);
+            }
+        }
+        let column = |name: &String| {
+            let source = pair.source.column_index(name)?;
+            Some(
+                pair.columns
+                    .iter()
+                    .find(|column| column.source == source)?
+                    .destination,
+            )
+        };
+        let rule = resolution.map(|resolution| resolution.rule.clone());
+        let layout: Vec<_> = schema
+            .columns
+            .iter()
+            .map(|column| (&column.name, &column.ty))
+            .collect();
+        Self {
+            layout: serde_json::to_vec(&layout).unwrap_or_default().into(),
+            counters: resolution
+                .iter()
+                .flat_map(|r| &r.counters)
+                .filter_map(column)
+                .collect(),
+            deciding: match &rule {
+                Some(ConflictRule::Newest { column: name, .. }) => column(name),
+                _ => None,
+            },
+            schema,
+            identity,
+            key,
+            written,
+            unique,
+            rule,
+        }
+    }
+
+    /// Why the rule cannot be kept for this table.
+    pub(crate) fn obstacle(&self, pair: &TablePair, wanted: &TableResolution) -> Option<String> {
+        let (name, columns) = (&self.schema.name, &self.schema.columns);
+        let Some(key) = &self.key else {
+            return (!wanted.counters.is_empty())
+                .then(|| format!("{name} has no primary key and no other unique one, which counters need"));
+        };
+        for paired in &pair.columns {
+            let (from, to) = (&pair.source.columns[paired.source], &columns[paired.destination]);
+            if (from.ty == ColumnType::Json) != (to.ty == ColumnType::Json) {
+                return Some(format!(
+                    "{name}.{} is a JSON document at one end and text at the other, so equal values differ",
+                    to.name
+                ));
+            }
+        }
+        if let ConflictRule::Newest { column, .. } = &wanted.rule
+            && !self
+                .deciding
+                .is_some_and(|at| precedence::is_ordered(&columns[at].ty))
+        {
+            return Some(format!(
+                "{name} has no number or timestamp {column:?}: which row is newer is not known"
+            ));
+        }
+        let can_count = |at: &&usize| {
+            matches!(
+                columns[**at].ty,
+                ColumnType::Integer { .. } | ColumnType::Decimal { .. }
+            ) && !key.contains(at)
+                && !self.unique.contains(at)
+        };
+        (self.counters.iter().filter(can_count).count() < wanted.counters.len())
+            .then(|| format!("the counters of {name} must be integer or DECIMAL columns outside unique keys"))
+    }
+
+    /// The columns that identify a row.
+    pub(crate) fn identifying(&self) -> &[usize] {
+        self.key.as_ref().unwrap_or(&self.written)
+    }
+
+    pub(crate) fn id(&self, row: &Row) -> RowId {
+        checksum(
+            [self.identity.as_bytes()]
+                .into_iter()
+                .chain(self.identifying().iter().map(|at| row.cell(*at))),
+        )
+    }
+
+    pub(crate) fn moves(&self, before: &Row, after: &Row) -> bool {
+        self.identifying()
+            .iter()
+            .any(|at| before.cell(*at) != after.cell(*at))
+    }
+
+    /// Whether two versions of a row are equal apart from counters and the `ignored` columns.
+    pub(crate) fn is_alike(&self, a: Option<&Row>, b: Option<&Row>, ignored: &[usize]) -> bool {
+        match (a, b) {
+            (Some(a), Some(b)) => self
+                .written
+                .iter()
+                .all(|at| is_equal_at(a, b, *at) || self.counters.contains(at) || ignored.contains(at)),
+            _ => a.is_none() && b.is_none(),
+        }
+    }
+
+    /// Whether it is an update of counters at most, which conflicts with no other update.
+    pub(crate) fn is_increment(&self, write: &RowWrite<'_>) -> bool {
+        self.is_alike(write.before, write.after, &[])
+    }
+
+    /// Whether the row was written before a column was added.
+    pub(crate) fn lacks_columns(&self, row: &Row) -> bool {
+        row.is_partial()
+            && self
+                .schema
+                .columns
+                .iter()
+                .zip(row.iter())
+                .any(|(column, value)| column.generated.is_none() && value.is_absent())
+    }
+
+    /// The value that `newest` compares. Empty under other rules.
+    pub(crate) fn precedence(&self, row: Option<&Row>) -> Vec<u8> {
+        self.deciding
+            .zip(row)
+            .map(|(at, row)| precedence::encode(row.get(at)))
+            .unwrap_or_default()
+    }
+
+    /// Whether a conflict that the links cannot avoid is an error.
+    pub(crate) fn stops(&self) -> bool {
+        matches!(self.rule, None | Some(ConflictRule::Stop))
+    }
+
+    /// A row's key as far as it consists of integers: errors are logged, and other values may be personal.
+    pub(crate) fn describe_key(&self, row: &Row) -> String {
+        let part = |at: &usize| match (&self.schema.columns[*at].name, row.get(*at)) {
+            (name, Value::Int(n)) => format!("{name} = {n}"),
+            (name, Value::UInt(n)) => format!("{name} = {n}"),
+            (name, _) => format!("{name} = …"),
+        };
+        self.key.iter().flatten().map(part).collect::<Vec<_>>().join(", ")
+    }
+}

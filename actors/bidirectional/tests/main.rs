@@ -1,0 +1,1 @@
+//! The model tests of `oms-bidirectional`.

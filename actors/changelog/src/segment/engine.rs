@@ -1,7 +1,6 @@
 //! The state shared by the writer, readers and retention of an open segment log.
 
 use std::collections::VecDeque;
-use std::fs::File;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,6 +15,7 @@ use super::config::LogConfig;
 use super::disk::LogDirectory;
 use super::header::SegmentHeader;
 use super::mark::CommitMarkFile;
+use super::open::DirectoryLock;
 use super::tail::LogTail;
 
 /// The state shared by the writer, readers and retention of one open log.
@@ -32,7 +32,7 @@ pub(crate) struct SegmentEngine {
     /// Held while consumers are remembered or segments removed: one of these at a time.
     housekeeping: Mutex<()>,
     /// Held locked while the log is open.
-    lock: Mutex<Option<File>>,
+    lock: Mutex<Option<DirectoryLock>>,
 }
 
 /// The last durable record and whether the log is closed. Readers wait for it to change.
@@ -81,7 +81,7 @@ impl SegmentEngine {
         seed: u32,
         disk: LogDirectory,
         mark: CommitMarkFile,
-        lock: File,
+        lock: DirectoryLock,
         state: DurableState,
         tail: LogTail,
     ) -> Self {

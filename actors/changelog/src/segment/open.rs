@@ -128,7 +128,7 @@ fn create_dir(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn lock(dir: &Path) -> Result<File> {
+fn lock(dir: &Path) -> Result<DirectoryLock> {
     let path = dir.join("lock");
     let file = OpenOptions::new()
         .write(true)
@@ -137,9 +137,20 @@ fn lock(dir: &Path) -> Result<File> {
         .open(&path)
         .map_err(|error| ChangeLogError::io(&path, error))?;
     match file.try_lock() {
-        Ok(()) => Ok(file),
+        Ok(()) => Ok(DirectoryLock(file)),
         Err(TryLockError::WouldBlock) => Err(ChangeLogError::InUse { dir: dir.to_owned() }),
         Err(TryLockError::Error(error)) => Err(ChangeLogError::io(path, error)),
+    }
+}
+
+/// The lock of a log's directory.
+#[derive(Debug)]
+pub(crate) struct DirectoryLock(File);
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        // Closing would not release it while a child process that is being started shares the file.
+        let _ = self.0.unlock();
     }
 }
 

@@ -1,1 +1,7 @@
-//! The model tests of `oms-bidirectional`.
+//! Runs the links on model databases.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod histories;
+mod model;
+mod scenarios;

@@ -1,0 +1,178 @@
+//! Random histories with late links, kills, wrong clocks and a forced removal.
+
+use std::collections::BTreeSet;
+
+use oms_core::ConflictRule;
+use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
+
+use crate::model::{
+    Algorithm, Group,
+    database::{COUNTS, ITEMS, POSTS, Site, USERS},
+    oracle::{KEYS, Oracle, Violation},
+};
+
+const STEPS: i64 = 120;
+
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("MODEL_SEEDS").map_or(90, |count| count.parse().unwrap())
+}
+
+struct History {
+    group: Group,
+    random: StdRng,
+    rule: ConflictRule,
+    late: usize,
+}
+
+impl History {
+    async fn new(seed: u64, algorithm: Algorithm) -> Self {
+        let newest = ConflictRule::Newest {
+            column: "v".into(),
+            source_wins_ties: true,
+        };
+        let rule = [ConflictRule::Source, ConflictRule::LastWriter, newest][seed as usize % 3].clone();
+        let group = Group::new(2 + seed as usize / 3 % 3, rule.clone(), algorithm).await;
+        Self {
+            group,
+            random: StdRng::seed_from_u64(seed),
+            rule,
+            late: 0,
+        }
+    }
+
+    /// Lets a link or a fault happen, or returns a site to write at, with its time.
+    async fn step(&mut self, now: i64) -> Option<(Site, i64)> {
+        let Self {
+            group, random, late, ..
+        } = self;
+        let (sites, chosen) = (group.sites.len(), random.random_range(0..group.links.len()));
+        let link = group.links.values_mut().nth(chosen).unwrap();
+        match random.random_range(0..200) {
+            0 if sites > 2 => group.remove(sites - 1),
+            1..4 => group.settle().await,
+            4..10 => *late = chosen,
+            10..80 => {
+                return Some((
+                    group.sites[random.random_range(0..sites)].clone(),
+                    now + random.random_range(0..20),
+                ));
+            }
+            80..95 => link.read_history(),
+            _ if chosen == *late => {}
+            other => drop(link.step(random.random_range(1..8), other < 190).await),
+        }
+        None
+    }
+}
+
+async fn violations(seed: u64, algorithm: Algorithm) -> BTreeSet<Violation> {
+    let mut history = History::new(seed, algorithm).await;
+    let mut oracle = Oracle::new(&history.group, history.rule.clone());
+    for now in 0..STEPS {
+        if let Some((site, time)) = history.step(now).await {
+            match (
+                history.random.random_range(0..=KEYS),
+                history.random.random_range(0..4),
+            ) {
+                (KEYS, v) => drop(history.group.sites[0].write(time, &[(ITEMS, KEYS, Some([0, v]))])),
+                (id, v) => oracle.write(&site, time, id, (v > 0).then_some(v)),
+            }
+        }
+        for site in &history.group.sites {
+            oracle.check(site, algorithm != Algorithm::DelayedVersions);
+        }
+    }
+    history.group.settle().await;
+    oracle.check_settled(&history.group);
+    oracle.violations
+}
+
+#[tokio::test]
+async fn the_four_guarantees_hold() {
+    for seed in seeds() {
+        assert_eq!(
+            violations(seed, Algorithm::Versions).await,
+            BTreeSet::new(),
+            "seed {seed}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn delayed_logs_weaken_only_the_decision() {
+    for seed in seeds() {
+        let found = violations(seed, Algorithm::DelayedVersions).await;
+        assert!(
+            found.iter().all(|violation| *violation == Violation::Decision),
+            "seed {seed}: {found:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn deciding_by_before_images_breaks_each_guarantee() {
+    let mut found = BTreeSet::new();
+    for seed in 0..9 {
+        found.extend(violations(seed, Algorithm::Values).await);
+    }
+    assert_eq!(found.len(), 5, "{found:?}");
+}
+
+async fn constrained_tables_converge(algorithm: Algorithm) {
+    let mut failed = Vec::new();
+    for seed in seeds() {
+        let (mut history, mut sum) = (History::new(seed, algorithm).await, 0);
+        for now in 0..STEPS {
+            let Some((site, time)) = history.step(now).await else {
+                continue;
+            };
+            let [table, id, n, v] = [3, 3, 3, 4].map(|end| history.random.random_range(0..end));
+            let [_, count, text] = site.get(COUNTS, id).unwrap_or_default();
+            let write = match table {
+                // This counter is never deleted, and no site that adds to it is removed.
+                0 if id == 0 => {
+                    let added = if site.id < 2 { n } else { 0 };
+                    sum += added;
+                    (COUNTS, id, Some([count + added, v]))
+                }
+                0 => (
+                    COUNTS,
+                    id,
+                    (v > 0).then_some([count + n, if v > 2 { now } else { text }]),
+                ),
+                _ => (
+                    if table == 1 { USERS } else { POSTS },
+                    id,
+                    (v > 0).then_some([n, v]),
+                ),
+            };
+            site.write(time, &[write]);
+        }
+        history.group.settle().await;
+        let rows = history.group.sites[0].lock().rows.clone();
+        let is_equal = history.group.sites.iter().all(|site| site.lock().rows == rows);
+        let has_parents = rows.of(POSTS).all(|post| rows.0.contains_key(&(USERS, post[1])));
+        if !is_equal || !has_parents || rows.0.get(&(COUNTS, 0)).map_or(0, |row| row[1]) != sum {
+            let all: Vec<_> = history
+                .group
+                .sites
+                .iter()
+                .map(|site| site.lock().rows.clone())
+                .collect();
+            failed.push(format!(
+                "seed {seed}: equal {is_equal}, parents {has_parents}, sum {sum}: {all:?}"
+            ));
+        }
+    }
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+#[tokio::test]
+async fn unique_values_children_and_counters_converge() {
+    constrained_tables_converge(Algorithm::Versions).await;
+}
+
+#[tokio::test]
+async fn they_converge_with_delayed_logs() {
+    constrained_tables_converge(Algorithm::DelayedVersions).await;
+}

@@ -1,0 +1,272 @@
+//! Drives one link step by step, in place of the apply engine and the reader of its destination's log.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use oms_apply::{EventFeed, EventSource};
+use oms_bidirectional::{
+    CaptureStart, HistoryReader, Link, LinkFeed, LogEnd, SiteHistory, SiteTables, Versioning,
+};
+use oms_core::{
+    AppliedSet, Applier, ApplyMode, BinlogPosition, ContinuityProof, Failure, GtidState, LaneState, LogEvent,
+    Position, RowChange, RowOp, TablePair, TransactionOrigin, Watermark,
+};
+use parking_lot::Mutex;
+
+use super::{
+    Algorithm, Topology,
+    database::{SCHEMAS, Site, Writer},
+};
+
+#[derive(Clone)]
+struct LogCursor {
+    site: Site,
+    read: usize,
+}
+
+impl LogCursor {
+    fn position(&self) -> Position {
+        BinlogPosition {
+            server: "s".into(),
+            file: "log.000001".into(),
+            offset: self.read as u64,
+            gtid: GtidState::None,
+            proof: ContinuityProof::default(),
+        }
+        .into()
+    }
+
+    fn checkpoint(&self) -> LaneState {
+        LaneState {
+            watermark: Watermark {
+                applied: self.read as u64,
+                position: self.position(),
+            },
+            above: AppliedSet::default(),
+            newest: ContinuityProof::default(),
+        }
+    }
+
+    fn transaction(&mut self) -> Option<Vec<LogEvent>> {
+        let (source_time_us, events) = self.site.lock().log.get(self.read)?.clone();
+        self.read += 1;
+        Some(
+            [
+                vec![LogEvent::Begin { id: None }],
+                events,
+                vec![LogEvent::Commit {
+                    position: self.position(),
+                    source_time_us,
+                }],
+            ]
+            .concat(),
+        )
+    }
+}
+
+#[async_trait]
+impl EventSource for LogCursor {
+    async fn open(&self, _: &Position) -> Result<Box<dyn EventFeed>, Failure> {
+        Ok(Box::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl EventFeed for LogCursor {
+    async fn next(&mut self, _: usize) -> Result<Option<Vec<LogEvent>>, Failure> {
+        Ok(self.transaction())
+    }
+}
+
+struct DestinationLog {
+    reader: Mutex<Option<(HistoryReader, LogCursor)>>,
+    is_delayed: bool,
+}
+
+impl DestinationLog {
+    fn read(&self) -> LogCursor {
+        let mut locked = self.reader.lock();
+        let (reader, cursor) = locked.as_mut().unwrap();
+        std::iter::from_fn(|| cursor.transaction())
+            .flatten()
+            .for_each(|event| reader.push(event).unwrap());
+        cursor.clone()
+    }
+}
+
+#[async_trait]
+impl LogEnd for DestinationLog {
+    async fn log_end(&self) -> Result<Position, Failure> {
+        Ok(self.read().position())
+    }
+
+    fn is_delayed(&self) -> bool {
+        self.is_delayed
+    }
+}
+
+/// What a kill loses.
+struct LinkRun {
+    applier: Box<dyn Applier>,
+    source: LinkFeed,
+    feed: Box<dyn EventFeed>,
+    reached: LogCursor,
+    history: Arc<SiteHistory>,
+    log: Arc<DestinationLog>,
+}
+
+impl Drop for LinkRun {
+    fn drop(&mut self) {
+        self.log.reader.lock().take();
+    }
+}
+
+pub(crate) struct ModelLink {
+    topology: Arc<Topology>,
+    checkpoint: LogCursor,
+    history_start: LogCursor,
+    run: Option<LinkRun>,
+}
+
+impl ModelLink {
+    pub(super) fn new(from: Site, to: Site, topology: Arc<Topology>) -> Self {
+        Self {
+            topology,
+            checkpoint: LogCursor { site: from, read: 0 },
+            history_start: LogCursor { site: to, read: 0 },
+            run: None,
+        }
+    }
+
+    async fn open(&self) -> LinkRun {
+        let (topology, start, rules) = (
+            &self.topology,
+            self.history_start.clone(),
+            Some(&self.topology.rules),
+        );
+        let log = Arc::new(DestinationLog {
+            reader: Mutex::default(),
+            is_delayed: topology.algorithm == Algorithm::DelayedVersions,
+        });
+        let history = Arc::new(SiteHistory::new(
+            start.site.id as u64,
+            topology.members.lock().clone(),
+            log.clone(),
+            std::env::temp_dir(),
+        ));
+        let reader = HistoryReader::new(
+            history.clone(),
+            SiteTables::of_site(&SCHEMAS, rules).unwrap(),
+            start.position(),
+        );
+        *log.reader.lock() = Some((reader, start.clone()));
+        log.read();
+        let versioning = Versioning {
+            source: self.checkpoint.site.id as u64,
+            history: history.clone(),
+            topology: topology.clone(),
+            capture: String::new(),
+            start: CaptureStart::NewDestination,
+        };
+        let pairs = SCHEMAS
+            .iter()
+            .map(|table| TablePair::by_name(table.clone(), table.clone()).unwrap())
+            .collect();
+        let link = Link::new(
+            SiteTables::of_link(pairs, rules).unwrap(),
+            false,
+            (topology.algorithm != Algorithm::Values).then_some(versioning),
+        );
+        let applier = link
+            .clone()
+            .applier(
+                Box::new(Writer::new(start.site)),
+                Some(self.checkpoint.checkpoint()),
+            )
+            .await
+            .unwrap();
+        let source = LinkFeed {
+            link,
+            log: Box::new(self.checkpoint.clone()),
+        };
+        LinkRun {
+            applier,
+            feed: source.open(&self.checkpoint.position()).await.unwrap(),
+            source,
+            reached: self.checkpoint.clone(),
+            history,
+            log,
+        }
+    }
+
+    pub(crate) fn read_history(&mut self) {
+        if let Some(run) = &self.run {
+            let read = run.log.read();
+            if run.history.can_forget(&run.history.writes()) {
+                self.history_start = read;
+            }
+        }
+    }
+
+    /// Applies a batch of transactions, or is killed before its commit. Returns whether it wrote.
+    pub(crate) async fn step(&mut self, transactions: usize, commits: bool) -> bool {
+        let (mut run, is_new) = match self.run.take() {
+            Some(run) => (run, false),
+            None => (self.open().await, true),
+        };
+        let mut ops = Vec::new();
+        for _ in 0..transactions {
+            let Some(events) = run.feed.next(0).await.unwrap() else {
+                break;
+            };
+            let Some(LogEvent::Commit {
+                position,
+                source_time_us,
+            }) = events.last().cloned()
+            else {
+                break;
+            };
+            let origin = Arc::new(TransactionOrigin {
+                number: run.reached.read as u64,
+                id: None,
+                source_time_us: Some(source_time_us),
+                behind: run.reached.position(),
+                event: None,
+                end: Some(position),
+            });
+            run.reached.read += 1;
+            for event in events {
+                if let LogEvent::Row(RowChange {
+                    table,
+                    before,
+                    after,
+                    cascades,
+                }) = event
+                {
+                    ops.push(RowOp {
+                        table,
+                        mode: ApplyMode::Strict,
+                        before,
+                        after,
+                        origin: Some(origin.clone()),
+                        cascades,
+                    });
+                }
+            }
+        }
+        let reached = run.reached.checkpoint();
+        let writes = !ops.is_empty()
+            || run
+                .source
+                .needs_checkpoint(&self.checkpoint.checkpoint().watermark, &reached.watermark);
+        if writes {
+            run.applier.begin_writing(&ops).await.unwrap();
+        }
+        if writes && commits {
+            run.applier.commit(&reached).await.unwrap();
+            self.checkpoint = run.reached.clone();
+        }
+        self.run = commits.then_some(run);
+        writes || is_new
+    }
+}

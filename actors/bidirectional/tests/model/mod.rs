@@ -1,0 +1,127 @@
+//! Sites in memory, with the real links between them.
+
+pub(crate) mod database;
+mod link;
+pub(crate) mod oracle;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use async_trait::async_trait;
+use oms_bidirectional::{LinkTopology, Membership, SiteState};
+use oms_core::{ConflictRule, ConflictRules, Failure, LostRow, TableResolution};
+use parking_lot::Mutex;
+
+use self::{database::Site, link::ModelLink};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Algorithm {
+    Versions,
+    /// The links seldom wait for their destinations' logs.
+    DelayedVersions,
+    /// As up to feature level 8: before images show conflicts, and nothing is relayed.
+    Values,
+}
+
+pub(crate) struct Topology {
+    pub(crate) members: Mutex<Vec<u64>>,
+    rules: ConflictRules,
+    algorithm: Algorithm,
+}
+
+#[async_trait]
+impl LinkTopology for Topology {
+    fn membership(&self) -> Result<Membership, Failure> {
+        Ok(Membership {
+            sites: self.members.lock().clone(),
+            ..Membership::default()
+        })
+    }
+
+    fn is_awaited(&self) -> bool {
+        false
+    }
+
+    async fn source_state(&self) -> Result<SiteState, Failure> {
+        Ok(SiteState::default())
+    }
+}
+
+/// A site's id is its index, and the first has the highest priority.
+pub(crate) struct Group {
+    pub(crate) sites: Vec<Site>,
+    pub(crate) links: BTreeMap<(usize, usize), ModelLink>,
+    topology: Arc<Topology>,
+}
+
+impl Group {
+    pub(crate) async fn new(count: usize, rule: ConflictRule, algorithm: Algorithm) -> Self {
+        let counted = TableResolution {
+            rule: rule.clone(),
+            counters: vec!["n".into()],
+        };
+        let rules = ConflictRules::new(rule).with_table("d.counts", counted);
+        let topology = Arc::new(Topology {
+            members: Mutex::new((0..count as u64).collect()),
+            rules,
+            algorithm,
+        });
+        let (sites, mut links): (Vec<Site>, _) = ((0..count).map(Site::new).collect(), BTreeMap::new());
+        for from in &sites {
+            for to in sites.iter().filter(|to| to.id != from.id) {
+                links.insert(
+                    (from.id, to.id),
+                    ModelLink::new(from.clone(), to.clone(), topology.clone()),
+                );
+            }
+        }
+        let mut group = Self {
+            sites,
+            links,
+            topology,
+        };
+        group.settle().await;
+        group
+    }
+
+    pub(crate) async fn deliver(&mut self, from: usize, to: usize) {
+        self.links
+            .get_mut(&(from, to))
+            .unwrap()
+            .step(usize::MAX, true)
+            .await;
+    }
+
+    /// Runs the links until none has anything to write.
+    pub(crate) async fn settle(&mut self) {
+        for _ in 0..50 {
+            let mut has_written = false;
+            for link in self.links.values_mut() {
+                link.read_history();
+                has_written |= link.step(usize::MAX, true).await;
+            }
+            if !has_written {
+                return;
+            }
+        }
+        panic!("the links never become idle");
+    }
+
+    pub(crate) fn remove(&mut self, site: usize) {
+        self.sites.retain(|other| other.id != site);
+        self.links.retain(|(from, to), _| *from != site && *to != site);
+        self.topology.members.lock().retain(|other| *other != site as u64);
+    }
+
+    /// The conflicts that the group lists.
+    pub(crate) fn conflicts(&self) -> Vec<LostRow> {
+        let owned = |site: &Site| {
+            let id = site.id as u64;
+            site.lock()
+                .conflicts
+                .clone()
+                .into_iter()
+                .filter(move |lost| lost.losing_site.is_none_or(|loser| loser == id))
+        };
+        self.sites.iter().flat_map(owned).collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! Single histories whose exact results matter.
+
+use oms_bidirectional::SiteState;
+use oms_core::{ConflictRule, TableName};
+use prost::Message as _;
+
+use crate::model::{
+    Algorithm, Group,
+    database::{ITEMS, POSTS, USERS},
+};
+
+async fn group(rule: ConflictRule) -> Group {
+    let mut group = Group::new(3, rule, Algorithm::Versions).await;
+    group.sites[0].write(
+        0,
+        &[
+            (ITEMS, 1, Some([0, 0])),
+            (USERS, 1, Some([1, 0])),
+            (POSTS, 1, Some([1, 0])),
+        ],
+    );
+    group.settle().await;
+    group
+}
+
+#[tokio::test]
+async fn equal_concurrent_updates_are_one_conflict() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[1].write(1, &[(ITEMS, 1, Some([5, 5]))]);
+    group.sites[2].write(2, &[(ITEMS, 1, Some([5, 5]))]);
+    group.settle().await;
+    assert!(
+        group
+            .conflicts()
+            .iter()
+            .map(|conflict| conflict.losing_site)
+            .eq([Some(1)])
+    );
+}
+
+#[tokio::test]
+async fn a_late_link_brings_no_deleted_row_back_and_stops_nothing() {
+    let mut group = group(ConflictRule::Stop).await;
+    group.sites[0].write(1, &[(ITEMS, 2, Some([0, 0]))]);
+    group.deliver(0, 1).await;
+    group.sites[1].write(2, &[(ITEMS, 2, None)]);
+    group.deliver(1, 2).await;
+    group.settle().await;
+    assert!(group.sites.iter().all(|site| site.get(ITEMS, 2).is_none()));
+    assert_eq!(group.conflicts(), []);
+}
+
+#[tokio::test]
+async fn a_losing_delete_leaves_the_children() {
+    let mut group = group(ConflictRule::LastWriter).await;
+    group.sites[1].write(1, &[(USERS, 1, None)]);
+    group.sites[2].write(2, &[(USERS, 1, Some([1, 7]))]);
+    group.settle().await;
+    assert!(group.sites.iter().all(|site| site.get(POSTS, 1).is_some()));
+}
+
+#[tokio::test]
+async fn an_unexplained_difference_stays_and_has_its_table_verified() {
+    let mut group = group(ConflictRule::Source).await;
+    group.sites[1].lock().rows.0.remove(&(ITEMS, 1));
+    group.sites[0].write(1, &[(ITEMS, 1, Some([0, 1]))]);
+    group.settle().await;
+    assert!(
+        group
+            .sites
+            .iter()
+            .map(|site| site.get(ITEMS, 1))
+            .eq([Some([1, 0, 1]), None, Some([1, 0, 1])])
+    );
+    let suspects = SiteState::decode(&group.sites[1].lock().state[1..])
+        .unwrap()
+        .suspects;
+    assert!(
+        suspects
+            .iter()
+            .map(|table| table.covers(&TableName::new("d", "items")))
+            .eq([true])
+    );
+}

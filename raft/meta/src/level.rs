@@ -193,6 +193,7 @@ pub fn level_of(body: &MetaCommand) -> u32 {
         Body::StartRecopy(_) | Body::ReportRecopy(_) => Feature::Recopy.level(),
         Body::ReportStaleTopics(_) => Feature::TableStates.level(),
         Body::RequestShards(_) | Body::AssignShards(_) => Feature::Shards.level(),
+        Body::SetSiteRepair(_) => Feature::VersionVectors.level(),
         Body::ReportPrograms(_) => Feature::ReplicationGroups.level(),
         Body::RequestTableCopy(_) | Body::ReportTableStates(_) | Body::ReportNewTables(_) => {
             Feature::TableStates.level()

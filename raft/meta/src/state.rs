@@ -135,6 +135,7 @@ impl MetaState {
             Some(Body::ReportNewTables(c)) => self.report_new_tables(now, c),
             Some(Body::ReportStaleTopics(c)) => self.report_stale_topics(now, c),
             Some(Body::ReportPrograms(c)) => self.report_programs(now, c),
+            Some(Body::SetSiteRepair(c)) => self.set_site_repair(now, c),
             Some(Body::ReportRecopy(c)) => self.report_recopy(now, c),
             Some(Body::ReportBlocker(c)) => self.report_blocker(now, c),
             Some(Body::PutGroup(c)) => self.put_group(now, c),

@@ -2,13 +2,14 @@
 
 use oms_proto::{
     Feature,
-    meta::{AntiEntropyState, AssignComponent, Desired, GroupRecord, ProjectRecord},
+    meta::{AntiEntropyState, AssignComponent, Desired, GroupRecord, ProjectRecord, SetSiteRepair},
     v1::{ConflictWinner, PartialRows, Project, ProjectState, SiteState, StepKind, StepState},
 };
 use oms_types::{ComponentKind, codes};
 
 use crate::{
     capabilities::takes_corrections,
+    project::bump,
     recopy::filters_dml,
     state::{CommandResult, MetaState, project_id, refuse},
     switchover::{forward_stopped, under_way},
@@ -51,8 +52,7 @@ fn has_caught_up(record: &ProjectRecord) -> bool {
     steps.any(|step| step.kind() == StepKind::IncrTransfer && step.state() == StepState::Monitoring)
 }
 
-/// A switchover's verification does not see corrections in the logs, and the handover of a join would lose them, so none may
-/// happen beside either.
+/// A switchover's verification does not see a repair in the logs, and the handover of a join would lose it.
 fn replicates(record: &ProjectRecord) -> bool {
     use ProjectState as S;
     let runs = |project: &Project| {
@@ -202,13 +202,42 @@ impl MetaState {
         }
     }
 
+    pub(crate) fn set_site_repair(&mut self, now: i64, c: &SetSiteRepair) -> CommandResult {
+        let topology = self.hosted_topology(&c.project);
+        let Some(record) = self.project_mut(&c.project) else {
+            return refuse(codes::api::NOT_FOUND, "the project does not exist");
+        };
+        if let Some(repair) = &c.repair {
+            let Some(topology) = topology else {
+                return refuse(
+                    codes::api::WRONG_STATE,
+                    "sites are repaired only while all links replicate; resume them first",
+                );
+            };
+            if !topology.sites.contains(&repair.from) {
+                return refuse(
+                    codes::api::INVALID_ARGUMENT,
+                    "the data source to repair from is not one of the sites",
+                );
+            }
+            if record.site_repair.as_ref().is_some_and(|other| other != repair) {
+                return refuse(
+                    codes::api::WRONG_STATE,
+                    "another repair is under way; wait until it has ended",
+                );
+            }
+        }
+        record.site_repair.clone_from(&c.repair);
+        bump(record, now)
+    }
+
     /// The last report of this project's anti-entropy component.
     pub fn anti_entropy_state(&self, project: &str) -> Option<&AntiEntropyState> {
         let component = self.component(project, ComponentKind::AntiEntropy)?;
         component.facts.as_ref()?.anti_entropy.as_deref()
     }
 
-    /// Whether all tables were scanned with this site and its present links, and all that the scan found is settled.
+    /// Whether all tables were verified with this site and its present links.
     pub fn is_scanned(&self, group_id: &str, data_source: &str) -> bool {
         let Some(topology) = self.group(group_id).and_then(|group| self.group_topology(group)) else {
             return false;

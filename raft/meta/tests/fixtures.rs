@@ -241,6 +241,7 @@ fn token() -> TokenRecord {
 
 fn project() -> ProjectRecord {
     ProjectRecord {
+        site_repair: None,
         stops: None,
         recopy: None,
         table_requests: Vec::new(),
@@ -945,6 +946,16 @@ fn commands() -> Vec<(&'static str, command::Body)> {
                 "lag 1 s".into(),
             ))),
         ),
+        (
+            "set_site_repair",
+            B::SetSiteRepair(SetSiteRepair {
+                project: "p_1".into(),
+                repair: Some(SiteRepair {
+                    from: "ds_1".into(),
+                    tables: vec!["shop.items".into()],
+                }),
+            }),
+        ),
         ("raise_epochs", B::RaiseEpochs(RaiseEpochs { by: 1000 })),
         (
             "set_preferred_regions",
@@ -974,6 +985,7 @@ fn shape(name: &str) -> u32 {
         "request_shards" | "assign_shards" => 8,
         "request_table_copy" | "report_table_states" | "report_new_tables" => 8,
         "keep_objects" | "put_group" | "change_group" | "advance_group" => 8,
+        "set_site_repair" => 9,
         _ => 2,
     }
 }

@@ -33,7 +33,7 @@ area! {
         "Look at it with `omsnode project ddl list`. Fix the cause at the destination and resume, or say what is to be executed instead (`project ddl edit`), or leave the change out (`project ddl skip`), then resume. Or have the table created and copied again: `omsnode project rebuild PROJECT --table DB.TABLE`.";
     DDL_AT_OTHER_SITE = "OMS-APPLY-0022", StopAndAsk, "DDL was run at a site that is not the group's DDL site",
         "A replication group replicates DDL from one site, which the message names. This statement changed a table at another site, so the links from that site have stopped before it.",
-        "Run the same statement at the DDL site, or undo it where it was run. Then leave it out of each stopped link (`project ddl skip`), and resume. A statement that undoes it stops the links once more.";
+        "Run the same statement at the DDL site, or undo it where it was run. Then leave it out of each stopped link (`project ddl skip`), and resume. A statement that undoes it stops the links once more. If a dump was loaded at the site, skip nothing: remove the site with `--force`, empty it, and add it again.";
     DDL_AWAITED = "OMS-APPLY-0023", Retry, "a link waits until both of its sites have a schema change",
         "One of the two sites has DDL that the other lacks. The link keeps its changes, and goes on when the DDL site's links have executed the statement.",
         "If it lasts, look at the links from the DDL site: they may be paused, stopped, or executing a long statement. If none is behind, the table was changed by hand or a statement was skipped: make the table equal at all sites.";
@@ -48,7 +48,7 @@ area! {
         "Restore the hidden database of the destination together with its data, or `omsnode project recopy PROJECT --all`.";
     CONFLICT = "OMS-APPLY-0014", StopAndAsk, "a row was changed at both ends and no rule decides",
         "The project has a rule for conflicts that does not decide about this one, or that cannot be kept for one of its tables.",
-        "Make the row that `omsnode project failed-change PROJECT` names equal at both ends, or choose another rule with `omsnode project set PROJECT conflicts.winner=RULE` (for single tables, `conflicts.tables`). Then resume.";
+        "`omsnode project failed-change PROJECT` names the row. Choose a rule with `omsnode project set PROJECT conflicts.winner=RULE` (for single tables, `conflicts.tables`), or in a group's file, and resume; the losing row is kept. In a one-way project, making the row equal at both ends helps too.";
     STALLED = "OMS-APPLY-0015", Retry, "the component made no progress and was restarted",
         "It had work and did not advance for ten minutes. It continues from its last checkpoint, and gets twice as long each time.",
         "If it repeats, look for locks and long transactions at both databases (SHOW PROCESSLIST), and at the component's log.";

@@ -26,8 +26,8 @@ area! {
         "Since it began, a change was refused, skipped or lost, or a database went back in time. Rows that were equal may differ now.",
         "A new verification follows when the project runs: `omsnode project watch PROJECT --until verified`. While the project is FAILED, `omsnode project verify PROJECT --wait` compares both sides as they are.";
     SITES_DIFFER = "OMS-VERIFY-0009", Retry, "the sites define a table differently",
-        "Anti-entropy compares and corrects a table only while it has the same columns and key at all sites. They differ for a moment while DDL is replicated.",
-        "If it lasts, give the table that the message names the same definition at all sites. It is then scanned and corrected.";
+        "Anti-entropy compares a table only while it has the same columns and key at all sites. They differ for a moment while DDL is replicated.",
+        "If it lasts, give the table that the message names the same definition at all sites. It is then verified.";
     CORRECTION_BLOCKED = "OMS-VERIFY-0010", StopAndAsk, "a unique key on an expression refuses a correction",
         "Two sites have different rows with the same value of the key, and the row in the way cannot be looked up by an expression.",
         "Change or delete one of the two rows at its site, or put the key on a generated column at all sites. Then `omsnode project resume PROJECT`.";
@@ -46,4 +46,7 @@ area! {
     SHARD_DIFFERS = "OMS-VERIFY-0016", Retry, "a shard on another node sees the table differently",
         "The table's definition, its selection or a data source has changed since the verification began. The component's own node compares the chunks instead.",
         "No action is needed. The next run uses all nodes for the table again.";
+    SITES_DIVERGED = "OMS-VERIFY-0017", StopAndAsk, "the sites hold different rows",
+        "No replicated write explains the difference. A site was restored, lost commits in a crash, or was written without logging. Replication goes on, and nothing is repaired on a guess.",
+        "`omsnode project verify LINK` finds the rows. Then run `omsnode group repair NAME --from SITE` with the site that is right; NAME is the group or the two-way project.";
 }

@@ -27,8 +27,8 @@ mod components;
 
 pub use behavior::{Behavior, RunCompletion};
 pub use clock::{Clock, SystemClock};
-pub use components::DIVERGENCE_ALERT_MS;
 pub use components::{CheckedSite, group_prechecks, two_way_auto_increment};
+pub use components::{DIVERGENCE_ALERT_MS, HISTORY_SPILL_DIR, owns_conflict};
 pub use components::{
     DatabaseTimings, PrimaryWatch, SwitchoverDatabases, assess, other_databases_item, precheck_items,
     refuse_cycles, reverse_missing, shared_topics, sub_step, untracked_plan,

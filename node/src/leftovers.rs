@@ -40,6 +40,11 @@ pub(crate) struct OrphanFileCleaner {
 impl OrphanFileCleaner {
     /// Sweeps until cancelled.
     pub(crate) async fn run(self, cancel: CancellationToken) {
+        if let Err(error) =
+            std::fs::remove_dir_all(logs_dir(&self.data_dir).join(oms_actors::HISTORY_SPILL_DIR))
+        {
+            tracing::debug!("no histories of an earlier process are removed: {error}");
+        }
         let mut useless: BTreeMap<PathBuf, Instant> = BTreeMap::new();
         loop {
             tokio::select! {

@@ -1,17 +1,12 @@
-//! Conflict resolution for rows changed at both the source and the destination. Pure. `node/docs/design/conflicts.md`
-//! explains why both sides converge.
+//! The rules for rows that were changed at two sites, and the records of their decisions. See `node/docs/design/conflicts.md`.
 
-use std::{cmp::Ordering, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{LaneId, TableName};
 
-/// How to resolve a change to a row that another writer also changed. Under a rule, a change matches its row only if
-/// every written column still has the value it had at the source before the change.
-///
-/// A row that already equals the result of the change is not a conflict. The losing version is saved in the component's
-/// records, in the same transaction ([`CONFLICTS`]).
+/// Chooses between concurrent writes of a row. The losing version is recorded in the same transaction ([`CONFLICTS`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConflictRule {
     /// It is an error.
@@ -22,8 +17,7 @@ pub enum ConflictRule {
     Destination,
     /// The later commit wins. Where its time is not known, the row stays.
     LastWriter,
-    /// The row with the greater value of a column stays or comes; NULL is less than every value. Where one side has deleted
-    /// the row nothing can be compared: see [`ConflictRules::is_provisional`].
+    /// The row with the greater value of a column wins. NULL is less than every value, and a delete less than that.
     Newest {
         /// The column's name at the source.
         column: String,
@@ -47,15 +41,10 @@ pub struct ConflictRules {
     default: TableResolution,
     /// By `database.table` at the source, in lower case.
     tables: BTreeMap<String, TableResolution>,
-    /// Anti-entropy makes the sites equal afterwards. A change that its rule cannot decide or write is then recorded and left
-    /// out, except under [`ConflictRule::Stop`]. Otherwise it is an error.
-    pub is_provisional: bool,
-    /// Other links of the same group write the same rows at the destination.
-    pub has_peers: bool,
 }
 
 impl ConflictRules {
-    /// One rule for all tables, with provisional decisions.
+    /// One rule for all tables.
     pub fn new(rule: ConflictRule) -> Self {
         Self {
             default: TableResolution {
@@ -63,8 +52,6 @@ impl ConflictRules {
                 counters: Vec::new(),
             },
             tables: BTreeMap::new(),
-            is_provisional: true,
-            has_peers: false,
         }
     }
 
@@ -79,62 +66,6 @@ impl ConflictRules {
     pub fn of(&self, table: &TableName) -> &TableResolution {
         let name = format!("{}.{}", table.database, table.table).to_lowercase();
         self.tables.get(&name).unwrap_or(&self.default)
-    }
-}
-
-/// The result of comparing a destination row with a change to that row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RowMatch {
-    /// It is what the source's row was before the change.
-    pub as_before: bool,
-    /// It is what the source's row is after it.
-    pub as_after: bool,
-    /// The source's value of the deciding column after the change, compared with the row's.
-    pub newer: Ordering,
-}
-
-/// The decision of a conflict rule about one change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConflictDecision {
-    /// There is no conflict: it is written.
-    Expected,
-    /// Both ends have done the same: nothing is left to do.
-    Agreed,
-    /// It is written over what the destination has.
-    SourceWins,
-    /// It is left out.
-    DestinationWins,
-    /// The rule cannot decide.
-    Undecided(&'static str),
-}
-
-impl ConflictRule {
-    /// Judges a change by the destination's row with its key, if there is one. `before` and `after`: whether the source's row
-    /// was there and is there.
-    pub fn judge(&self, found: Option<RowMatch>, before: bool, after: bool) -> ConflictDecision {
-        let is = |found: Option<RowMatch>, there: bool, alike: fn(RowMatch) -> bool| match found {
-            None => !there,
-            Some(row) => there && alike(row),
-        };
-        if is(found, before, |row| row.as_before) {
-            return ConflictDecision::Expected;
-        }
-        if is(found, after, |row| row.as_after) {
-            return ConflictDecision::Agreed;
-        }
-        match (self, found) {
-            (Self::Stop, _) => ConflictDecision::Undecided("the rule is to stop"),
-            (Self::Source, _) => ConflictDecision::SourceWins,
-            (Self::Destination | Self::LastWriter, _) => ConflictDecision::DestinationWins,
-            (Self::Newest { source_wins_ties, .. }, Some(row)) if after => match row.newer {
-                Ordering::Greater => ConflictDecision::SourceWins,
-                Ordering::Equal if *source_wins_ties => ConflictDecision::SourceWins,
-                _ => ConflictDecision::DestinationWins,
-            },
-            (Self::Newest { .. }, _) => ConflictDecision::Undecided(
-                "one end has deleted the row, and which change was later cannot be told",
-            ),
-        }
     }
 }
 

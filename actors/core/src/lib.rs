@@ -20,7 +20,6 @@ mod condition;
 mod conflict_rule;
 mod coordinates;
 mod copied_rows;
-mod corrector;
 mod declaration;
 mod delegation;
 mod dialect;
@@ -79,12 +78,10 @@ pub use checkpoint::{AppliedSet, ApplyCheckpoint, LaneState, Watermark};
 pub use chunk_ends::ChunkEnds;
 pub use condition::{ConditionValue, RowCondition, RowOperator};
 pub use conflict_rule::{
-    CONFLICTS, ChangeKind, ConflictCause, ConflictDecision, ConflictRule, ConflictRules, RowConflict,
-    RowMatch, TableResolution,
+    CONFLICTS, ChangeKind, ConflictCause, ConflictRule, ConflictRules, RowConflict, TableResolution,
 };
 pub use coordinates::EventCoordinates;
 pub use copied_rows::{CopiedRow, CopiedRows, CopyReader};
-pub use corrector::{PairedRow, ReplacementOutcome, RowCorrector, RowReplacement};
 pub use declaration::{ColumnDeclaration, ColumnDefault};
 pub use delegation::{WriterDelegation, WriterSlot};
 pub use dialect::SqlDialect;

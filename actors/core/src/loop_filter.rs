@@ -12,7 +12,7 @@ use crate::ProjectId;
 pub const DDL_MARKER: &str = "omsnode_ddl_";
 
 /// Begins a statement that a polled site of a replication group never ran. It names a table whose last writes before DDL may be in no
-/// polling cycle: links pass it, and anti-entropy scans the table.
+/// polling cycle: links pass it, and the table is verified.
 pub const UNSEEN_WRITES: &str = "/* omsnode_unseen_writes */";
 
 /// Makes a source skip the transactions that a project or its reverse projects wrote, and counts them. Clones share

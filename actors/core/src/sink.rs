@@ -7,8 +7,8 @@ use oms_types::{ClaimNumber, ComponentId, ComponentKind, Epoch, ProjectId, codes
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ApplyCheckpoint, ChunkRange, ConflictRules, ErrorCode, Failure, LaneState, Position, PressureGauge,
-    RecordReader, RecordWriter, Row, RowConflict, TableName, TablePair, TableSchema,
+    ApplyCheckpoint, ChunkRange, ErrorCode, Failure, LaneState, Position, PressureGauge, RecordReader,
+    RecordWriter, Row, RowConflict, TableName, TablePair, TableSchema,
 };
 
 /// A database that rows are written to. Cheap to share.
@@ -161,9 +161,6 @@ pub struct SinkOptions {
     pub tables: Arc<Vec<TablePair>>,
     /// Number of lanes that will be used: 0 to `lanes - 1`.
     pub lanes: u32,
-    /// The rules for a row that differs from what a strict change expects. `None`: a missing or duplicate row is an
-    /// error, and row values are not compared.
-    pub conflicts: Option<ConflictRules>,
 }
 
 /// Identifies a lane: an apply worker, which writes one ordered stream of destination transactions.
@@ -292,17 +289,6 @@ pub trait Claim: Send + Sync + std::fmt::Debug {
     /// Returns the direct loader, or `None` if the destination or the component does not support direct load.
     fn direct_loader(&self) -> Option<Box<dyn crate::DirectLoader>> {
         None
-    }
-
-    /// Returns the row corrector. It writes as lane 0, so at most one may exist, and no applier of that lane.
-    ///
-    /// # Errors
-    /// `OMS-APPLY-0008` if the destination has none.
-    fn corrector(&self) -> Result<Box<dyn crate::RowCorrector>, Failure> {
-        Err(Failure::new(
-            codes::apply::INTERNAL,
-            "this destination has no compare-and-set",
-        ))
     }
 
     /// Opens a DDL session with these session settings, ignoring those that the server does not know. At most one may

@@ -134,7 +134,6 @@ impl FullImport {
         let options = SinkOptions {
             tables: Arc::default(),
             lanes: 1,
-            conflicts: None,
         };
         self.sink.claim(token, options).await
     }

@@ -201,7 +201,6 @@ impl FullVerification {
         let options = SinkOptions {
             tables: Arc::default(),
             lanes: 0,
-            conflicts: None,
         };
         // No write of an earlier owner can follow the reads from here on.
         let claim = self.sink.claim(token, options).await?;

@@ -200,6 +200,7 @@ fn size(event: &LogEvent) -> usize {
             .flatten()
             .map(Row::size)
             .sum(),
+        LogEvent::Note(note) => note.len(),
         _ => 0,
     }
 }

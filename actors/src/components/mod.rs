@@ -42,7 +42,7 @@ mod unsent_tables;
 mod verification_shard;
 
 pub(crate) use anti_entropy::AntiEntropyComponent;
-pub use anti_entropy::DIVERGENCE_ALERT_MS;
+pub use anti_entropy::{DIVERGENCE_ALERT_MS, owns_conflict};
 pub use assessment::assess;
 pub(crate) use definitions::{
     BaselineReader, GroupLink, GroupSites, HistorySettings, HistorySource, LinkHistory,
@@ -57,9 +57,10 @@ pub use full_verification::{FullVerification, FullVerificationSettings};
 pub(crate) use import_handover::ImportHandover;
 pub(crate) use import_log::ImportLogSettings;
 pub(crate) use import_shard::{ImportShardService, ShardAccess};
+pub(crate) use incr_sync::ProjectTopology;
 pub use incr_sync::{
-    DdlReplicationSettings, IncrSync, IncrSyncSettings, LoopCount, SafeModeTables, SettleTarget,
-    UserInterventions,
+    DdlReplicationSettings, HISTORY_SPILL_DIR, IncrSync, IncrSyncSettings, LoopCount, SafeModeTables,
+    SettleTarget, UserInterventions,
 };
 pub use log_registry::{LogRegistration, LogRegistry, OpenLog};
 pub use manual_ddl::DdlPosition;

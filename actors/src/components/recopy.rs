@@ -55,11 +55,7 @@ async fn claim(
     token: ClaimToken,
     tables: Arc<Vec<TablePair>>,
 ) -> Result<Arc<dyn Claim>, Failure> {
-    let options = SinkOptions {
-        tables,
-        lanes: 1,
-        conflicts: None,
-    };
+    let options = SinkOptions { tables, lanes: 1 };
     sink.claim(token, options).await
 }
 

@@ -74,7 +74,6 @@ impl TableRepair {
         let options = SinkOptions {
             tables: pairs,
             lanes: 1,
-            conflicts: None,
         };
         let claim = self.sink.claim(self.token, options).await?;
         let sides = SourceAndSink {

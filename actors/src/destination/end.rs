@@ -56,7 +56,6 @@ impl ProjectDestination {
             let options = SinkOptions {
                 tables: Arc::default(),
                 lanes: 0,
-                conflicts: None,
             };
             sink.claim(token, options).await?;
         }

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use oms_connector::SourceOptions;
 use oms_core::{
-    ComponentKind, ConflictRules, Failure, LoopFilter, LoopPrevention, Position, TableName, codes,
+    ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes, site_component,
 };
 use oms_meta::emergency_switchover;
 use oms_plan::{
@@ -22,14 +22,14 @@ use super::{AssignedComponent, ddl, shared_log};
 use crate::{
     Behavior, DdlPosition, DdlReplicationSettings, IncrSync, IncrSyncSettings, SafeModeTables, SettleTarget,
     UserInterventions,
-    components::{NewTableWatch, ObjectKeeper, cascade_scope},
+    components::{NewTableWatch, ObjectKeeper, ProjectTopology, cascade_scope},
     destination::DestinationGuard,
 };
 
 impl AssignedComponent<'_> {
     pub(super) fn incr_sync(&self, guard: Arc<DestinationGuard>) -> Result<Arc<dyn Behavior>, Failure> {
         let (id, project, spec, source) = (self.id.project(), self.project, &self.spec, &self.source);
-        let filter = LoopFilter::of(id);
+        let filter = LoopFilter::of(id).with_notes();
         let has_markers = source.capabilities().loop_prevention == LoopPrevention::LogMarker;
         let relays = self.factory.metadata.state()?.relays(project);
         let server = source.as_source()?.source(SourceOptions {
@@ -59,6 +59,7 @@ impl AssignedComponent<'_> {
             .watching(self.new_table_watch()?)
             .with_object_keeper(self.object_keeper())
             .keeping_conflicts(project.public.as_ref().is_some_and(|p| !p.group.is_empty()))
+            .in_topology(self.topology().filter(|_| !relays))
             .with_history(history)
             .leaving_out(left_out)
             .comparing_columns(columns, spec.follows_columns() || follows_catalog)
@@ -150,7 +151,11 @@ impl AssignedComponent<'_> {
             log_project: shared_log::read_by(project),
             publishes: spec.publishes(),
             source_awaits_apply: source.awaits_apply,
-            conflicts: self.conflict_rules()?,
+            // A link that relays for a join is its destination's only writer.
+            conflicts: match self.factory.metadata.state()?.relays(project) {
+                true => None,
+                false => spec.conflicts.as_ref().map(conflict_rules),
+            },
             caught_up: Duration::from_secs(incremental::resolved(spec, source).caught_up_seconds.into()),
             settle: match project.settle {
                 true => Some(SettleTarget {
@@ -169,18 +174,16 @@ impl AssignedComponent<'_> {
         })
     }
 
-    fn conflict_rules(&self) -> Result<Option<ConflictRules>, Failure> {
-        let Some(mut rules) = self.spec.conflicts.as_ref().map(conflict_rules) else {
-            return Ok(None);
-        };
-        let state = self.factory.metadata.state()?;
-        // Below that level no anti-entropy follows a decision.
-        rules.is_provisional = state.supports(oms_proto::Feature::ProvisionalDecisions);
-        let group = state
-            .group_of(self.project)
-            .and_then(|group| group.public.as_ref());
-        rules.has_peers = group.is_some_and(|group| group.sites.len() > 2);
-        Ok(Some(rules))
+    /// `None` if nothing can replicate back to the source.
+    fn topology(&self) -> Option<ProjectTopology> {
+        let source = self.source.sink().ok().filter(|_| !self.spec.publishes())?;
+        Some(ProjectTopology {
+            metadata: self.metadata(),
+            project: self.id.project().clone(),
+            destination: self.destination.clone(),
+            source_records: source.records(&site_component(self.id.project()))?,
+            logs_dir: self.factory.logs_dir.clone(),
+        })
     }
 }
 

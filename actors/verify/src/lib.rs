@@ -12,7 +12,6 @@
 //! * [`ChangeTracker`] verifies the rows that change after a verification, so that few are left when writes stop;
 //! * [`Reconciler`] gives the changes that repair a table;
 //! * [`DatabaseCopyReader`] gives an interrupted import the checksums of the rows that it has copied;
-//! * [`DatabaseSites`] reads and corrects the sites of active-active replication for anti-entropy.
 //!
 //! The crate knows databases only through the traits of [`oms_core`].
 
@@ -28,7 +27,6 @@ mod results;
 mod scan;
 mod shards;
 mod sides;
-mod sites;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod track;
@@ -50,7 +48,6 @@ pub use results::{
 pub use scan::ReadThrottle;
 pub use shards::{PairLoader, ReadFingerprint, VerifyShard, VerifyShardEvent, VerifyShards};
 pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
-pub use sites::{DatabaseSites, LinkCheckpoint, SiteConnection, TableScanner, TopologyTable};
 pub use track::{
     Baseline, BaselineTask, ChangeLogs, ChangeTracker, IndirectTracking, SourceAsOf, TrackedTableTraits,
     UntrackedReason, untracked_beforehand,

@@ -82,6 +82,8 @@ pub struct VerifyOptions {
     pub barrier_wait: Duration,
     /// Rows that are only at the destination are no differences: the destination had rows before.
     pub ignore_destination_only: bool,
+    /// Applications write at the destination too, so only rows that stay unchanged at both sides prove a difference.
+    pub is_two_way: bool,
     /// Upper bound on reading.
     pub pacing: ReadRateLimit,
 }
@@ -101,6 +103,7 @@ impl Default for VerifyOptions {
             confirmations: 2,
             barrier_wait: Duration::from_secs(60),
             ignore_destination_only: false,
+            is_two_way: false,
             pacing: ReadRateLimit::default(),
         }
     }

@@ -3,10 +3,7 @@
 //! Unlike in a verification, nothing is re-checked: a caller whose source changes meanwhile must replay those changes in safe
 //! mode, or read the source in a consistent snapshot.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::Arc;
 
 use oms_core::{ChunkEnds, ChunkRange, Failure, Row, RowBuilder, SnapshotReader, TablePair, Value};
 use tokio::sync::mpsc;
@@ -39,14 +36,6 @@ pub struct Reconciler {
     charsets: Arc<dyn Charsets>,
     options: VerifyOptions,
     is_ordered: bool,
-}
-
-/// The channel to which a comparison sends its findings.
-#[derive(Clone, Copy)]
-enum FindingSender<'o> {
-    Corrections(&'o mpsc::Sender<RowCorrection>),
-    /// With the number of the source's rows so far.
-    Keys(&'o mpsc::Sender<Vec<DifferenceKey>>, &'o AtomicU64),
 }
 
 /// The outcome of a scan.
@@ -96,21 +85,7 @@ impl Reconciler {
     /// Those of the databases; `OMS-VERIFY-0003` for a table that cannot be compared, or has no key.
     pub async fn run(self, changes: mpsc::Sender<RowCorrection>) -> Result<(), Failure> {
         let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
-        outcome(
-            self.compare(&mut readers, false, FindingSender::Corrections(&changes))
-                .await,
-        )
-    }
-
-    /// Like [`Self::run`], but gives only the keys of rows that differed. Returns the number of the source's rows.
-    pub(crate) async fn find_keys(self, keys: mpsc::Sender<Vec<DifferenceKey>>) -> Result<u64, Failure> {
-        let mut readers = ReaderPair::open(self.sides.as_ref()).await?;
-        let rows = AtomicU64::new(0);
-        outcome(
-            self.compare(&mut readers, false, FindingSender::Keys(&keys, &rows))
-                .await,
-        )?;
-        Ok(rows.into_inner())
+        outcome(self.compare(&mut readers, false, &changes).await)
     }
 
     /// Like [`Self::run`], but reads the source only through a reader that is in a consistent snapshot, and gives that back.
@@ -124,10 +99,7 @@ impl Reconciler {
     ) -> Result<Box<dyn SnapshotReader>, Failure> {
         let destination = self.sides.open(Side::Destination).await?;
         let mut readers = ReaderPair { source, destination };
-        outcome(
-            self.compare(&mut readers, true, FindingSender::Corrections(&changes))
-                .await,
-        )?;
+        outcome(self.compare(&mut readers, true, &changes).await)?;
         Ok(readers.source)
     }
 
@@ -135,7 +107,7 @@ impl Reconciler {
         &self,
         readers: &mut ReaderPair,
         is_in_snapshot: bool,
-        output: FindingSender<'_>,
+        output: &mpsc::Sender<RowCorrection>,
     ) -> Result<(), VerifyError> {
         let rule = TableRule::new(self.pair.clone(), self.charsets.clone(), true)?;
         let Some(key) = &rule.key else {
@@ -186,15 +158,15 @@ struct ReconciledTable<'t> {
     rule: &'t TableRule,
     options: &'t VerifyOptions,
     pace: ReadThrottle,
-    output: FindingSender<'t>,
+    output: &'t mpsc::Sender<RowCorrection>,
 }
 
 impl ReconciledTable<'_> {
     async fn send_correction(&self, correction: RowCorrection) -> Result<(), VerifyError> {
-        let FindingSender::Corrections(changes) = self.output else {
-            return Err(VerifyError::Internal("a correction where keys are wanted"));
-        };
-        changes.send(correction).await.map_err(|_| VerifyError::Cancelled)
+        self.output
+            .send(correction)
+            .await
+            .map_err(|_| VerifyError::Cancelled)
     }
 
     /// Compares chunk after chunk along the keys of a side.
@@ -215,7 +187,7 @@ impl ReconciledTable<'_> {
             pace: &self.pace,
             digesting: &digesting,
         };
-        let (mut after, mut number, mut held) = (None, 0, 0);
+        let (mut after, mut number) = (None, 0);
         loop {
             let rows = self.options.chunk_rows.max(1);
             let through = ends.next(readers.get(side), view, after.as_ref(), rows).await?;
@@ -231,19 +203,8 @@ impl ReconciledTable<'_> {
                 return Ok(ScanOutcome::Disordered);
             };
             ends.saw(&chunk.range, outcome.held);
-            held += outcome.held;
-            if let FindingSender::Keys(keys, count) = self.output {
-                if side == Side::Source {
-                    count.store(held, Ordering::Relaxed);
-                }
-                let found = outcome.candidates;
-                if keys.is_closed() || (!found.is_empty() && keys.send(found).await.is_err()) {
-                    return Err(VerifyError::Cancelled);
-                }
-            } else {
-                for some in outcome.candidates.chunks(self.lookup_size()) {
-                    self.send_corrections(key, some, readers).await?;
-                }
+            for some in outcome.candidates.chunks(self.lookup_size()) {
+                self.send_corrections(key, some, readers).await?;
             }
             number += 1;
             after = through;

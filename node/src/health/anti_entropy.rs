@@ -41,8 +41,14 @@ pub(super) fn findings(state: &MetaState, record: &ProjectRecord, now_ms: i64) -
         found.push(Finding::new(
             FindingCause::SitesDiffer,
             reported.differing_since_ms,
-            format!("The sites differ, and no rule decides: {}.", listed(tables)),
-            format!("各站点数据不一致，且没有可用的冲突规则：{}。", listed_zh(tables)),
+            format!(
+                "The sites differ in {}. `omsnode group repair --from SITE` repairs them.",
+                listed(tables)
+            ),
+            format!(
+                "各站点的以下表不一致：{}。可用 `omsnode group repair --from SITE` 修复。",
+                listed_zh(tables)
+            ),
         ));
     }
     if !is_running(project) {
@@ -93,8 +99,12 @@ pub(super) fn with_limits(
                 .anti_entropy_state(&topology.host)
                 .map(|reported| &reported.uncompared_tables);
             if let Some(tables) = tables.filter(|tables| !tables.is_empty()) {
-                summary.en = format!("{} Anti-entropy does not compare {}.", summary.en, listed(tables));
-                summary.zh = format!("{}反熵修复不比对以下表：{}。", summary.zh, listed_zh(tables));
+                summary.en = format!(
+                    "{} Anti-entropy could not compare {}.",
+                    summary.en,
+                    listed(tables)
+                );
+                summary.zh = format!("{}反熵修复未能比对以下表：{}。", summary.zh, listed_zh(tables));
             }
             return summary;
         }

@@ -41,7 +41,7 @@ pub(crate) enum FindingCause {
     Differences,
     AdditionFailed,
     AntiEntropyFailed,
-    /// Anti-entropy has found differences that the rule does not decide.
+    /// Anti-entropy has found differences that no write explains.
     SitesDiffer,
     /// A site may have lost commits, and the scan for them has not ended.
     SiteRestarted,

@@ -252,7 +252,10 @@ fn links_to_a_joining_site_start_where_the_donors_relay_ends() {
     assert!(held_links(&cluster).is_empty());
     assert!(cluster.state.links(GROUP).all(|link| link.source_id != "c"));
 
-    assert_eq!(advance(&mut cluster, GroupStep::StartScan).awaited, [copy, other]);
+    assert_eq!(
+        advance(&mut cluster, GroupStep::StartScan).awaited,
+        [link("a", "b"), copy, link("b", "a"), other]
+    );
     assert_eq!(group(&cluster).ddl_site, "a");
     finish_scan(&mut cluster);
     assert_eq!(sites_in(group(&cluster), SiteState::Active), ["c", "a", "b"]);

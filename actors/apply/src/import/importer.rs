@@ -208,7 +208,6 @@ impl Importer {
         let options = SinkOptions {
             tables: self.tables.clone(),
             lanes: 1,
-            conflicts: None,
         };
         let claim = tokio::select! {
             biased;

@@ -126,7 +126,6 @@ impl ImportShard {
         let options = SinkOptions {
             tables: self.tables.clone(),
             lanes: 0,
-            conflicts: None,
         };
         let ImportShardSettings { sink, token, .. } = &self.settings;
         let claim = sink.adopt_claim(token.clone(), order.claim, options).await?;

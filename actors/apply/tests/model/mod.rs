@@ -283,7 +283,6 @@ pub(crate) fn options(tables: &Arc<Vec<TablePair>>, lanes: u32) -> SinkOptions {
     SinkOptions {
         tables: tables.clone(),
         lanes,
-        conflicts: None,
     }
 }
 

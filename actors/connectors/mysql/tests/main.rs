@@ -22,7 +22,6 @@ mod charset_tables;
 mod conflict_cases;
 mod conflicts;
 mod connection_errors;
-mod corrections;
 mod own_writes;
 mod precheck_items;
 mod row_filters;

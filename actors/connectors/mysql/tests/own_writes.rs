@@ -68,7 +68,6 @@ async fn claim(bed: &BinlogFixture, project: &str) -> Arc<dyn Claim> {
     let options = SinkOptions {
         tables: Arc::new(pairs),
         lanes: 2,
-        conflicts: None,
     };
     sink.claim(token, options).await.unwrap()
 }

@@ -156,7 +156,6 @@ async fn a_batch_with_cascades_takes_one_round_trip_as_a_block_and_two_in_steps(
     let options = SinkOptions {
         tables: Arc::new(pairs),
         lanes: 1,
-        conflicts: None,
     };
     let claim = sink.claim(token, options).await.unwrap();
     let mut applier = claim.applier(LaneId(0)).await.unwrap();
@@ -213,7 +212,6 @@ async fn a_start_takes_few_requests_and_short_reads_share_a_connection() {
     let options = SinkOptions {
         tables: Arc::default(),
         lanes: 1,
-        conflicts: None,
     };
     // Creates the hidden tables.
     bed.sink.claim(token.clone(), options.clone()).await.unwrap();

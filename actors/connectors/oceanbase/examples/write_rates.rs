@@ -81,7 +81,6 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
             SinkOptions {
                 tables: Arc::new(vec![pair]),
                 lanes: 0,
-                conflicts: None,
             },
         )
         .await?;

@@ -16,7 +16,6 @@ async fn definer(sink: &dyn Sink, component: &str, epoch: u64) -> Box<dyn DdlExe
     let options = SinkOptions {
         tables: Arc::default(),
         lanes: 0,
-        conflicts: None,
     };
     let claim = sink.claim(token, options).await.unwrap();
     claim.definer(&[]).await.unwrap()

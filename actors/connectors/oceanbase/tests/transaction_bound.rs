@@ -73,7 +73,6 @@ async fn applier(bed: &MysqlSinkFixture, sink: &dyn Sink, name: &str) -> Box<dyn
     let options = SinkOptions {
         tables: Arc::new(vec![pair]),
         lanes: 1,
-        conflicts: None,
     };
     let claim = sink.claim(token, options).await.unwrap();
     claim.applier(LaneId(0)).await.unwrap()

@@ -29,7 +29,6 @@ async fn claim(server: &Postgres, table: &str, shape: TableShape) -> Arc<dyn Cla
     let options = SinkOptions {
         tables: Arc::new(vec![pair]),
         lanes: 1,
-        conflicts: None,
     };
     sink.claim(token, options).await.unwrap()
 }

@@ -459,7 +459,6 @@ impl RecordFixture for SinkRecords {
         let options = SinkOptions {
             tables: Arc::default(),
             lanes: 0,
-            conflicts: None,
         };
         self.0.claim(token, options).await?.record_writer()
     }

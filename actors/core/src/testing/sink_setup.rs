@@ -58,7 +58,6 @@ impl ComponentSetup {
                 SinkOptions {
                     tables: self.pairs.clone(),
                     lanes,
-                    conflicts: None,
                 },
             )
             .await

@@ -106,7 +106,7 @@ pub fn reversed_conflicts(options: &ConflictOptions, selection: &[SelectedObject
     }
 }
 
-/// The end that has priority, and wins ties. It is the same for all tables, because anti-entropy ranks the sites once.
+/// The end that has priority, and wins ties. It is the same for all tables, because a topology ranks its sites once.
 pub(crate) fn preferred_end(options: &ConflictOptions) -> ConflictWinner {
     match [options.winner(), options.ties()].contains(&ConflictWinner::Destination) {
         true => ConflictWinner::Destination,

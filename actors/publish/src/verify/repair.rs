@@ -102,7 +102,6 @@ impl TopicSink {
         let options = SinkOptions {
             tables: Arc::new(vec![pair.clone()]),
             lanes: 1,
-            conflicts: None,
         };
         let claim = self.claim(token.clone(), options).await?;
         let mut writer = claim.chunk_writer().await?;

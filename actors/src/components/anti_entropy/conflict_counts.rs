@@ -1,68 +1,93 @@
-//! Counts the conflicts that the links and anti-entropy have decided, by table.
+//! Counts the conflicts that the links have decided, by table.
 
 use std::collections::BTreeMap;
 
-use oms_core::{CONFLICTS, Failure, RecordReader, RowConflict, TableName};
-use oms_proto::v1::ConflictCount;
-use serde::Deserialize;
+use oms_bidirectional::site_id;
+use oms_core::{CONFLICTS, ComponentId, Failure, RowConflict, TableName};
+use oms_meta::MetaState;
+use oms_proto::{meta::ProjectRecord, v1::ConflictCount};
+
+use super::sites::{Sites, records_of};
 
 /// Records of one read, and reads for one link at a time.
 const PAGE_RECORDS: u32 = 256;
 const MAX_PAGES: usize = 16;
-/// Apply workers commit out of order, so newer records are left for the next time.
-const COMMIT_DELAY_MS: u64 = 3_000;
+/// Resumed links decide their backlog just before the component starts, so counting begins this much earlier.
+const EARLIER_MS: u64 = 10_000;
+
+/// Whether a topology counts this record of a link, and not another site's record of the same conflict.
+pub fn owns_conflict(state: &MetaState, link: &ProjectRecord, conflict: &RowConflict) -> bool {
+    let (Some(loser), Some(topology)) = (conflict.losing_site, state.topology(link)) else {
+        return true;
+    };
+    let owner = topology
+        .sites
+        .iter()
+        .find(|site| site_id(site) == loser)
+        .or_else(|| {
+            let links = topology.links.iter().filter_map(|id| state.project(id));
+            links
+                .map(|link| (state.destination_active_since_ms(link), &link.destination_id))
+                .min()
+                .map(|(_, oldest)| oldest)
+        });
+    owner == Some(&link.destination_id)
+}
 
 /// The counts since the component started.
 #[derive(Default)]
 pub(super) struct ConflictCounts {
-    /// By the name of the link, which is empty for anti-entropy, and by table.
+    since_us: u64,
+    /// By the name of the link, and by table.
     counts: BTreeMap<(String, TableName), u64>,
-    /// By the link's id: the number of its first record that is not counted yet.
-    pub(super) cursors: BTreeMap<String, u64>,
+    /// The number of each link's first record that is not counted yet.
+    cursors: BTreeMap<ComponentId, u64>,
 }
 
 impl ConflictCounts {
-    pub(super) fn add(&mut self, link: &str, table: TableName, count: u64) {
-        *self.counts.entry((link.to_owned(), table)).or_default() += count;
+    pub(super) fn since(now_ms: i64) -> Self {
+        Self {
+            since_us: now_ms.unsigned_abs().saturating_sub(EARLIER_MS) * 1_000,
+            ..Self::default()
+        }
     }
 
-    pub(super) fn listed(&self) -> Vec<ConflictCount> {
+    /// Reads a bounded number of new records.
+    pub(super) async fn update(&mut self, sites: &Sites) -> Result<Vec<ConflictCount>, Failure> {
+        let state = sites.metadata.state()?;
+        for link in &sites.plan.links {
+            let Some(project) = state.project(link.incr_sync.project().as_str()) else {
+                continue;
+            };
+            let records = records_of(&*sites.all[link.destination].sink, &link.incr_sync)?;
+            let from = self
+                .cursors
+                .entry(link.incr_sync.clone())
+                .or_insert(RowConflict::first_number(self.since_us));
+            for _ in 0..MAX_PAGES {
+                let page = records.read(CONFLICTS, *from, PAGE_RECORDS).await?;
+                for record in &page {
+                    if let Ok(conflict) = serde_json::from_slice(&record.content)
+                        && owns_conflict(&state, project, &conflict)
+                    {
+                        *self
+                            .counts
+                            .entry((link.name.clone(), conflict.table))
+                            .or_default() += 1;
+                    }
+                    *from = record.number + 1;
+                }
+                if page.len() < PAGE_RECORDS as usize {
+                    break;
+                }
+            }
+        }
         let counts = self.counts.iter().map(|((link, name), count)| ConflictCount {
             database: name.database.clone(),
             table: name.table.clone(),
             link: link.clone(),
             count: *count,
         });
-        counts.collect()
+        Ok(counts.collect())
     }
-}
-
-/// The part of a [`RowConflict`] that is counted.
-#[derive(Deserialize)]
-struct RecordedConflict {
-    table: TableName,
-}
-
-/// Reads a bounded number of a link's conflict records. Returns their tables and the next record number.
-pub(super) async fn read_conflicts(
-    records: &dyn RecordReader,
-    mut from: u64,
-    now_ms: i64,
-) -> Result<(Vec<TableName>, u64), Failure> {
-    let until_ms = now_ms.unsigned_abs().saturating_sub(COMMIT_DELAY_MS);
-    let end = RowConflict::first_number(until_ms.saturating_mul(1_000));
-    let mut tables = Vec::new();
-    for _ in 0..MAX_PAGES {
-        let mut page = records.read(CONFLICTS, from, PAGE_RECORDS).await?;
-        page.retain(|record| record.number < end);
-        for record in &page {
-            let conflict = serde_json::from_slice::<RecordedConflict>(&record.content);
-            tables.extend(conflict.ok().map(|conflict| conflict.table));
-            from = record.number + 1;
-        }
-        if page.len() < PAGE_RECORDS as usize {
-            break;
-        }
-    }
-    Ok((tables, from))
 }

@@ -1,14 +1,13 @@
-//! The anti-entropy component: makes the sites of a topology hold the same rows. See `node/docs/design/anti-entropy.md`.
+//! The anti-entropy component: reports differences between a topology's sites, and repairs them on request. See
+//! `node/docs/design/anti-entropy.md`.
 
-mod checkpoint;
 mod conflict_counts;
-mod crossed_rows;
-mod differences;
 mod plan;
+mod repair;
 mod run;
-mod scans;
 mod sites;
 mod state;
+mod verification;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -16,15 +15,17 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use oms_core::{Failure, codes};
 use oms_meta::MetaState;
-use parking_lot::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Mutex,
+    time::{sleep, timeout},
+};
 
-pub use self::run::DIVERGENCE_ALERT_MS;
 use self::{conflict_counts::ConflictCounts, run::AntiEntropyRun};
+pub use self::{conflict_counts::owns_conflict, run::DIVERGENCE_ALERT_MS};
 use crate::{Behavior, Context, Metadata, RunCompletion};
 
 /// The pause between two runs.
-const REOPEN_PAUSE: Duration = Duration::from_secs(1);
+const REOPEN_PAUSE: Duration = Duration::from_millis(250);
 /// For the removal at one site.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout of the removal at a site that has left or was migrated from, which may be gone for good.
@@ -40,18 +41,18 @@ pub(crate) struct AntiEntropyComponent {
 impl AntiEntropyComponent {
     pub(crate) fn new(metadata: Metadata) -> Self {
         Self {
+            counts: ConflictCounts::since(metadata.now_ms()).into(),
             metadata,
-            counts: Mutex::default(),
         }
     }
 
-    /// Opens the sites again whenever the topology, its tables or a server have changed.
+    /// Opens the sites again whenever the topology has changed.
     async fn keep_running(&self, context: &Context) -> Failure {
         loop {
             context.progress.advance();
             let ran = match Box::pin(AntiEntropyRun::open(self, context)).await {
                 Ok(Some(run)) => Box::pin(run.until_outdated()).await,
-                // The scheduler is about to stop it.
+                // The scheduler is about to stop it, or not all nodes are upgraded.
                 Ok(None) => Ok(()),
                 Err(failure) => Err(failure),
             };

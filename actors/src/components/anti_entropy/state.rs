@@ -48,55 +48,28 @@ impl ReportedState {
         Ok(())
     }
 
-    pub(super) fn is_distrusted(&self, data_source: &str) -> bool {
-        let mut sites = self.current.sites.iter();
-        sites.any(|site| site.distrusted && site.data_source == data_source)
-    }
-
-    pub(super) fn set_distrusted(&mut self, data_source: &str, distrusted: bool) {
-        for site in &mut self.current.sites {
-            if site.data_source == data_source {
-                site.distrusted = distrusted;
-            }
-        }
-    }
-
-    /// Trusts the sites whose writes a restarted capture has newly left out. A scan would otherwise delete those rows.
-    pub(super) fn note_skipped_writes(&mut self, plan: &AntiEntropyPlan) {
-        for (index, site) in plan.sites.iter().enumerate() {
-            let links = plan
-                .links
-                .iter()
-                .filter(|link| link.source == index && link.has_skipped_writes);
-            let starts: Vec<String> = links.map(|link| link.capture_start.clone()).collect();
-            let mut known = self.current.sites.iter_mut();
-            if let Some(known) = known.find(|known| known.data_source == site.data_source) {
-                known.distrusted &= starts.iter().all(|start| known.capture_restarts.contains(start));
-                known.capture_restarts = starts;
-            }
-        }
-    }
-
-    /// Asks every server when it started, and distrusts those that have restarted. Returns whether any has.
+    /// Asks every server when it started, and marks those that have restarted.
     pub(super) async fn check_servers(
         &mut self,
         metadata: &dyn MetadataStore,
         context: &Context,
         plan: &AntiEntropyPlan,
-    ) -> Result<bool, Failure> {
-        let (state, before) = (metadata.state()?, self.current.restarts);
+    ) -> Result<(), Failure> {
+        let state = metadata.state()?;
         for site in &plan.sites {
-            let database = metadata.data_source(&state, &site.data_source)?;
-            let started_at = database.started_at().await?.unwrap_or_default();
-            if note_start(&mut self.current, &site.data_source, started_at) {
+            let database = metadata.data_source(&state, site)?;
+            if note_start(
+                &mut self.current,
+                site,
+                database.started_at().await?.unwrap_or_default(),
+            ) {
                 context.log.warn(format!(
-                    "the server of {} has restarted and may have lost commits; all tables are scanned",
-                    site.name
+                    "the server of {} has restarted and may have lost commits; all tables are verified",
+                    database.record.name
                 ));
             }
         }
-        self.report(metadata, context).await?;
-        Ok(self.current.restarts != before)
+        self.report(metadata, context).await
     }
 }
 
@@ -120,7 +93,6 @@ fn note_start(state: &mut AntiEntropyState, data_source: &str, started_at: i64) 
     let before = std::mem::replace(&mut site.started_at, started_at);
     let has_restarted = before != 0 && before != started_at;
     site.distrusted |= has_restarted;
-    state.restarts += u64::from(has_restarted);
     has_restarted
 }
 
@@ -137,6 +109,6 @@ mod tests {
         assert!(!note_start(&mut state, "b", 50));
         assert!(note_start(&mut state, "a", 90) && !note_start(&mut state, "a", 90));
         let distrusted: Vec<bool> = state.sites.iter().map(|site| site.distrusted).collect();
-        assert_eq!((state.restarts, distrusted), (1, vec![true, false]));
+        assert_eq!(distrusted, [true, false]);
     }
 }

@@ -14,6 +14,7 @@ mod manual_history;
 mod parsed_ddl;
 mod selection;
 mod shards;
+mod site_definitions;
 mod table_list;
 #[cfg(test)]
 mod tests;
@@ -30,6 +31,7 @@ pub(crate) use history_source::HistorySource;
 pub(crate) use manual_history::{HistorySettings, ManualHistory, ManualHistoryDeps};
 pub(crate) use parsed_ddl::ParsedDdl;
 pub use selection::{FollowedSelection, NewDatabases, NewTables};
+pub(crate) use site_definitions::{SiteCatalog, SiteDefinitions};
 pub(crate) use table_list::TableList;
 pub(crate) use unlogged_rows::UnloggedRows;
 pub(crate) use verdict::shortened;

@@ -28,6 +28,8 @@ pub(super) struct ApplyRunInput {
     pub(super) pairs: Arc<Vec<TablePair>>,
     pub(super) claim: Arc<dyn Claim>,
     pub(super) checkpoint: ApplyCheckpoint,
+    /// `None`: the run resolves no conflicts.
+    pub(super) link: Option<Arc<oms_bidirectional::Link>>,
 }
 
 impl IncrSync {
@@ -46,7 +48,6 @@ impl IncrSync {
         let options = SinkOptions {
             tables: pairs.clone(),
             lanes: self.settings.config.lanes,
-            conflicts: self.settings.conflicts.clone(),
         };
         context.progress.advance();
         let claim = self.sink.claim(Self::token(context), options).await?;
@@ -84,6 +85,7 @@ impl IncrSync {
             pairs,
             claim,
             checkpoint,
+            link: None,
         })
     }
 
@@ -103,7 +105,7 @@ impl IncrSync {
     }
 
     /// Changes up to here may be at the destination already.
-    fn safe_until(&self) -> Option<Position> {
+    pub(super) fn safe_until(&self) -> Option<Position> {
         let replayed = || self.table_states.as_ref()?.replay_end();
         self.settings.safe_until.clone().or_else(replayed)
     }
@@ -183,6 +185,7 @@ impl IncrSync {
             Some(states) => states.watching_cascades(feed),
             None => Box::new(feed),
         };
+        let feed = round.engine_feed(feed);
         let progress = synchronizer.progress();
         let first = round.checkpoint.watermark.position.clone();
         let pause = match self.settings.source_awaits_apply {
@@ -209,8 +212,8 @@ impl IncrSync {
             caught_up,
         );
         let claim = match &self.table_states {
-            Some(states) => states.skipping_bad_values(round.claim, round.pairs),
-            None => round.claim,
+            Some(states) if round.link.is_none() => states.skipping_bad_values(round.claim, round.pairs),
+            _ => round.engine_claim(),
         };
         tokio::select! {
             end = synchronizer.run(&*claim, &*feed, round.checkpoint, &context.cancel) => end.map(Some),

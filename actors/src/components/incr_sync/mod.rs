@@ -2,12 +2,15 @@
 
 mod apply_run;
 mod columns;
+mod conflicts;
+mod destination_log;
 mod lost_changes;
 mod numbering;
 mod progress;
 mod rounds;
 mod settings;
 mod tables;
+mod topology;
 
 use std::sync::{Arc, OnceLock};
 
@@ -22,6 +25,8 @@ pub(super) use self::progress::left_out_summary;
 pub use self::settings::{
     DdlReplicationSettings, IncrSyncSettings, SafeModeTables, SettleTarget, UserInterventions,
 };
+pub use self::topology::HISTORY_SPILL_DIR;
+pub(crate) use self::topology::ProjectTopology;
 use super::{
     NewTableWatch, ObjectKeeper, TableStates, continuity::find_reset, definitions::HistorySettings,
     log_registry::LogRegistry, truncation::Truncation,
@@ -49,6 +54,7 @@ pub struct IncrSync {
     new_tables: Option<NewTableWatch>,
     keeper: Option<ObjectKeeper>,
     keeps_conflicts: bool,
+    topology: Option<Arc<ProjectTopology>>,
     left_out: Option<Arc<FilterCounters>>,
     loops: Option<LoopCount>,
     reconciling: Option<LiveOption<bool>>,
@@ -89,6 +95,7 @@ impl IncrSync {
             new_tables: None,
             keeper: None,
             keeps_conflicts: false,
+            topology: None,
             left_out: None,
             loops: None,
             reconciling: None,
@@ -165,6 +172,15 @@ impl IncrSync {
     #[must_use]
     pub(crate) fn with_object_keeper(self, keeper: Option<ObjectKeeper>) -> Self {
         Self { keeper, ..self }
+    }
+
+    /// Decides conflicts by versions while the project is a link of a topology.
+    #[must_use]
+    pub(crate) fn in_topology(self, topology: Option<ProjectTopology>) -> Self {
+        Self {
+            topology: topology.map(Arc::new),
+            ..self
+        }
     }
 
     /// Keeps the conflict records when the component is removed.

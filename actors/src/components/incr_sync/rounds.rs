@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     IncrSync,
     apply_run::ApplyRunInput,
+    conflicts::ConflictResolution,
     table_map,
     tables::{RunStart, RunTables, SchemaOrigin},
 };
@@ -33,6 +34,7 @@ struct ApplySession {
     coordinator: Option<TableCoordinator>,
     synchronizer: Option<Synchronizer>,
     caught_up: bool,
+    resolution: ConflictResolution,
 }
 
 impl IncrSync {
@@ -184,6 +186,7 @@ impl IncrSync {
         (failure, failed): (Failure, &Synchronizer),
         mut plan: SyncPlan,
         (manual, definitions): (&Arc<ManualDdl>, &SchemaOrigin),
+        resolution: &mut ConflictResolution,
     ) -> Failure {
         let Some(dialect) = self.dialect.as_deref().filter(|_| is_about_a_row(&failure)) else {
             return failure;
@@ -195,7 +198,8 @@ impl IncrSync {
             .as_ref()
             .map_or(0, |w| w.applied);
         let diagnosing = async {
-            let round = self.claim(context, plan.tables.clone()).await?;
+            let mut round = self.claim(context, plan.tables.clone()).await?;
+            round.link = Box::pin(self.link(context, &round, resolution)).await?;
             let ddl = self.ddl_handler(&round, definitions, manual);
             if plan.stop_at.is_none() {
                 plan.stop_at = Some(self.source.current_position().await?);
@@ -205,13 +209,19 @@ impl IncrSync {
                 server_charsets(),
                 self.table_states.as_ref().is_some_and(|s| s.parks()),
             );
+            let log = round.engine_feed(Box::new(self.feed(
+                context,
+                tables,
+                Arc::default(),
+                Arc::default(),
+            )));
             let diagnosis = FailedChangeSearch {
                 plan,
-                config: &self.settings.config,
+                config: &round.engine_config(self.settings.config.clone()),
                 ddl,
-                claim: round.claim,
+                claim: round.engine_claim(),
                 checkpoint: round.checkpoint,
-                log: &self.feed(context, tables, Arc::default(), Arc::default()),
+                log: &*log,
                 last_number: reached.saturating_add(self.settings.config.window as u64),
                 key_format: (!parks).then_some((dialect, &*charsets)),
             };
@@ -238,6 +248,7 @@ impl IncrSync {
             coordinator: None,
             synchronizer: None,
             caught_up: false,
+            resolution: ConflictResolution::default(),
         };
         loop {
             match Box::pin(self.apply(context, &mut session)).await {
@@ -267,6 +278,7 @@ impl IncrSync {
             coordinator,
             synchronizer,
             caught_up,
+            resolution,
         } = session;
         let config = match settings.publishes {
             true => settings.config.clone().for_messages(self.sink.heartbeat()),
@@ -293,6 +305,12 @@ impl IncrSync {
                 until,
                 unsaved,
             } = tables?;
+            let replay_end = self.replay_end(&start.at)?;
+            resolution.is_replay = replay_end.is_some();
+            let until = until
+                .into_iter()
+                .chain(replay_end)
+                .reduce(|a, b| if b < a { b } else { a });
             let last = settings.settle.as_ref().filter(|settle| settle.is_log_end);
             let log_end = last.and_then(|settle| settle.position.clone());
             let until = until.filter(|until| log_end.as_ref().is_none_or(|end| until <= end));
@@ -304,7 +322,7 @@ impl IncrSync {
                 }
             }
             let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
-            let round = self.claim(context, pairs.clone()).await?;
+            let mut round = self.claim(context, pairs.clone()).await?;
             if round.checkpoint.watermark.applied < start.checkpoint.applied {
                 let message = "the checkpoint went back while the definitions were read";
                 return Err(Failure::new(codes::dst::TRANSIENT, message));
@@ -346,6 +364,14 @@ impl IncrSync {
                     }
                 }
             };
+            match context
+                .cancel
+                .run_until_cancelled(Box::pin(self.link(context, &round, resolution)))
+                .await
+            {
+                Some(link) => round.link = link?,
+                None => return Ok(Some(RunCompletion::Stopped)),
+            }
             let plan = self.plan(pairs, until.clone().or(stop_at));
             let next = match synchronizer.take() {
                 Some(before) => before.succeeded_by(plan.clone()),
@@ -356,15 +382,19 @@ impl IncrSync {
             let drain = CancellationToken::new();
             // A heartbeat says that all earlier changes were sent.
             let heartbeat = config.heartbeat.filter(|_| self.detached().is_empty());
-            let next = next.with_config(SyncConfig {
+            let next = next.with_config(round.engine_config(SyncConfig {
                 heartbeat,
                 ..config.clone()
-            });
+            }));
             let next = next.following(ddl).remembering(self.failure_memory.clone());
             let next = &*synchronizer.insert(next.draining(drain.clone()));
             let tables = (coordinator.as_ref(), &drain);
-            let end = match Box::pin(self.round(context, next, round, &definitions, tables, caught_up)).await
-            {
+            let claim = round.claim.clone();
+            let end = tokio::select! {
+                end = Box::pin(self.round(context, next, round, &definitions, tables, caught_up)) => end,
+                failed = Box::pin(self.watch_topology(resolution, &*claim, &drain)) => failed.map(|()| None),
+            };
+            let end = match end {
                 Ok(end) => end,
                 Err(failure) => {
                     if self.has_outdated_pairs(&failure).await? {
@@ -388,7 +418,9 @@ impl IncrSync {
                         return Ok(None);
                     }
                     let (failure, ddl) = (self.awaiting_new_log(failure), (&*manual, &definitions));
-                    return Err(Box::pin(self.diagnose(context, (failure, next), plan, ddl)).await);
+                    return Err(
+                        Box::pin(self.diagnose(context, (failure, next), plan, ddl, resolution)).await,
+                    );
                 }
             };
             match end {

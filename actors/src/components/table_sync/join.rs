@@ -152,11 +152,7 @@ impl TableStates {
             component: copy_component(&self.settings.project)?,
             epoch,
         };
-        let options = SinkOptions {
-            tables,
-            lanes,
-            conflicts: None,
-        };
+        let options = SinkOptions { tables, lanes };
         self.settings.copy_sink.claim(token, options).await
     }
 

@@ -134,6 +134,34 @@ impl Inspector {
         Ok(result)
     }
 
+    /// Of a table without a key: the rows of which this side had more copies, each with that surplus.
+    pub async fn surplus_rows(
+        &self,
+        pair: &TablePair,
+        differences: &[Difference],
+        side: Side,
+    ) -> Result<Vec<(Row, u64)>, Failure> {
+        let rule = TableRule::new(pair.clone(), self.charsets.clone(), false)?;
+        let mut reader = self.sides.open(side).await?;
+        reader.mark_json_types();
+        let mut rows = counted(&rule, reader.as_mut(), side, differences).await?;
+        let surplus = |difference: &Difference| {
+            let DifferenceKey::Digest(digest) = &difference.key else {
+                return None;
+            };
+            let count = match side {
+                Side::Source => difference
+                    .source_count
+                    .checked_sub(difference.destination_count)?,
+                Side::Destination => difference
+                    .destination_count
+                    .checked_sub(difference.source_count)?,
+            };
+            Some((rows.remove(digest)?.1, count))
+        };
+        Ok(differences.iter().filter_map(surplus).collect())
+    }
+
     fn key_values(&self, rule: &TableRule, difference: &Difference) -> Result<Vec<KeyValue>, VerifyError> {
         let (DifferenceKey::Key { side, key }, Some(key_rule)) = (&difference.key, &rule.key) else {
             return Ok(Vec::new());

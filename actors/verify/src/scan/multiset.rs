@@ -362,7 +362,8 @@ impl MultisetComparison<'_> {
                             DifferenceKind::DestinationOnly
                         },
                         key: DifferenceKey::Digest(digest),
-                        settled: unchanged,
+                        settled: unchanged
+                            && (!self.rounds.options.is_two_way || self.rounds.is_proof(*streak)),
                         source_count: s2,
                         destination_count: d,
                     });

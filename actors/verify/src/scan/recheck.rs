@@ -67,12 +67,17 @@ struct SuspectRow {
     at_destination: LookupKey,
     before: Option<RowDigest>,
     streak: u32,
+    /// Both rows in the last round.
+    last_rows: [Option<RowDigest>; 2],
 }
 
 /// The result of re-checking a suspect in one round.
 enum RecheckResult {
     Agrees,
-    Differs { difference: Difference },
+    Differs {
+        difference: Difference,
+        rows: [Option<RowDigest>; 2],
+    },
 }
 
 impl CandidateRechecker<'_> {
@@ -118,12 +123,14 @@ impl CandidateRechecker<'_> {
                 }
                 let seen = self.reread(readers, &batch).await?;
                 for (mut suspect, seen) in batch.into_iter().zip(seen) {
-                    let RecheckResult::Differs { difference } = seen else {
+                    let RecheckResult::Differs { mut difference, rows } = seen else {
                         continue;
                     };
-                    let proven = settled && difference.settled;
+                    let has_changed = std::mem::replace(&mut suspect.last_rows, rows) != rows;
+                    let proven = settled && difference.settled && !(options.is_two_way && has_changed);
                     suspect.streak = if proven { suspect.streak + 1 } else { 0 };
                     if self.rounds.is_proof(suspect.streak) || round == last {
+                        difference.settled &= !options.is_two_way || self.rounds.is_proof(suspect.streak);
                         real.push(difference);
                     } else {
                         left.push(suspect);
@@ -146,6 +153,7 @@ impl CandidateRechecker<'_> {
             key,
             before: None,
             streak: 0,
+            last_rows: [None; 2],
         })
     }
 
@@ -209,6 +217,7 @@ impl CandidateRechecker<'_> {
         source: Option<FetchedRow>,
     ) -> Result<RecheckResult, VerifyError> {
         let digest = |found: &Option<FetchedRow>| found.as_ref().map(|f| f.digest);
+        let rows = [digest(&source), digest(&destination)];
         let unchanged = suspect.before == digest(&source);
         if digest(&destination) == digest(&source) || digest(&destination) == suspect.before {
             return Ok(RecheckResult::Agrees);
@@ -261,6 +270,6 @@ impl CandidateRechecker<'_> {
             source_count: u64::from(kind != DifferenceKind::DestinationOnly),
             destination_count: u64::from(kind != DifferenceKind::SourceOnly),
         };
-        Ok(RecheckResult::Differs { difference })
+        Ok(RecheckResult::Differs { difference, rows })
     }
 }

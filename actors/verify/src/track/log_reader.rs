@@ -226,7 +226,7 @@ impl LogReader {
     /// Stops decoding the tables that a statement may be about: those that it names, or all if it names none.
     fn give_up(&mut self, ddl: &LoggedDdl, keys: &mut ChangedKeys) {
         let names: Vec<&[TableName]> = self.tables.iter().map(|table| table.names.as_slice()).collect();
-        let mut targets = ddl_targets(ddl, &names, true).into_iter();
+        let mut targets = ddl_targets(ddl, &names).into_iter();
         self.tables.retain(|table| {
             let lost = targets.next().unwrap_or(true);
             if lost {
@@ -237,13 +237,13 @@ impl LogReader {
     }
 }
 
-/// For each table, given by its names, whether a statement may be about it. `is_about_some`: if it names none, it counts for all.
-pub(crate) fn ddl_targets(ddl: &LoggedDdl, tables: &[&[TableName]], is_about_some: bool) -> Vec<bool> {
+/// For each table, given by its names, whether a statement may be about it. If it names none, it counts for all.
+fn ddl_targets(ddl: &LoggedDdl, tables: &[&[TableName]]) -> Vec<bool> {
     let text = ddl.statement.to_lowercase();
     let is_named = |name: &TableName| ddl.context.truncated.contains(name) || may_name(&text, &name.table);
     let named: Vec<bool> = tables.iter().map(|names| names.iter().any(is_named)).collect();
     let drops_database = ["database", "schema"].iter().any(|word| may_name(&text, word));
-    let all = !ddl.context.exact || drops_database || (is_about_some && !named.contains(&true));
+    let all = !ddl.context.exact || drops_database || !named.contains(&true);
     named.into_iter().map(|named| named || all).collect()
 }
 

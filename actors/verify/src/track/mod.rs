@@ -14,6 +14,5 @@ mod table;
 mod tracker;
 
 pub use baseline::{Baseline, BaselineTask};
-pub(crate) use log_reader::ddl_targets;
 pub use table::{IndirectTracking, TrackedTableTraits, UntrackedReason, untracked_beforehand};
 pub use tracker::{ChangeLogs, ChangeTracker, SourceAsOf};

@@ -1,4 +1,3 @@
 //! Verification against real servers.
 
-mod corrections;
 mod digests;

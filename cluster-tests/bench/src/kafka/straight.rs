@@ -97,7 +97,6 @@ impl DirectPublisher {
         let options = SinkOptions {
             tables: Arc::new(pairs.collect::<Result<_, _>>()?),
             lanes: 1,
-            conflicts: None,
         };
         let mut applier = sink.claim(token()?, options).await?.applier(LaneId(0)).await?;
         let (decoding, mut take) = self.decode();

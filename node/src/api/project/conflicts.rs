@@ -90,10 +90,14 @@ impl ProjectApi {
                 answer.next = record.number;
                 return Ok(answer);
             }
+            let conflict = decoded(&record)?;
+            if state.group(&r.project).is_some() && !oms_actors::owns_conflict(&state, list.link, &conflict) {
+                continue;
+            }
             bytes += record.content.len();
             answer
                 .conflicts
-                .push(to_row_conflict(list, record.number, decoded(&record)?));
+                .push(to_row_conflict(list, record.number, conflict));
         }
     }
 
@@ -187,7 +191,7 @@ fn links<'s>(state: &'s MetaState, name: &str) -> Result<Vec<&'s ProjectRecord>,
     }
     let record = find(state, name)?;
     let spec = spec_of(record);
-    // Anti-entropy records losing rows without a rule, too.
+    // Two-way projects record losing rows without a rule, too.
     if spec.conflicts.is_none() && !spec.is_bidirectional() && state.topology(record).is_none() {
         let message = format!(
             "project {name:?} has no rule for conflicts (`conflicts` in its spec): it stops where a row is missing or there already"

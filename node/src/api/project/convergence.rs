@@ -1,4 +1,4 @@
-//! Waits until anti-entropy has reconciled all rows that were written before the wait began.
+//! Waits until anti-entropy has settled all writes that were applied before the wait began.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use crate::api::{Backend, status};
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Progress from another node may be this old: the request timeout plus the response's cache lifetime.
 const MAX_REMOTE_PROGRESS_AGE: Duration = Duration::from_millis(1_250);
-/// One barrier may have been read since the progress was published, and the ends of the next may have been taken.
-const BARRIERS_AHEAD: u64 = 3;
+/// The second barrier shows whether the sites are quiet, and then compares the rows that were too busy before.
+const BARRIERS_AHEAD: u64 = 2;
 
 /// The state of a [`SettlementWait`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,11 +119,30 @@ pub(crate) async fn wait_settled(backend: &Backend, project_id: &str) -> Result<
             SettlementState::Settled => return Ok(()),
             SettlementState::Pending => sleep(POLL_INTERVAL).await,
             SettlementState::Suspended => {
-                let message = "the sites are made equal only while all links replicate, and one does not";
+                let message = "the sites are compared only while all links replicate, and one does not";
                 return Err(status(Failure::new(codes::api::WRONG_STATE, message)));
             }
         }
     }
+}
+
+/// Fails with `OMS-VERIFY-0017` if the sites of the project's topology are known to differ in these tables; without any, in all.
+pub(super) async fn ensure_equal(backend: &Backend, project: &str, tables: &[String]) -> Result<(), Failure> {
+    let state = backend.metadata.latest().await?;
+    let reported = state
+        .topology(find(&state, project)?)
+        .and_then(|topology| state.anti_entropy_state(&topology.host));
+    let mut differing = reported
+        .map(|reported| reported.differing_tables.clone())
+        .unwrap_or_default();
+    differing.retain(|table| tables.is_empty() || tables.contains(table));
+    if differing.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(
+        codes::verify::SITES_DIVERGED,
+        format!("the sites differ in {}", differing.join(", ")),
+    ))
 }
 
 #[cfg(test)]
@@ -141,8 +160,8 @@ mod tests {
                 ..Default::default()
             })
         };
-        assert!(!is_reached(1, 10, 10) && !is_reached(1, 20, 12));
-        assert!(!is_reached(2, 50, 50) && !is_reached(2, 60, 52));
-        assert!(is_reached(2, 70, 53));
+        assert!(!is_reached(1, 10, 10) && !is_reached(1, 20, 11));
+        assert!(!is_reached(2, 50, 50) && !is_reached(2, 60, 51));
+        assert!(is_reached(2, 70, 52));
     }
 }

@@ -29,6 +29,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// For the Store to compare the catalog of a source that logs no DDL.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A group reports its differences itself, and a site that differs must be able to leave it.
+async fn ensure_equal_outside_group(backend: &crate::api::Backend, project: &str) -> Result<(), Failure> {
+    let state = backend.metadata.state()?;
+    match state.group_of(find(&state, project)?) {
+        Some(_) => Ok(()),
+        None => super::convergence::ensure_equal(backend, project, &[]).await,
+    }
+}
+
 impl ProjectApi {
     pub(super) async fn watch(&self, name: &str) -> Result<Streaming<ProjectSnapshot>, Failure> {
         let id = self.get(name).await?.id;
@@ -220,6 +229,9 @@ impl ProjectApi {
                 },
                 None => false,
             };
+            if done && let Err(failure) = ensure_equal_outside_group(&projects.0, &id).await {
+                return Some((Err(status(failure)), None));
+            }
             let progress = CaughtUpProgress {
                 target: target.to_string(),
                 applied: applied.as_ref().map(|(p, _)| p.to_string()).unwrap_or_default(),

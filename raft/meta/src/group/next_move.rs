@@ -133,7 +133,7 @@ impl MetaState {
             // Safe mode must have ended before a joining site is read: at a polled site it removes rows without a journal entry.
             SiteJoinPhase::Copy | SiteJoinPhase::CatchUp => all_passed(&is_incoming, StepKind::IncrTransfer)
                 .then(|| GroupMove {
-                    awaited: self.link_ids(id, is_incoming),
+                    awaited: self.link_ids(id, |link| !has_ended(link)),
                     created: mesh(
                         &join.sites,
                         &[active.as_slice(), join.sites.as_slice()].concat(),
@@ -147,7 +147,11 @@ impl MetaState {
                     StepKind::IncrTransfer,
                 );
                 let is_scanned = join.sites.iter().all(|site| self.is_scanned(id, site));
-                (is_linked && is_scanned).then(|| GroupMove::from_step(GroupStep::Activate))
+                // The new links lack earlier history, so every site must have seen that before the new one is written.
+                (is_linked && is_scanned).then(|| GroupMove {
+                    awaited: self.link_ids(id, |link| !has_ended(link)),
+                    ..GroupMove::from_step(GroupStep::Activate)
+                })
             }
         }
     }

@@ -128,7 +128,6 @@ async fn read_marker_back(
     let options = SinkOptions {
         tables: Arc::default(),
         lanes: 1,
-        conflicts: None,
     };
     sink.claim(writer, options).await?;
     let until = source.current_position().await?;

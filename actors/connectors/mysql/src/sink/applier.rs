@@ -9,14 +9,13 @@ use super::{
     batch::{self, BatchStep, RowUpdate},
     block, cascade, collision,
     fence::{Fence, TransactionPrelude},
-    guarded, invalid_dates,
+    invalid_dates,
     journal::Journal,
     lookup_index::LookupIndexer,
     non_transactional::NonTransactionalWriter,
     packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue},
     plan::{TablePlan, TablePlans},
     repeats,
-    resolver::ConflictResolver,
     session::{Session, impossible},
     statement::{self, InsertKind},
 };
@@ -51,8 +50,6 @@ pub(crate) struct MysqlApplier {
     blocks: bool,
     /// The session waits for locks.
     waits: bool,
-    /// Resolves conflicts where others change rows, too.
-    resolver: Option<ConflictResolver>,
     /// Journals the written rows.
     journal: Option<Journal>,
     /// Adds indexes to tables without a key.
@@ -63,35 +60,24 @@ pub(crate) struct MysqlApplier {
     pub(super) has_written: bool,
 }
 
-/// The way an update or delete identifies its row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RowMatching {
-    /// Its key.
-    Key,
-    /// Its key, if it is as it was before the change.
-    WholeRow,
-}
-
 impl MysqlApplier {
     pub(crate) fn new(
         session: Session,
         fence: Fence,
         plans: Arc<TablePlans>,
-        resolver: Option<ConflictResolver>,
         journal: Option<Journal>,
         indexer: Option<LookupIndexer>,
         non_transactional: Option<NonTransactionalWriter>,
     ) -> Self {
         let blocks = session.dialect().executes_blocks(&session.server);
         Self {
-            blocks: blocks && resolver.is_none() && journal.is_none(),
+            blocks: blocks && journal.is_none(),
             waits: true,
             session,
             fence,
             plans,
             stage: TransactionState::Idle,
             streamed: false,
-            resolver,
             journal,
             indexer,
             non_transactional,
@@ -172,7 +158,7 @@ impl MysqlApplier {
         let mut block = self.fence.block(&mut self.session, state).await?;
         let (session, plans) = (&mut self.session, &*self.plans);
         if !has_actions(ops) {
-            add_all(session, &mut block, plans, ops, RowMatching::Key).await?;
+            add_all(session, &mut block, plans, ops).await?;
         } else if !Box::pin(cascade::add_without_reads(session, &mut block, plans, ops)).await? {
             return Ok(None);
         }
@@ -238,38 +224,25 @@ impl MysqlApplier {
         // The journal lists rows in the order of their changes, so each action goes alone.
         let runs: Vec<&[RowOp]> = ops.chunk_by(|a, b| !a.cascades && !b.cascades).collect();
         for run in runs {
-            let Some(action) = run.first().filter(|op| op.cascades) else {
+            if has_actions(run) {
+                Box::pin(cascade::write(
+                    &mut self.session,
+                    &self.plans,
+                    run,
+                    None,
+                    self.journal.as_mut(),
+                ))
+                .await?;
+            } else {
                 self.write_and_note(run).await?;
-                continue;
-            };
-            let (session, plans, journal) = (&mut self.session, &*self.plans, self.journal.as_mut());
-            match &mut self.resolver {
-                Some(resolver) => Box::pin(resolver.write_action(session, plans, action, journal)).await?,
-                None => {
-                    Box::pin(cascade::write(
-                        session,
-                        plans,
-                        run,
-                        None,
-                        RowMatching::Key,
-                        journal,
-                    ))
-                    .await?
-                }
             }
         }
         Ok(())
     }
 
     async fn write_and_note(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        let Some(resolver) = &mut self.resolver else {
-            execute(&mut self.session, &self.plans, ops, None, RowMatching::Key).await?;
-            return self.note(ops).await;
-        };
-        match resolver.write(&mut self.session, &self.plans, ops).await? {
-            Some(written) => self.note(&written).await,
-            None => self.note(ops).await,
-        }
+        execute(&mut self.session, &self.plans, ops, None).await?;
+        self.note(ops).await
     }
 
     /// Notes what was written, in the same transaction.
@@ -296,14 +269,13 @@ pub(crate) async fn execute(
     plans: &TablePlans,
     ops: &[RowOp],
     opening: Option<TransactionPrelude>,
-    matching: RowMatching,
 ) -> Result<(), Failure> {
     if has_actions(ops) {
-        let written = Box::pin(cascade::write(session, plans, ops, opening, matching, None)).await;
+        let written = Box::pin(cascade::write(session, plans, ops, opening, None)).await;
         return written.map_err(|failure| explained(plans, failure));
     }
     let mut packet = StatementPacket::new(session, opening);
-    let written = match add_all(session, &mut packet, plans, ops, matching).await {
+    let written = match add_all(session, &mut packet, plans, ops).await {
         Ok(()) => packet.send(session).await,
         failed => failed,
     };
@@ -333,7 +305,6 @@ pub(super) async fn add_all(
     packet: &mut impl StatementQueue,
     plans: &TablePlans,
     ops: &[RowOp],
-    matching: RowMatching,
 ) -> Result<(), Failure> {
     for op in ops {
         invalid_dates::check(
@@ -350,10 +321,10 @@ pub(super) async fn add_all(
         for (step, count) in repeats::counted(plan, table.steps) {
             let (before, after) = collision::around(plan, &step)?;
             collision::add(session, packet, plan, before).await?;
-            match matching {
-                _ if count > 1 => execute_repeated(session, packet, plan, step, count).await?,
-                RowMatching::Key => execute_step(session, packet, plan, step).await?,
-                RowMatching::WholeRow => guarded::add(session, packet, plan, step).await?,
+            if count > 1 {
+                execute_repeated(session, packet, plan, step, count).await?;
+            } else {
+                execute_step(session, packet, plan, step).await?;
             }
             collision::add(session, packet, plan, after).await?;
         }
@@ -587,14 +558,8 @@ impl Applier for MysqlApplier {
     async fn begin_writing(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         let scans_long = has_actions(ops) && self.plans.cascades.may_scan_long;
         let notes_actions = has_actions(ops) && self.journal.is_some();
-        if self.resolver.is_some() || scans_long || notes_actions || self.has_non_transactional(ops) {
-            // What is undone for a conflict must not be the beginning.
+        if scans_long || notes_actions || self.has_non_transactional(ops) {
             self.begin_with(scans_long).await?;
-            if let Some(resolver) = &self.resolver {
-                self.stage = TransactionState::Void;
-                resolver.begin(&mut self.session, ops).await?;
-                self.stage = TransactionState::Open;
-            }
             return self.write(ops).await;
         }
         self.leave_state(TransactionState::Idle)?;
@@ -602,14 +567,7 @@ impl Applier for MysqlApplier {
         self.has_written = true;
         self.bound(false).await?;
         let opening = self.fence.opening(&mut self.session).await?;
-        execute(
-            &mut self.session,
-            &self.plans,
-            ops,
-            Some(opening),
-            RowMatching::Key,
-        )
-        .await?;
+        execute(&mut self.session, &self.plans, ops, Some(opening)).await?;
         self.note(ops).await?;
         self.stage = TransactionState::Open;
         Ok(())
@@ -617,7 +575,7 @@ impl Applier for MysqlApplier {
 
     fn network_delay(&self) -> Option<Duration> {
         // Beside other writers, larger transactions meet more conflicts and deadlocks.
-        let is_alone = self.resolver.is_none() && self.journal.is_none();
+        let is_alone = self.journal.is_none();
         let takes_large = self.session.dialect().takes_large_batches(&self.session.server);
         self.session.network_delay().filter(|_| is_alone && takes_large)
     }

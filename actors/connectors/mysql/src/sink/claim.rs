@@ -13,10 +13,9 @@ use oms_core::{
 };
 
 use super::{
-    applier::{self, MysqlApplier, RowMatching},
+    applier::{self, MysqlApplier},
     chunk_writer::MysqlChunkWriter,
     conflict_log::ConflictLog,
-    corrector::MysqlCorrector,
     definer::MysqlDefiner,
     delegation,
     direct_load::{self, MysqlDirectLoader},
@@ -30,10 +29,8 @@ use super::{
     receipt,
     record::MysqlRecordWriter,
     redefined,
-    resolver::ConflictResolver,
     session::{Session, SinkContext, SqlError, impossible},
     site_writer::MysqlSiteWriter,
-    table_rule,
 };
 use crate::connection::ServerInfo;
 
@@ -69,10 +66,7 @@ pub(crate) async fn take(
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<MysqlClaim, Failure> {
-    let mut plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
-    if let Some(rules) = &options.conflicts {
-        table_rule::assign(&mut plans, &options.tables, rules, shared.journals)?;
-    }
+    let plans = TablePlans::new(&options.tables, &session.server, shared.dialect.as_ref())?;
     if shared.journals {
         journal::check(&plans)?;
     }
@@ -365,12 +359,10 @@ impl Claim for MysqlClaim {
         }
         let mut session = self.session().await?;
         let fence = Fence::open(&mut session, &self.holder, i64::from(lane.0)).await?;
-        let rules = self.options.conflicts.as_ref();
-        let resolver = rules.map(|rules| ConflictResolver::new(rules, self.holder.clone(), lane));
         let keeps = || Journal::new(&self.shared.meta, &self.holder.component);
         let journal = self.shared.journals.then(keeps);
         let mut non_transactional = None;
-        if resolver.is_none() && self.plans.iter().any(|plan| !plan.transactional) {
+        if self.plans.iter().any(|plan| !plan.transactional) {
             let mut session = self.session().await?;
             let (fence, row) = self.writer_row(&mut session).await?;
             non_transactional = Some(NonTransactionalWriter::new(session, fence, row));
@@ -379,7 +371,6 @@ impl Claim for MysqlClaim {
             session,
             fence,
             self.plans.clone(),
-            resolver,
             journal,
             LookupIndexer::new(&self.shared, &self.server),
             non_transactional,
@@ -402,7 +393,7 @@ impl Claim for MysqlClaim {
         };
         let indexer = LookupIndexer::new(&self.shared, &self.server);
         Ok(Box::new(MysqlSiteWriter {
-            applier: MysqlApplier::new(session, fence, Arc::new(plans), None, journal(own), indexer, None),
+            applier: MysqlApplier::new(session, fence, Arc::new(plans), journal(own), indexer, None),
             tables,
             conflicts: ConflictLog::new(self.holder.clone(), LaneId(0)),
             component: fence::component_literal(&site),
@@ -444,16 +435,6 @@ impl Claim for MysqlClaim {
 
     fn direct_loader(&self) -> Option<Box<dyn oms_core::DirectLoader>> {
         Some(Box::new(self.loader()?))
-    }
-
-    fn corrector(&self) -> Result<Box<dyn oms_core::RowCorrector>, Failure> {
-        Ok(Box::new(MysqlCorrector::new(
-            self.shared.clone(),
-            self.server.clone(),
-            self.holder.clone(),
-            self.options.tables.clone(),
-            self.plans.clone(),
-        )))
     }
 
     async fn receipts(
@@ -511,14 +492,7 @@ impl Claim for MysqlClaim {
         let mut session = self.session().await?;
         let (mut fence, _row) = self.writer_row(&mut session).await?;
         fence.begin_for(&mut session, plans.get(0)?).await?;
-        Box::pin(applier::execute(
-            &mut session,
-            &plans,
-            &ops,
-            None,
-            RowMatching::Key,
-        ))
-        .await?;
+        Box::pin(applier::execute(&mut session, &plans, &ops, None)).await?;
         fence.commit(&mut session, None, None).await
     }
 }

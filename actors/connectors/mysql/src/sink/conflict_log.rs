@@ -5,7 +5,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use oms_core::{CONFLICTS, ColumnType, Failure, LaneId, LostRow, Row, RowConflict, Value, json};
+use oms_core::{CONFLICTS, Failure, LaneId, LostRow, Row, RowConflict, Value, json};
 
 use super::{
     fence::ClaimHolder,
@@ -88,16 +88,7 @@ impl ConflictLog {
         }
     }
 
-    /// Keeps a decision, as a part of the transaction.
-    pub(crate) async fn record(
-        &mut self,
-        session: &mut Session,
-        conflict: &RowConflict,
-    ) -> Result<(), Failure> {
-        self.record_all(session, std::slice::from_ref(conflict)).await
-    }
-
-    /// Keeps several decisions, in few statements.
+    /// Keeps decisions, as a part of the transaction.
     pub(super) async fn record_all(
         &mut self,
         session: &mut Session,
@@ -173,39 +164,6 @@ fn omit_longest(row: &mut [(String, String)]) -> bool {
     };
     cell.1 = RowConflict::omitted(cell.1.len());
     true
-}
-
-/// Appends an expression that gives a column's value as a literal.
-pub(super) fn shown(sql: &mut Vec<u8>, column: &ColumnPlan) {
-    use ColumnType as T;
-    let (before, after): (&[u8], &[u8]) = match column.to {
-        T::Binary { .. } | T::VarBinary { .. } | T::Blob { .. } | T::Geometry { .. } => {
-            (b"CONCAT('X''',HEX(", b"),'''')")
-        }
-        T::Integer { .. } | T::Decimal { .. } | T::Year => (b"CAST(", b" AS CHAR)"),
-        T::Bit { .. } => (b"CAST(", b"+0 AS CHAR)"),
-        // As it is printed a FLOAT has fewer digits than it holds.
-        T::Float | T::Double => (b"CAST(", b"*1e0 AS CHAR)"),
-        T::Json => (b"QUOTE(CAST(", b" AS CHAR))"),
-        _ => (b"QUOTE(", b")"),
-    };
-    let name = &column.name;
-    let longest = MAX_VALUE_BYTES.to_string();
-    for part in [
-        b"IF(LENGTH(",
-        name.as_slice(),
-        b")>",
-        longest.as_bytes(),
-        b",CONCAT('(',LENGTH(",
-        name,
-        b"),' bytes)'),",
-        before,
-        name,
-        after,
-        b")",
-    ] {
-        sql.extend_from_slice(part);
-    }
 }
 
 /// Columns with their values in a row of the source, as literals of the destination.

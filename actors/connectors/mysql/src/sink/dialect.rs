@@ -94,11 +94,6 @@ pub trait Dialect: Send + Sync + std::fmt::Debug {
         true
     }
 
-    /// Whether `LOCK IN SHARE MODE` takes a shared row lock.
-    fn has_shared_locks(&self) -> bool {
-        false
-    }
-
     /// Whether the server has SAVEPOINT. Without it every statement is sent alone.
     fn has_savepoints(&self, _server: &ServerInfo) -> bool {
         true
@@ -199,10 +194,6 @@ impl Dialect for MysqlDialect {
     }
 
     fn loads_text(&self) -> bool {
-        true
-    }
-
-    fn has_shared_locks(&self) -> bool {
         true
     }
 

@@ -6,13 +6,7 @@
 
 use oms_core::{ApplyMode, Failure, RowOp};
 
-use super::{
-    applier::{RowMatching, execute},
-    claim::WriterRow,
-    fence::Fence,
-    plan::TablePlans,
-    session::Session,
-};
+use super::{applier::execute, claim::WriterRow, fence::Fence, plan::TablePlans, session::Session};
 
 /// The second connection of an apply worker.
 #[derive(Debug)]
@@ -48,7 +42,7 @@ impl NonTransactionalWriter {
             }
         }
         self.fence.lock(&mut self.session).await?;
-        let written = Box::pin(execute(&mut self.session, plans, &ops, None, RowMatching::Key)).await;
+        let written = Box::pin(execute(&mut self.session, plans, &ops, None)).await;
         // It only releases the lock. After a refused value the worker may continue; after a transient error it claims again.
         if !written.as_ref().is_err_and(|failure| failure.is_transient()) {
             self.session.run(b"COMMIT").await?;

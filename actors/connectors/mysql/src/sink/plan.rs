@@ -16,8 +16,6 @@ use super::{
     invalid_dates::DateColumns,
     literal, load,
     lookup_index::LookupIndex,
-    redefined::FilledColumns,
-    table_rule::TableRule,
 };
 use crate::connection::ServerInfo;
 
@@ -61,9 +59,6 @@ pub(crate) struct TablePlan {
     /// Of a table without a key.
     pub(crate) lookup: LookupIndex,
     pub(crate) dates: DateColumns,
-    /// Used only by a claim with conflict rules.
-    pub(crate) conflicts: TableRule,
-    pub(crate) filled: FilledColumns,
 }
 
 /// A written column.
@@ -72,8 +67,6 @@ pub(crate) struct ColumnPlan {
     pub(crate) source: usize,
     /// Its name at the destination, for messages.
     pub(crate) label: String,
-    /// Its name at the source.
-    pub(crate) origin: String,
     /// Quoted.
     pub(crate) name: Vec<u8>,
     pub(crate) from: ColumnType,
@@ -190,9 +183,7 @@ impl TablePlan {
             bulk: load.as_ref().and_then(|_| BulkInsert::new(&target, &columns)),
             load,
             lookup: LookupIndex::default(),
-            filled: FilledColumns::new(pair),
             dates: DateColumns::new(&columns, server.flavor),
-            conflicts: TableRule::default(),
             target,
             columns,
             key: pair.key.clone(),
@@ -201,11 +192,6 @@ impl TablePlan {
             // Appending needs a key to find the row by.
             max_literal_bytes: dialect.max_literal_bytes().filter(|_| pair.key.is_some()),
         })
-    }
-
-    /// A column by its name at the source.
-    pub(crate) fn column(&self, name: &str) -> Option<&ColumnPlan> {
-        self.columns.iter().find(|c| c.origin.eq_ignore_ascii_case(name))
     }
 
     /// Columns of the key.
@@ -310,7 +296,6 @@ impl ColumnPlan {
         Ok(Self {
             source,
             label: to.name.clone(),
-            origin: from.name.clone(),
             name,
             members: member_numbers(&from.ty, &to.ty),
             uniform: is_uniform(&to.ty, &text),

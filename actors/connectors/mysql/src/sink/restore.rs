@@ -88,7 +88,7 @@ fn restoration(conflict: &RowConflict, counters: &[String]) -> Result<Restoratio
         columns.join(","),
         values.join(",")
     );
-    // Anti-entropy removed a copy of a row without a key.
+    // A conflict or repair removed a copy of a row without a key.
     if key.is_empty() {
         return Ok(Restoration {
             change: insert,

@@ -5,7 +5,7 @@ use oms_core::{ColumnType, Failure, Row, Value, codes};
 
 use super::{
     batch::RowUpdate,
-    counter, literal,
+    literal,
     plan::{ColumnPlan, TablePlan},
     value::{self, UnfitValue},
 };
@@ -119,7 +119,6 @@ impl RowsStatement {
             }
             sql.extend_from_slice(&column.name);
         }
-        sql.extend_from_slice(&plan.filled.names);
         sql.extend_from_slice(b")VALUES");
         Self {
             kind,
@@ -163,7 +162,6 @@ impl RowsStatement {
             relaxed |= lax;
             appends.extend(pieces.into_iter().map(|piece| (column, piece)));
         }
-        self.sql.extend_from_slice(&plan.filled.values);
         self.sql.push(b')');
         if self.rows > 0 && (relaxed || !appends.is_empty() || !values.is_empty()) {
             self.sql.truncate(start);
@@ -293,29 +291,6 @@ fn is_short_text(column: &ColumnPlan, value: Value<'_>) -> bool {
     is_text && matches!(value, Value::Text(text) if text.len() <= MAX_BYTES)
 }
 
-/// A condition that holds for a row that is like this one in every column that is written.
-///
-/// # Errors
-/// `OMS-APPLY-0007` when the image lacks one.
-pub(crate) fn whole_row(sql: &mut Vec<u8>, plan: &TablePlan, row: &Row) -> Result<(), Failure> {
-    alike(sql, plan, row, |_| true)
-}
-
-/// As [`whole_row`], for some of the columns; at least one.
-pub(super) fn alike(
-    sql: &mut Vec<u8>,
-    plan: &TablePlan,
-    row: &Row,
-    is_compared: impl Fn(&ColumnPlan) -> bool,
-) -> Result<(), Failure> {
-    for (i, column) in plan.columns.iter().filter(|c| is_compared(c)).enumerate() {
-        sql.extend_from_slice(if i == 0 { b"(" } else { b" AND " });
-        value::identical(sql, column, row.get(column.source)).map_err(|e| unfit(plan, column, e))?;
-    }
-    sql.push(b')');
-    Ok(())
-}
-
 /// The condition that finds rows by their keys.
 fn keys<'r>(
     sql: &mut Vec<u8>,
@@ -424,24 +399,6 @@ pub(crate) fn delete_identical(plan: &TablePlan, before: &Row) -> Result<Stateme
 /// `UPDATE` of one row: the columns that differ, and every time column, so that ON UPDATE
 /// CURRENT_TIMESTAMP does not fire.
 pub(crate) fn update(plan: &TablePlan, before: &Row, after: &Row) -> Result<Statement, Failure> {
-    set(plan, before, after, &[], |column| {
-        before.cell(column.source) != after.cell(column.source)
-    })
-}
-
-/// `UPDATE` of the row with the same key, in all columns.
-pub(crate) fn overwrite(plan: &TablePlan, row: &Row) -> Result<Statement, Failure> {
-    set(plan, row, row, &[], |_| true)
-}
-
-/// `UPDATE` of one row in the columns that `changes` accepts. Those in `counters` get the difference of the images added.
-pub(super) fn set(
-    plan: &TablePlan,
-    before: &Row,
-    after: &Row,
-    counters: &[usize],
-    changes: impl Fn(&ColumnPlan) -> bool,
-) -> Result<Statement, Failure> {
     let mut sql = b"UPDATE ".to_vec();
     sql.extend_from_slice(&plan.target);
     sql.extend_from_slice(b" SET ");
@@ -450,7 +407,7 @@ pub(super) fn set(
     let mut set = 0usize;
     for column in &plan.columns {
         let new = after.get(column.source);
-        let changed = !new.is_absent() && changes(column);
+        let changed = !new.is_absent() && before.cell(column.source) != after.cell(column.source);
         if !changed && !column.is_time() {
             continue;
         }
@@ -460,9 +417,7 @@ pub(super) fn set(
         set += 1;
         sql.extend_from_slice(&column.name);
         sql.push(b'=');
-        if changed && counters.contains(&column.source) {
-            counter::assigned(&mut sql, plan, column, before, after)?;
-        } else if changed {
+        if changed {
             let (lax, pieces) = value::write_beginning(&mut sql, column, new, plan.max_literal_bytes)
                 .map_err(|e| unfit_in(plan, before, column, e))?;
             relaxed |= lax;

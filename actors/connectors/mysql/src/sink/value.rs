@@ -43,11 +43,6 @@ pub(crate) fn write_as<F: ValueFormat>(
     column: &ColumnPlan,
     value: Value<'_>,
 ) -> Result<bool, UnfitValue> {
-    if column.is_redefinable
-        && let Some(written) = redefined::write_retyped::<F>(out, column, value)
-    {
-        return written;
-    }
     match (value, &column.to) {
         (Value::Null, _) => F::null(out),
         (Value::Absent, _) => return Err(UnfitValue("absent in the row image")),

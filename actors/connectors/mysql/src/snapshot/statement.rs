@@ -57,7 +57,7 @@ pub(super) fn select(table: &TableSchema, view: QueryContext) -> String {
     }
 }
 
-/// Rows whose keys are named in one statement. Anti-entropy counts rows without a key by one statement for this many.
+/// Rows whose keys are named in one statement.
 const KEYS_PER_STATEMENT: usize = 200;
 /// Bytes of such a statement.
 const KEY_BYTES_PER_STATEMENT: usize = 1 << 19;

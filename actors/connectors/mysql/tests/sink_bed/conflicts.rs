@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use super::{sink_bed::MysqlSinkFixture, values};
+use oms_bidirectional::{Link, LinkClaim, SiteTables};
 use oms_core::{
     ApplyMode, CONFLICTS, Cascade, CascadeAction, ChangeKind, Claim, ClaimToken, ComponentId, ConflictCause,
-    ConflictRule, ConflictRules, Epoch, Failure, Row, RowBuilder, RowConflict, RowOp, SinkOptions, TableName,
+    ConflictRule, ConflictRules, Epoch, Row, RowBuilder, RowConflict, RowOp, SinkOptions, TableName,
     TablePair, TableResolution, Value, codes,
     testing::{TableShape, sink::SinkFixture as _},
 };
@@ -45,12 +46,19 @@ async fn claim_all(
         component,
         epoch: Epoch(1),
     };
+    let link = Link::new(
+        SiteTables::of_link(pairs.clone(), Some(&rules)).unwrap(),
+        false,
+        None,
+    );
     let options = SinkOptions {
         tables: Arc::new(pairs),
         lanes: 1,
-        conflicts: Some(rules),
     };
-    bed.sink.claim(token, options).await.unwrap()
+    Arc::new(LinkClaim {
+        link,
+        claim: bed.sink.claim(token, options).await.unwrap(),
+    })
 }
 
 async fn decided(bed: &MysqlSinkFixture, component: &str) -> Vec<RowConflict> {
@@ -160,9 +168,7 @@ async fn rules(bed: &MysqlSinkFixture) {
 /// A backlog of one hot row: its changes lose until one meets the local row, and those after that one are written.
 async fn hot_row(bed: &MysqlSinkFixture) {
     let (name, pair) = prepare(bed, TableShape::Keyed).await;
-    let mut rules = ConflictRules::new(ConflictRule::Destination);
-    rules.has_peers = true;
-    let claimed = claim_all(bed, vec![pair], COMPONENT, rules).await;
+    let claimed = claim(bed, &pair, COMPONENT, ConflictRule::Destination).await;
     let versions: Vec<Row> = (0..100).map(|u| row(1, u, "there's")).collect();
     let ops: Vec<RowOp> = versions
         .windows(2)
@@ -215,12 +221,6 @@ async fn refusals(bed: &MysqlSinkFixture) {
     let stopped = apply(stop.as_ref(), &taken).await.unwrap_err();
     assert_eq!(stopped.code(), codes::apply::ROW_EXISTS);
     assert!(stopped.detail().contains("id = 500"), "{stopped}");
-    // Without anti-entropy nothing is left out undecided.
-    let mut rules = ConflictRules::new(ConflictRule::Source);
-    rules.is_provisional = false;
-    let source = claim_all(bed, vec![pair], COMPONENT, rules).await;
-    let stopped = apply(source.as_ref(), &taken).await.unwrap_err();
-    assert_eq!(stopped.code(), codes::apply::ROW_EXISTS);
     assert!(bed.rows(&name).await == before);
     let refused = |shape: TableShape, column: &str| {
         let rule = ConflictRule::Newest {
@@ -229,16 +229,9 @@ async fn refusals(bed: &MysqlSinkFixture) {
         };
         async move {
             let (_, pair) = prepare(bed, shape).await;
-            let token = ClaimToken {
-                component: "p_conflicts.incr-sync".parse().unwrap(),
-                epoch: Epoch(9),
-            };
-            let options = SinkOptions {
-                tables: Arc::new(vec![pair]),
-                lanes: 1,
-                conflicts: Some(ConflictRules::new(rule)),
-            };
-            let failure: Failure = bed.sink.claim(token, options).await.unwrap_err();
+            let failure = SiteTables::of_link(vec![pair], Some(&ConflictRules::new(rule)))
+                .err()
+                .unwrap();
             assert_eq!(failure.code(), codes::apply::CONFLICT);
             failure.text()
         }
@@ -403,7 +396,8 @@ async fn counters(bed: &MysqlSinkFixture) {
         let rest = found(bed, &name, |id| id >= 10).await;
         assert!(rest.into_iter().eq((10..200).map(|id| row(id, 1_003 + id, "x"))));
         let told = decided(bed, COMPONENT).await;
-        let keys: Vec<&str> = told.iter().map(|c| c.key[0].1.as_str()).collect();
+        let mut keys: Vec<&str> = told.iter().map(|c| c.key[0].1.as_str()).collect();
+        keys.sort_unstable();
         assert_eq!(keys, ["2", "3", "4", "6", "7"]);
         // A restored row keeps the sum.
         bed.sink.restore(&told[0], &["u".to_owned()]).await.unwrap();
@@ -442,17 +436,11 @@ async fn cascades(bed: &MysqlSinkFixture) {
         }];
         let children = TablePair::by_name(schema.clone(), schema).unwrap();
         let claimed = claim_all(bed, vec![parents, children], COMPONENT, ConflictRules::new(rule)).await;
-        let mut ops = Vec::new();
         // The destination has changed parent 1.
-        for id in [10, 1, 11] {
-            let key = RowBuilder::build([Value::Absent, Value::Int(id), Value::Absent].into_iter()).unwrap();
-            ops.push(change(Some(&row(id, 1_000 + id, "x")), None));
-            ops.push(RowOp {
-                table: 1,
-                cascades: true,
-                ..change(Some(&key), None)
-            });
-        }
+        let ops = [10, 1, 11].map(|id| RowOp {
+            cascades: true,
+            ..change(Some(&row(id, 1_000 + id, "x")), None)
+        });
         apply(claimed.as_ref(), &ops).await.unwrap();
         assert_eq!(bed.rows(&child).await, [row(1, 1, "x")][..kept]);
         assert_eq!(decided(bed, COMPONENT).await.len(), 1);

@@ -264,7 +264,6 @@ pub(crate) async fn claim(bed: &MysqlSinkFixture, pair: TablePair) -> Arc<dyn Cl
             SinkOptions {
                 tables: Arc::new(vec![pair]),
                 lanes: 1,
-                conflicts: None,
             },
         )
         .await

@@ -205,7 +205,6 @@ pub(crate) async fn loop_test(endpoint: &Endpoint, writer: ClaimToken, side: Pre
             SinkOptions {
                 tables: Arc::default(),
                 lanes: 0,
-                conflicts: None,
             },
         )
         .await?;

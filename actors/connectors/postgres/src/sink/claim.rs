@@ -55,11 +55,6 @@ pub(super) async fn take(
     token: ClaimToken,
     options: SinkOptions,
 ) -> Result<PostgresClaim, Failure> {
-    if options.conflicts.is_some() {
-        let detail =
-            "PostgreSQL as a destination has no rules for conflicts; create the projects without `conflicts`";
-        return Err(Failure::new(codes::apply::CONFLICT, detail));
-    }
     let endpoint = &sink.endpoint;
     let session = writing_session(endpoint).await?;
     let names: Vec<TableName> = options

@@ -137,7 +137,7 @@ impl DdlReplicator {
             StatementOrigin::Polling => {
                 let tables: Vec<String> = verdict.concerned.iter().map(TableName::to_string).collect();
                 entry.outcome = format!(
-                    "polling cannot see the last writes to {} before it was rebuilt or renamed; anti-entropy scans it",
+                    "polling cannot see the last writes to {} before it was rebuilt or renamed; anti-entropy verifies it",
                     tables.join(", ")
                 );
                 if is_selected {

@@ -86,7 +86,13 @@ pub(super) async fn converged(backend: &Backend, name: &str) -> Result<(), Statu
         .links(&id)
         .filter_map(|link| Some(link.public.as_ref()?.id.clone()))
         .collect();
-    drained(backend, &links).await
+    drained(backend, &links).await?;
+    match links.first() {
+        Some(link) => convergence::ensure_equal(backend, link, &[])
+            .await
+            .map_err(status),
+        None => Ok(()),
+    }
 }
 
 /// Refuses to wait for a group that does not advance by itself.

@@ -10,7 +10,7 @@ use super::{
     stages::stages,
 };
 use crate::sink::{
-    applier::{RowMatching, add_all},
+    applier::add_all,
     fence::TransactionPrelude,
     journal::Journal,
     packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue},
@@ -33,7 +33,6 @@ pub(crate) async fn write(
     plans: &TablePlans,
     ops: &[RowOp],
     opening: Option<TransactionPrelude>,
-    matching: RowMatching,
     journal: Option<&mut Journal>,
 ) -> Result<(), Failure> {
     let may_join = session.joins_deletes().load(Ordering::Relaxed);
@@ -41,7 +40,6 @@ pub(crate) async fn write(
         packet: StatementPacket::new(session, opening),
         session,
         plans,
-        matching,
         journal,
         may_join,
     };
@@ -63,7 +61,7 @@ pub(crate) async fn add_without_reads(
     ops: &[RowOp],
 ) -> Result<bool, Failure> {
     let may_join = session.joins_deletes().load(Ordering::Relaxed);
-    for stage in stages(ops, plans, RowMatching::Key) {
+    for stage in stages(ops, plans) {
         for action in &stage.merged_actions(plans)? {
             let Some(statements) = direct::statements(plans, session.dialect(), action, may_join)? else {
                 return Ok(false);
@@ -72,7 +70,7 @@ pub(crate) async fn add_without_reads(
                 add_action(session, queue, plans, action, sql).await?;
             }
         }
-        add_all(session, queue, plans, &stage.changes, RowMatching::Key).await?;
+        add_all(session, queue, plans, &stage.changes).await?;
     }
     Ok(true)
 }
@@ -113,14 +111,13 @@ struct CascadeWriter<'w> {
     session: &'w mut Session,
     plans: &'w TablePlans,
     packet: StatementPacket,
-    matching: RowMatching,
     journal: Option<&'w mut Journal>,
     may_join: bool,
 }
 
 impl CascadeWriter<'_> {
     async fn write_stages(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
-        for stage in stages(ops, self.plans, self.matching) {
+        for stage in stages(ops, self.plans) {
             for action in &stage.merged_actions(self.plans)? {
                 self.execute_action(action, 1).await?;
             }
@@ -133,7 +130,7 @@ impl CascadeWriter<'_> {
         if ops.is_empty() {
             return Ok(());
         }
-        add_all(self.session, &mut self.packet, self.plans, ops, self.matching).await
+        add_all(self.session, &mut self.packet, self.plans, ops).await
     }
 
     /// Executes an action and all that follow from it.

@@ -40,11 +40,6 @@ pub(crate) struct CascadePlan {
 }
 
 impl CascadePlan {
-    /// Whether an action can change the table.
-    pub(crate) fn is_child(&self, table: u32) -> bool {
-        self.graph.edges().any(|edge| edge.child == table)
-    }
-
     /// # Errors
     /// `OMS-DST-0010` when the destination lacks a column of a key.
     pub(crate) fn new(tables: &[TablePair], server: &ServerInfo) -> Result<Self, Failure> {

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashSet};
 use oms_core::{ApplyMode, CascadeAction, Failure, RowOp, Value};
 
 use super::action::{MAX_KEYS, ReferentialAction};
-use crate::sink::{applier::RowMatching, plan::TablePlans};
+use crate::sink::plan::TablePlans;
 
 /// Actions, and the changes that are written after them.
 #[derive(Debug, Default)]
@@ -33,9 +33,8 @@ impl BatchStage<'_> {
 }
 
 /// Stages that have the same result as the ops in their order.
-pub(super) fn stages<'o>(ops: &'o [RowOp], plans: &TablePlans, matching: RowMatching) -> Vec<BatchStage<'o>> {
-    // Where others write too, an image does not show which parent its row has at the destination.
-    let may_move = matching == RowMatching::Key && !plans.cascades.graph.is_empty();
+pub(super) fn stages<'o>(ops: &'o [RowOp], plans: &TablePlans) -> Vec<BatchStage<'o>> {
+    let may_move = !plans.cascades.graph.is_empty();
     let mut all = Vec::new();
     let (mut stage, mut changed) = (BatchStage::default(), ChangedRows::default());
     let mut rest = ops;

@@ -176,7 +176,7 @@ proptest! {
             }
         }
         let mut database = first;
-        for mut stage in stages(&ops, &plans(keys), RowMatching::Key) {
+        for mut stage in stages(&ops, &plans(keys)) {
             // As merging does.
             stage.actions.sort_by_key(|op| op.table);
             for op in stage.actions.iter().copied().chain(&stage.changes) {
@@ -196,13 +196,12 @@ fn only_a_changed_child_of_the_deleted_parent_ends_a_stage() {
         ops.push(change(2, None, Some((1_000 + id, Some(1_000 + id)))));
         ops.extend([change(1, Some((id, Some(1))), None), action(2, id, Cascade)]);
     }
-    let all = stages(&ops, &plans, RowMatching::Key);
+    let all = stages(&ops, &plans);
     assert_eq!((all.len(), all[0].changes.len()), (1, 300));
     assert_eq!(all[0].merged_actions(&plans).unwrap().len(), 1);
-    assert_eq!(stages(&ops, &plans, RowMatching::WholeRow).len(), 101);
 
     ops.extend([change(1, Some((1_005, Some(1))), None), action(2, 1_005, Cascade)]);
-    assert_eq!(stages(&ops, &plans, RowMatching::Key).len(), 2);
+    assert_eq!(stages(&ops, &plans).len(), 2);
 }
 
 #[test]
@@ -220,7 +219,7 @@ fn an_action_stays_behind_a_row_whose_parent_is_unknown() {
     };
     for (first, count) in [(update, 1), (safe, 2), (partial, 2)] {
         let ops = [first, change(0, Some((3, None)), None), action(1, 3, Cascade)];
-        assert_eq!(stages(&ops, &plans, RowMatching::Key).len(), count);
+        assert_eq!(stages(&ops, &plans).len(), count);
     }
     let text = |text: &str| KeyDigest::from_value(Value::Text(text.as_bytes()), true);
     assert_eq!(text("0A-f1 "), text("0a-F1"));
@@ -255,7 +254,7 @@ fn a_delete_is_not_merged_ahead_of_the_set_null_of_an_update() {
         action(1, 1, Cascade),
     ];
     let mut deletes = Vec::new();
-    for stage in stages(&ops, &plans, RowMatching::Key) {
+    for stage in stages(&ops, &plans) {
         let actions = stage.merged_actions(&plans).unwrap();
         deletes.extend(actions.iter().map(|action| action.set.is_none()));
     }

@@ -1,0 +1,191 @@
+//! Chooses how each run of the apply engine resolves conflicts: not at all, by values, or by versions.
+
+use std::sync::Arc;
+
+use oms_apply::{EventSource, SyncConfig};
+use oms_bidirectional::{
+    CaptureStart, Link, LinkClaim, LinkFeed, LinkTopology as _, SiteTables, Versioning, site_id,
+};
+use oms_core::{Claim, Failure, Position, TablePair, TableSchema, codes};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    IncrSync,
+    apply_run::ApplyRunInput,
+    destination_log::DestinationLog,
+    progress::PROGRESS_INTERVAL,
+    topology::{HISTORY_SPILL_DIR, ProjectTopology},
+};
+use crate::Context;
+
+/// How the present run resolves conflicts.
+#[derive(Default)]
+pub(super) struct ConflictResolution {
+    /// The run applies changes that the destination may have already, and so resolves none.
+    pub(super) is_replay: bool,
+    /// Kept between runs, because reading it again may take long.
+    log: Option<DestinationLog>,
+}
+
+impl ApplyRunInput {
+    pub(super) fn engine_config(&self, config: SyncConfig) -> SyncConfig {
+        if self.link.is_some() {
+            config.resolving_conflicts()
+        } else {
+            config
+        }
+    }
+
+    pub(super) fn engine_claim(&self) -> Arc<dyn Claim> {
+        match self.link.clone() {
+            Some(link) => Arc::new(LinkClaim {
+                link,
+                claim: self.claim.clone(),
+            }),
+            None => self.claim.clone(),
+        }
+    }
+
+    pub(super) fn engine_feed(&self, log: Box<dyn EventSource>) -> Box<dyn EventSource> {
+        match self.link.clone() {
+            Some(link) => Box::new(LinkFeed { link, log }),
+            None => log,
+        }
+    }
+}
+
+impl IncrSync {
+    fn version_scope(&self) -> Result<Option<String>, Failure> {
+        self.topology
+            .as_ref()
+            .map_or(Ok(None), |topology| topology.scope())
+    }
+
+    /// If conflicts are to be resolved: a position after `at` up to which copied rows may be ahead of the log.
+    pub(super) fn replay_end(&self, at: &Position) -> Result<Option<Position>, Failure> {
+        let resolves = self.settings.conflicts.is_some() || self.version_scope()?.is_some();
+        let ends = self
+            .settings
+            .snapshots
+            .iter()
+            .map(|(_, end)| end.clone())
+            .chain(self.safe_until());
+        Ok(ends
+            .filter(|end| resolves && at < end)
+            .reduce(|a, b| if a < b { b } else { a }))
+    }
+
+    /// The link of a run; `None` if it resolves no conflicts.
+    pub(super) async fn link(
+        &self,
+        context: &Context,
+        run: &ApplyRunInput,
+        resolution: &mut ConflictResolution,
+    ) -> Result<Option<Arc<Link>>, Failure> {
+        let (scope, rules) = (self.version_scope()?, self.settings.conflicts.as_ref());
+        resolution
+            .log
+            .take_if(|log| Some(&log.site.scope) != scope.as_ref() || !log.history.is_usable());
+        let (pairs, versioning) = match self.topology.as_ref().filter(|_| scope.is_some()) {
+            _ if resolution.is_replay => return Ok(None),
+            Some(topology) => (
+                self.with_foreign_keys(&run.pairs).await?,
+                Some(
+                    self.versioning(context, run, topology, &mut resolution.log)
+                        .await?,
+                ),
+            ),
+            None if rules.is_some() => (run.pairs.to_vec(), None),
+            None => return Ok(None),
+        };
+        Ok(Some(Link::new(
+            SiteTables::of_link(pairs, rules)?,
+            self.source.logs_cascades().await?,
+            versioning,
+        )))
+    }
+
+    /// Orphans are removed also under keys without actions, and where the source logs the actions.
+    async fn with_foreign_keys(&self, pairs: &[TablePair]) -> Result<Vec<TablePair>, Failure> {
+        let mut tables: Vec<TableSchema> = pairs.iter().map(|pair| (*pair.destination).clone()).collect();
+        self.sink.load_foreign_keys(&mut tables).await?;
+        Ok(pairs
+            .iter()
+            .zip(tables)
+            .map(|(pair, table)| TablePair {
+                destination: table.into(),
+                ..pair.clone()
+            })
+            .collect())
+    }
+
+    async fn versioning(
+        &self,
+        context: &Context,
+        run: &ApplyRunInput,
+        topology: &Arc<ProjectTopology>,
+        log: &mut Option<DestinationLog>,
+    ) -> Result<Versioning, Failure> {
+        let (capture, start) = topology.capture(run.checkpoint.watermark.applied > 0)?;
+        let log = match log {
+            Some(log) => log,
+            None => {
+                let records = self
+                    .sink
+                    .records(&context.id)
+                    .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the destination keeps no records"))?;
+                let (site, dir) = (
+                    topology.destination_site(&context.log)?,
+                    topology.logs_dir.join(HISTORY_SPILL_DIR),
+                );
+                let is_new = matches!(start, CaptureStart::NewSource | CaptureStart::NewDestination);
+                log.insert(
+                    DestinationLog::open(
+                        site,
+                        topology.membership()?.sites,
+                        dir,
+                        &*records,
+                        &*run.claim.record_writer()?,
+                        is_new,
+                    )
+                    .await?,
+                )
+            }
+        };
+        log.history.catch_up().await?;
+        let source = site_id(&topology.record(&*topology.metadata.state()?)?.source_id);
+        Ok(Versioning {
+            source,
+            history: log.history.clone(),
+            topology: topology.clone(),
+            capture,
+            start,
+        })
+    }
+
+    /// Runs beside the engine, and drains it when the link must begin or cease to keep versions.
+    pub(super) async fn watch_topology(
+        &self,
+        resolution: &mut ConflictResolution,
+        claim: &dyn Claim,
+        drain: &CancellationToken,
+    ) -> Result<(), Failure> {
+        if self.topology.is_none() || resolution.is_replay {
+            return std::future::pending().await;
+        }
+        let writer = resolution
+            .log
+            .as_ref()
+            .map(|_| claim.record_writer())
+            .transpose()?;
+        loop {
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
+            if self.version_scope()?.as_ref() != resolution.log.as_ref().map(|log| &log.site.scope) {
+                drain.cancel();
+            }
+            if let Some((log, writer)) = resolution.log.as_mut().zip(writer.as_deref()) {
+                log.advance_start(writer).await?;
+            }
+        }
+    }
+}

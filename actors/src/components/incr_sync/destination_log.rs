@@ -1,0 +1,282 @@
+//! Reads the log of a link's destination into its history, and stores the position from which that can be rebuilt.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_bidirectional::{HistoryReader, LogEnd, SiteHistory, SiteId, SiteTables, VersionVector};
+use oms_core::{
+    ConflictRules, DecodeProgress, ErrorCode, Failure, LogDecoder, LogEvent, Position, RecordReader,
+    RecordWriter, TableMap, codes,
+};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{
+    ComponentLog,
+    components::definitions::{SiteCatalog, SiteDefinitions, compressed_parts, joined},
+};
+
+const START_LIST: &str = "history/start";
+const DEFINITIONS_LIST: &str = "history/definitions";
+/// Between two stored starts, with writes between them and without.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+const IDLE_SAVE_INTERVAL: Duration = Duration::from_secs(300);
+/// Bytes of rows that are decoded together.
+const DECODE_PART_BYTES: usize = 1 << 20;
+const GAP_PAUSE: Duration = Duration::from_millis(100);
+/// The errors after which the log can be read only from a later position.
+const UNREADABLE_CODES: [ErrorCode; 8] = [
+    codes::src::LOG_PURGED,
+    codes::src::LOG_DIVERGED,
+    codes::src::SERVER_CHANGED,
+    codes::src::DDL_NOT_LOGGED,
+    codes::src::REDEFINED,
+    codes::src::LOG_FORMAT,
+    codes::src::ROW_IMAGE,
+    codes::schema::DEFINITION_DIFFERS,
+];
+
+/// A link's destination as a source.
+pub(super) struct DestinationSite {
+    pub(super) id: SiteId,
+    pub(super) catalog: SiteCatalog,
+    /// By the site's own names.
+    pub(super) rules: Option<ConflictRules>,
+    pub(super) is_delayed: bool,
+    /// Changes when a stored start no longer fits the captured tables.
+    pub(super) scope: String,
+    pub(super) log: Arc<ComponentLog>,
+}
+
+#[async_trait]
+impl LogEnd for DestinationSite {
+    async fn log_end(&self) -> Result<Position, Failure> {
+        self.catalog.server.log_end().await
+    }
+
+    fn is_delayed(&self) -> bool {
+        self.is_delayed
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct StoredStart {
+    scope: String,
+    position: Position,
+    follows_gap: bool,
+}
+
+/// A position from which the log can be decoded.
+#[derive(Clone)]
+struct LogCursor {
+    position: Position,
+    definitions: Arc<SiteDefinitions>,
+    /// Writes before it may be unstable.
+    follows_gap: bool,
+}
+
+impl DestinationSite {
+    async fn present(&self, follows_gap: bool) -> Result<LogCursor, Failure> {
+        let position = self.catalog.server.start_position().await?;
+        Ok(LogCursor {
+            position,
+            definitions: Arc::new(self.catalog.read().await?),
+            follows_gap,
+        })
+    }
+
+    async fn stored(&self, records: &dyn RecordReader) -> Result<Option<LogCursor>, Failure> {
+        let start = joined::<StoredStart>(records, START_LIST, 0)
+            .await?
+            .filter(|start| start.scope == self.scope);
+        let both = start.zip(joined(records, DEFINITIONS_LIST, 0).await?);
+        Ok(both.map(
+            |(
+                StoredStart {
+                    position,
+                    follows_gap,
+                    ..
+                },
+                definitions,
+            )| LogCursor {
+                position,
+                definitions,
+                follows_gap,
+            },
+        ))
+    }
+
+    async fn store(
+        &self,
+        cursor: &LogCursor,
+        before: Option<&LogCursor>,
+        writer: &dyn RecordWriter,
+    ) -> Result<(), Failure> {
+        let start = StoredStart {
+            scope: self.scope.clone(),
+            position: cursor.position.clone(),
+            follows_gap: cursor.follows_gap,
+        };
+        let mut records = compressed_parts(START_LIST, &start)?;
+        if before.is_none_or(|before| !Arc::ptr_eq(&before.definitions, &cursor.definitions)) {
+            records.extend(compressed_parts(DEFINITIONS_LIST, &cursor.definitions)?);
+        }
+        writer.put(&records).await
+    }
+
+    fn decoder(&self, at: &LogCursor) -> Result<(Box<dyn LogDecoder>, SiteTables), Failure> {
+        let schemas: Vec<_> = at.definitions.schemas.values().cloned().collect();
+        let tables = SiteTables::of_site(&schemas, self.rules.as_ref())?;
+        let map = Arc::new(TableMap::new(schemas).following_definitions());
+        Ok((self.catalog.server.decoder(map, &at.position)?, tables))
+    }
+
+    async fn read_across_gaps(&self, history: &Arc<SiteHistory>, cursor: &Mutex<LogCursor>) -> Failure {
+        loop {
+            let Err(failure) = self.read(history, cursor).await;
+            if !UNREADABLE_CODES.contains(&failure.code()) {
+                return failure;
+            }
+            self.log.warn(format!("a part of the destination's log cannot be read, so its conflicts are decided by values: {failure}"));
+            sleep(GAP_PAUSE).await;
+            match self.present(true).await {
+                Ok(present) => *cursor.lock() = present,
+                Err(failure) => return failure,
+            }
+        }
+    }
+
+    async fn read(
+        &self,
+        history: &Arc<SiteHistory>,
+        cursor: &Mutex<LogCursor>,
+    ) -> Result<std::convert::Infallible, Failure> {
+        let (server, start) = (&self.catalog.server, cursor.lock().clone());
+        server.check_continuity(&start.position).await?;
+        server.check_position(&start.position).await?;
+        let mut capture = server.open_capture(&start.position).await?;
+        if start.follows_gap {
+            history.note_gap(&start.position);
+        }
+        let (mut decoder, tables) = self.decoder(&start)?;
+        let mut reader = HistoryReader::new(history.clone(), tables, start.position);
+        let (mut definitions, mut events, mut has_ddl) = (start.definitions, Vec::new(), false);
+        loop {
+            let record = capture.next().await?;
+            loop {
+                let progress = decoder.decode_part(&record, &mut events, DECODE_PART_BYTES)?;
+                for event in events.drain(..) {
+                    if let LogEvent::Ddl(ddl) = &event {
+                        let suspects = self
+                            .catalog
+                            .apply(Arc::make_mut(&mut definitions), (**ddl).clone())
+                            .await?;
+                        suspects.into_iter().for_each(|table| history.suspect(table));
+                        has_ddl = true;
+                    }
+                    reader.push(event)?;
+                }
+                if progress == DecodeProgress::Done {
+                    break;
+                }
+            }
+            if let Some(position) = record.position {
+                reader.advance(position.clone());
+                let reached = LogCursor {
+                    position,
+                    definitions: definitions.clone(),
+                    follows_gap: false,
+                };
+                if std::mem::take(&mut has_ddl) {
+                    (decoder, reader.tables) = self.decoder(&reached)?;
+                }
+                *cursor.lock() = reached;
+            }
+        }
+    }
+}
+
+/// A start of the history, and the writes that a reader from there would lack.
+struct HistoryStart {
+    cursor: LogCursor,
+    writes: VersionVector,
+    taken_at: Instant,
+}
+
+/// The history of a link's destination, which is read until this is dropped.
+pub(super) struct DestinationLog {
+    pub(super) history: Arc<SiteHistory>,
+    pub(super) site: Arc<DestinationSite>,
+    cursor: Arc<Mutex<LogCursor>>,
+    stored: HistoryStart,
+    next: Option<HistoryStart>,
+    _reading: AbortOnDropHandle<()>,
+}
+
+impl DestinationLog {
+    /// Without a stored start it begins at the present. `is_new`: no earlier write there can be in conflict.
+    pub(super) async fn open(
+        site: DestinationSite,
+        priority: Vec<SiteId>,
+        dir: PathBuf,
+        records: &dyn RecordReader,
+        writer: &dyn RecordWriter,
+        is_new: bool,
+    ) -> Result<Self, Failure> {
+        let start = match site.stored(records).await? {
+            Some(stored) => stored,
+            None => {
+                let present = site.present(!is_new).await?;
+                site.store(&present, None, writer).await?;
+                present
+            }
+        };
+        let (site, cursor) = (Arc::new(site), Arc::new(Mutex::new(start.clone())));
+        let history = Arc::new(SiteHistory::new(site.id, priority, site.clone(), dir));
+        Ok(Self {
+            history: history.clone(),
+            site: site.clone(),
+            cursor: cursor.clone(),
+            stored: HistoryStart {
+                cursor: start,
+                writes: VersionVector::default(),
+                taken_at: Instant::now(),
+            },
+            next: None,
+            _reading: AbortOnDropHandle::new(tokio::spawn(async move {
+                history.fail(site.read_across_gaps(&history, &cursor).await)
+            })),
+        })
+    }
+
+    /// Moves the stored start past the writes that have become stable, if that is due.
+    pub(super) async fn advance_start(&mut self, writer: &dyn RecordWriter) -> Result<(), Failure> {
+        if let Some(next) = self.next.take_if(|next| self.history.can_forget(&next.writes)) {
+            self.site
+                .store(&next.cursor, Some(&self.stored.cursor), writer)
+                .await?;
+            self.stored = next;
+        }
+        // The cursor first: the writes must include all before it.
+        let cursor = self.cursor.lock().clone();
+        let writes = self.history.writes();
+        let is_idle =
+            writes == self.stored.writes && Arc::ptr_eq(&cursor.definitions, &self.stored.cursor.definitions);
+        if self.stored.taken_at.elapsed()
+            > if is_idle {
+                IDLE_SAVE_INTERVAL
+            } else {
+                SAVE_INTERVAL
+            }
+        {
+            self.next.get_or_insert(HistoryStart {
+                cursor,
+                writes,
+                taken_at: Instant::now(),
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,185 @@
+//! Reads a project's place among replicating sites from the metadata.
+
+use std::{path::PathBuf, sync::Arc};
+
+use async_trait::async_trait;
+use oms_bidirectional::{CaptureStart, LinkRole, LinkTopology, Membership, SiteState, site_id};
+use oms_connector::{DataSource, SourceOptions};
+use oms_core::{ComponentKind, Failure, LoopFilter, Position, ProjectId, RecordReader, codes};
+use oms_meta::{MetaState, sites_in};
+use oms_plan::{
+    captured_tables, facts,
+    options::conflicts::{conflict_rules, reversed_conflicts},
+    position, server_id, spec_of,
+};
+use oms_proto::{
+    Feature,
+    meta::{Desired, ProjectRecord},
+    v1::{ComponentState, SiteState::Joining},
+};
+
+use super::destination_log::DestinationSite;
+use crate::{ComponentLog, Metadata, components::definitions::SiteCatalog, factory::selection_changes};
+
+/// The directory, beside a node's change logs, for histories that outgrow memory. Nothing in it outlasts the process.
+pub const HISTORY_SPILL_DIR: &str = ".history";
+
+/// The topology of a project, which may gain and lose its reverse project while it runs.
+pub(crate) struct ProjectTopology {
+    pub(crate) metadata: Metadata,
+    pub(crate) project: ProjectId,
+    pub(crate) destination: DataSource,
+    /// Those of [`oms_core::site_component`] at the source.
+    pub(crate) source_records: Arc<dyn RecordReader>,
+    pub(crate) logs_dir: PathBuf,
+}
+
+/// Names the tables that a project captures.
+fn scope_of(record: &ProjectRecord) -> String {
+    format!("{}/{}", id_of(record), selection_changes(record).len())
+}
+
+fn id_of(record: &ProjectRecord) -> &str {
+    record.public.as_ref().map_or("", |project| &project.id)
+}
+
+fn changed() -> Failure {
+    Failure::new(codes::dst::TRANSIENT, "the project's topology has changed")
+}
+
+impl ProjectTopology {
+    pub(super) fn record<'s>(&self, state: &'s MetaState) -> Result<&'s ProjectRecord, Failure> {
+        state.project(self.project.as_str()).ok_or_else(changed)
+    }
+
+    /// A project that selects the destination's tables by their names there; `None` if this link keeps no versions.
+    fn peer<'s>(&self, state: &'s MetaState) -> Option<&'s ProjectRecord> {
+        let own = self
+            .record(state)
+            .ok()
+            .filter(|_| state.supports(Feature::VersionVectors))?;
+        if state.group_of(own).is_some() {
+            return Some(own);
+        }
+        let topology = state
+            .topology(own)
+            .filter(|topology| state.anti_entropy_obstacle(topology).is_none())?;
+        let opposite = state.project(topology.links.iter().find(|id| *id != self.project.as_str())?)?;
+        // Its precheck has then shown that the destination's log can be read.
+        state
+            .component(id_of(opposite), ComponentKind::Store)
+            .map(|_| opposite)
+    }
+
+    /// The present [`DestinationSite::scope`]; `None` if this link keeps no versions.
+    pub(super) fn scope(&self) -> Result<Option<String>, Failure> {
+        Ok(self.peer(&*self.metadata.state()?).map(scope_of))
+    }
+
+    pub(super) fn destination_site(&self, log: &Arc<ComponentLog>) -> Result<DestinationSite, Failure> {
+        let state = self.metadata.state()?;
+        let (own, peer) = (self.record(&state)?, self.peer(&state).ok_or_else(changed)?);
+        let (connector, capabilities) = (self.destination.as_source()?, self.destination.capabilities());
+        let server = connector.source(SourceOptions {
+            reader_id: server_id(&format!("{}/history", self.project)),
+            project: Some(self.project.clone()),
+            tables: captured_tables(peer),
+            selection_changes: selection_changes(peer),
+            replicates_ddl: spec_of(peer).replicates_ddl(),
+            loop_filter: Some(LoopFilter::of(&self.project).with_notes()),
+            spill_dir: Some(self.logs_dir.clone()),
+            ..SourceOptions::default()
+        })?;
+        Ok(DestinationSite {
+            id: site_id(&own.destination_id),
+            catalog: SiteCatalog {
+                schema: connector.schema_reader(server.clone()),
+                server,
+                selection: captured_tables(peer),
+            },
+            rules: spec_of(own)
+                .conflicts
+                .map(|options| conflict_rules(&reversed_conflicts(&options, &own.selection))),
+            is_delayed: capabilities.as_of_reads || capabilities.net_changes,
+            scope: scope_of(peer),
+            log: log.clone(),
+        })
+    }
+
+    /// [`oms_bidirectional::Versioning::capture`], and its cause. `has_applied`: the checkpoint is past the project's start.
+    pub(super) fn capture(&self, has_applied: bool) -> Result<(String, CaptureStart), Failure> {
+        let state = self.metadata.state()?;
+        let own = self.record(&state)?;
+        let project = own.public.as_ref().ok_or_else(changed)?;
+        let began = facts(own, ComponentKind::Store).unwrap_or_default().store_start;
+        let (start, safe_until) = (position(Some(&began))?, position(Some(&project.safe_mode_until))?);
+        let joining = state
+            .group_of(own)
+            .map(|group| sites_in(group, Joining))
+            .unwrap_or_default();
+        let cause = match &own.recopy {
+            _ if joining.contains(&own.destination_id) => CaptureStart::NewDestination,
+            _ if safe_until > start => CaptureStart::Unversioned,
+            // A promoted replica is read from GTIDs alone, and a restored server from the start of a file.
+            Some(recopy) if recopy.from_server_start => match start {
+                Some(Position::Binlog(at)) if at.proof.is_none() => CaptureStart::Promotion,
+                _ => CaptureStart::Restore,
+            },
+            None if joining.contains(&own.source_id) || !project.reverse_of.is_empty() && !has_applied => {
+                CaptureStart::NewSource
+            }
+            _ => CaptureStart::Unversioned,
+        };
+        let peer = self.peer(&state).map_or("", id_of);
+        Ok((format!("{began} {} {peer}", project.safe_mode_until), cause))
+    }
+}
+
+#[async_trait]
+impl LinkTopology for ProjectTopology {
+    fn membership(&self) -> Result<Membership, Failure> {
+        let state = self.metadata.state()?;
+        let own = self.record(&state)?;
+        let Some(group) = state.group_of(own) else {
+            // A direction that has outlasted the other is about to stop keeping versions.
+            let sites = state.topology(own).map_or_else(
+                || vec![own.source_id.clone(), own.destination_id.clone()],
+                |topology| topology.sites,
+            );
+            return Ok(Membership {
+                sites: sites.iter().map(|id| site_id(id)).collect(),
+                role: LinkRole::Deciding,
+            });
+        };
+        let role = match group
+            .join
+            .as_ref()
+            .filter(|join| join.sites.contains(&own.destination_id))
+        {
+            None => LinkRole::Deciding,
+            Some(join) if join.donor == own.source_id => LinkRole::Donor,
+            Some(_) => LinkRole::Following,
+        };
+        let sites = group.public.iter().flat_map(|group| &group.sites);
+        Ok(Membership {
+            sites: sites.map(|site| site_id(&site.data_source)).collect(),
+            role,
+        })
+    }
+
+    fn is_awaited(&self) -> bool {
+        let Ok(state) = self.metadata.state() else {
+            return true;
+        };
+        [ComponentKind::FullVerification, ComponentKind::Switchover]
+            .into_iter()
+            .filter_map(|kind| state.component(self.project.as_str(), kind))
+            .any(|component| {
+                component.desired() == Desired::Run && component.state() == ComponentState::Running
+            })
+    }
+
+    async fn source_state(&self) -> Result<SiteState, Failure> {
+        SiteState::read(&*self.source_records).await
+    }
+}

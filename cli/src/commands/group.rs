@@ -8,7 +8,7 @@ use std::{
 use clap::{Args, Subcommand};
 use oms_proto::v1::{
     ApplyGroupRequest, ApplyGroupResponse, ErrorInfo, Group, GroupRequest, Health, HealthState,
-    ListGroupsRequest, PrecheckItem, PrecheckStatus, SiteState,
+    ListGroupsRequest, PrecheckItem, PrecheckStatus, RepairGroupRequest, SiteState,
 };
 use oms_types::{ErrorCode, codes};
 
@@ -55,6 +55,17 @@ pub(crate) enum GroupCommand {
         /// Stop waiting after this time, with exit code 4
         #[arg(long, value_name = "DURATION", value_parser = duration)]
         timeout: Option<Duration>,
+    },
+    /// Give all sites one site's rows where they differ; replaced rows are listed as conflicts
+    Repair {
+        /// Name or id of a group, or of a two-way project
+        name: String,
+        /// The site whose rows are right
+        #[arg(long, value_name = "SITE")]
+        from: String,
+        /// Repair only this table [default: those that are known to differ, or else all]
+        #[arg(long = "table", value_name = "DB.TABLE")]
+        tables: Vec<String>,
     },
     /// List the rows that lost a conflict, or restore one
     Conflicts(conflicts::ConflictArgs),
@@ -105,6 +116,17 @@ pub(crate) async fn run(command: GroupCommand, context: &Context) -> Result<Exit
         GroupCommand::Wait { name, timeout } => {
             let group = limited(&name, timeout, Box::pin(converged(context, &name))).await?;
             context.out.done(&group, &format!("group {name} has caught up"))?;
+        }
+        GroupCommand::Repair { name, from, tables } => {
+            Box::pin(repair(
+                context,
+                RepairGroupRequest {
+                    group: name,
+                    from,
+                    tables,
+                },
+            ))
+            .await?
         }
         GroupCommand::Conflicts(arguments) => return Box::pin(conflicts::list(context, arguments)).await,
         GroupCommand::Delete { name } => Box::pin(delete(context, &name)).await?,
@@ -292,6 +314,19 @@ async fn all_active(context: &Context, name: &str) -> Result<Group, CliError> {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+async fn repair(context: &Context, request: RepairGroupRequest) -> Result<(), CliError> {
+    let what = format!(
+        "Rows that differ from those at {} are replaced or deleted at all other sites",
+        request.from
+    );
+    confirm(context, &what, &request.group).await?;
+    let done = format!("{} is repaired from {}", request.group, request.from);
+    let answer = context.groups().await?.repair_group(request).await;
+    context
+        .out
+        .done(&answer.map_err(context.failed())?.into_inner(), &done)
 }
 
 async fn delete(context: &Context, name: &str) -> Result<(), CliError> {

@@ -160,6 +160,7 @@ const TABLE: &[(AllowedRoles, CallEffect, &[&str])] = &[
             "ApplyGroup",
             "PauseGroup",
             "ResumeGroup",
+            "RepairGroup",
             "DeleteGroup",
         ],
     ),

@@ -660,6 +660,9 @@ export const zh = {
   Sites: "站点",
   "New group": "新建复制组",
   "Sites and the lag of each direction": "站点及各方向的延迟",
+  "Where rows differ, all sites get this site's. Replaced rows are listed as conflicts.":
+    "不一致的行以该站点为准。被替换的行会列入冲突记录。",
+  "The site that is right": "数据正确的站点",
   "Wait until equal": "等待一致",
   "All earlier writes are at every site.": "此前的写入已到达所有站点。",
   "Replication ends. The sites keep their rows. Changes in transit and the list of conflicts are lost.":

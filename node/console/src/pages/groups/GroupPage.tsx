@@ -11,6 +11,7 @@ import { groupYaml } from "../../api/specYaml";
 import { duration } from "../../text/format";
 import { localized, t } from "../../text/translate";
 import { Action } from "../../ui/Action";
+import { Select } from "../../ui/Fields";
 import { Card, Page, Tabs } from "../../ui/Layout";
 import { Loaded } from "../../ui/Loaded";
 import { Status } from "../../ui/Status";
@@ -34,6 +35,19 @@ function GroupActions({ group, name }: { group: Group; name: string }): ReactNod
         done={t("All earlier writes are at every site.")}
         run={() => groups.waitGroup(request)}
       />
+      <Action
+        label={t("Repair")}
+        confirm={name}
+        run={(value) => groups.repairGroup({ ...request, from: value("from") })}
+      >
+        <p>{t("Where rows differ, all sites get this site's. Replaced rows are listed as conflicts.")}</p>
+        <Select
+          name="from"
+          label={t("The site that is right")}
+          required
+          options={["", ...(group.spec?.sites ?? [])].map((site) => [site, site])}
+        />
+      </Action>
       <Action label={t("Delete")} confirm={name} run={() => groups.deleteGroup(request).then(() => go("/groups"))}>
         <p>
           {t("Replication ends. The sites keep their rows. Changes in transit and the list of conflicts are lost.")}

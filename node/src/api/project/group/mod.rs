@@ -3,6 +3,7 @@
 mod apply;
 mod controller;
 mod postponed;
+mod repair;
 mod wait;
 
 use std::time::Duration;
@@ -13,7 +14,8 @@ use oms_proto::{
     meta::{ChangeGroup, GroupChange, GroupRecord},
     v1::{
         ApplyGroupRequest, ApplyGroupResponse, DeleteGroupResponse, Group, GroupLink, GroupRequest,
-        ListGroupsRequest, ListGroupsResponse, Project, group_service_server::GroupService,
+        ListGroupsRequest, ListGroupsResponse, Project, RepairGroupRequest, RepairGroupResponse,
+        group_service_server::GroupService,
     },
 };
 use tonic::{Request, Response, Status};
@@ -164,6 +166,14 @@ impl GroupService for GroupApi {
         let name = request.into_inner().group;
         Box::pin(wait::converged(&self.0, &name)).await?;
         answer(self.get(&name).await)
+    }
+
+    async fn repair_group(
+        &self,
+        request: Request<RepairGroupRequest>,
+    ) -> Result<Response<RepairGroupResponse>, Status> {
+        Box::pin(repair::repair(&self.0, request.into_inner())).await?;
+        Ok(Response::new(RepairGroupResponse {}))
     }
 
     async fn delete_group(

@@ -8,6 +8,7 @@ use crate::{
     group_workload::{
         COUNTERS, CommittedWrites, SiteWriter, advance, assert_equal, create_shop, execute, replicates, rows,
     },
+    source_replicas::replica_set,
     table_states::until,
 };
 
@@ -200,7 +201,7 @@ async fn ddl_and_new_tables_come_from_the_ddl_site() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unlogged_difference_alerts_and_is_repaired() {
+async fn an_unlogged_difference_alerts_and_is_repaired_on_request() {
     let bed = Box::pin(mariadb(2)).await;
     let (east, west) = (&bed.servers[0], &bed.servers[1]);
     let keyless = [
@@ -218,7 +219,21 @@ async fn an_unlogged_difference_alerts_and_is_repaired() {
     execute(west, &unlogged).await;
     let stock = "SELECT * FROM shop.stock ORDER BY 1";
     let original = rows(east, stock).await;
-    until("repaired", async || rows(west, stock).await == original).await;
+    until("different", async || {
+        bed.shop.run("alert list").contains("oms_sites_differ")
+    })
+    .await;
+    assert!(is_different(&bed));
+    assert_eq!(rows(west, NOTE).await, ["7"]);
+    for wrong in ["--from south", "--from east --table shop.none"] {
+        let refused = printed(&bed.shop.attempt(&format!("group repair shop {wrong} --yes")));
+        assert!(
+            refused.contains(oms_types::codes::api::NOT_FOUND.as_str()),
+            "{refused}"
+        );
+    }
+    bed.shop.run("group repair shop --from east --yes");
+    assert_eq!(rows(west, stock).await, original);
     until("alert", async || {
         bed.shop.run("alert list").contains("oms_sites_diverged")
     })
@@ -259,7 +274,7 @@ async fn rows_without_a_key_converge(bed: &GroupBed) {
             .unwrap_or_else(|| panic!("weight {weight}: {conflicts:#?}"))
             .clone()
     };
-    assert_eq!(removal("3").cause(), ConflictCause::Divergence);
+    assert_eq!(removal("3").site, "west");
     bed.shop
         .run(&format!("group conflicts shop --restore {}", removal("4").id));
     let unlogged = [
@@ -267,12 +282,78 @@ async fn rows_without_a_key_converge(bed: &GroupBed) {
         "DELETE FROM shop.tags WHERE name = 'c' LIMIT 1",
     ];
     execute(east, &unlogged).await;
+    until("different", async || is_different(bed)).await;
+    bed.shop.run("group repair shop --from west --yes");
     for server in &bed.servers {
-        until("the copy and the restored row", async || {
-            rows(server, tags).await == ["a,2", "b,4", "c,1", "c,1"]
-        })
-        .await;
+        assert_eq!(rows(server, tags).await, ["a,2", "b,4", "c,1", "c,1"]);
     }
+}
+
+fn is_different(bed: &GroupBed) -> bool {
+    let waited = bed.shop.attempt("group wait shop --timeout 1m");
+    !waited.status.success() && printed(&waited).contains("OMS-VERIFY-0017")
+}
+
+async fn a_promoted_replica_keeps_its_writes_and_gets_those_it_missed(kind: ServerKind) {
+    let bed = Box::pin(GroupBed::start(kind, 3)).await;
+    let (east, west, replica) = (&bed.servers[0], &bed.servers[1], &bed.servers[2]);
+    replica_set::run(replica, &["RESET MASTER"]).await;
+    replica_set::replicate(replica, west).await;
+    create_shop(east).await;
+    bed.shop.apply("east, west", COUNTERS);
+    replicates(east, replica).await;
+    replica_set::run(
+        replica,
+        &["STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only = OFF"],
+    )
+    .await;
+    let add = ["UPDATE shop.stock SET sold = sold + 1 WHERE id = 0"];
+    execute(east, &add).await;
+    execute(west, &[add[0], "DELETE FROM shop.stock WHERE id = 1"]).await;
+    bed.shop.wait();
+
+    let account = format!(
+        "ALTER USER '{}'@'%' IDENTIFIED BY '{}'",
+        west.oms_user(),
+        west.password()
+    );
+    execute(
+        replica,
+        &[&account, add[0], "DELETE FROM shop.stock WHERE id = 2"],
+    )
+    .await;
+    bed.shop
+        .run(&format!("datasource update west --port {}", replica.port()));
+    replicates(replica, east).await;
+    bed.shop.wait();
+    assert_equal(&[east, replica]).await;
+    assert_eq!(
+        rows(east, "SELECT id, sold FROM shop.stock WHERE id < 3").await,
+        ["0,3"]
+    );
+    assert_eq!(bed.shop.conflicts(), []);
+    until("an idle group writes nothing", async || {
+        let before = rows(east, "SHOW BINARY LOGS").await;
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        rows(east, "SHOW BINARY LOGS").await == before
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mariadb_site_fails_over() {
+    Box::pin(a_promoted_replica_keeps_its_writes_and_gets_those_it_missed(
+        ServerKind::MariaDb,
+    ))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mysql_site_fails_over_long() {
+    Box::pin(a_promoted_replica_keeps_its_writes_and_gets_those_it_missed(
+        ServerKind::Mysql84,
+    ))
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

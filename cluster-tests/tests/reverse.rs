@@ -261,7 +261,7 @@ async fn crossed_once(scenario: &Scenario, reverse: &ProjectClient, first: usize
     }
 }
 
-/// The links exchange two updates of one row. Anti-entropy then lets the forward source win, and the wait includes that.
+/// The links exchange two updates of one row. The forward source wins.
 async fn crossed_updates_converge(scenario: &Scenario, reverse: &ProjectClient) {
     let (node, projects) = (&scenario.node, [&scenario.project, reverse]);
     for project in projects {

@@ -1,5 +1,5 @@
 //! Sources with real replicas: the primary is replaced, and a standby is read.
 
 mod failover;
-mod replica_set;
+pub(crate) mod replica_set;
 mod standby;

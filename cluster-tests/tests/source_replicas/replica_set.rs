@@ -17,11 +17,12 @@ pub(super) fn address(server: &Server) -> String {
     format!("{}:{}", server.host(), server.port())
 }
 
-pub(super) async fn run(server: &Server, statements: &[&str]) {
+pub(crate) async fn run(server: &Server, statements: &[&str]) {
     let is_new = matches!(server.kind(), ServerKind::Mysql84 | ServerKind::Mysql97);
     let spelled = |statement: &&str| match is_new {
         true => statement
             .replace("SLAVE", "REPLICA")
+            .replace("RESET MASTER", "RESET BINARY LOGS AND GTIDS")
             .replace("CHANGE MASTER", "CHANGE REPLICATION SOURCE")
             .replace("MASTER_", "SOURCE_"),
         false => (*statement).to_owned(),
@@ -40,7 +41,7 @@ fn is_mariadb(server: &Server) -> bool {
 }
 
 /// Makes a server a read-only replica, by GTID.
-pub(super) async fn replicate(replica: &Server, primary: &Server) {
+pub(crate) async fn replicate(replica: &Server, primary: &Server) {
     let how = match replica.kind() {
         _ if is_mariadb(replica) => "MASTER_USE_GTID = current_pos",
         ServerKind::Mysql57 => "MASTER_AUTO_POSITION = 1",

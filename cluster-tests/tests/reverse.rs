@@ -618,9 +618,10 @@ async fn undecodable_rows_are_copied_back(scenario: &mut Scenario, reverse: &Pro
         "shop.accounts",
         "--yes",
     ];
+    let all = ["project", "recopy", reverse.name.as_str(), "--all", "--yes"];
     assert!(
-        scenario.node.client(&recopy).is_err(),
-        "a healthy one copies nothing"
+        scenario.node.client(&all).is_err(),
+        "a healthy one gets no full import"
     );
     scenario.node.kill().unwrap();
     let forget = "DELETE FROM omsnode_meta.record_v1 WHERE list_name IN ('definitions', 'ddl', 'baseline')";

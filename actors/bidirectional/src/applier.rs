@@ -251,6 +251,7 @@ impl VersionedApplier {
         if state.serial != self.site.serial {
             self.resolver.foreign_serial = state.serial;
         }
+        self.resolver.links.clone_from(&state.links);
         self.site = state;
         Ok(())
     }

@@ -82,3 +82,22 @@ async fn an_unexplained_difference_stays_and_has_its_table_verified() {
             .eq([true])
     );
 }
+
+#[tokio::test]
+async fn a_correction_counts_although_an_application_has_overtaken_it() {
+    let mut group = group(ConflictRule::Source).await;
+    group.remove(2);
+    group.sites[0].write(1, &[(USERS, 1, None)]);
+    group.sites[1].write(1, &[(POSTS, 2, Some([1, 0]))]);
+    group.deliver(1, 0).await;
+    group.deliver(0, 1).await;
+    let correction = group.sites[1].lock().log.pop().unwrap();
+    group.sites[1].write(2, &[(ITEMS, 1, None)]);
+    for _ in 0..2 {
+        group.deliver(1, 0).await;
+        group.links.get_mut(&(1, 0)).unwrap().read_history();
+    }
+    group.sites[1].lock().log.push(correction);
+    group.settle().await;
+    assert!(group.sites.iter().all(|site| site.get(POSTS, 2).is_none()));
+}

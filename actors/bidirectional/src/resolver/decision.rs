@@ -10,6 +10,7 @@ use crate::{
     history::{Arrival, Chain},
     table::{SiteTable, is_equal_at, overlay},
     transaction::{Change, RowWrite, Stamp, WriteKind},
+    vector::Dot,
     vector::SiteId,
 };
 
@@ -161,11 +162,16 @@ impl Resolver {
 
     /// Whether the transaction's site has gone back, to before writes that the history has forgotten.
     fn precedes_stable(&self, stamp: &Stamp) -> bool {
-        !self.is_joining
-            && self
-                .history
-                .as_ref()
-                .is_some_and(|history| !stamp.has_seen_all(&history.lock().writes.stable))
+        let Some(history) = self.history.as_ref().filter(|_| !self.is_joining) else {
+            return false;
+        };
+        // Applications commit while a correction is being made, so it need not have seen all that precedes it in its site's log.
+        let own = self
+            .links
+            .get(&stamp.site)
+            .filter(|_| stamp.kind == WriteKind::Correction);
+        let is_known = |dot: &Dot| stamp.has_seen(*dot) || own.is_some_and(|link| link.passed.contains(*dot));
+        !history.lock().writes.stable.dots.iter().all(is_known)
     }
 
     fn judge(&mut self, met: &Encounter<'_>, overlaps: bool) -> Result<Outcome, Failure> {

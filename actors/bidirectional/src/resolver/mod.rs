@@ -21,6 +21,7 @@ use crate::{
     counters::Counts,
     history::Chain,
     site_history::SiteHistory,
+    state::LinkState,
     table::{RowId, SiteTable},
     tables::SiteTables,
     transaction::{Change, Stamp, Transaction},
@@ -70,6 +71,8 @@ pub(crate) struct Resolver {
     pub(crate) is_joining: bool,
     /// The serial of the last transaction of another link at the site.
     pub(crate) foreign_serial: u64,
+    /// The states of the links to the site, by source.
+    pub(crate) links: BTreeMap<SiteId, LinkState>,
     /// The local writes that were known before the last read.
     pub(crate) known: VersionVector,
     /// The history has all writes of the locked rows.
@@ -137,6 +140,7 @@ impl Resolver {
             history,
             is_joining: false,
             foreign_serial: 0,
+            links: BTreeMap::new(),
             known: VersionVector::default(),
             is_current: false,
             rows: HashMap::new(),

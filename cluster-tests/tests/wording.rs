@@ -13,23 +13,23 @@ macro_rules! phrases {
 }
 
 phrases! {
-    "actors/apply/src/cascade/scope.rs" {
+    "actors/engines/apply/src/cascade/scope.rs" {
         PARENT_FILTERED = "is filtered",
     }
-    "actors/apply/src/import/back_pressure.rs" {
+    "actors/engines/apply/src/import/back_pressure.rs" {
         LAG_UNREADABLE = "cannot be read",
         NO_REPLICAS = "lists no replica",
         REPLICA_LAGS = "lags",
     }
-    "actors/apply/src/import/chunked_group.rs" {
+    "actors/engines/apply/src/import/chunked_group.rs" {
         GROUP_HANDED_OVER = "left to incremental synchronization",
         GROUP_RESTARTS = "copied again by chunks",
     }
-    "actors/apply/src/import/resume_snapshot.rs" {
+    "actors/engines/apply/src/import/resume_snapshot.rs" {
         SNAPSHOT_RESTARTS = "is copied from its start",
         SNAPSHOT_RESUMED = "stale ones deleted",
     }
-    "actors/connector/src/registry.rs" {
+    "actors/connectors/api/src/registry.rs" {
         NOT_A_PORT = "not a port",
     }
     "actors/connectors/hbase/src/capture/batch.rs" {
@@ -133,19 +133,19 @@ phrases! {
         NO_CHANGEFEED = "names no Kafka",
         BEGINS_AT_OFFSET = "begins at offset",
     }
-    "actors/plan/src/check.rs" {
+    "actors/model/plan/src/check.rs" {
         NOTHING_SELECTED = "nothing is selected",
     }
-    "actors/plan/src/ends.rs" {
+    "actors/model/plan/src/ends.rs" {
         CANNOT_MERGE = "cannot be merged",
     }
-    "actors/plan/src/reverse/mod.rs" {
+    "actors/model/plan/src/reverse/mod.rs" {
         BIDIRECTIONAL_REFUSED = "both directions run at once only if",
     }
-    "actors/plan/src/support.rs" {
+    "actors/model/plan/src/support.rs" {
         NO_SWITCHOVER = "have no switchover",
     }
-    "actors/plan/src/selection/resolve.rs" {
+    "actors/model/plan/src/selection/resolve.rs" {
         EXCLUDED_BY_RULE = "excluded by the rule",
         NO_RULE_MATCHES = "no rule matches",
         SAME_DESTINATION = "would both become",
@@ -154,18 +154,18 @@ phrases! {
         RULES_DISAGREE = "name different destinations",
         TABLE_NOT_FOUND = "not found",
     }
-    "actors/plan/src/selection/transforms.rs" {
+    "actors/model/plan/src/selection/transforms.rs" {
         FILTERED_VIEW = "is a view",
         DML_NOT_VERIFIABLE = "where changes are left out",
         DML_NEEDS_KEY = "has no key",
     }
-    "actors/schema/src/convert/column.rs" {
+    "actors/model/schema/src/convert/column.rs" {
         GENERATED_FROM_TYPE = "generated column of type",
     }
-    "actors/schema/src/convert_ddl/auto_increment.rs" {
+    "actors/model/schema/src/convert_ddl/auto_increment.rs" {
         GETS_AUTO_INCREMENT = "gets AUTO_INCREMENT",
     }
-    "actors/schema/src/convert_ddl/chosen.rs" {
+    "actors/model/schema/src/convert_ddl/chosen.rs" {
         FILTER_COLUMN_CHANGED = "decide which rows",
     }
     "actors/src/components/definitions/manual_history.rs" {
@@ -220,28 +220,28 @@ phrases! {
     "actors/src/supervision/supervisor.rs" {
         ENDED_AS_FENCED = "ended as fenced",
     }
-    "actors/transform/src/condition/check.rs" {
+    "actors/model/transform/src/condition/check.rs" {
         FLOATING_POINT = "floating point",
         UNSUPPORTED_FUNCTION = "is not supported",
         THE_FUNCTION = "the function",
     }
-    "actors/transform/src/condition/expression.rs" {
+    "actors/model/transform/src/condition/expression.rs" {
         NOT_AN_INTEGER = "a text is not an integer",
     }
-    "actors/transform/src/condition/parse.rs" {
+    "actors/model/transform/src/condition/parse.rs" {
         EXPECTED_TOKEN = "is expected here, not",
         A_VALUE = "a value",
         END_OF_FILTER = "the end",
     }
-    "actors/transform/src/merge/groups.rs" {
+    "actors/model/transform/src/merge/groups.rs" {
         COLUMN_DIFFERS = "is defined otherwise",
         MERGED_COLUMN_MISSING = "has no column",
     }
-    "actors/transform/src/merge/reader.rs" {
+    "actors/model/transform/src/merge/reader.rs" {
         KEYS_COLLIDE = "keys are in more than one of",
         AT_LEAST = "at least",
     }
-    "actors/transform/src/shape/program.rs" {
+    "actors/model/transform/src/shape/program.rs" {
         NO_COLUMN = "has no column",
         KEY_COLUMN_OMITTED = "must move",
         DUPLICATE_COLUMN = "two columns would be named",

@@ -117,14 +117,15 @@ fn dependencies_point_one_way() {
     }
 }
 
-/// The crates under `actors/connectors`.
+/// The crates under `actors/connectors`, without their API.
 fn connectors() -> BTreeSet<String> {
     let packages = metadata()["packages"].as_array().cloned().expect("packages");
     let is_connector = |p: &&Value| {
-        p["manifest_path"]
-            .as_str()
-            .expect("a path")
-            .contains("/actors/connectors/")
+        p["name"] != "oms-connector"
+            && p["manifest_path"]
+                .as_str()
+                .expect("a path")
+                .contains("/actors/connectors/")
     };
     let names = packages
         .iter()
@@ -187,7 +188,10 @@ fn one_file_of_the_node_names_connectors() {
 #[test]
 fn sql_is_the_connectors() {
     const VERBS: &str = "SELECT SHOW SET INSERT UPDATE DELETE CREATE ALTER DROP GRANT START XA USE";
-    for (file, text) in sources("node/src").into_iter().chain(sources("actors/plan/src")) {
+    for (file, text) in sources("node/src")
+        .into_iter()
+        .chain(sources("actors/model/plan/src"))
+    {
         for verb in VERBS.split(' ') {
             assert!(
                 !text.contains(&format!("\"{verb} ")),
@@ -202,8 +206,8 @@ fn others_ask_for_capabilities_and_never_for_kinds() {
     let directories = [
         "node/src",
         "actors/src",
-        "actors/plan/src",
-        "actors/connector/src",
+        "actors/model/plan/src",
+        "actors/connectors/api/src",
         "raft/meta/src",
         "cli/src",
     ];

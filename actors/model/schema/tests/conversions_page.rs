@@ -18,7 +18,7 @@ const DESTINATIONS: [(&str, Flavor); 3] = [
 
 const HEAD: &str = "# What converts how
 
-This page is generated from the cells that the tests of `actors/schema` run on real servers of each destination: every
+This page is generated from the cells that the tests of `actors/model/schema` run on real servers of each destination: every
 statement that is converted was accepted there, and left there what was meant. `WRITE_PAGES=1 cargo test -p oms-schema
 --test it conversions_page` writes it anew; a test fails while page and cells differ. The rules behind it are in
 [conversion-rules.md](conversion-rules.md).
@@ -131,7 +131,7 @@ fn page() -> String {
 
 #[test]
 fn the_page_says_what_the_cells_say() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/docs/reference/conversions.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../node/docs/reference/conversions.md");
     let page = page();
     if std::env::var_os("WRITE_PAGES").is_some() {
         fs::write(&path, &page).unwrap();

@@ -12,7 +12,7 @@ use tracing::Instrument as _;
 
 use super::{
     ChunkPlan, ExistingPolicy,
-    key_collations::{is_plain_ascii, non_ascii_reason},
+    cascade::key_collations::{is_plain_ascii, non_ascii_reason},
     merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     retries::RetryState,

@@ -12,8 +12,8 @@ use oms_core::{
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, ImportWorkers, TableState, pass::LARGE_ROW_BUDGET_KIB,
-    throttle::Throttle,
+    ImportConfig, ImportProgress, ImportTuning, ImportWorkers, TableState, pacing::throttle::Throttle,
+    pass::LARGE_ROW_BUDGET_KIB,
 };
 
 /// Threads of the server for a load where the number of workers is not fixed.

@@ -8,15 +8,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ImportConfig, ImportLog, ImportProgress, ImportReport, ImportShards, ImportTuning, SnapshotResume,
-    back_pressure::BackPressure,
-    chunked_group::ChunkedGroup,
-    copy_remote::PassShards,
+    cascade::{
+        chunked::ChunkedGroup,
+        sets::{SnapshotGroup, snapshot_groups},
+    },
     direct_load::{DirectLoadLog, DirectLoadPhase},
-    groups::{SnapshotGroup, snapshot_groups},
-    load::WorkerLoad,
+    pacing::{back_pressure::BackPressure, load::WorkerLoad, throttle::Throttle},
     pass::{ImportPass, LARGE_ROW_BUDGET_KIB},
     retries::RetryState,
-    throttle::Throttle,
+    shard::delegate::PassShards,
     work::TableScheduler,
     worker_pool::WorkerPool,
 };

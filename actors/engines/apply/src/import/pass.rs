@@ -9,8 +9,10 @@ use oms_core::{
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, TableState, back_pressure::BackPressure,
-    groups::SnapshotGroup, load::WorkerLoad, throttle::Throttle, work::TableScheduler,
+    ImportConfig, ImportProgress, ImportTuning, TableState,
+    cascade::sets::SnapshotGroup,
+    pacing::{back_pressure::BackPressure, load::WorkerLoad, throttle::Throttle},
+    work::TableScheduler,
 };
 
 /// The state shared by the workers of one import pass.
@@ -32,7 +34,7 @@ pub(super) struct ImportPass {
     pub(super) counters: Arc<ProgressCounters>,
     pub(super) progress: Arc<ImportProgress>,
     pub(super) resume: Option<super::SnapshotResume>,
-    pub(super) shards: Option<Arc<super::copy_remote::PassShards>>,
+    pub(super) shards: Option<Arc<super::shard::delegate::PassShards>>,
 }
 
 /// The memory that all workers share for large rows. A single larger row may exceed it.
@@ -74,7 +76,7 @@ async fn open_reader(pass: &ImportPass) -> Result<Box<dyn SnapshotReader>, Failu
 pub(super) struct WorkerConnections {
     reader: Option<Box<dyn SnapshotReader>>,
     writer: Option<Box<dyn ChunkWriter>>,
-    pub(super) shard: super::copy_remote::WorkerShard,
+    pub(super) shard: super::shard::delegate::WorkerShard,
 }
 
 impl WorkerConnections {

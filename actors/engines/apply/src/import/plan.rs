@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use oms_core::{ChunkRange, ChunkReceipt, Row};
 
-use super::group_markers::FIRST_MARKER;
+use super::cascade::markers::FIRST_MARKER;
 use crate::ApplyError;
 
 /// The chunks of a table with a key, planned on demand. Pure.

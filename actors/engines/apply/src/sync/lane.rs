@@ -13,8 +13,10 @@ use tokio_util::sync::CancellationToken;
 use tracing::{Instrument as _, Span, field::Empty};
 
 use super::{
-    MemoryGauge, SyncConfig, batch_size::BatchSize, pace::BatchCost, permits::WritePermits,
-    reason::FirstFailure, statistics::UncommittedCounts,
+    MemoryGauge, SyncConfig,
+    pacing::{batch_size::BatchSize, pace::BatchCost, permits::WritePermits},
+    reason::FirstFailure,
+    statistics::UncommittedCounts,
 };
 
 /// Up to so many rows a batch is offered as a whole to a destination that is near.

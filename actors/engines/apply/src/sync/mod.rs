@@ -1,20 +1,16 @@
 //! Incremental synchronization: applies log events as destination transactions.
 
-mod batch_size;
 mod config;
 mod definitions;
 mod engine;
 mod event_origins;
-mod failure_memory;
 mod feed;
-mod gauge;
 mod generated;
 mod intake;
 mod lane;
 mod missing_values;
 mod opening;
-mod pace;
-mod permits;
+mod pacing;
 mod progress;
 mod reason;
 mod reselect;
@@ -28,10 +24,10 @@ mod window;
 pub use config::{CommitOrder, SyncConfig, SyncPlan};
 pub use definitions::{AfterDdl, DdlHandler};
 pub use engine::{SyncEnd, Synchronizer, resume_or_initialize};
-pub use failure_memory::FailureMemory;
 pub use feed::{EventFeed, EventSource};
-use gauge::MemoryGauge;
 pub use missing_values::ReselectScope;
+pub use pacing::failure_memory::FailureMemory;
+use pacing::gauge::MemoryGauge;
 pub use progress::ApplyProgress;
 pub use row_by_row::RowByRowClaim;
 pub use statistics::{ApplyStatistics, ChangeCounts};

@@ -12,12 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     ApplyProgress, CommitOrder, FailureMemory, MemoryGauge, SyncConfig, SyncPlan, WatermarkTracker,
-    batch_size::BatchSize,
     feed::EventSource,
     lane::{Lane, LaneReport, LaneWork, QueuedTransaction, TimedWatermark},
     opening::open_appliers,
-    pace::LaneScaler,
-    permits::WritePermits,
+    pacing::{batch_size::BatchSize, pace::LaneScaler, permits::WritePermits},
     reason::FirstFailure,
     reselect::Reselector,
     statistics::{ApplyStatistics, UncommittedCounts},

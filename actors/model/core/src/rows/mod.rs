@@ -1,0 +1,10 @@
+//! Rows and their values.
+
+pub(crate) mod change;
+pub(crate) mod condition;
+pub(crate) mod digest;
+pub(crate) mod members;
+pub(crate) mod row;
+pub(crate) mod row_writer;
+pub(crate) mod temporal;
+pub(crate) mod value;

@@ -312,11 +312,11 @@ phrases! {
         AWAITS_JOIN_TOKEN = "waiting for a join token",
         AWAITS_NODE = "waiting for another node",
     }
-    "node/src/access/authentication.rs" {
+    "node/src/security/access/authentication.rs" {
         NO_USERS = "the cluster has no users",
         NEEDS_LOGIN = "needs a login",
     }
-    "node/src/agent.rs" {
+    "node/src/agent/mod.rs" {
         ADDRESSES_CHANGED = "a data source has changed",
     }
     "node/src/api/component.rs" {
@@ -332,24 +332,24 @@ phrases! {
     "node/src/api/project/changes.rs" {
         NOTHING_TO_ADD = "nothing is to be added",
     }
-    "node/src/api/project/preview.rs" {
+    "node/src/api/project/preview/mod.rs" {
         ROUTINES_LEFT_OUT = "stored routines and events do not move",
         TRIGGERS_LEFT_OUT = "triggers are not created",
     }
-    "node/src/api/project/preview_messages.rs" {
+    "node/src/api/project/preview/messages.rs" {
         EXISTING_ROWS_NOT_SENT = "rows that exist are not sent",
         VIEW_NOT_SENT = "a view has no rows of its own",
     }
-    "node/src/api/project/switchover.rs" {
+    "node/src/api/project/switchover/mod.rs" {
         FOR_REVERSE = "for reverse replication",
     }
-    "node/src/api/project/write_stop.rs" {
+    "node/src/api/project/switchover/write_stop.rs" {
         POLLING_CYCLES = "ms of polling cycles",
     }
-    "node/src/guard.rs" {
+    "node/src/agent/guard.rs" {
         LEASE_EXPIRED = "the lease has run out",
     }
-    "node/src/identity.rs" {
+    "node/src/daemon/identity.rs" {
         NEWER_VERSION = "newer version",
     }
     "node/src/ocp/client.rs" {
@@ -362,10 +362,10 @@ phrases! {
         NO_TENANT = "no tenant",
         NO_CLUSTER = "no cluster",
     }
-    "node/src/removal.rs" {
+    "node/src/agent/removal.rs" {
         REMOVING = "removing",
     }
-    "node/src/trust/gate.rs" {
+    "node/src/security/trust/gate.rs" {
         UNPROVEN_NODE = "calls like a node",
     }
     "proto/src/nearest.rs" {
@@ -374,12 +374,12 @@ phrases! {
     "proto/src/connection_setting.rs" {
         SETTING_UNSUPPORTED = "does not take it",
     }
-    "raft/meta/src/changes/mod.rs" {
+    "raft/meta/src/project/changes/mod.rs" {
         NO_OBJECT_CHANGE = "no change",
         NOTHING_REMOVED = "nothing is removed",
         ALREADY_SELECTED = "the project moves",
     }
-    "raft/meta/src/data_source.rs" {
+    "raft/meta/src/data_source/mod.rs" {
         HOLDS_CHANGEFEED = "the changefeed of data source",
     }
     "raft/meta/src/operations/parameters.rs" {
@@ -388,7 +388,7 @@ phrases! {
     "raft/meta/src/operations/users.rs" {
         NEEDS_ROOT = "needs one of the role root",
     }
-    "raft/meta/src/reverse.rs" {
+    "raft/meta/src/project/reverse.rs" {
         SWITCHING_OVER = "is switching over",
     }
     "raft/meta/src/schedule/placement.rs" {
@@ -397,10 +397,10 @@ phrases! {
     "raft/meta/src/schedule/rebalance.rs" {
         REBALANCED = "components, this one",
     }
-    "raft/meta/src/setting.rs" {
+    "raft/meta/src/project/setting.rs" {
         DDL_STAYS_ON = "cannot be turned off",
     }
-    "raft/meta/src/stops.rs" {
+    "raft/meta/src/project/stops.rs" {
         BLOCKS_PROJECT = "stops the project",
     }
     "raft/meta/src/switchover/begin.rs" {
@@ -410,7 +410,7 @@ phrases! {
         FORWARD_ENDED = "stopped for good",
         AT_STEP = "is at",
     }
-    "raft/meta/src/tuning.rs" {
+    "raft/meta/src/project/tuning.rs" {
         IMPORT_ENDED = "full import has ended",
     }
 }

@@ -12,7 +12,7 @@ use oms_raft::{
 use prost::Message as _;
 use tokio::sync::watch;
 
-use crate::access::Principal;
+use crate::security::access::Principal;
 
 /// The Raft state machine of the metadata. Readers share an immutable copy.
 #[derive(Default)]

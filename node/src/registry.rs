@@ -25,7 +25,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::wiring::stored_capabilities;
+    use crate::daemon::wiring::stored_capabilities;
 
     #[test]
     fn every_kind_has_a_connector_whose_roles_are_its_capabilities() {

@@ -215,7 +215,7 @@ fn others_ask_for_capabilities_and_never_for_kinds() {
     let files = directories
         .into_iter()
         .flat_map(sources)
-        .filter(|(file, _)| file != "raft/meta/src/capabilities.rs");
+        .filter(|(file, _)| file != "raft/meta/src/data_source/capabilities.rs");
     for (file, text) in files {
         for named in text.split("DataSourceKind::").skip(1) {
             let is_neutral = ["Unspecified", "NAMES", "from_name"]

@@ -18,9 +18,11 @@ use tonic::{Request, Response, Status};
 
 use super::{Backend, answer};
 use crate::{
-    access::{CallAudit, Principal, digest, hash_password, new_token, random},
     http::LoginCookie,
-    trust::{ClusterAuthority, client_credentials},
+    security::{
+        access::{CallAudit, Principal, digest, hash_password, new_token, random},
+        trust::{ClusterAuthority, client_credentials},
+    },
 };
 
 const YEAR_SECONDS: u64 = 365 * 86_400;

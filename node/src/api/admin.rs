@@ -7,7 +7,7 @@ use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
 
 use super::{Backend, status};
-use crate::backup;
+use crate::cluster::backup;
 
 /// Bytes of one piece of a file.
 const CHUNK_BYTES: usize = 256 << 10;

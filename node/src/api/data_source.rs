@@ -23,8 +23,8 @@ use tonic::{Request, Response, Status};
 use super::{Backend, answer, capture_method, catalog, grants, status};
 use crate::{
     CONNECTORS,
-    access::Principal,
-    wiring::{changefeed_login, stored_capabilities},
+    daemon::wiring::{changefeed_login, stored_capabilities},
+    security::access::Principal,
 };
 
 /// The data-source service.

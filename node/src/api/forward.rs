@@ -21,8 +21,8 @@ use oms_telemetry::{TRACEPARENT, traceparent};
 use tonic::{Request, Status, metadata::MetadataValue, transport::Channel};
 
 use crate::{
-    access::{Principal, USER_KEY},
-    peer::PeerChannels,
+    cluster::peer::PeerChannels,
+    security::access::{Principal, USER_KEY},
 };
 
 /// Metadata key that says which node passed a call on.

@@ -50,14 +50,15 @@ use token::TokenApi;
 use tonic::{Request, Status, service::Routes};
 
 use crate::{
-    access::{Authenticator, Principal, guard},
-    liveness::LivenessTable,
+    agent::observer::ComponentObserver,
+    cluster::{liveness::LivenessTable, peer::PeerChannels},
+    daemon::wiring::NodeMetadataStore,
     metadata::Metadata,
-    monitoring::NodeMonitor,
-    observer::ComponentObserver,
-    peer::PeerChannels,
-    secrets::Vault,
-    wiring::NodeMetadataStore,
+    observability::monitoring::NodeMonitor,
+    security::{
+        access::{Authenticator, Principal, guard},
+        secrets::Vault,
+    },
 };
 
 /// Largest message of the public API: spec files and statements of many objects.

@@ -17,7 +17,7 @@ use oms_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Backend, answer, forward::is_forwarded, operations::can_see, project};
-use crate::{access::Principal, alerts::NotificationChannel};
+use crate::{observability::alerts::NotificationChannel, security::access::Principal};
 
 /// The monitoring service.
 pub(crate) struct MonitoringApi(pub(crate) Backend);

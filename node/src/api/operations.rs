@@ -14,7 +14,7 @@ use oms_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Backend, answer};
-use crate::access::Principal;
+use crate::security::access::Principal;
 
 /// The operations service.
 pub(crate) struct OperationsApi(pub(crate) Backend);

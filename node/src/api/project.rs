@@ -2,33 +2,24 @@
 
 mod admission;
 mod assess;
-mod assessment_page;
 mod changes;
-mod conflict_settings;
 mod conflicts;
 pub(super) mod convergence;
 mod create;
 mod ddl;
 mod failed_change;
 mod group;
-mod message_settings;
-mod positions;
 mod preview;
-mod preview_messages;
-mod query_log;
 mod recopy;
 mod repair_scope;
 mod results;
 mod setting;
-mod setting_form;
-mod setting_labels;
 mod several;
 mod switchover;
 mod tables;
 mod take_action;
 mod topic_differences;
 mod watch;
-mod write_stop;
 
 use std::pin::Pin;
 
@@ -86,7 +77,7 @@ fn public(record: &ProjectRecord) -> Result<Project, Failure> {
     record
         .public
         .clone()
-        .map(positions::readable)
+        .map(switchover::positions::readable)
         .ok_or_else(|| Failure::new(codes::api::INTERNAL, "the project's record is empty"))
 }
 
@@ -123,7 +114,12 @@ impl ProjectApi {
     /// A project as the API shows it.
     async fn with_health(&self, state: &MetaState, record: &ProjectRecord) -> Result<Project, Failure> {
         let mut projects = vec![public(record)?];
-        Box::pin(crate::health::attach(&self.0, state, &mut projects)).await;
+        Box::pin(crate::observability::health::attach(
+            &self.0,
+            state,
+            &mut projects,
+        ))
+        .await;
         Ok(projects.pop().unwrap_or_default())
     }
 

@@ -15,7 +15,7 @@ use oms_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Backend, status};
-use crate::access::random;
+use crate::security::access::random;
 
 /// The prefix of every token, so that a leaked one is recognised.
 const PREFIX: &str = "omsnode-join";

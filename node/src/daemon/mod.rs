@@ -1,7 +1,15 @@
 //! The lifecycle of a node: starting, joining a cluster and shutting down.
 
+pub(crate) mod data_dir;
+pub(crate) mod durable_file;
+pub(crate) mod ending;
+pub(crate) mod identity;
+pub(crate) mod readiness;
+pub(crate) mod request_body;
+mod server;
 mod startup;
 mod tasks;
+pub(crate) mod wiring;
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -14,19 +22,20 @@ use thiserror::Error;
 use tokio::{net::TcpListener, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use self::tasks::TaskSupervisor;
+use self::{ending::FatalErrorSignal, identity::Identity, tasks::TaskSupervisor};
 use crate::{
-    data_dir,
-    ending::FatalErrorSignal,
-    heartbeat::ShutdownNotifier,
-    identity::{self, Identity},
-    join::{self, JoinOptions, JoiningNode},
-    leadership::LeadershipTransfer,
-    lease::Lease,
+    cluster::{
+        heartbeat::ShutdownNotifier,
+        join::{self, JoinOptions, JoiningNode},
+        leadership::LeadershipTransfer,
+        lease::Lease,
+        peer::PeerChannels,
+    },
     metadata::MetaStateMachine,
-    peer::PeerChannels,
-    secrets::Vault,
-    trust::{ClusterAuthority, NodeConnect, NodeTls},
+    security::{
+        secrets::Vault,
+        trust::{ClusterAuthority, NodeConnect, NodeTls},
+    },
 };
 
 /// Directory of the metadata in the data directory.

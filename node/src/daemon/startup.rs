@@ -14,34 +14,45 @@ use oms_proto::{meta::NodeRecord, v1::NodeState};
 use oms_raft::{NodeInfo, RaftConfig, RaftError, RaftHandle, RaftTimings};
 use tokio_util::sync::CancellationToken;
 
-use super::{Daemon, DaemonError, METADATA, NodeResources, io_error, own_tls, tasks::TaskSupervisor};
-use crate::{
-    access::Authenticator,
-    agent::Agent,
-    alerts,
-    api::{Backend, advance_groups},
-    controller,
+use super::{
+    Daemon, DaemonError, METADATA, NodeResources,
     data_dir::{self, LOGS_DIR},
     ending::FatalErrorSignal,
-    guard::LeaseGuard,
-    heartbeat::HeartbeatSender,
     identity::Identity,
-    leadership::{LeadershipBalancer, LeadershipTransfer},
-    lease::Lease,
-    leftovers::{OrphanFileCleaner, logs_dir},
-    liveness::LivenessTable,
-    membership,
-    metadata::{MetaStateMachine, Metadata},
-    monitoring::{HISTORY_DIR, InfluxDb, MetricsSampler, NodeMonitor},
-    observer::ComponentObserver,
-    peer::{PeerChannels, PeerShardTransport, RemoteComponents},
-    primaries,
-    removal::RemovalRunner,
-    secrets::Vault,
-    server,
-    shard_agent::ShardAgent,
-    trust::{AccessGate, ConnectionAcceptor, NodeConnect, all_support_tls, console_tls},
+    io_error, own_tls, server,
+    tasks::TaskSupervisor,
     wiring::NodeMetadataStore,
+};
+use crate::{
+    agent::{
+        Agent,
+        guard::LeaseGuard,
+        leftovers::{OrphanFileCleaner, logs_dir},
+        observer::ComponentObserver,
+        removal::RemovalRunner,
+        shards::ShardAgent,
+    },
+    api::{Backend, advance_groups},
+    cluster::{
+        controller,
+        heartbeat::HeartbeatSender,
+        leadership::{LeadershipBalancer, LeadershipTransfer},
+        lease::Lease,
+        liveness::LivenessTable,
+        membership,
+        peer::{PeerChannels, PeerShardTransport, RemoteComponents},
+        primaries,
+    },
+    metadata::{MetaStateMachine, Metadata},
+    observability::{
+        alerts,
+        monitoring::{HISTORY_DIR, InfluxDb, MetricsSampler, NodeMonitor},
+    },
+    security::{
+        access::Authenticator,
+        secrets::Vault,
+        trust::{AccessGate, ConnectionAcceptor, NodeConnect, all_support_tls, console_tls},
+    },
 };
 
 /// Starts the node of a data directory that has its identity.

@@ -7,7 +7,7 @@ use oms_core::{Failure, codes};
 use tokio::time::{Instant, sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::ending::FatalErrorSignal;
+use super::ending::FatalErrorSignal;
 
 /// Pause before the first restart; doubles with each failure in a row.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);

@@ -16,7 +16,7 @@ use tower::{Layer as _, ServiceExt as _};
 use super::{LoginCookie, is_grpc, refusal};
 use crate::{
     api::{Backend, status},
-    trust::ConnectionOrigin,
+    security::trust::ConnectionOrigin,
 };
 
 /// Middleware of every route. A browser names the page's origin in each POST, also in those that it sends for another site.

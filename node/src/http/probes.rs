@@ -12,8 +12,9 @@ use oms_core::{Failure, codes};
 use super::refusal;
 use crate::{
     api::{Backend, visible_to},
-    monitoring, readiness,
-    trust::ConnectionOrigin,
+    daemon::readiness,
+    observability::monitoring,
+    security::trust::ConnectionOrigin,
 };
 
 pub(super) fn routes(backend: Backend) -> Router {

@@ -16,9 +16,9 @@ use thiserror::Error;
 
 use crate::{
     VERSION,
+    cluster::node::is_removed,
     group::group_id,
     level::{FEATURE_LEVEL, level_of},
-    node::is_removed,
     operations::AdministrativeState,
 };
 

@@ -2,7 +2,7 @@
 import { Role, type User } from "@api/access_pb";
 import { createContext, useContext } from "react";
 
-/** The groups of `node/src/access/permissions.rs`. The node decides; the console only hides what it would refuse. */
+/** The groups of `node/src/security/access/permissions.rs`. The node decides; the console only hides what it would refuse. */
 const ROLES = {
   read: [Role.ROOT, Role.ROOT_VIEWER, Role.ADMIN, Role.ADMIN_VIEWER, Role.USER],
   write: [Role.ROOT, Role.ADMIN, Role.USER],

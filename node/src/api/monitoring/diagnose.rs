@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use super::MonitoringApi;
 use crate::{
     api::project,
-    monitoring::{DiagnosisInput, ProgressInterval, diagnose},
-    peer::measure_link,
+    cluster::peer::measure_link,
+    observability::monitoring::{DiagnosisInput, ProgressInterval, diagnose},
 };
 
 /// For how long a project is watched.

@@ -8,9 +8,9 @@ use oms_proto::v1::{GetHistoryRequest, History, NodeState};
 
 use super::MonitoringApi;
 use crate::{
-    access::Principal,
     api::{project, visible_to},
-    monitoring::merge_history,
+    observability::monitoring::merge_history,
+    security::access::Principal,
 };
 
 /// How long another node may take.

@@ -20,7 +20,7 @@ use super::{
     obstacle,
     recopy::refuse_partial_copy,
 };
-use crate::actions::{Call, ResumeChoice};
+use crate::observability::actions::{Call, ResumeChoice};
 
 /// Whether the project would accept these calls now, one after the other.
 pub(crate) fn admits(state: &MetaState, record: &ProjectRecord, calls: &[Call]) -> bool {

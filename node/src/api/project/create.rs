@@ -21,7 +21,7 @@ use oms_transform::CompiledTransform;
 use oms_types::ProjectId;
 
 use super::{ProjectApi, find};
-use crate::{CONNECTORS, access::Principal};
+use crate::{CONNECTORS, security::access::Principal};
 
 /// From this average number of rows per table, indexes are built after the rows.
 const LARGE_ROWS: u64 = 50_000;

@@ -15,7 +15,7 @@ use oms_proto::{
 };
 
 use super::{ProjectApi, find, public};
-use crate::health;
+use crate::observability::health;
 
 /// Projects of a batch.
 const MAX_BATCH_PROJECTS: usize = 1_000;

@@ -12,8 +12,8 @@ use tonic::{Request, Response, Status};
 
 use super::{ProjectApi, find};
 use crate::{
-    actions::{Call, OfferedAction, ResumeChoice, offers},
     api::status,
+    observability::actions::{Call, OfferedAction, ResumeChoice, offers},
 };
 
 impl ProjectApi {

@@ -18,7 +18,10 @@ use super::{
     convergence::{SettlementState, SettlementWait},
     find, public,
 };
-use crate::{access::Principal, api::status, trust::ConnectionOrigin};
+use crate::{
+    api::status,
+    security::{access::Principal, trust::ConnectionOrigin},
+};
 
 /// How often progress is shown.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

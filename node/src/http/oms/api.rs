@@ -15,7 +15,7 @@ use oms_telemetry::TRACEPARENT;
 use tonic::{Status, body::Body};
 use tower::{ServiceExt as _, util::BoxCloneSyncService};
 
-use crate::{access::Principal, api::MAX_MESSAGE};
+use crate::{api::MAX_MESSAGE, security::access::Principal};
 
 type Services = BoxCloneSyncService<Request<Body>, Response<axum::body::Body>, Infallible>;
 

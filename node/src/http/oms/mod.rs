@@ -32,8 +32,8 @@ use self::{
 use super::{browser::is_foreign, with_auth_challenge};
 use crate::{
     api::{Backend, status},
-    request_body,
-    trust::ConnectionOrigin,
+    daemon::request_body,
+    security::trust::ConnectionOrigin,
 };
 
 const MAX_BODY: usize = 16 << 20;

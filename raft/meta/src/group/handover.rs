@@ -10,9 +10,11 @@ use oms_types::{ComponentKind, codes};
 use super::{group_id, has_ended, sites_in};
 use crate::{
     MetaState,
-    changes::{restart, restart_component, settled},
     component::is_live,
-    project::bump,
+    project::{
+        bump,
+        changes::{restart, restart_component, settled},
+    },
     state::{CommandResult, project_id, refuse},
 };
 

@@ -5,8 +5,10 @@ mod change;
 mod handover;
 mod history;
 mod next_move;
+pub(crate) mod programs;
 mod protection;
 mod put;
+pub(crate) mod topology;
 
 use std::sync::Arc;
 

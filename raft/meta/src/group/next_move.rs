@@ -6,7 +6,7 @@ use oms_proto::{
 };
 
 use super::{donor_of, group_id, handover::is_copy, has_ended, sites_in, state_of, touches};
-use crate::{MetaState, steps::is_passed};
+use crate::{MetaState, project::steps::is_passed};
 
 /// One direction between two sites.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,8 @@ use oms_types::{ComponentKind, ProjectId, codes};
 use super::{has_ended, unknown_group};
 use crate::{
     MetaState,
-    changes::restart_component,
     component::is_live,
-    project::bump,
+    project::{bump, changes::restart_component},
     state::{CommandResult, refuse},
 };
 

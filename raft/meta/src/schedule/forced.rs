@@ -8,10 +8,12 @@ use oms_types::{ComponentKind, Disposition, ErrorCode};
 
 use crate::{
     MetaCommand,
+    cluster::{
+        node::{is_removed, state_of},
+        view::Liveness,
+    },
     component::is_live,
-    node::{is_removed, state_of},
     schedule::placement::{PlacementReason, SchedulerPass},
-    view::Liveness,
 };
 
 impl SchedulerPass<'_> {

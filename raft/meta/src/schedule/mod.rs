@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_proto::meta::{AssignComponent, Desired, command::Body};
 
-use crate::{MetaCommand, MetaState, component::is_live, view::ClusterView};
+use crate::{MetaCommand, MetaState, cluster::view::ClusterView, component::is_live};
 
 pub use policy::SchedulePolicy;
 

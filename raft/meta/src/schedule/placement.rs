@@ -10,9 +10,11 @@ use oms_types::ComponentKind;
 
 use crate::{
     MetaCommand, MetaState, SchedulePolicy,
+    cluster::{
+        node::{is_removed, state_of},
+        view::{ClusterView, Liveness},
+    },
     component::{STABLE_RUN_MS, elapsed, is_live},
-    node::{is_removed, state_of},
-    view::{ClusterView, Liveness},
 };
 
 /// Nodes in a text.

@@ -10,10 +10,9 @@ use oms_types::ComponentKind;
 
 use crate::{
     MetaCommand,
+    cluster::{node::state_of, view::Liveness},
     component::{elapsed, is_live},
-    node::state_of,
     schedule::placement::{PlacementReason, SchedulerPass},
-    view::Liveness,
 };
 
 /// The relative cost of moving a component; cheaper ones move first.

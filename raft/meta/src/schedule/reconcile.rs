@@ -12,14 +12,16 @@ use oms_types::ComponentKind;
 
 use crate::{
     MetaCommand, MetaState,
-    changes::{CopyState, copy_state, next_join},
     component::is_live,
     component_of,
-    expiry::is_reverification,
+    project::{
+        changes::{CopyState, copy_state, next_join},
+        expiry::is_reverification,
+        steps::is_passed,
+        verification::verifies_failed,
+    },
     schedule::placement::{PlacementReason, SchedulerPass},
-    steps::is_passed,
     switchover::{failed_component, forward_stopped, is_cancelling, next_switch, running_watch, under_way},
-    verification::verifies_failed,
 };
 
 impl SchedulerPass<'_> {

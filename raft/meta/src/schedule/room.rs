@@ -8,8 +8,8 @@ use oms_types::ComponentKind;
 
 use crate::{
     MetaCommand,
+    cluster::node::{is_removed, state_of},
     component::is_live,
-    node::{is_removed, state_of},
     schedule::placement::{PlacementReason, SchedulerPass, prefix},
     state::project_id,
 };

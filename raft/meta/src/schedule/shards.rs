@@ -8,11 +8,10 @@ use oms_types::ComponentKind;
 
 use crate::{
     MetaCommand,
-    node::state_of,
+    cluster::{node::state_of, view::Liveness},
+    component::shards::{MAX_SHARDS, shards_of},
     schedule::placement::SchedulerPass,
-    shards::{MAX_SHARDS, shards_of},
     state::project_id,
-    view::Liveness,
 };
 
 impl SchedulerPass<'_> {

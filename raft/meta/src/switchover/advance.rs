@@ -20,10 +20,12 @@ use super::{
 };
 use crate::{
     MetaCommand,
-    changes::{restart, settled},
     component::is_live,
-    expiry::end_reverification,
-    project::bump,
+    project::{
+        bump,
+        changes::{restart, settled},
+        expiry::end_reverification,
+    },
     state::{CommandResult, MetaState, refuse},
 };
 

@@ -11,12 +11,13 @@ use oms_types::codes;
 
 use super::{MAX_KEPT_SWITCHOVERS, MAX_TEXT, ORDER, emergency, forward_stopped, note, step_label, under_way};
 use crate::{
-    capabilities_of,
-    expiry::{is_reverification, requeue},
-    not_streaming,
-    project::bump,
+    capabilities_of, not_streaming,
+    project::{
+        bump,
+        expiry::{is_reverification, requeue},
+        steps::is_passed,
+    },
     state::{CommandResult, MetaState, project_name, refuse},
-    steps::is_passed,
 };
 
 /// The default limit on the destination's lag.

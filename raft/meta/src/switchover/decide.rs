@@ -17,9 +17,7 @@ use super::{
     open_items, source_watch, step_label, under_way_mut, worker,
 };
 use crate::{
-    changes::restart,
-    expiry::requeue,
-    project::bump,
+    project::{bump, changes::restart, expiry::requeue},
     state::{CommandResult, MetaState, refuse},
 };
 

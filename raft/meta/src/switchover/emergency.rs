@@ -14,12 +14,15 @@ use super::{
 };
 use crate::{
     capabilities_of,
-    changes::{is_under_way, restart, restart_component},
-    node::is_removed,
-    project::{bump, resume},
+    cluster::node::is_removed,
+    project::{
+        bump,
+        changes::{is_under_way, restart, restart_component},
+        resume,
+        steps::is_passed,
+        stops::forget_blocker,
+    },
     state::{CommandResult, MetaState, refuse},
-    steps::is_passed,
-    stops::forget_blocker,
 };
 
 /// The emergency cut-over that is under way.

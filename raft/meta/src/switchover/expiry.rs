@@ -6,7 +6,7 @@ use oms_proto::{
 };
 
 use super::{current_step, note, step_mut, under_way_mut, withdraw_confirmation};
-use crate::changes::{restart, settled};
+use crate::project::changes::{restart, settled};
 
 /// Before the write stop `prepared` is repeated; during it the drain is, and `verified` compares all rows.
 ///

@@ -10,7 +10,7 @@ use oms_proto::{
 use oms_types::ComponentKind;
 
 use super::{current_step, is_quiet, prepared::schema_waits, under_way, worker};
-use crate::changes::settled;
+use crate::project::changes::settled;
 
 /// A task that the switchover component performs on the databases.
 #[derive(Clone, Debug, PartialEq)]

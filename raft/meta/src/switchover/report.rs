@@ -16,8 +16,7 @@ use super::{
     step_label, step_mut, under_way_mut, withdraw_confirmation,
 };
 use crate::{
-    changes::restart,
-    project::bump,
+    project::{bump, changes::restart},
     state::{CommandResult, MetaState, refuse},
 };
 

@@ -10,8 +10,7 @@ use oms_types::{ComponentKind, codes};
 
 use super::{MAX_TEXT, end_switchover_component, note, remove_store_again, report::bounded};
 use crate::{
-    changes::restart_component,
-    project::bump,
+    project::{bump, changes::restart_component},
     state::{CommandResult, refuse},
 };
 

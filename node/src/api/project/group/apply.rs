@@ -19,7 +19,6 @@ use tonic::Status;
 
 use super::{GroupApi, find_group, link_suffix, postponed};
 use crate::{
-    access::Principal,
     api::{
         group_checks,
         project::{
@@ -28,6 +27,7 @@ use crate::{
         },
         status,
     },
+    security::access::Principal,
 };
 
 /// A spec that has passed all checks but the prechecks.

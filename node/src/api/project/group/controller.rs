@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::{POLL_INTERVAL, find_group, link_suffix, wait};
 use crate::{
-    access::Principal,
     api::{Backend, project::create::capabilities},
+    security::access::Principal,
 };
 
 /// The polling interval of a node that leads no group.

@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status};
 pub(crate) use self::controller::advance_groups;
 use crate::{
     api::{Backend, answer, status},
-    health,
+    observability::health,
 };
 
 /// The polling interval of a wait.

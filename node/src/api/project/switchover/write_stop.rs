@@ -1,0 +1,227 @@
+//! Estimates how long a switchover would stop writes.
+
+use oms_actors::DatabaseTimings;
+use oms_plan::{can_be_prepared, deferred};
+use oms_proto::{
+    meta::{ProjectRecord, StartSwitchover},
+    v1::{ChangeVerification, ObjectKind, SchemaObject, StepKind, SwitchStepKind, SwitchoverEstimate},
+};
+
+/// The time for a sub-step's metadata commands and the start of its components.
+const SUB_STEP_MS: u64 = 50;
+/// Stands in for a session that could not be measured.
+const DEFAULT_SESSION_MS: u64 = 20;
+/// If the project has executed no DDL, a statement is estimated to take as long as this many sessions.
+const SESSIONS_PER_DDL: u64 = 5;
+/// A trigger or event is created at the destination, and for reverse replication tried and replaced at the source.
+const STATEMENTS_PER_REPLACED_PROGRAM: u64 = 5;
+
+/// The sequential database work of one sub-step.
+struct SubStepWork {
+    sessions: u64,
+    /// Readings of all tables' definitions.
+    definitions: u64,
+    source_cycles: u64,
+    destination_cycles: u64,
+}
+
+/// The inputs of a dry run's estimate of the write stop.
+pub(super) struct WriteStop<'a> {
+    pub(crate) record: &'a ProjectRecord,
+    pub(crate) wanted: &'a StartSwitchover,
+    pub(crate) lag_ms: Option<u64>,
+    /// The tables that may be compared completely, and the estimated rows of all. `None`: all are.
+    pub(super) untracked: Option<&'a (ChangeVerification, u64)>,
+    /// Triggers and events.
+    pub(crate) programs: u64,
+    pub(super) timings: Option<DatabaseTimings>,
+}
+
+impl WriteStop<'_> {
+    /// One for each sub-step after the stop position.
+    pub(super) fn estimates(&self) -> Vec<SwitchoverEstimate> {
+        let work = |sessions, definitions, source_cycles, destination_cycles| SubStepWork {
+            sessions,
+            definitions,
+            source_cycles,
+            destination_cycles,
+        };
+        let lag = match self.lag_ms {
+            Some(ms) => (ms, format!("the present lag of {ms} ms")),
+            None => (0, "a lag that is not known now".to_owned()),
+        };
+        // Continuous verification reads the changes of both ends to their end.
+        let cycles = u64::from(self.untracked.is_some());
+        let check = (0, "a check of the source's changes".to_owned());
+        let mut all = vec![
+            self.estimate(SwitchStepKind::Drained, lag, &work(25, 2, 2, 0)),
+            self.estimate(
+                SwitchStepKind::Verified,
+                self.comparison(),
+                &work(15, 3, cycles, cycles),
+            ),
+            self.estimate(SwitchStepKind::ForwardStopped, check, &work(6, 0, 1, 0)),
+            self.estimate(SwitchStepKind::Objects, self.statements(), &work(20, 3, 1, 0)),
+        ];
+        if self.has_reverse() {
+            let start = (0, "the start of the reverse project".to_owned());
+            all.push(self.estimate(SwitchStepKind::WayBack, start, &work(45, 3, 0, 2)));
+        }
+        all
+    }
+
+    fn has_reverse(&self) -> bool {
+        self.wanted
+            .way_back
+            .as_ref()
+            .is_some_and(|w| w.left_out.is_empty())
+    }
+
+    fn session_ms(&self) -> u64 {
+        self.timings.map_or(DEFAULT_SESSION_MS, |t| t.session_ms)
+    }
+
+    /// Adds the work to what is particular to the sub-step.
+    fn estimate(
+        &self,
+        step: SwitchStepKind,
+        (ms, mut basis): (u64, String),
+        work: &SubStepWork,
+    ) -> SwitchoverEstimate {
+        let timings = self.timings.unwrap_or_default();
+        let requests = work.sessions * self.session_ms() + work.definitions * timings.definitions_ms;
+        let polling = work.source_cycles * timings.source_cycle_ms
+            + work.destination_cycles * timings.destination_cycle_ms;
+        basis.push_str(&match self.timings {
+            Some(_) => format!("; {requests} ms of requests to the databases"),
+            None => "; the databases could not be measured".to_owned(),
+        });
+        if polling > 0 {
+            let more = if timings.has_longer_cycle {
+                "more than "
+            } else {
+                ""
+            };
+            basis.push_str(&format!("; {more}{polling} ms of polling cycles"));
+        }
+        SwitchoverEstimate {
+            step: step as i32,
+            ms: ms.saturating_add(SUB_STEP_MS + requests + polling),
+            basis,
+        }
+    }
+
+    /// The rows that `verified` compares.
+    fn comparison(&self) -> (u64, String) {
+        let mut steps = self.record.public.iter().flat_map(|project| &project.steps);
+        let took = steps
+            .find(|s| s.kind() == StepKind::FullVerifier)
+            .and_then(|s| u64::try_from(s.finished_at_ms.saturating_sub(s.started_at_ms)).ok())
+            .filter(|ms| *ms > 0);
+        let (ms, basis) = match (took, self.untracked) {
+            (_, Some((known, _))) if known.untracked_tables == 0 => (
+                0,
+                "the rows that changed last; the others are verified beforehand",
+            ),
+            (Some(ms), Some((known, rows))) => (
+                ms.saturating_mul(known.untracked_rows.max(1)) / (*rows).max(1),
+                "the share of the last verification for the tables that may be compared completely",
+            ),
+            (Some(ms), None) => (ms, "what the last verification took"),
+            (None, _) => (0, "not known: the project was never verified"),
+        };
+        (ms, basis.to_owned())
+    }
+
+    /// The DDL of `objects`. A counter may need none, and a check takes longer the more rows its table has.
+    fn statements(&self) -> (u64, String) {
+        let objects = &self.record.objects;
+        let prepares = self.wanted.prepares && self.wanted.prepares_constraints;
+        let later = objects.iter().filter(|o| !(prepares && can_be_prepared(o)));
+        let constraints = deferred(&later.cloned().collect::<Vec<_>>()) as u64;
+        let tables = || objects.iter().filter(|o| o.kind() == ObjectKind::Table);
+        let counters = tables()
+            .filter(|o| o.source_definition.contains("AUTO_INCREMENT"))
+            .count() as u64;
+        let per_program = if self.has_reverse() {
+            STATEMENTS_PER_REPLACED_PROGRAM
+        } else {
+            1
+        };
+        let statements = constraints + counters + self.programs * per_program;
+        let mut times: Vec<u64> = tables().filter_map(creation_ms).collect();
+        times.sort_unstable();
+        let (each, origin) = match times.get(times.len() / 2) {
+            Some(ms) => (*ms, "as in schema migration"),
+            None => (SESSIONS_PER_DDL * self.session_ms(), "assumed"),
+        };
+        let basis = format!(
+            "constraints ({constraints}), counters ({counters}), triggers and events ({}) at {each} ms a statement, {origin}",
+            self.programs
+        );
+        (statements.saturating_mul(each), basis)
+    }
+}
+
+fn creation_ms(object: &SchemaObject) -> Option<u64> {
+    let ms = u64::try_from(object.ended_at_ms.saturating_sub(object.started_at_ms)).ok();
+    ms.filter(|_| object.started_at_ms != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::meta::WantedWayBack;
+
+    use super::*;
+
+    #[test]
+    fn the_reverse_project_ddl_and_polling_cycles_count() {
+        let table = |ended_at_ms, definition: &str| SchemaObject {
+            kind: ObjectKind::Table as i32,
+            source_definition: definition.to_owned(),
+            started_at_ms: 1_000,
+            ended_at_ms,
+            ..Default::default()
+        };
+        let foreign_key = SchemaObject {
+            kind: ObjectKind::ForeignKey as i32,
+            at_switchover: true,
+            ..Default::default()
+        };
+        let record = ProjectRecord {
+            objects: vec![
+                table(1_100, "id INT AUTO_INCREMENT"),
+                table(1_300, ""),
+                table(9_000, ""),
+                foreign_key,
+            ],
+            ..Default::default()
+        };
+        let tracked = (ChangeVerification::default(), 0);
+        let estimates = |left_out: &str, destination_cycle_ms| {
+            let wanted = StartSwitchover {
+                way_back: Some(WantedWayBack {
+                    left_out: left_out.to_owned(),
+                }),
+                ..Default::default()
+            };
+            let write_stop = WriteStop {
+                record: &record,
+                wanted: &wanted,
+                lag_ms: Some(400),
+                untracked: Some(&tracked),
+                programs: 2,
+                timings: Some(DatabaseTimings {
+                    session_ms: 10,
+                    destination_cycle_ms,
+                    ..Default::default()
+                }),
+            };
+            write_stop.estimates().iter().map(|e| e.ms).collect::<Vec<u64>>()
+        };
+        // Four statements of 300 ms, or twelve.
+        assert_eq!(estimates("not needed", 0), [700, 200, 110, 1_450]);
+        assert_eq!(estimates("", 0), [700, 200, 110, 3_850, 500]);
+        assert_eq!(estimates("", 2_000), [700, 2_200, 110, 3_850, 4_500]);
+    }
+}

@@ -1,0 +1,5 @@
+//! Users' access, trust between nodes, and stored secrets.
+
+pub(crate) mod access;
+pub(crate) mod secrets;
+pub(crate) mod trust;

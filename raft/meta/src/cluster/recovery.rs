@@ -1,0 +1,81 @@
+//! Disaster recovery: turns the state of a lost cluster into that of a new single-node cluster.
+
+use std::sync::Arc;
+
+use oms_proto::{
+    Feature,
+    meta::{NodeRecord, RaiseEpochs},
+    v1::NodeState,
+};
+
+use super::node::is_removed;
+use crate::{project::destination, state::MetaState};
+
+/// More than any cluster assigns its components while it lives: what the lost part of a cluster assigned
+/// without this part's knowledge stays below.
+pub(crate) const RECOVERY_EPOCH_JUMP: u64 = 1 << 20;
+
+impl MetaState {
+    /// Makes the state that of a new cluster with one node: `survivor`, which is one of its nodes or, with id
+    /// 0, a new one. Gives the node's id.
+    ///
+    /// All other nodes are removed: they cannot come back, only join again with an empty directory. Every component
+    /// gets an epoch above all that may have been given out, so that no former owner can write to a
+    /// destination once the new one has claimed it. Join tokens and freezes end, because both were
+    /// decided about nodes that are no more.
+    pub fn recover(&mut self, now_ms: i64, survivor: NodeRecord) -> u64 {
+        let records_ends = self.supports(Feature::DestinationTracking);
+        for project in self.projects.values_mut() {
+            destination::note_restore(Arc::make_mut(project), records_ends);
+        }
+        let id = match survivor.id {
+            0 => self.last_node_id.saturating_add(1),
+            id => id,
+        };
+        let nodes = Arc::make_mut(&mut self.nodes);
+        for node in nodes.values_mut().filter(|n| n.id != id && !is_removed(n)) {
+            node.set_state(NodeState::Removed);
+            node.reason = "lost before the cluster was recovered".to_owned();
+        }
+        let mut record = nodes.remove(&id).unwrap_or_default();
+        if record.joined_at_ms == 0 {
+            record.joined_at_ms = now_ms;
+        }
+        nodes.insert(
+            id,
+            NodeRecord {
+                id,
+                state: NodeState::Active as i32,
+                reason: String::new(),
+                witness: survivor.witness,
+                address: survivor.address,
+                region: survivor.region,
+                zone: survivor.zone,
+                version: survivor.version,
+                feature_level: survivor.feature_level,
+                folder_id: survivor.folder_id,
+                ..record
+            },
+        );
+        self.last_node_id = self.last_node_id.max(id);
+        self.tokens = Arc::default();
+        // The state does not know of earlier restores of it, so the clock orders them.
+        let lowest_epoch = u64::try_from(now_ms / 1000)
+            .unwrap_or(0)
+            .saturating_mul(RECOVERY_EPOCH_JUMP);
+        for project in self.projects.values_mut() {
+            for component in &mut Arc::make_mut(project).components {
+                component.frozen_reason.clear();
+                component.epoch = component.epoch.max(lowest_epoch);
+            }
+        }
+        // It only refuses to raise by zero.
+        let _ = self.raise_epochs(
+            now_ms,
+            &RaiseEpochs {
+                by: RECOVERY_EPOCH_JUMP,
+            },
+        );
+        id
+    }
+}

@@ -1,0 +1,214 @@
+//! Adds tables to a running project by copying them within the project, tracked by its table states. The sub-project
+//! checks and creates the objects. Its step of full import has no component: it shows how far that copy is.
+
+use std::collections::BTreeSet;
+
+use oms_proto::{
+    meta::{ProjectRecord, QualifiedName, TableRequest},
+    v1::{
+        ErrorInfo, ObjectChange, ObjectChangeState, ObjectName, Project, ProjectSpec, ProjectState, Step,
+        StepKind, StepState, TableState, TableStatus,
+    },
+};
+use oms_types::{ComponentKind, codes};
+
+use super::{end, forget_objects, is_under_way, join, quoted, restart_component, spec};
+use crate::{
+    project::{release, running_state, table_states::add_request, verification},
+    state::{CommandResult, MetaState, project_id, refuse},
+    steps_of,
+};
+
+/// The copy progress of the tables of an addition.
+pub(crate) enum CopyState {
+    UnderWay,
+    /// One of them is, with this error.
+    Parked(ErrorInfo),
+    Streaming,
+}
+
+/// The addition whose tables the project is copying, or has parked.
+pub fn copied_addition(record: &ProjectRecord) -> Option<&ObjectChange> {
+    let last = record.public.as_ref()?.changes.last();
+    last.filter(|change| change.selected && is_under_way(change))
+}
+
+/// The steps of the sub-project.
+pub(super) fn steps(spec: &ProjectSpec) -> Vec<Step> {
+    let mut steps = steps_of(spec);
+    steps.retain(|step| matches!(step.kind(), StepKind::TransferPrecheck | StepKind::StructTransfer));
+    steps.push(Step {
+        kind: StepKind::FullTransfer as i32,
+        state: StepState::Init as i32,
+        ..Default::default()
+    });
+    steps
+}
+
+fn names(change: &ObjectChange) -> BTreeSet<(&str, &str)> {
+    let objects = change.objects.iter();
+    objects.map(|o| (o.database.as_str(), o.table.as_str())).collect()
+}
+
+fn name_of(status: &TableStatus) -> QualifiedName {
+    let name = status.table.clone().unwrap_or_default();
+    QualifiedName {
+        database: name.database,
+        table: name.table,
+    }
+}
+
+/// The addition's tables that the main stream leaves out.
+fn detached(record: &ProjectRecord) -> Vec<&TableStatus> {
+    let added = copied_addition(record).map(names).unwrap_or_default();
+    let is_added = |name: &ObjectName| added.contains(&(name.database.as_str(), name.table.as_str()));
+    let states = record.public.iter().flat_map(|project| &project.table_states);
+    states
+        .filter(|s| s.state() != TableState::Incomplete && s.table.as_ref().is_some_and(is_added))
+        .collect()
+}
+
+/// `None` unless the parent has taken in the objects of this sub-project.
+pub(crate) fn copy_state(state: &MetaState, sub: &Project) -> Option<CopyState> {
+    let parent = state.projects.get(&sub.parent)?;
+    copied_addition(parent).filter(|change| change.sub_project == sub.id)?;
+    let tables = detached(parent);
+    let parked = tables.iter().filter_map(|s| Some((name_of(s), s.error.clone()?)));
+    // A child that is parked with its parent has this code, and does not name the cause.
+    let cause = parked.min_by_key(|(_, error)| error.code == codes::apply::TABLE_NOT_STREAMING.as_str());
+    if let Some((name, error)) = cause {
+        let message = format!("{}: {}", quoted(&name.database, &name.table), error.message);
+        return Some(CopyState::Parked(ErrorInfo { message, ..error }));
+    }
+    let mut requests = parent.table_requests.iter();
+    let lists_all = requests.all(|r| r.number <= parent.taken_table_request)
+        && parent.public.as_ref()?.unlisted_table_states == 0;
+    Some(match tables.is_empty() && lists_all {
+        true => CopyState::Streaming,
+        false => CopyState::UnderWay,
+    })
+}
+
+/// Whether the copy must begin, or the addition end.
+pub(super) fn is_due(parent: &ProjectRecord, sub: &ProjectRecord) -> bool {
+    let (Some(project), Some(sub_project)) = (&parent.public, &sub.public) else {
+        return false;
+    };
+    let waits = |step: &Step| step.kind() == StepKind::FullTransfer && step.state() == StepState::Running;
+    project.state() == ProjectState::RunningModifying
+        && match copied_addition(parent) {
+            None => sub_project.steps.iter().any(waits) && join::follows(project),
+            Some(_) => sub_project.state() == ProjectState::Finished,
+        }
+}
+
+fn request(record: &mut ProjectRecord, added: Vec<QualifiedName>, now: i64) {
+    let request = TableRequest {
+        added,
+        ..Default::default()
+    };
+    add_request(record, request, now);
+}
+
+/// Lets the parked tables of the addition wait for another copy.
+pub(super) fn retry(record: &mut ProjectRecord, now: i64) {
+    let parked = detached(record).into_iter().filter(|s| s.error.is_some());
+    let parked = parked.map(name_of).collect();
+    request(record, parked, now);
+}
+
+/// Keeps the tables from being added a second time where the destination forgets its states. Gives the position at which the last
+/// of them joined.
+fn close(record: &mut ProjectRecord) -> String {
+    for request in &mut record.table_requests {
+        request.added.clear();
+    }
+    let mut components = record.components.iter_mut();
+    let sync = components.find(|c| c.kind == ComponentKind::IncrSync.as_str());
+    sync.and_then(|c| c.facts.as_mut())
+        .map(|facts| std::mem::take(&mut facts.settled))
+        .unwrap_or_default()
+}
+
+/// Selects the sub-project's objects, and has their changes captured and their rows copied.
+fn begin(record: &mut ProjectRecord, sub: &ProjectRecord, now: i64) {
+    join::merge_sub_project(record, sub, "", true);
+    let tables = sub.selection.iter().filter(|o| !o.view);
+    request(record, tables.filter_map(|o| o.source.clone()).collect(), now);
+    join::restart(record, now, false, "");
+    for component in &mut record.components {
+        if component.kind == ComponentKind::Store.as_str() {
+            restart_component(component, now);
+        }
+    }
+    // What was skipped is the verification of the other tables.
+    let is_skipped = |s: &Step| s.kind() == StepKind::FullVerifier && s.state() == StepState::Skipped;
+    if record.public.iter().flat_map(|p| &p.steps).any(is_skipped) {
+        verification::reset(record);
+    }
+    if let Some(change) = record.public.as_mut().and_then(|p| p.changes.last_mut()) {
+        change.selected = true;
+    }
+}
+
+fn succeed(record: &mut ProjectRecord, now: i64) {
+    let position = close(record);
+    if let Some(project) = record.public.as_mut() {
+        if let Some(change) = project.changes.last_mut() {
+            end(change, ObjectChangeState::Succeeded, now);
+            change.position = position;
+        }
+        project.set_state(running_state(project));
+    }
+}
+
+impl MetaState {
+    /// Makes the move that [`is_due`].
+    pub(super) fn advance_copy(&mut self, now: i64, id: &str, sub: &ProjectRecord) -> CommandResult {
+        let Some(record) = self.project_mut(id) else {
+            return refuse(codes::api::INTERNAL, "the project is gone");
+        };
+        let sub_id = project_id(sub);
+        if copied_addition(record).is_some() {
+            succeed(record, now);
+            self.with_sub(now, sub_id, |sub| release(sub, false));
+        } else {
+            let spec = record.public.as_ref().and_then(|p| p.spec.as_ref());
+            let databases = spec.map(|spec| spec.databases.clone()).unwrap_or_default();
+            begin(record, sub, now);
+            self.with_sub(now, sub_id, |sub| {
+                // A table belongs to one project.
+                sub.selection.clear();
+                sub.parent_databases = databases;
+            });
+            self.expire_verification(now, id, "tables were added");
+        }
+        self.touched(now, id)
+    }
+
+    /// Takes the objects of the [`copied_addition`] out of the project again, if it has one.
+    pub(super) fn abort_copy(&mut self, now: i64, id: &str) {
+        let Some(change) = self.projects.get(id).and_then(|r| copied_addition(r)).cloned() else {
+            return;
+        };
+        let sub = self.projects.get(&change.sub_project);
+        let (databases, is_polled) = (sub.map(|sub| sub.parent_databases.clone()), self.is_polled(id));
+        let Some(record) = self.project_mut(id) else {
+            return;
+        };
+        let added = names(&change);
+        let is_added = |database: &str, table: &str| added.contains(&(database, table));
+        forget_objects(record, &is_added, is_polled, now);
+        close(record);
+        if let Some(project) = record.public.as_mut() {
+            project
+                .table_states
+                .retain(|s| !s.table.as_ref().is_some_and(|t| is_added(&t.database, &t.table)));
+            if let Some((spec, databases)) = project.spec.as_mut().zip(databases) {
+                spec.databases = databases;
+                spec::deselect(spec, &change.objects, &record.selection, true);
+            }
+        }
+        self.expire_verification(now, id, "an addition of tables was aborted");
+    }
+}

@@ -1,0 +1,137 @@
+//! Expiry of verifications: after a refused, skipped or lost change, an earlier "equal" proves nothing.
+
+use oms_proto::{
+    Feature,
+    meta::ProjectRecord,
+    v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry, VerifiedTable},
+};
+
+use super::verification;
+use crate::{
+    project::bump,
+    state::{MetaState, project_id},
+    switchover::{expire_proof, forward_stopped, under_way},
+};
+
+/// Characters of a reason.
+const MAX_REASON: usize = 500;
+
+impl MetaState {
+    /// Expires the verification of a project, of the projects that read its change log, and of the opposite direction.
+    pub(crate) fn expire_verification(&mut self, now: i64, id: &str, reason: &str) {
+        if !self.supports(Feature::VerificationExpiry) {
+            return;
+        }
+        let Some(project) = self.projects.get(id).and_then(|r| r.public.as_ref()) else {
+            return;
+        };
+        let mut affected = vec![id.to_owned()];
+        affected.extend(self.log_readers(id).map(|r| project_id(r).to_owned()));
+        affected.extend(self.opposite_project(project).map(|r| project_id(r).to_owned()));
+        let reason: String = reason.chars().take(MAX_REASON).collect();
+        for id in affected {
+            if let Some(record) = self.project_mut(&id) {
+                expire(record, now, &reason);
+            }
+        }
+    }
+
+    /// Expires the earlier verification of both directions because a switchover has found differences. The switchover's own
+    /// verification continues. With `keeps_tables` the results per table are those that show the differences.
+    pub(crate) fn expire_by_differences(&mut self, now: i64, id: &str, keeps_tables: bool) {
+        const REASON: &str = "a switchover has found differences";
+        if !self.supports(Feature::VerificationExpiry) {
+            return;
+        }
+        let says_equal = |p: &Project| p.verification.is_some_and(|result| result.consistent);
+        let project = self.projects.get(id).and_then(|r| r.public.as_ref());
+        let opposite = project
+            .and_then(|p| self.opposite_project(p))
+            .filter(|r| r.public.as_ref().is_some_and(says_equal))
+            .map(|r| project_id(r).to_owned());
+        if let Some(opposite) = opposite
+            && let Some(record) = self.project_mut(&opposite)
+        {
+            expire(record, now, REASON);
+        }
+        if let Some(record) = self.project_mut(id)
+            && let Some(project) = record.public.as_mut().filter(|p| can_expire(p))
+        {
+            mark_expired(project, now, REASON);
+            verification::reopen_step(project, |step| step.state() != StepState::Skipped);
+            record.verified_tables.retain(|t| keeps_tables || differs(t));
+        }
+    }
+}
+
+/// Whether the project has a verification, finished or under way, that speaks of the present.
+fn can_expire(project: &Project) -> bool {
+    use ProjectState as S;
+    let has_begun = |s: &Step| {
+        s.kind() == StepKind::FullVerifier && !matches!(s.state(), StepState::Init | StepState::Skipped)
+    };
+    let has_ended =
+        forward_stopped(project) || matches!(project.state(), S::Finished | S::Releasing | S::Released);
+    !has_ended
+        && (project.verification.is_some()
+            || project.verification_expiry.is_some()
+            || project.steps.iter().any(has_begun)
+            || !project.switchovers.is_empty())
+}
+
+fn mark_expired(project: &mut Project, now: i64, reason: &str) {
+    project.verification_expiry = Some(VerificationExpiry {
+        reason: reason.to_owned(),
+        at_ms: now,
+    });
+    // Known differences stay: alerts and repairs need them.
+    project.verification.take_if(|result| result.consistent);
+}
+
+fn differs(t: &VerifiedTable) -> bool {
+    t.error.is_some() || [t.source_only, t.destination_only, t.mismatched] != [0; 3]
+}
+
+fn expire(record: &mut ProjectRecord, now: i64, reason: &str) {
+    let Some(project) = record.public.as_mut().filter(|p| can_expire(p)) else {
+        return;
+    };
+    mark_expired(project, now, reason);
+    record.verified_tables.retain(differs);
+    let mut steps = project.steps.iter();
+    let is_queued = steps.any(|s| s.kind() == StepKind::FullVerifier && s.state() == StepState::Init);
+    if !is_queued || under_way(project).is_some() {
+        requeue(record);
+    }
+    expire_proof(record, now, reason);
+    // It only refuses an empty record.
+    let _ = bump(record, now);
+}
+
+/// Whether this step repeats an expired verification. Nobody asked for that run, so it holds up no request.
+pub(crate) fn is_reverification(project: &Project, step: &Step) -> bool {
+    project.verification_expiry.is_some()
+        && step.kind() == StepKind::FullVerifier
+        && matches!(step.state(), StepState::Init | StepState::Running)
+}
+
+/// If the verification has expired, stops the run under way and queues one of all rows. A skipped step stays skipped.
+pub(crate) fn requeue(record: &mut ProjectRecord) {
+    if record
+        .public
+        .as_ref()
+        .is_some_and(|p| p.verification_expiry.is_some())
+    {
+        verification::queue(record, |step| step.state() != StepState::Skipped);
+    }
+}
+
+/// Ends the queued verification step, whose place a switchover has taken.
+pub(crate) fn end_reverification(project: &mut Project, state: StepState, summary: &str, now: i64) {
+    let at = project.steps.iter().position(|s| is_reverification(project, s));
+    if let Some(step) = at.and_then(|at| project.steps.get_mut(at)) {
+        step.set_state(state);
+        (step.started_at_ms, step.finished_at_ms) = (now, now);
+        summary.clone_into(&mut step.summary);
+    }
+}

@@ -1,0 +1,452 @@
+//! Applies the project lifecycle commands: create, start, pause, resume, release and delete.
+
+pub(crate) mod changes;
+mod cycle;
+mod definitions;
+pub(crate) mod destination;
+mod dry_run;
+pub(crate) mod expiry;
+mod object;
+mod overlap;
+pub(crate) mod recopy;
+mod reverse;
+pub(crate) mod setting;
+mod shared_log;
+pub(crate) mod stale_topics;
+pub(crate) mod steps;
+pub(crate) mod stops;
+pub(crate) mod table_states;
+mod template;
+pub(crate) mod tuning;
+pub(crate) mod verification;
+
+use std::sync::Arc;
+
+use oms_proto::{
+    Feature,
+    meta::{ChangeProject, CreateProject, Desired, ProjectChange, ProjectRecord, StepTransition},
+    v1::{ComponentState, JoinPhase, Project, ProjectState, StepKind, StepState},
+};
+use oms_types::{ComponentKind, codes};
+
+use self::changes::is_under_way;
+use crate::{
+    Parameter,
+    state::{CommandResult, MetaState, project_id, refuse},
+    steps_of,
+    switchover::{abandon, forward_stopped, under_way},
+};
+
+impl MetaState {
+    pub(crate) fn create_project(&mut self, now: i64, c: &CreateProject) -> CommandResult {
+        let Some((record, spec, id)) = c.record.as_ref().and_then(|r| {
+            let p = r.public.as_ref()?;
+            Some((r, p.spec.as_ref()?, p.id.as_str()))
+        }) else {
+            return refuse(codes::api::INVALID_ARGUMENT, "the project is missing");
+        };
+        if !(1..=128).contains(&spec.name.chars().count()) {
+            return refuse(
+                codes::api::INVALID_ARGUMENT,
+                "a project's name has 1 to 128 characters",
+            );
+        }
+        if self.project(&spec.name).is_some() || self.projects.contains_key(id) {
+            return refuse(
+                codes::api::ALREADY_EXISTS,
+                format!("project {:?} exists", spec.name),
+            );
+        }
+        self.not_a_group_name(&spec.name)?;
+        for data_source in [&record.source_id, &record.destination_id] {
+            if !self.data_sources.contains_key(data_source) {
+                return refuse(
+                    codes::api::NOT_FOUND,
+                    format!("data source {data_source} does not exist"),
+                );
+            }
+        }
+        if let Some(refusal) = self
+            .reverse_obstacle(record)
+            .or_else(|| self.overlap_or_cycle(record))
+        {
+            return Err(refusal);
+        }
+        let owner = record.public.as_ref().map_or("", |p| &p.owner);
+        let is_link = self.group_of(record).is_some();
+        let forward = record
+            .public
+            .as_ref()
+            .and_then(|p| self.projects.get(&p.reverse_of)?.public.as_ref());
+        let forward = forward.map(|p| (p.owner.clone(), p.department.clone()));
+        if forward.is_none() && !is_link {
+            self.check_project_quota(owner)?;
+        }
+        let mut record = record.clone();
+        record.components.clear();
+        record.began_with_anti_entropy = forward.is_some() && self.supports(Feature::AntiEntropy);
+        if let Some(p) = record.public.as_mut() {
+            // It stays theirs when the forward project is deleted.
+            if let Some(forward) = forward {
+                (p.owner, p.department) = forward;
+            }
+            p.steps = p.spec.as_ref().map(steps_of).unwrap_or_default();
+            p.state = ProjectState::Init as i32;
+            p.version = 1;
+            p.created_at_ms = now;
+            p.updated_at_ms = now;
+        }
+        self.find_log(now, &mut record);
+        self.projects.insert(id.to_owned(), Arc::new(record));
+        Ok(1)
+    }
+
+    /// Refuses another project or group of this user. A group counts as one project.
+    pub(crate) fn check_project_quota(&self, owner: &str) -> CommandResult {
+        let most = self.parameter(Parameter::ProjectsPerUser);
+        let projects = self.projects().flat_map(|r| &r.public);
+        let projects = projects.filter(|p| p.owner == owner && p.reverse_of.is_empty() && p.group.is_empty());
+        let groups = self.groups().flat_map(|r| &r.public).filter(|g| g.owner == owner);
+        if most > 0 && !owner.is_empty() && (projects.count() + groups.count()) as u64 >= most {
+            return refuse(
+                codes::api::QUOTA,
+                format!("user {owner:?} owns as many projects as quota.projects_per_user allows: {most}"),
+            );
+        }
+        Ok(0)
+    }
+
+    pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {
+        let level = self.feature_level();
+        // Nodes below this level would keep counting as before.
+        let fences_runs = level >= Feature::VerificationFencing.level();
+        let verifies_failed = level >= Feature::VerifyFailedProject.level();
+        let verifies_late = level >= Feature::LateVerification.level();
+        self.not_a_log(&c.id)?;
+        let Some(record) = self.project_mut(&c.id) else {
+            return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
+        };
+        let Some(project) = record.public.as_mut() else {
+            return refuse(codes::api::INTERNAL, "the project's record is empty");
+        };
+        if !project.parent.is_empty() && c.change() != ProjectChange::SkipVerification {
+            return refuse(
+                codes::api::WRONG_STATE,
+                format!(
+                    "it moves objects that were added to project {}; `omsnode project objects` decides about them",
+                    project.parent
+                ),
+            );
+        }
+        refuse_while_switching(project, c)?;
+        let state = project.state();
+        use ProjectState as S;
+        let allowed: &[S] = match c.change() {
+            ProjectChange::Unspecified => {
+                return refuse(codes::api::INVALID_ARGUMENT, "the change is not named");
+            }
+            ProjectChange::Start => &[S::Init],
+            ProjectChange::Pause => &[S::Running, S::RunningModifying, S::RunningMerging],
+            ProjectChange::Resume => &[S::Suspend, S::Failed],
+            ProjectChange::Release if c.force => &[S::Suspend, S::Failed, S::Finished, S::Releasing],
+            ProjectChange::Release => &[S::Suspend, S::Failed, S::Finished],
+            ProjectChange::Verify if verifies_failed => &[S::Running, S::Failed, S::Finished],
+            ProjectChange::Verify => &[S::Running, S::Finished],
+            ProjectChange::SkipVerification => &[S::Running, S::RunningModifying, S::Failed],
+            ProjectChange::Label => &[
+                S::Init,
+                S::Running,
+                S::RunningModifying,
+                S::RunningMerging,
+                S::Suspend,
+                S::Failed,
+                S::Finished,
+                S::Released,
+            ],
+        };
+        if !allowed.contains(&state) {
+            let names: Vec<_> = allowed.iter().map(|s| s.name()).collect();
+            return refuse(
+                codes::api::WRONG_STATE,
+                format!(
+                    "the project is {}; this is possible in {}",
+                    state.name(),
+                    names.join(", ")
+                ),
+            );
+        }
+        match c.change() {
+            ProjectChange::Unspecified => {}
+            ProjectChange::Start => {
+                project.set_state(S::Running);
+                project.started_at_ms = now;
+            }
+            ProjectChange::Pause => suspend(record),
+            ProjectChange::Resume => {
+                stops::decide(record, c, now)?;
+                resume(record);
+            }
+            ProjectChange::Release => {
+                abandon(record, now, level);
+                release(record, c.force);
+            }
+            ProjectChange::Verify => {
+                verification::begin(record, c.verify_scope, (fences_runs, verifies_late), now)?;
+            }
+            ProjectChange::SkipVerification => {
+                let Some(step) = project
+                    .steps
+                    .iter_mut()
+                    .find(|s| s.kind() == StepKind::FullVerifier)
+                else {
+                    return refuse(codes::api::WRONG_STATE, "the project has no verification");
+                };
+                if !matches!(step.state(), StepState::Running | StepState::Failed) {
+                    return refuse(
+                        codes::api::WRONG_STATE,
+                        format!(
+                            "the verification is {}, not RUNNING or FAILED",
+                            step.state().name()
+                        ),
+                    );
+                }
+                step.set_state(StepState::Skipped);
+                step.finished_at_ms = now;
+                step.summary = "skipped by the user".to_owned();
+                // What failed the project is something else then.
+                if !record.stops.as_ref().is_some_and(|stops| stops.verifies_failed) {
+                    project.error = None;
+                    project.set_state(running_state(project));
+                }
+                for component in &mut record.components {
+                    if component.kind == ComponentKind::FullVerification.as_str() {
+                        component.set_desired(Desired::Stop);
+                    }
+                }
+            }
+            ProjectChange::Label => {
+                let Some(spec) = project.spec.as_mut() else {
+                    return refuse(codes::api::INTERNAL, "the project has no spec");
+                };
+                let mut labels = spec.labels.clone();
+                labels.retain(|l| !c.remove_labels.contains(l));
+                for label in &c.add_labels {
+                    let ok =
+                        (1..=20).contains(&label.chars().count()) && !label.contains(char::is_whitespace);
+                    if !ok {
+                        return refuse(
+                            codes::api::INVALID_ARGUMENT,
+                            format!("{label:?} is not a label: 1 to 20 characters without white space"),
+                        );
+                    }
+                    if !labels.contains(label) {
+                        labels.push(label.clone());
+                    }
+                }
+                if labels.len() > 5 {
+                    return refuse(codes::api::INVALID_ARGUMENT, "a project carries at most 5 labels");
+                }
+                spec.labels = labels;
+            }
+        }
+        bump(record, now)?;
+        if let Some(reason) = stops::expiry_reason(c) {
+            self.expire_verification(now, &c.id, &reason);
+        }
+        if matches!(c.change(), ProjectChange::Start | ProjectChange::Resume) {
+            self.wake_log(now, &c.id);
+        }
+        self.follow_parent(now, &c.id, c.change(), c.force);
+        self.note_sub_project(now, &c.id);
+        match self.project_mut(&c.id).and_then(|r| r.public.as_ref()) {
+            Some(project) => Ok(project.version),
+            None => refuse(codes::api::INTERNAL, "the project is gone"),
+        }
+    }
+
+    pub(crate) fn delete_project(&mut self, now: i64, id: &str) -> CommandResult {
+        self.not_a_log(id)?;
+        let Some(record) = self.projects.get(id) else {
+            return refuse(codes::api::NOT_FOUND, format!("project {id} does not exist"));
+        };
+        let parent = record.public.as_ref().map_or("", |p| p.parent.as_str());
+        if self.adds_objects(parent, id) {
+            return refuse(
+                codes::api::WRONG_STATE,
+                format!("it moves objects that were added to project {parent}; abort or cancel that first"),
+            );
+        }
+        let state = record
+            .public
+            .as_ref()
+            .map_or(ProjectState::Unspecified, Project::state);
+        if !matches!(state, ProjectState::Init | ProjectState::Released) {
+            return refuse(
+                codes::api::WRONG_STATE,
+                format!(
+                    "the project is {}; only INIT and RELEASED projects can be deleted",
+                    state.name()
+                ),
+            );
+        }
+        let log = record.log_project.clone();
+        self.note_full_copy(id);
+        self.projects.remove(id);
+        self.leave_log(now, &log);
+        Ok(0)
+    }
+
+    pub(crate) fn step_transition(&mut self, now: i64, c: &StepTransition) -> CommandResult {
+        let Some(record) = self.project_mut(&c.project) else {
+            return refuse(
+                codes::api::NOT_FOUND,
+                format!("project {} does not exist", c.project),
+            );
+        };
+        let Some(project) = record.public.as_mut() else {
+            return refuse(codes::api::INTERNAL, "the project's record is empty");
+        };
+        if project.version != c.expected_version {
+            return refuse(codes::api::CONFLICT, "the project has changed");
+        }
+        if c.step() != StepKind::Unspecified {
+            let Some(step) = project.steps.iter_mut().find(|s| s.kind == c.step) else {
+                return refuse(codes::api::INTERNAL, "the project has no such step");
+            };
+            match c.to() {
+                StepState::Running if step.started_at_ms == 0 => step.started_at_ms = now,
+                StepState::Finished | StepState::Failed | StepState::Skipped => step.finished_at_ms = now,
+                _ => {}
+            }
+            step.state = c.to;
+            step.error.clone_from(&c.error);
+            if !c.summary.is_empty() {
+                step.summary.clone_from(&c.summary);
+            }
+        }
+        if c.project_state() != ProjectState::Unspecified {
+            project.state = c.project_state;
+            project.error.clone_from(&c.error);
+        }
+        if c.step() == StepKind::FullVerifier && c.to() == StepState::Finished {
+            project.verification_expiry = None;
+            project.verification = record
+                .components
+                .iter()
+                .find(|k| k.kind == ComponentKind::FullVerification.as_str())
+                .and_then(|k| k.facts.as_ref())
+                .and_then(|f| f.verification);
+        }
+        let version = touch(project, now);
+        let log = record.log_project.clone();
+        self.note_sub_project(now, &c.project);
+        match c.project_state() {
+            ProjectState::Failed => self.fail_readers(now, &c.project),
+            ProjectState::Released => self.leave_log(now, &log),
+            _ => {}
+        }
+        version
+    }
+}
+
+/// The state of a project that runs, by what becomes of its objects.
+pub(crate) fn running_state(project: &Project) -> ProjectState {
+    match project.changes.last() {
+        Some(c) if !is_under_way(c) => ProjectState::Running,
+        Some(c) if c.phase() == JoinPhase::Unspecified => ProjectState::RunningModifying,
+        Some(_) => ProjectState::RunningMerging,
+        None => ProjectState::Running,
+    }
+}
+
+/// To rest: RUNNING to SUSPEND.
+pub(crate) fn suspend(record: &mut ProjectRecord) {
+    if let Some(project) = record.public.as_mut() {
+        project.set_state(ProjectState::Suspend);
+    }
+    for component in &mut record.components {
+        // The Store keeps running: changes made while the project is paused might be gone later.
+        if component.kind != ComponentKind::Store.as_str() && component.desired() == Desired::Run {
+            component.set_desired(Desired::Stop);
+        }
+    }
+}
+
+/// SUSPEND or FAILED to RUNNING.
+pub(crate) fn resume(record: &mut ProjectRecord) {
+    // It counted changes that were not applied yet as differences.
+    if verification::verifies_failed(record) {
+        verification::reset(record);
+    }
+    let Some(project) = record.public.as_mut() else {
+        return;
+    };
+    let not_empty = project
+        .error
+        .as_ref()
+        .is_some_and(|e| e.code == codes::import::DESTINATION_NOT_EMPTY.as_str());
+    record.existing_rows_accepted |= not_empty;
+    project.set_state(running_state(project));
+    project.error = None;
+    for step in project
+        .steps
+        .iter_mut()
+        .filter(|s| s.state() == StepState::Failed)
+    {
+        step.set_state(StepState::Running);
+        step.error = None;
+        step.finished_at_ms = 0;
+    }
+    for component in &mut record.components {
+        if component.state() == ComponentState::Failed {
+            // Stopped first: the controller then assigns it under a new epoch.
+            component.set_state(ComponentState::Stopped);
+            component.set_desired(Desired::Stop);
+            component.error = None;
+        }
+    }
+}
+
+/// To RELEASING.
+pub(crate) fn release(record: &mut ProjectRecord, force: bool) {
+    if let Some(project) = record.public.as_mut() {
+        project.set_state(ProjectState::Releasing);
+    }
+    record.release_forced = force;
+    for component in &mut record.components {
+        component.set_desired(Desired::Remove);
+    }
+}
+
+/// Refuses changes that would disturb a switchover, or that have no meaning after it.
+fn refuse_while_switching(project: &Project, c: &ChangeProject) -> CommandResult {
+    let wrong = |message: &str| refuse(codes::api::WRONG_STATE, message);
+    match c.change() {
+        ProjectChange::Verify if under_way(project).is_some() => {
+            wrong("the project switches over, and is verified by that")
+        }
+        ProjectChange::Verify if forward_stopped(project) => {
+            wrong("the project has switched over; both sides have nothing more to do with each other")
+        }
+        ProjectChange::Release if under_way(project).is_some() && !c.force => {
+            wrong("the project switches over; finish or cancel that first (`omsnode project switchover`)")
+        }
+        _ => Ok(0),
+    }
+}
+
+pub(crate) fn touch(project: &mut Project, now: i64) -> CommandResult {
+    project.version = project.version.saturating_add(1);
+    project.updated_at_ms = now;
+    Ok(project.version)
+}
+
+pub(crate) fn bump(record: &mut ProjectRecord, now: i64) -> CommandResult {
+    match record.public.as_mut() {
+        Some(project) => touch(project, now),
+        None => refuse(
+            codes::api::INTERNAL,
+            format!("the record of project {} is empty", project_id(record)),
+        ),
+    }
+}

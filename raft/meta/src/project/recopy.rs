@@ -1,0 +1,433 @@
+//! Commands that recopy or repair tables within their project. The design is in `node/docs/design/recopy.md`.
+
+use oms_proto::{
+    Feature,
+    meta::{
+        ComponentRecord, Desired, ProjectRecord, QualifiedName, Recopy, ReportRecopy, SnapshotPosition,
+        StartRecopy,
+    },
+    v1::{ComponentState, InterventionKind, Project, ProjectState, Step, StepKind, StepState},
+};
+use oms_types::{ComponentKind, codes};
+
+use super::{
+    changes::{copied_addition, is_open},
+    steps::is_passed,
+    stops, verification,
+};
+use crate::{
+    capabilities_of, component_of, not_streaming,
+    project::{bump, resume},
+    state::{CommandResult, MetaState, project_name, refuse},
+    switchover::{forward_stopped, under_way},
+};
+
+fn state_of(project: &Project, kind: StepKind) -> Option<StepState> {
+    project.steps.iter().find(|s| s.kind() == kind).map(Step::state)
+}
+
+/// The project's recopy, as long as it has steps left before incremental synchronization.
+pub(crate) fn unfinished(record: &ProjectRecord) -> Option<&Recopy> {
+    let project = record.public.as_ref()?;
+    let copying = [StepKind::FullTransfer, StepKind::IndexTransfer];
+    let open = copying
+        .into_iter()
+        .filter_map(|kind| state_of(project, kind))
+        .any(|s| !is_passed(s));
+    record.recopy.as_ref().filter(|_| open)
+}
+
+/// Combines a requested recopy with the unfinished part of the previous one.
+pub fn combined_recopy(record: &ProjectRecord, wanted: &Recopy) -> Recopy {
+    let imported = record.public.as_ref().is_some_and(|project| {
+        let done = |kind| state_of(project, kind).is_none_or(is_passed);
+        done(StepKind::FullTransfer) && done(StepKind::IndexTransfer)
+    });
+    let earlier = unfinished(record);
+    // After its preparation a recopy of all tables resumes from its chunk checkpoints, as a first import does.
+    if wanted.all || earlier.is_some_and(|e| e.all && !e.prepared) {
+        return Recopy {
+            all: true,
+            capture_only: wanted.capture_only,
+            from_server_start: wanted.from_server_start,
+            resend: wanted.resend,
+            prepared: wanted.capture_only,
+            ..Default::default()
+        };
+    }
+    let both = |tables: fn(&Recopy) -> &[QualifiedName]| {
+        let mut all = [tables(wanted), earlier.map(tables).unwrap_or_default()].concat();
+        all.sort_by(|a, b| (&a.database, &a.table).cmp(&(&b.database, &b.table)));
+        all.dedup();
+        all
+    };
+    let (emptied, mut repaired) = (both(|r| &r.emptied), both(|r| &r.repaired));
+    repaired.retain(|table| !emptied.contains(table));
+    Recopy {
+        emptied,
+        repaired,
+        partial: earlier.map_or(imported, |e| e.partial),
+        ..Default::default()
+    }
+}
+
+/// Whether a DML filter keeps some changes from the destination.
+pub(crate) fn filters_dml(project: &Project) -> bool {
+    project.spec.as_ref().is_some_and(|spec| {
+        let mut tables = spec.databases.iter().flat_map(|d| &d.tables);
+        spec.incremental.is_some_and(|i| i.dml.is_some()) || tables.any(|t| t.dml.is_some())
+    })
+}
+
+/// Whether the user has loaded the destination from a backup.
+fn was_loaded(project: &Project) -> bool {
+    project.spec.as_ref().is_some_and(|spec| {
+        !spec.start_position.is_empty() || spec.incremental.is_some_and(|i| i.start_at != 0)
+    })
+}
+
+impl MetaState {
+    /// Whether a project without full import may get that step, to replace logged rows that cannot be decoded.
+    fn may_add_import(&self, project: &Project, wanted: &Recopy) -> bool {
+        let undecodable = codes::schema::DEFINITION_UNKNOWN.as_str();
+        self.supports(Feature::LateFullImport)
+            && project.error.as_ref().is_some_and(|e| e.code == undecodable)
+            && (wanted.resend || self.reverses_full_copy(project))
+    }
+
+    /// Whether this is a reverse project whose source got all rows of its destination, so that emptying a table there loses none.
+    fn reverses_full_copy(&self, project: &Project) -> bool {
+        let forward = self
+            .projects
+            .get(&project.reverse_of)
+            .and_then(|r| r.public.as_ref());
+        let Some(forward) = forward else {
+            return self
+                .projects
+                .get(&project.id)
+                .is_some_and(|r| r.source_has_all_rows);
+        };
+        forward_stopped(forward)
+            && !filters_dml(project)
+            && !filters_dml(forward)
+            && (state_of(forward, StepKind::FullTransfer).is_some()
+                || was_loaded(forward)
+                || self.reverses_full_copy(forward))
+    }
+
+    /// Keeps [`Self::reverses_full_copy`] true for the reverse projects of one that is deleted.
+    pub(crate) fn note_full_copy(&mut self, forward: &str) {
+        if !self.supports(Feature::TableStates) {
+            return;
+        }
+        let all = self.projects.values().filter_map(|record| record.public.as_ref());
+        let reverse = all.filter(|project| project.reverse_of == forward && self.reverses_full_copy(project));
+        for id in reverse.map(|project| project.id.clone()).collect::<Vec<_>>() {
+            if let Some(record) = self.project_mut(&id) {
+                record.source_has_all_rows = true;
+            }
+        }
+    }
+
+    fn is_to_queue(&self, record: &ProjectRecord) -> bool {
+        let destination = self.data_source(&record.destination_id);
+        destination.is_some_and(|d| capabilities_of(d).messages)
+    }
+
+    /// Why the project cannot begin such a recopy now, with the way out. The tables of `wanted` do not matter.
+    pub fn recopy_obstacle(&self, record: &ProjectRecord, wanted: &Recopy) -> Option<String> {
+        self.copy_obstacle(
+            record,
+            wanted,
+            self.may_add_import(record.public.as_ref()?, wanted),
+            false,
+        )
+    }
+
+    /// The obstacle to a copy that incremental synchronization does, which needs no step `full`.
+    pub fn table_copy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
+        let project = record.public.as_ref()?;
+        let is_queue = self.is_to_queue(record);
+        let wanted = Recopy {
+            resend: is_queue,
+            ..Default::default()
+        };
+        self.copy_obstacle(
+            record,
+            &wanted,
+            is_queue || was_loaded(project) || self.reverses_full_copy(project),
+            copied_addition(record).is_some(),
+        )
+    }
+
+    fn copy_obstacle(
+        &self,
+        record: &ProjectRecord,
+        wanted: &Recopy,
+        needs_no_import: bool,
+        is_beside_addition: bool,
+    ) -> Option<String> {
+        use ProjectState as S;
+        const RESTART: &str =
+            "if the source's log is lost, `omsnode project restart-capture PROJECT` goes on without a copy";
+        const NEW_PROJECT: &str = "release it and create it again (`omsnode project export` prints its spec)";
+        let project = record.public.as_ref()?;
+        let is_queue = self.is_to_queue(record);
+        let is_done = |kind| state_of(project, kind).is_none_or(is_passed);
+        let restarts =
+            record.recopy.as_ref().is_some_and(|r| r.capture_only) && !is_done(StepKind::TransferIncrLogPull);
+        Some(if !project.parent.is_empty() || record.keeps_log {
+            "it works for another project".to_owned()
+        } else if let Some(change) = project
+            .changes
+            .last()
+            .filter(|c| is_open(c) && !is_beside_addition)
+        {
+            format!(
+                "change {} of its objects is {}; wait for it, cancel it or abort it",
+                change.number,
+                change.state().name()
+            )
+        } else if !is_beside_addition
+            && ![S::Running, S::Suspend, S::Failed, S::Finished].contains(&project.state())
+        {
+            format!(
+                "the project is {}; this is possible in RUNNING, SUSPEND, FAILED, FINISHED",
+                project.state().name()
+            )
+        } else if is_queue && !wanted.capture_only && !wanted.resend {
+            "messages cannot be taken back; `omsnode project restart-capture PROJECT --resend` sends all rows again".to_owned()
+        } else if wanted.resend && !is_queue {
+            "the destination is no queue; `omsnode project recopy PROJECT --all` copies all rows".to_owned()
+        } else if restarts && !wanted.all {
+            "capture is being restarted; wait until it runs".to_owned()
+        } else if state_of(project, StepKind::FullTransfer).is_none()
+            && !wanted.capture_only
+            && !needs_no_import
+        {
+            format!("the project has no full migration; to get one, {NEW_PROJECT}; {RESTART}")
+        } else if !state_of(project, StepKind::TransferPrecheck).is_none_or(is_passed) {
+            "the project has not passed its precheck, so it has copied nothing".to_owned()
+        } else if forward_stopped(project) {
+            "the project has switched over: the destination has rows that the source lacks".to_owned()
+        } else if under_way(project).is_some() {
+            "the project switches over; cancel that first (`omsnode project switchover cancel`)".to_owned()
+        } else if wanted.capture_only && super::destination::failed_as_ended(project) {
+            // The Store would claim without a look at the fence.
+            "the project may have ended; follow the advice of its error".to_owned()
+        } else if wanted.capture_only {
+            if project.state() != S::Failed || state_of(project, StepKind::IncrTransfer).is_none() {
+                "only a project with incremental synchronization that has failed may leave out changes"
+                    .to_owned()
+            } else if !is_done(StepKind::FullTransfer) {
+                "the full migration has not finished; start it again with `omsnode project recopy PROJECT --all`, or to a queue with --resend".to_owned()
+            } else {
+                return None;
+            }
+        } else {
+            let other = project_name(self.opposite_project(project)?);
+            format!(
+                "project {other} replicates in the other direction, and rows that only the destination has would be lost; release it first; {RESTART}"
+            )
+        })
+    }
+
+    pub(crate) fn start_recopy(&mut self, now: i64, c: &StartRecopy) -> CommandResult {
+        let Some(record) = self.projects.get(&c.project) else {
+            return refuse(
+                codes::api::NOT_FOUND,
+                format!("project {} does not exist", c.project),
+            );
+        };
+        if let Some(obstacle) = self.recopy_obstacle(record, &c.recopy.clone().unwrap_or_default()) {
+            return refuse(codes::api::WRONG_STATE, obstacle);
+        }
+        let Some(wanted) = c
+            .recopy
+            .as_ref()
+            .filter(|r| r.all || !r.emptied.is_empty() || !r.repaired.is_empty())
+        else {
+            return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
+        };
+        // Both would write the same table.
+        if let Some(tables) = record
+            .public
+            .as_ref()
+            .and_then(not_streaming)
+            .filter(|_| !wanted.all)
+        {
+            let message = format!("{tables}; this kind of copy is possible when all tables are streaming");
+            return refuse(codes::api::WRONG_STATE, message);
+        }
+        let is_queue = self.is_to_queue(record);
+        let recopy = combined_recopy(record, wanted);
+        let Some(record) = self.project_mut(&c.project) else {
+            return refuse(codes::api::INTERNAL, "the project is gone");
+        };
+        rewind(record, &recopy);
+        if recopy.all {
+            forget_log(record);
+        }
+        if let Some(project) = record.public.as_mut() {
+            if !recopy.capture_only {
+                add_import(project);
+            }
+            note(project, wanted, now);
+        }
+        if is_queue && (recopy.capture_only || recopy.resend) {
+            super::stale_topics::add_all(
+                record,
+                "capture began again, and earlier changes may have no message",
+                now,
+            );
+        }
+        // A shared log stays in the old history for its other readers.
+        let left = (recopy.capture_only || recopy.resend).then(|| std::mem::take(&mut record.log_project));
+        record.recopy = Some(recopy);
+        let version = bump(record, now);
+        if let Some(log) = left {
+            self.leave_log(now, &log);
+        }
+        version
+    }
+
+    pub(crate) fn report_recopy(&mut self, now: i64, c: &ReportRecopy) -> CommandResult {
+        let record = self.owned(&c.project, ComponentKind::FullImport, c.epoch)?;
+        // The first report counts: rows may have been copied since.
+        let Some(recopy) = record.recopy.as_mut().filter(|r| !r.prepared) else {
+            return Ok(0);
+        };
+        recopy.prepared = true;
+        if !c.position.is_empty() {
+            for table in &recopy.emptied {
+                join_at(&mut record.joined, table, &c.position);
+            }
+        }
+        bump(record, now)
+    }
+}
+
+/// Inserts full import before incremental synchronization, if the project lacks it.
+fn add_import(project: &mut Project) {
+    if state_of(project, StepKind::FullTransfer).is_none()
+        && let Some(at) = project
+            .steps
+            .iter()
+            .position(|s| s.kind() == StepKind::IncrTransfer)
+    {
+        let step = Step {
+            kind: StepKind::FullTransfer as i32,
+            state: StepState::Init as i32,
+            ..Default::default()
+        };
+        project.steps.insert(at, step);
+    }
+}
+
+fn join_at(joined: &mut Vec<SnapshotPosition>, table: &QualifiedName, position: &str) {
+    joined.retain(|j| j.table.as_ref() != Some(table));
+    joined.push(SnapshotPosition {
+        table: Some(table.clone()),
+        position: position.to_owned(),
+    });
+}
+
+/// A table that was copied again in a snapshot is synchronized from that snapshot on.
+pub(crate) fn note_snapshots(record: &mut ProjectRecord, snapshots: &[SnapshotPosition]) {
+    let Some(recopy) = &record.recopy else { return };
+    for snapshot in snapshots {
+        let is_joined = |table: &&QualifiedName| {
+            recopy.emptied.contains(table) || record.joined.iter().any(|j| j.table.as_ref() == Some(*table))
+        };
+        if let Some(table) = snapshot.table.as_ref().filter(is_joined) {
+            join_at(&mut record.joined, table, &snapshot.position);
+        }
+    }
+}
+
+/// Puts the steps back that the recopy needs, and stops their components under higher epochs.
+fn rewind(record: &mut ProjectRecord, recopy: &Recopy) {
+    if let Some(project) = record.public.as_mut() {
+        // Resuming after this error would accept the rows of all tables.
+        project.error = None;
+        project.safe_mode_until.clear();
+    }
+    resume(record);
+    verification::reset(record);
+    record.verified_tables.clear();
+    stops::forget_blocker(record);
+    if recopy.capture_only {
+        // Its positions are of the old log.
+        let is_import = |c: &&mut ComponentRecord| c.kind == ComponentKind::FullImport.as_str();
+        if let Some(facts) = record
+            .components
+            .iter_mut()
+            .find(is_import)
+            .and_then(|c| c.facts.as_mut())
+        {
+            facts.safe_until.clear();
+            facts.snapshots.clear();
+        }
+    }
+    let creates = recopy.all && !recopy.capture_only || !recopy.emptied.is_empty();
+    let repeated = |kind: StepKind| match kind {
+        StepKind::StructTransfer | StepKind::IndexTransfer => creates,
+        StepKind::TransferIncrLogPull => recopy.all,
+        StepKind::FullTransfer => !recopy.capture_only,
+        StepKind::IncrTransfer => true,
+        _ => false,
+    };
+    let steps = record.public.iter_mut().flat_map(|project| &mut project.steps);
+    for step in steps.filter(|step| repeated(step.kind())) {
+        *step = Step {
+            kind: step.kind,
+            state: StepState::Init as i32,
+            ..Default::default()
+        };
+        let kind = component_of(step.kind()).map(ComponentKind::as_str);
+        for component in record
+            .components
+            .iter_mut()
+            .filter(|c| Some(c.kind.as_str()) == kind)
+        {
+            component.set_state(ComponentState::Stopped);
+            component.set_desired(Desired::Stop);
+            component.epoch = component.epoch.saturating_add(1);
+            component.error = None;
+            if recopy.all {
+                component.facts = None;
+            } else if let Some(facts) = &mut component.facts {
+                facts.caught_up = false;
+            }
+        }
+    }
+}
+
+/// Forgets all that refers to positions of the log so far.
+fn forget_log(record: &mut ProjectRecord) {
+    record.joined.clear();
+    record.log_start.clear();
+    super::destination::reset(record);
+    record.ddl_decisions.clear();
+    record.stops = None;
+    record.existing_rows_accepted = false;
+    // The import copies them now.
+    record
+        .table_requests
+        .iter_mut()
+        .for_each(|request| request.added.clear());
+}
+
+fn note(project: &mut Project, wanted: &Recopy, now: i64) {
+    if wanted.from_server_start {
+        let description = "all that were not applied when the source went back in time".to_owned();
+        stops::note(project, InterventionKind::TransactionSkipped, description, now);
+    } else if wanted.capture_only {
+        let description = "all that were not applied when capture was restarted".to_owned();
+        stops::note(project, InterventionKind::TransactionSkipped, description, now);
+    } else if wanted.all {
+        stops::note(project, InterventionKind::Recopy, "all tables".to_owned(), now);
+    }
+    stops::note_tables(project, InterventionKind::Recopy, &wanted.emptied, now);
+    stops::note_tables(project, InterventionKind::Repair, &wanted.repaired, now);
+}

@@ -1,0 +1,167 @@
+//! Records blockers that stop incremental synchronization, and the user decisions that resolve them.
+
+use oms_proto::{
+    meta::{ChangeProject, ProjectChange, ProjectRecord, QualifiedName, ReportBlocker},
+    v1::{Intervention, InterventionKind, Project, ProjectState},
+};
+use oms_types::{ComponentKind, codes};
+
+use super::changes::{listed, quoted};
+use crate::{
+    project::bump,
+    state::{CommandResult, MetaState, refuse},
+};
+
+/// Interventions and decisions that are kept. The log has long passed older ones.
+const MAX_KEPT_ENTRIES: usize = 1_000;
+
+impl MetaState {
+    pub(crate) fn report_blocker(&mut self, now: i64, c: &ReportBlocker) -> CommandResult {
+        let record = self.owned(&c.project, ComponentKind::IncrSync, c.epoch)?;
+        record
+            .stops
+            .get_or_insert_default()
+            .blocker
+            .clone_from(&c.blocker);
+        bump(record, now)
+    }
+}
+
+fn push_bounded<T>(list: &mut Vec<T>, item: T) {
+    list.push(item);
+    list.drain(..list.len().saturating_sub(MAX_KEPT_ENTRIES));
+}
+
+/// Notes what a user did, for `project show`.
+pub(crate) fn note(project: &mut Project, kind: InterventionKind, description: String, now: i64) {
+    let intervention = Intervention {
+        kind: kind as i32,
+        at_ms: now,
+        description,
+    };
+    push_bounded(&mut project.interventions, intervention);
+}
+
+/// Records an intervention on these tables, if there are any.
+pub(crate) fn note_tables(project: &mut Project, kind: InterventionKind, tables: &[QualifiedName], now: i64) {
+    let names: Vec<String> = tables.iter().map(|t| quoted(&t.database, &t.table)).collect();
+    if !names.is_empty() {
+        note(project, kind, listed(&names), now);
+    }
+}
+
+/// Records the decision that comes with a resumption, if it has one. A refusal changes nothing.
+pub(crate) fn decide(record: &mut ProjectRecord, c: &ChangeProject, now: i64) -> CommandResult {
+    let decisions = [
+        !c.safe_mode_until.is_empty(),
+        c.skip_transaction != 0,
+        c.ddl_applied,
+        c.accept_destination,
+    ];
+    if decisions.into_iter().filter(|given| *given).count() > 1 {
+        let message =
+            "safe mode, a skipped transaction, applied DDL and an accepted destination exclude each other";
+        return refuse(codes::api::INVALID_ARGUMENT, message);
+    }
+    if c.accept_destination {
+        super::destination::accept(record)?;
+    }
+    let Some(project) = record.public.as_mut() else {
+        return refuse(codes::api::INTERNAL, "the project's record is empty");
+    };
+    if !c.safe_mode_until.is_empty() {
+        refuse_needless_safe_mode(project)?;
+        project.safe_mode_until.clone_from(&c.safe_mode_until);
+    }
+    let blocker = record.stops.as_ref().and_then(|stops| stops.blocker.clone());
+    let blocker = blocker.filter(|_| project.state() == ProjectState::Failed);
+    if c.skip_transaction != 0 {
+        let blocker = match blocker {
+            Some(blocker) if blocker.transaction == c.skip_transaction => blocker,
+            Some(other) if other.transaction != 0 => {
+                let message = format!(
+                    "transaction {} stops the project; no other can be skipped",
+                    other.transaction
+                );
+                return refuse(codes::api::WRONG_STATE, message);
+            }
+            _ => {
+                return refuse(
+                    codes::api::WRONG_STATE,
+                    "no transaction stops the project; resume without skipping",
+                );
+            }
+        };
+        push_bounded(
+            &mut record.stops.get_or_insert_default().skipped,
+            blocker.transaction,
+        );
+        note(
+            project,
+            InterventionKind::TransactionSkipped,
+            blocker.description,
+            now,
+        );
+    } else if c.ddl_applied {
+        let Some(mut blocker) = blocker.filter(|b| !b.position.is_empty()) else {
+            let message =
+                "no DDL statement stops the project with OMS-APPLY-0003; resume without confirming one";
+            return refuse(codes::api::WRONG_STATE, message);
+        };
+        note(
+            project,
+            InterventionKind::DdlApplied,
+            blocker.description.clone(),
+            now,
+        );
+        (blocker.changed, blocker.dropped) = (Vec::new(), Vec::new());
+        push_bounded(&mut record.stops.get_or_insert_default().applied_ddl, blocker);
+    }
+    if let Some(stops) = &mut record.stops {
+        // A statement stays in the way until it is confirmed, also where the next run fails before it comes there.
+        stops
+            .blocker
+            .take_if(|blocker| c.ddl_applied || blocker.transaction != 0);
+    }
+    Ok(0)
+}
+
+/// Why the decision that comes with a resumption expires the verification, if it has one.
+pub(crate) fn expiry_reason(c: &ChangeProject) -> Option<String> {
+    if c.change() != ProjectChange::Resume {
+        None
+    } else if c.skip_transaction != 0 {
+        Some(format!("transaction {} was skipped", c.skip_transaction))
+    } else if c.ddl_applied {
+        Some("a DDL statement was skipped as applied by hand".to_owned())
+    } else {
+        (!c.safe_mode_until.is_empty()).then(|| "a refused change was applied in safe mode".to_owned())
+    }
+}
+
+/// Forgets what stopped the project: its tables change, and the next run finds out what stops it then.
+pub(crate) fn forget_blocker(record: &mut ProjectRecord) {
+    if let Some(stops) = &mut record.stops {
+        stops.blocker = None;
+    }
+}
+
+/// Safe mode hides what others wrote at the destination, so it is only for a project that has met such a row.
+fn refuse_needless_safe_mode(project: &Project) -> CommandResult {
+    let rules = project.spec.as_ref().and_then(|spec| spec.conflicts.as_ref());
+    if rules.is_some_and(|rules| rules.tables.iter().any(|table| !table.counters.is_empty())) {
+        let message = "safe mode would overwrite the increments of counter columns; correct the row at one site, and resume without it";
+        return refuse(codes::api::WRONG_STATE, message);
+    }
+    let [missing, exists] = [codes::apply::ROW_MISSING, codes::apply::ROW_EXISTS].map(|code| code.as_str());
+    if project
+        .error
+        .as_ref()
+        .is_some_and(|e| e.code == missing || e.code == exists)
+    {
+        return Ok(0);
+    }
+    let message =
+        format!("safe mode is for a project that has failed with {missing} or {exists}; resume without it");
+    refuse(codes::api::WRONG_STATE, message)
+}

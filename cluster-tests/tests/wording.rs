@@ -38,16 +38,16 @@ phrases! {
     "actors/connectors/kafka/src/client/connector.rs" {
         HOLDS_PRIVATE_KEY = "holds a private key",
     }
-    "actors/connectors/kafka/src/client/http.rs" {
+    "actors/connectors/kafka/src/client/connection/http.rs" {
         NOT_TRUSTED = "is not trusted",
     }
-    "actors/connectors/kafka/src/client/oauth.rs" {
+    "actors/connectors/kafka/src/client/connection/oauth.rs" {
         TOKEN_ENDPOINT = "token endpoint",
     }
-    "actors/connectors/kafka/src/client/probe.rs" {
+    "actors/connectors/kafka/src/client/connection/probe.rs" {
         PASSWORD_REFUSED = "refuse the password",
     }
-    "actors/connectors/kafka/src/client/registry.rs" {
+    "actors/connectors/kafka/src/client/connection/registry.rs" {
         NO_REGISTRY_LOGIN = "no login for this address",
     }
     "actors/connectors/kafka/src/client/topic.rs" {
@@ -57,13 +57,13 @@ phrases! {
     "actors/connectors/mysql/control/src/switchover/listing.rs" {
         RUN_THERE = "Run there: ",
     }
-    "actors/connectors/mysql/control/src/write_freeze.rs" {
+    "actors/connectors/mysql/control/src/switchover/write_freeze.rs" {
         READ_ONLY_IS = "read_only is",
     }
-    "actors/connectors/mysql/src/binlog/place.rs" {
+    "actors/connectors/mysql/src/capture/position/place.rs" {
         NO_GTIDS = "names no transactions",
     }
-    "actors/connectors/mysql/src/binlog/start_time.rs" {
+    "actors/connectors/mysql/src/capture/position/start_time.rs" {
         EARLIEST_START = "the earliest time to start at is",
     }
     "actors/connectors/mysql/src/connection/open.rs" {
@@ -78,13 +78,13 @@ phrases! {
         ERRANT_TRANSACTIONS = "the primary lacks",
         NOT_A_REPLICA = "is no replica",
     }
-    "actors/connectors/mysql/src/sink/batch.rs" {
+    "actors/connectors/mysql/src/sink/applier/batch.rs" {
         PARTIAL_INSERT = "an insert without all columns",
     }
     "actors/connectors/mysql/src/sink/definer.rs" {
         AWAITS_DDL = "waiting for the destination to end",
     }
-    "actors/connectors/oceanbase/src/binlog/service.rs" {
+    "actors/connectors/oceanbase/src/capture/binlog/service.rs" {
         BINLOG_SERVICE_HAS = "the Binlog Service has",
     }
     "actors/connectors/oceanbase/src/precheck/polling.rs" {
@@ -96,7 +96,7 @@ phrases! {
     "actors/connectors/oceanbase/src/scn.rs" {
         NO_CURRENT_SCN = "neither current_scn() nor",
     }
-    "actors/connectors/postgres/src/decoder/mod.rs" {
+    "actors/connectors/postgres/src/capture/decoder/mod.rs" {
         PARTITION_TRUNCATED = "some of its partitions",
     }
     "actors/connectors/postgres/src/schema/column.rs" {
@@ -106,16 +106,16 @@ phrases! {
     "actors/connectors/postgres/src/schema/table.rs" {
         SEQUENCE_DEFAULT = "default from a sequence",
     }
-    "actors/connectors/postgres/src/slot/columns.rs" {
+    "actors/connectors/postgres/src/capture/slot/columns.rs" {
         RENAMED_TO = "renamed to",
         TYPE_CHANGED = "changed to",
         VALUES_NOT_LOGGED = "values were not logged",
         KEY_CHANGED = "another key",
     }
-    "actors/connectors/postgres/src/slot/mod.rs" {
+    "actors/connectors/postgres/src/capture/slot/mod.rs" {
         SLOT_LOST = "was dropped, or did not survive",
     }
-    "actors/connectors/postgres/src/slot/watch.rs" {
+    "actors/connectors/postgres/src/capture/slot/watch.rs" {
         TABLE_DROPPED = "was dropped",
         PARTITION_DROPPED = "lost a partition",
         PARTITION_ATTACHED = "new partition",
@@ -127,7 +127,7 @@ phrases! {
     "actors/connectors/tidb/src/capture/sorter.rs" {
         BEGINS_AT_TSO = "begins at TSO",
     }
-    "actors/connectors/tidb/src/changefeed.rs" {
+    "actors/connectors/tidb/src/capture/changefeed.rs" {
         CHANGEFEED_INCOMPLETE = "needs all of",
         BAD_TIME_ZONE = "neither an offset",
         NO_CHANGEFEED = "names no Kafka",

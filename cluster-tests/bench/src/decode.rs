@@ -11,7 +11,7 @@ use oms_core::{
 };
 use oms_mysql::{
     MysqlSource,
-    binlog::{CaptureOptions, LogFollower, decode_bytes, events_of_file},
+    capture::{CaptureOptions, LogFollower, decode_bytes, events_of_file},
 };
 
 use super::logged_load::{DATABASE, LoggedLoad};

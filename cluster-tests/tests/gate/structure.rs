@@ -269,7 +269,7 @@ fn only_agreed_folders_are_at_the_top() {
 }
 
 /// Where the compiler's refusal of unsafe code is lifted.
-const UNSAFE: &[&str] = &["actors/connectors/kafka/src/client/native.rs"];
+const UNSAFE: &[&str] = &["actors/connectors/kafka/src/client/connection/native.rs"];
 
 #[test]
 fn unsafe_code_stands_where_it_was_measured() {

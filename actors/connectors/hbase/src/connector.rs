@@ -9,7 +9,7 @@ use oms_proto::{
     v1::{Connection, DataSourceKind},
 };
 
-use crate::{cluster::Endpoint, database::HbaseDatabase};
+use crate::{connection::cluster::Endpoint, database::HbaseDatabase};
 
 pub(crate) const PRODUCT: &str = "HBase";
 

@@ -16,7 +16,7 @@ use oms_plan::MessageOrigin;
 use oms_proto::v1::ServerFacts;
 
 use crate::{
-    cluster::{Cluster, Endpoint},
+    connection::cluster::{Cluster, Endpoint},
     connector::PRODUCT,
     precheck,
     route::HbaseRoute,

@@ -5,7 +5,7 @@ use oms_core::{
     Column, ColumnType, Failure, Key, KeyPart, Row, RowBuilder, TableName, TableSchema, Value, codes,
 };
 
-use crate::wire::{
+use crate::connection::wire::{
     CellKey,
     messages::{self, Attribute},
 };

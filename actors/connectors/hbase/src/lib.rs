@@ -3,18 +3,14 @@
 //! `node/docs/design/hbase-source.md` explains why the destination ends up with the cells that are visible in HBase.
 
 mod capture;
-mod cluster;
+mod connection;
 mod connector;
 mod database;
-mod destination_precheck;
 mod family;
-mod peer;
 mod precheck;
-mod record;
 mod route;
 mod schema;
 mod snapshot;
 mod source;
-mod wire;
 
 pub use connector::HbaseConnector;

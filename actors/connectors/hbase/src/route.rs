@@ -13,10 +13,9 @@ use oms_proto::{
 };
 
 use crate::{
-    cluster::{Cluster, Endpoint},
-    destination_precheck,
+    connection::cluster::{Cluster, Endpoint},
     family::Family,
-    precheck,
+    precheck::{self, destination_precheck},
     schema::{self, HbaseSchemaSource},
 };
 

@@ -17,7 +17,7 @@ use oms_schema::{ConversionNote, ConvertOptions, DestinationTraits, Flavor, Obje
 use oms_sql::quote_identifier;
 
 use crate::{
-    cluster::Cluster,
+    connection::cluster::Cluster,
     family::{Family, LENGTHS},
     source::max_versions,
 };

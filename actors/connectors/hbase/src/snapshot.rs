@@ -13,9 +13,11 @@ use oms_core::{
 };
 
 use crate::{
-    cluster::{Cluster, MultiGetReader, RangeScan, RowSelection},
+    connection::{
+        cluster::{Cluster, MultiGetReader, RangeScan, RowSelection},
+        wire::{Cell, CellKey},
+    },
     family::{Family, row_of},
-    wire::{Cell, CellKey},
 };
 
 pub(crate) struct CellReader {

@@ -11,11 +11,13 @@ use oms_core::{
 use oms_proto::v1::HbaseOptions;
 
 use crate::{
-    capture::PeerCapture,
-    cluster::{Cluster, Endpoint},
+    capture::{
+        PeerCapture,
+        peer::{ReplicationPeer, request_barrier},
+        record::Decoder,
+    },
+    connection::cluster::{Cluster, Endpoint},
     family::Family,
-    peer::{ReplicationPeer, request_barrier},
-    record::Decoder,
     snapshot::CellReader,
 };
 

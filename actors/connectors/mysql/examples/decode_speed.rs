@@ -7,7 +7,7 @@ use std::{env, fs, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use oms_core::{LogEvent, TableMap};
-use oms_mysql::binlog::{decode_bytes, events_of_file};
+use oms_mysql::capture::{decode_bytes, events_of_file};
 
 fn main() {
     let mut arguments = env::args().skip(1);

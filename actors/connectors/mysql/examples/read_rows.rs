@@ -5,7 +5,7 @@ use std::{env, sync::Arc, time::Instant};
 use oms_core::{ChunkRange, Failure, KeyOrder, SnapshotReader, Source, TableName, codes};
 use oms_mysql::{
     MysqlSource,
-    binlog::CaptureOptions,
+    capture::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
 

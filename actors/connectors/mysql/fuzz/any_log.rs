@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use oms_core::{LogEvent, Row, TableMap};
-use oms_mysql::binlog::decode_bytes;
+use oms_mysql::capture::decode_bytes;
 
 /// Definitions that the kept logs beside the tests fit.
 const DEFINITIONS: [&[u8]; 3] = [

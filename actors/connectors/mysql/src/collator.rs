@@ -7,7 +7,7 @@ use tokio::sync::Mutex;
 
 use crate::{
     connection::{Endpoint, Side, connect, failure, unless_lost},
-    sink::{is_no_pad, literal},
+    sink::{encoding::literal, is_no_pad},
 };
 
 /// Strings of one query.

@@ -1,7 +1,7 @@
 //! Source and destination connector of the MySQL family: MySQL, MariaDB and whatever speaks their
 //! protocol.
 
-pub mod binlog;
+pub mod capture;
 pub mod catalog;
 mod collator;
 pub mod connection;

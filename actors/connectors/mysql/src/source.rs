@@ -16,7 +16,7 @@ use oms_core::{
 };
 
 use crate::{
-    binlog::{self, BinlogCapture, BinlogDecoder, CaptureOptions},
+    capture::{self, BinlogCapture, BinlogDecoder, CaptureOptions},
     catalog::Catalog,
     connection::{ConnectionLease, Endpoint, IdleSlot, ServerInfo, Side, connect, unless_lost},
     precheck::check_filters,
@@ -211,7 +211,7 @@ impl Source for MysqlSource {
         let mut lease = self.lease().await?;
         let (conn, info) = &mut lease.connection;
         let position = self
-            .unless_server_lost(binlog::current_position(conn, info))
+            .unless_server_lost(capture::current_position(conn, info))
             .await?;
         self.inner.idle.keep(lease);
         Ok(position)
@@ -220,7 +220,7 @@ impl Source for MysqlSource {
     async fn log_end(&self) -> Result<Position, Failure> {
         let mut lease = self.lease().await?;
         let (conn, info) = &mut lease.connection;
-        let position = self.unless_server_lost(binlog::log_end(conn, info)).await?;
+        let position = self.unless_server_lost(capture::log_end(conn, info)).await?;
         self.inner.idle.keep(lease);
         Ok(position)
     }
@@ -228,16 +228,16 @@ impl Source for MysqlSource {
     async fn start_position(&self) -> Result<Position, Failure> {
         let (mut conn, info) = self.open().await?;
         let position = self
-            .unless_server_lost(binlog::start_position(&mut conn, &info))
+            .unless_server_lost(capture::start_position(&mut conn, &info))
             .await?;
         close(conn).await;
-        self.unless_server_lost(binlog::with_proof(self.endpoint(), info.flavor, position))
+        self.unless_server_lost(capture::with_proof(self.endpoint(), info.flavor, position))
             .await
     }
 
     async fn check_position(&self, position: &Position) -> Result<(), Failure> {
         let (mut conn, info) = self.open().await?;
-        self.unless_server_lost(binlog::check_position(&mut conn, &info, position))
+        self.unless_server_lost(capture::check_position(&mut conn, &info, position))
             .await?;
         if matches!(position, Position::Binlog(p) if p.server != info.server) {
             let databases: Vec<&str> = self.databases.iter().map(String::as_str).collect();
@@ -253,7 +253,7 @@ impl Source for MysqlSource {
             return Ok(());
         };
         let (mut conn, info) = self.open().await?;
-        self.unless_server_lost(Box::pin(binlog::check_continuity(
+        self.unless_server_lost(Box::pin(capture::check_continuity(
             self.endpoint(),
             &mut conn,
             &info,
@@ -313,9 +313,9 @@ impl Source for MysqlSource {
 #[async_trait]
 impl TimeSearch for MysqlSource {
     async fn position_at(&self, time_us: i64) -> Result<Position, Failure> {
-        let position = binlog::position_at(&self.inner.endpoint, &self.for_capture(), time_us).await?;
+        let position = capture::position_at(&self.inner.endpoint, &self.for_capture(), time_us).await?;
         let flavor = self.info().await?.flavor;
-        self.unless_server_lost(binlog::with_proof(self.endpoint(), flavor, position))
+        self.unless_server_lost(capture::with_proof(self.endpoint(), flavor, position))
             .await
     }
 }
@@ -325,21 +325,21 @@ impl NamedPositions for MysqlSource {
     async fn shared_position(&self, read: &Position) -> Result<Option<Position>, Failure> {
         let (mut conn, info) = self.open().await?;
         let shared = self
-            .unless_server_lost(binlog::shared_position(&mut conn, &info, read))
+            .unless_server_lost(capture::shared_position(&mut conn, &info, read))
             .await?;
         close(conn).await;
         Ok(shared)
     }
 
     async fn position_named(&self, text: &str) -> Result<Position, Failure> {
-        let position = Box::pin(binlog::position_named(
+        let position = Box::pin(capture::position_named(
             &self.inner.endpoint,
             &self.for_capture(),
             text,
         ))
         .await?;
         let flavor = self.info().await?.flavor;
-        self.unless_server_lost(binlog::with_proof(self.endpoint(), flavor, position))
+        self.unless_server_lost(capture::with_proof(self.endpoint(), flavor, position))
             .await
     }
 }
@@ -353,7 +353,7 @@ impl RetentionReport for MysqlSource {
     async fn log_retention(&self) -> Result<LogRetention, Failure> {
         let (mut conn, _) = self.open().await?;
         let age = self
-            .unless_server_lost(binlog::expiry(&mut conn, &self.inner.unmanaged))
+            .unless_server_lost(capture::expiry(&mut conn, &self.inner.unmanaged))
             .await?;
         close(conn).await;
         Ok(LogRetention { age, bytes: None })

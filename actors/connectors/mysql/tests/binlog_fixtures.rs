@@ -9,7 +9,7 @@ use oms_core::{
     BinlogPosition, CapturedRecord, ContinuityProof, GtidState, LogDecoder, LogEvent, Position, RecordFlags,
     Row, TableMap, codes,
 };
-use oms_mysql::binlog::{BinlogDecoder, LogFollower, decode_bytes, events_of_file};
+use oms_mysql::capture::{BinlogDecoder, LogFollower, decode_bytes, events_of_file};
 use oms_testbed::{ServerKind, ServerOptions};
 use proptest::prelude::*;
 

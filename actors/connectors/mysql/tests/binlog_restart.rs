@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::binlog_bed::{BinlogFixture, RowCounts, apply, assert_equal, decode};
 use oms_core::{CapturedRecord, GtidState, LogEvent, Position, RecordFlags, TableMap, codes};
-use oms_mysql::binlog::check_position;
+use oms_mysql::capture::check_position;
 use oms_mysql::connection::{ServerInfo, Side, connect};
 use oms_testbed::{ServerKind, ServerOptions};
 

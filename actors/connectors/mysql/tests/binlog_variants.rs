@@ -5,7 +5,7 @@ use oms_core::{
     Capture, DecodeProgress, GtidState, LogDecoder, LogEvent, Position, RecordFlags, RowChange, Value, codes,
 };
 use oms_mysql::{
-    binlog::BinlogDecoder,
+    capture::BinlogDecoder,
     connection::{Secret, TlsMode},
 };
 use oms_testbed::{ServerKind, ServerOptions};

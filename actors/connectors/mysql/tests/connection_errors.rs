@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use oms_core::{Capture as _, ErrorCode, RecordFlags, codes};
-use oms_mysql::binlog::{BinlogCapture, CaptureOptions, current_position};
+use oms_mysql::capture::{BinlogCapture, CaptureOptions, current_position};
 use oms_mysql::connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect};
 use oms_testbed::{Server, ServerKind, ServerOptions};
 use tokio::{

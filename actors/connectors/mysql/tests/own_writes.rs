@@ -10,7 +10,7 @@ use oms_core::{
     testing::{TableShape, numbered_position},
 };
 use oms_mysql::{
-    binlog::{BinlogDecoder, OwnWrites},
+    capture::{BinlogDecoder, OwnWrites},
     connection::Endpoint,
     sink::MysqlSink,
 };

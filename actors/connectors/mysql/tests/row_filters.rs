@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use oms_charset::{Charsets, Decoder};
 use oms_core::{ChunkRange, KeyOrder, Source, TableMap, TableName};
-use oms_mysql::{MysqlSource, binlog::CaptureOptions, snapshot::sql_condition};
+use oms_mysql::{MysqlSource, capture::CaptureOptions, snapshot::sql_condition};
 use oms_testbed::{ServerKind, ServerOptions};
 use oms_transform::{Condition, TableTransform, TableTransforms, TransformedSource};
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};

@@ -14,7 +14,7 @@ use std::{
 use oms_core::{LogEvent, Position, Row, Source, TableMap, TableName, codes};
 use oms_mysql::{
     MysqlSource,
-    binlog::CaptureOptions,
+    capture::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};

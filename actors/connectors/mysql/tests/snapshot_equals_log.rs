@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use oms_core::{LogEvent, Position, Row, Source, TableMap, TableName, TableSchema, Value};
 use oms_mysql::{
     MysqlSource,
-    binlog::CaptureOptions,
+    capture::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
 use oms_testbed::{Corpus, Server, ServerKind, ServerOptions};

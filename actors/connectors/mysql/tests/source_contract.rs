@@ -15,7 +15,7 @@ use oms_core::{
 };
 use oms_mysql::{
     MysqlSource,
-    binlog::CaptureOptions,
+    capture::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
 use oms_testbed::{Client, Server, ServerKind, ServerOptions};

@@ -11,7 +11,7 @@ use std::{
 use oms_core::{RecordFlags, Source as _};
 use oms_mysql::{
     MysqlSource,
-    binlog::CaptureOptions,
+    capture::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
 use oms_testbed::{Server, ServerKind, ServerOptions};

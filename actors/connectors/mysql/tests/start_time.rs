@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use oms_core::{Position, RecordFlags, Source as _, TimeSearch as _, codes};
 use oms_mysql::{
     MysqlSource,
-    binlog::CaptureOptions,
+    capture::CaptureOptions,
     connection::{Endpoint, Secret, TlsMode},
 };
 use oms_testbed::{Server, ServerKind, ServerOptions};

@@ -5,7 +5,7 @@ use std::{path::Path, process::Command};
 use super::binlog_bed::BinlogFixture;
 use oms_core::{ErrorCode, codes};
 use oms_mysql::{
-    binlog::{BinlogCapture, CaptureOptions},
+    capture::{BinlogCapture, CaptureOptions},
     connection::{Endpoint, Side, TlsMode, connect},
 };
 use oms_testbed::{ServerKind, ServerOptions};

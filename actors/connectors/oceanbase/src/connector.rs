@@ -22,8 +22,9 @@ use oms_proto::{
 
 use crate::{
     OceanBaseSink, OceanBaseSource,
-    binlog::{BinlogSource, missing_privileges, service},
-    other_writers, precheck, tenant,
+    capture::binlog::{BinlogSource, missing_privileges, service},
+    connection, precheck,
+    switchover::other_writers,
 };
 
 const POLLING_DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
@@ -109,13 +110,13 @@ impl MysqlFamilyMember for TenantMember {
     }
 
     async fn best_capture(&self, endpoint: &Endpoint) -> Result<CaptureMethod, Failure> {
-        let (mut conn, info) = tenant::open(endpoint).await?;
+        let (mut conn, info) = connection::open(endpoint).await?;
         if self.has_service {
             service::converted_position(&mut conn, &info).await?;
         }
         let is_usable =
             service::has_tenant_log(&mut conn).await? && missing_privileges(&mut conn).await?.is_empty();
-        tenant::close(conn).await;
+        connection::close(conn).await;
         Ok(match is_usable {
             true => CaptureMethod::Binlog,
             false => CaptureMethod::Polling,

@@ -4,18 +4,16 @@
 //! isolation level, limits and error numbers. Its changes are read from its Binlog Service where it has one; elsewhere
 //! [`OceanBaseSource`] polls by comparing the snapshots at two SCNs.
 
-mod binlog;
+mod capture;
+mod connection;
 mod connector;
-mod dialect;
-mod other_writers;
 mod precheck;
-mod reader;
 mod scn;
 mod sink;
-mod source;
-mod tenant;
+mod snapshot;
+mod switchover;
 
+pub use capture::polling::OceanBaseSource;
 pub use connector::OceanBaseConnector;
-pub use dialect::OceanBaseDialect;
 pub use sink::OceanBaseSink;
-pub use source::OceanBaseSource;
+pub use sink::dialect::OceanBaseDialect;

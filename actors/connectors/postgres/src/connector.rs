@@ -38,7 +38,7 @@ pub(crate) fn is_system_schema(name: &str) -> bool {
         "information_schema",
         "gp_toolkit",
         META_DATABASE,
-        crate::key_guard::NAME,
+        crate::capture::key_guard::NAME,
     ];
     name.starts_with("pg_") || others.contains(&name)
 }

@@ -21,15 +21,15 @@ use oms_proto::{
 
 use crate::{
     catalog,
-    column_changes::ProjectColumns,
     connection::{Endpoint, Session, Side},
     destination::FromMysqlFamily,
     dialect::PostgresSql,
-    open_transactions, precheck,
+    precheck,
     route::ToMysqlFamily,
+    schema::{column_changes::ProjectColumns, value_policy::ValuePolicy},
     source::PostgresSource,
     sql,
-    value_policy::ValuePolicy,
+    switchover::open_transactions,
 };
 
 /// A database of PostgreSQL or Greenplum.

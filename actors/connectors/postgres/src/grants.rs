@@ -3,7 +3,7 @@
 use oms_connector::{AccountRole, GrantRequest};
 
 use crate::{
-    key_guard,
+    capture::key_guard,
     sink::replica_role_statement,
     sql::{dollar_quoted, identifier, string},
 };

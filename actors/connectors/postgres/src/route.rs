@@ -13,10 +13,9 @@ use oms_proto::{
 };
 
 use crate::{
-    column_changes::ProjectColumns,
     database::PostgresDatabase,
     precheck::{self, DestinationKind},
-    schema,
+    schema::{self, column_changes::ProjectColumns},
     switchover::FromPostgresObjects,
 };
 

@@ -19,14 +19,16 @@ use oms_core::{
 use parking_lot::Mutex;
 
 use crate::{
-    capture::{self, SlotUse},
+    capture::{
+        self, SlotUse,
+        decoder::{DecodedTable, PgoutputDecoder},
+        slot::{ExistingSlot, Slot},
+        wal,
+    },
     catalog,
     connection::{Endpoint, Session, Side},
-    decoder::{DecodedTable, PgoutputDecoder},
     sink::publish_marker,
-    slot::{ExistingSlot, Slot},
     snapshot::PostgresSnapshotReader,
-    wal,
 };
 
 /// The PostgreSQL source. Every call opens a connection of its own; captures and readers keep theirs.

@@ -6,22 +6,14 @@
 //!
 //! Both server versions speak the remoting protocol, so the gRPC proxy of version 5 is not needed.
 
-mod claim;
-mod cluster;
+mod connection;
 mod connector;
-mod failure;
-mod journal;
-mod layout;
-mod message;
 mod precheck;
-mod producer;
-mod remoting;
-mod route;
 mod settings;
 mod sink;
 
-pub use connector::RocketmqConnector;
 #[cfg(feature = "audit")]
-pub use message::StoredMessage;
+pub use connection::message::StoredMessage;
+pub use connector::RocketmqConnector;
 pub use settings::{Account, RocketmqSettings};
 pub use sink::{RocketmqFacts, RocketmqSink};

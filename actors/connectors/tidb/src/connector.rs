@@ -20,7 +20,7 @@ use oms_proto::{
 };
 use oms_sql::quote_identifier;
 
-use crate::{changefeed::Changefeed, database::TidbDatabase, dialect::TidbDialect, source::TidbSource};
+use crate::{capture::changefeed::Changefeed, database::TidbDatabase, sink::TidbDialect, source::TidbSource};
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {
     kind: DataSourceKind::Tidb,

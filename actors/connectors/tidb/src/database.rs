@@ -18,10 +18,11 @@ use oms_proto::v1::ServerFacts;
 use oms_schema::ConvertOptions;
 
 use crate::{
-    changefeed::{self, Changefeed},
-    other_writers, precheck,
+    capture::changefeed::{self, Changefeed},
+    precheck,
     route::TidbRoute,
     source::TidbSource,
+    switchover::other_writers,
 };
 
 /// A cluster and its changefeed. What needs only SQL is done by the MySQL family's code.

@@ -15,7 +15,7 @@ use oms_proto::{
     v1::{ProjectSpec, SchemaObject},
 };
 
-use crate::{changefeed::Changefeed, precheck, schema::TidbSchemaSource, switchover::TidbObjects};
+use crate::{capture::changefeed::Changefeed, precheck, schema::TidbSchemaSource, switchover::TidbObjects};
 
 /// The MySQL family's route, with TiDB's own prechecks, clauses and counters.
 pub(crate) struct TidbRoute {

@@ -18,12 +18,14 @@ use oms_mysql::{
 use tokio::sync::OnceCell;
 
 use crate::{
-    capture::TopicCapture,
-    changefeed::{self, Changefeed},
-    continuity,
-    decoder::EntryDecoder,
-    named_position,
-    reader::{PinnedReads, TidbReader},
+    capture::{
+        TopicCapture,
+        changefeed::{self, Changefeed},
+        continuity,
+        decoder::EntryDecoder,
+        named_position,
+    },
+    snapshot::{PinnedReads, TidbReader},
     tso,
 };
 

@@ -14,7 +14,7 @@ use oms_core::{
 use oms_kafka::{BareSink, KafkaSettings};
 use oms_mysql::{
     MysqlSource,
-    binlog::{CaptureOptions, decode_bytes},
+    capture::{CaptureOptions, decode_bytes},
 };
 use oms_publish::{OversizePolicy, Publication, PublishedTable, TopicSink};
 use tokio::{sync::mpsc, task::JoinHandle};

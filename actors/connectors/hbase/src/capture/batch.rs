@@ -17,12 +17,14 @@ use tokio::{
 
 use super::{parts, read_back::ReadBackRequest, task_ended};
 use crate::{
-    cluster::{Cluster, RowSelection},
-    family::Family,
-    wire::{
-        Cell, FrameReader, malformed,
-        messages::{ReplicateRequest, WalEntry},
+    connection::{
+        cluster::{Cluster, RowSelection},
+        wire::{
+            Cell, FrameReader, malformed,
+            messages::{ReplicateRequest, WalEntry},
+        },
     },
+    family::Family,
 };
 
 /// Put, and the deletes of a version and of a column.
@@ -230,7 +232,7 @@ impl BatchHandler {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::{
+    use crate::connection::{
         cluster::Endpoint,
         wire::{
             CellKey,

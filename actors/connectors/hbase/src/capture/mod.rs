@@ -6,8 +6,10 @@
 
 mod batch;
 mod parts;
+pub(crate) mod peer;
 mod read_back;
 mod receiver;
+pub(crate) mod record;
 mod replacement;
 mod watch;
 
@@ -20,9 +22,10 @@ use tokio::sync::{mpsc, watch::Sender, watch::channel};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::{
-    batch::BatchHandler, read_back::ReadBackWorker, receiver::EditReceiver, watch::ReplicationProgress,
+    batch::BatchHandler, peer::ReplicationPeer, read_back::ReadBackWorker, receiver::EditReceiver,
+    watch::ReplicationProgress,
 };
-use crate::{family::Family, peer::ReplicationPeer, source::max_versions};
+use crate::{family::Family, source::max_versions};
 
 /// Records, and parts of touched cells, that may wait for their reader.
 const CHANNEL_CAPACITY: usize = 4;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::cluster::RowSelection;
+use crate::connection::cluster::RowSelection;
 
 /// Most columns of a part, and about the most bytes of their edits.
 const PART_LIMITS: (usize, usize) = (1_000, 4 << 20);

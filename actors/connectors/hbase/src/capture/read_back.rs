@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{replacement::EncodedRecord, task_ended, watch::ReplicationProgress};
-use crate::{cluster::RowSelection, family::Family};
+use crate::{connection::cluster::RowSelection, family::Family};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 /// Most read-backs in flight. Each takes a handler of a region server.

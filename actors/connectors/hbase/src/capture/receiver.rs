@@ -16,14 +16,12 @@ use zookeeper_client::CreateMode;
 
 use super::{
     batch::{BatchError, BatchHandler},
+    peer::ReplicationPeer,
     task_ended,
 };
-use crate::{
-    peer::ReplicationPeer,
-    wire::{
-        FrameReader, frame, malformed,
-        messages::{ConnectionHeader, RequestHeader, ResponseHeader},
-    },
+use crate::connection::wire::{
+    FrameReader, frame, malformed,
+    messages::{ConnectionHeader, RequestHeader, ResponseHeader},
 };
 
 /// Most connections; a region server has one.

@@ -7,11 +7,13 @@ use oms_core::{Failure, RecordFlags};
 use prost::Message as _;
 use tokio::sync::mpsc;
 
-use super::task_ended;
-use crate::{
-    cluster::{Cluster, MultiGetReader, RowSelection},
-    family::Family,
+use super::{
     record::{CellVersion, DeleteRange, Record},
+    task_ended,
+};
+use crate::{
+    connection::cluster::{Cluster, MultiGetReader, RowSelection},
+    family::Family,
 };
 
 /// Bytes of cells from which a transaction continues in another record.

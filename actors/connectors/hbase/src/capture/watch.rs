@@ -8,10 +8,8 @@ use std::{
 use oms_core::{Failure, TableName, codes};
 use tokio::sync::watch;
 
-use crate::{
-    family::Family,
-    peer::{ReceiverGeneration, ReplicationPeer},
-};
+use super::peer::{ReceiverGeneration, ReplicationPeer};
+use crate::family::Family;
 
 /// Between two looks for a requested barrier.
 const BARRIER_POLL_INTERVAL: Duration = Duration::from_millis(200);

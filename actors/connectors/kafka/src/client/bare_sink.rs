@@ -11,13 +11,12 @@ use oms_core::{
 
 use super::{
     KafkaSink,
-    clients::ClientFactory,
-    connect,
-    failure::failure,
-    handover::hand_over,
-    native::flush_and_wait,
-    producer::{CALL_TIMEOUT, RdkafkaProducer},
-    sink::blocking,
+    connection::{clients::ClientFactory, connect, failure::failure, native::flush_and_wait},
+    sink::{
+        blocking,
+        handover::hand_over,
+        producer::{CALL_TIMEOUT, RdkafkaProducer},
+    },
 };
 use crate::KafkaSettings;
 

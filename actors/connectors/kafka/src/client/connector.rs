@@ -16,7 +16,11 @@ use oms_proto::{
     v1::{Connection, DataSourceKind, KafkaOptions, ProjectSpec, SaslMechanism, ServerFacts, TlsMode},
 };
 
-use super::{AtLeastOnceSink, KafkaSink, oauth, precheck, registry::registry_address};
+use super::{
+    AtLeastOnceSink, KafkaSink,
+    connection::{oauth, registry::registry_address},
+    precheck,
+};
 use crate::{ClientCertificate, KafkaSettings, Mechanism, OAuth, OldBrokers, RegistryLogin, Sasl, Tls};
 
 const DESCRIPTOR: ConnectorDescriptor = ConnectorDescriptor {

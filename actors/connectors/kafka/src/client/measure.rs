@@ -11,7 +11,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer},
 };
 
-use super::{connect, failure::failure};
+use super::connection::{connect, failure::failure};
 use crate::KafkaSettings;
 
 /// How long reading or writing may stand still.

@@ -17,11 +17,12 @@ use rdkafka::{
 };
 
 use super::{
-    clients::{ClientFactory, QuietConsumerContext},
-    connect,
-    failure::failure,
-    producer::CALL_TIMEOUT,
-    sink::{KafkaSink, blocking},
+    connection::{
+        clients::{ClientFactory, QuietConsumerContext},
+        connect,
+        failure::failure,
+    },
+    sink::{KafkaSink, blocking, producer::CALL_TIMEOUT},
 };
 
 /// How long a partition may yield nothing, or a transaction in it stay open.

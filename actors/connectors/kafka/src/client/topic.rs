@@ -13,9 +13,12 @@ use rdkafka::{
 
 use super::{
     KafkaSink,
-    clients::{ClientFactory, QuietConsumerContext},
-    connect, connector,
-    failure::failure,
+    connection::{
+        clients::{ClientFactory, QuietConsumerContext},
+        connect,
+        failure::failure,
+    },
+    connector,
 };
 
 /// How long a question to the brokers may take.

@@ -25,8 +25,8 @@ use oms_proto::v1::{self, CaptureMethod, Connection, ServerFacts};
 use oms_schema::ConvertOptions;
 
 use crate::{
-    MysqlFamilyMember, ddl::DdlSchemaReader, hidden_tables, loop_test, open_transactions,
-    route::MysqlFamilyRoute, schema, server::ServerSession,
+    MysqlFamilyMember, ddl::DdlSchemaReader, hidden_tables, precheck::loop_test, route::MysqlFamilyRoute,
+    schema, server::ServerSession, switchover::open_transactions,
 };
 
 /// A server of the MySQL family, as a source or a destination.

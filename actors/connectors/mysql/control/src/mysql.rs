@@ -8,7 +8,7 @@ use oms_connector::{
 use oms_core::{Capabilities, Failure, LoopPrevention, Sink, Source};
 use oms_mysql::{
     MysqlSource,
-    binlog::{CaptureOptions, OwnWrites},
+    capture::{CaptureOptions, OwnWrites},
     connection::{Endpoint, Flavor},
     sink::MysqlSink,
 };

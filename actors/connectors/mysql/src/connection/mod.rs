@@ -1,7 +1,7 @@
 //! Opens connections and classifies their errors.
 
 mod endpoint;
-mod failure;
+pub(crate) mod failure;
 mod greeting;
 mod identity;
 mod idle;

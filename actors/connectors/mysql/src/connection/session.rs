@@ -14,7 +14,7 @@ const SOURCE_MODE: &str = "";
 /// Destination: strict, so that a value that does not fit is an error and never cut; without
 /// NO_ZERO_DATE and NO_ZERO_IN_DATE and with ALLOW_INVALID_DATES, because the source may hold such
 /// dates; with NO_AUTO_VALUE_ON_ZERO, because 0 in an AUTO_INCREMENT column is a value.
-/// [`crate::binlog::OwnWrites`] knows its bits.
+/// [`crate::capture::OwnWrites`] knows its bits.
 const DESTINATION_MODE: &str = "STRICT_ALL_TABLES,ALLOW_INVALID_DATES,NO_AUTO_VALUE_ON_ZERO";
 
 /// Sets what [`super::connect`] promises, and returns the server's flavor.

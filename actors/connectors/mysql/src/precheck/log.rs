@@ -7,7 +7,7 @@ use oms_core::{Failure, PrecheckPlan, PrecheckSide, PrecheckStatus, codes};
 
 use super::ledger::{PrecheckCollector, listed};
 use crate::{
-    binlog::managed_retention::{self, ManagedRetention},
+    capture::position::managed_retention::{self, ManagedRetention},
     connection::{Flavor, ServerInfo, Side, failure, variables},
 };
 

@@ -7,7 +7,7 @@ use oms_core::{Failure, GtidState, MariaDbGtidPosition, MysqlGtidSet, codes};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    binlog::{global_variable, gtid_mode, owned, parse_gtids},
+    capture::{global_variable, gtid_mode, owned, parse_gtids},
     connection::{Flavor, Side, failure},
 };
 

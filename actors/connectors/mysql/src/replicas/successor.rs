@@ -4,7 +4,7 @@ use mysql_async::Conn;
 use oms_core::{Failure, MariaDbGtidPosition};
 
 use super::{GtidHistory, channels::ReplicationChannels, multi_primary_cluster};
-use crate::{binlog::global_variable, connection::Flavor};
+use crate::{capture::global_variable, connection::Flavor};
 
 /// Why the server's log does not hold exactly what follows a position of another server; `None`: it does.
 ///

@@ -8,12 +8,16 @@ use oms_core::{ChunkReceipt, ChunkWriter, ErrorCode, ExistingRows, Failure, Row,
 use super::{
     claim::WriterRow,
     collision::{self, LookupKeys},
-    fence::{ClaimHolder, Fence},
-    invalid_dates, load,
-    plan::{TablePlan, TablePlans},
-    receipt,
+    encoding::{
+        invalid_dates, load,
+        plan::{TablePlan, TablePlans},
+        statement::{self, InsertKind, Statement},
+    },
+    meta::{
+        fence::{ClaimHolder, Fence},
+        receipt,
+    },
     session::{Session, impossible},
-    statement::{self, InsertKind, Statement},
 };
 use crate::wire::BulkParameters;
 

@@ -13,22 +13,21 @@ use oms_core::{
 };
 
 use super::{
-    applier::{self, MysqlApplier},
+    applier::{self, MysqlApplier, lookup_index::LookupIndexer, non_transactional::NonTransactionalWriter},
     chunk_writer::MysqlChunkWriter,
-    conflict_log::ConflictLog,
     definer::MysqlDefiner,
-    delegation,
     direct_load::{self, MysqlDirectLoader},
-    fence::{self, COMPONENT_ROW, ClaimHolder, FIRST_WRITER, Fence},
+    encoding::{plan::TablePlans, redefined},
     journal::{self, Journal},
-    locker::LockAnnouncement,
-    lookup_index::LookupIndexer,
-    non_transactional::NonTransactionalWriter,
-    plan::TablePlans,
+    meta::{
+        conflict_log::ConflictLog,
+        delegation,
+        fence::{self, COMPONENT_ROW, ClaimHolder, FIRST_WRITER, Fence},
+        locker::LockAnnouncement,
+        receipt,
+        record::MysqlRecordWriter,
+    },
     read_sessions::ReadSessions,
-    receipt,
-    record::MysqlRecordWriter,
-    redefined,
     session::{Session, SinkContext, SqlError, impossible},
     site_writer::MysqlSiteWriter,
 };
@@ -330,7 +329,7 @@ impl Claim for MysqlClaim {
             )));
         }
         let mut sql = format!("UPDATE {} SET state=", session.meta().fence()).into_bytes();
-        super::literal::text(&mut sql, &fence::encode_state(state)?);
+        super::encoding::literal::text(&mut sql, &fence::encode_state(state)?);
         let row = format!(
             " WHERE component={} AND lane={COMPONENT_ROW}",
             self.holder.component_literal()

@@ -6,12 +6,16 @@
 use oms_core::{ColumnType, Failure, Key, Row, TablePair, codes};
 
 use super::{
-    batch::BatchStep,
-    packet::{ExpectedOutcome, StatementOrigin, StatementQueue},
-    plan::{ColumnPlan, TablePlan},
+    applier::{
+        batch::BatchStep,
+        packet::{ExpectedOutcome, StatementOrigin, StatementQueue},
+    },
+    encoding::{
+        plan::{ColumnPlan, TablePlan},
+        statement::{self, Statement},
+        value::{self, UnfitValue},
+    },
     session::Session,
-    statement::{self, Statement},
-    value::{self, UnfitValue},
 };
 use crate::connection::{Flavor, ServerInfo};
 

@@ -7,7 +7,7 @@ use oms_core::{DDL_MARKER, DdlExecutor, Failure, codes};
 
 use super::{
     claim::WriterRow,
-    fence::{ClaimHolder, Fence, TransactionPrelude},
+    meta::fence::{ClaimHolder, Fence, TransactionPrelude},
     session::Session,
 };
 use crate::{catalog::TABLES_UNDER_TASKS, connection::Flavor};

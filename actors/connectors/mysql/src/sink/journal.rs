@@ -11,13 +11,16 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use oms_core::{ApplyMode, ComponentId, Failure, Row, RowBuilder, RowOp, TableName, codes};
 
 use super::{
-    batch::moves,
-    fence::component_literal,
-    literal,
-    meta::MetaTables,
-    packet::{ExpectedOutcome, StatementOrigin},
-    plan::{TablePlan, TablePlans},
-    statement::Statement,
+    applier::{
+        batch::moves,
+        packet::{ExpectedOutcome, StatementOrigin},
+    },
+    encoding::{
+        literal,
+        plan::{TablePlan, TablePlans},
+        statement::Statement,
+    },
+    meta::{MetaTables, fence::component_literal},
 };
 
 /// The minimum retention of entries. A reader that lags more must not rely on them.

@@ -10,14 +10,14 @@ use oms_core::{
 };
 
 use super::{
+    applier::lookup_index,
     claim,
     dialect::{Dialect, MysqlDialect},
-    direct_load, fence,
+    direct_load,
+    encoding::literal,
     gauge::MysqlGauge,
-    literal, lookup_index,
-    meta::MetaTables,
+    meta::{MetaTables, fence, record::MysqlRecordReader},
     read_sessions::ReadSessions,
-    record::MysqlRecordReader,
     restore,
     session::{Session, SinkContext},
 };

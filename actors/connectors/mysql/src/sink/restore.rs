@@ -4,7 +4,7 @@ use oms_core::{Disposition, Failure, RowConflict, codes};
 use oms_sql::quote_identifier;
 
 use super::{
-    conflict_log::NO_SINGLE_ROW,
+    meta::conflict_log::NO_SINGLE_ROW,
     session::{Session, SqlError},
 };
 

@@ -10,11 +10,11 @@ use mysql_async::{Error, FromRowError, prelude::FromRow};
 use oms_core::{Collator, ErrorCode, Failure, codes};
 
 use super::{
+    applier::lookup_index::IndexRetryTimes,
     connection::Connection,
     dialect::{Dialect, SessionFacts},
-    lookup_index::IndexRetryTimes,
+    encoding::statement::Statement,
     meta::MetaTables,
-    statement::Statement,
 };
 use crate::{
     connection::{self, Endpoint, ServerInfo, Side},
@@ -206,7 +206,7 @@ impl Session {
     /// Marks the connection as one of a writer, and gives its number.
     pub(crate) async fn mark(&mut self) -> Result<u64, Failure> {
         let mut sql = b"USE ".to_vec();
-        super::literal::identifier(&mut sql, self.shared.meta.database());
+        super::encoding::literal::identifier(&mut sql, self.shared.meta.database());
         self.run(&sql).await?;
         let id: Vec<(u64,)> = self.rows("SELECT CONNECTION_ID()").await?;
         id.first()

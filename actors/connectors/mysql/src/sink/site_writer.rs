@@ -12,12 +12,10 @@ use oms_core::{
 use super::{
     applier::{MysqlApplier, padded},
     collision,
-    conflict_log::{self, ConflictLog},
+    encoding::{literal, plan::ColumnPlan, statement},
     journal::Journal,
-    literal,
-    plan::ColumnPlan,
+    meta::conflict_log::{self, ConflictLog},
     session::impossible,
-    statement,
 };
 use crate::{
     connection::Side,

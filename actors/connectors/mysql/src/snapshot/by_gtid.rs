@@ -10,7 +10,7 @@ use super::{
     gap::{LogGapReader, SnapshotMembership},
     rounds::PollSchedule,
 };
-use crate::{binlog, connection::ServerInfo};
+use crate::{capture, connection::ServerInfo};
 
 /// Begins a snapshot whose position can be determined.
 pub(super) async fn begin(
@@ -20,7 +20,7 @@ pub(super) async fn begin(
 ) -> Result<Position, Failure> {
     let mut rounds = PollSchedule::begin(conn.id());
     while let Some(looks) = rounds.next() {
-        let low = binlog::current_position(conn, info).await?;
+        let low = capture::current_position(conn, info).await?;
         let in_log = executed(&low)?.clone();
         let mut look = take(conn).await?;
         for _ in 1..looks {
@@ -60,7 +60,7 @@ async fn place(
     if look.unsure.difference(in_log) != look.unsure {
         return Ok(None);
     }
-    let high = binlog::current_position(conn, info).await?;
+    let high = capture::current_position(conn, info).await?;
     gap.cut(low, &high, |id| look.membership(id)).await
 }
 
@@ -155,8 +155,8 @@ async fn take(conn: &mut Conn) -> Result<SnapshotAttempt, Failure> {
     };
     Ok(SnapshotAttempt::new(
         &set(executed_before)?,
-        &binlog::owned(&text(owned_before))?,
-        &binlog::owned(&text(owned_after))?,
+        &capture::owned(&text(owned_before))?,
+        &capture::owned(&text(owned_after))?,
         &set(executed_after)?,
     ))
 }

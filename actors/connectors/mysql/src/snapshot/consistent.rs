@@ -120,7 +120,7 @@ async fn mariadb_position(conn: &mut Conn, server: String) -> Result<Position, F
 async fn mysql(conn: &mut Conn, source: &dyn Source, schemas: Vec<TableSchema>) -> Result<Position, Failure> {
     let info = ServerInfo::probe(conn, Side::Source).await?;
     let gap = gap(source, schemas);
-    if crate::binlog::gtid_mode(conn).await? {
+    if crate::capture::gtid_mode(conn).await? {
         by_gtid::begin(conn, &info, &gap).await
     } else {
         by_engine::begin(conn, &info, &gap).await

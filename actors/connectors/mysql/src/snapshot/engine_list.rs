@@ -16,7 +16,7 @@ use super::{
     gap::LogGapReader,
     rounds::{PollSchedule, random_byte},
 };
-use crate::{binlog, connection::ServerInfo};
+use crate::{capture, connection::ServerInfo};
 
 /// The time limit for logged transactions to become visible.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,10 +33,10 @@ pub(super) async fn begin(
 ) -> Result<Position, Failure> {
     let mut rounds = PollSchedule::begin(conn.id());
     while rounds.next().is_some() {
-        let low = binlog::current_position(conn, info).await?;
+        let low = capture::current_position(conn, info).await?;
         wait_for_engine(conn).await?;
         run(conn, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
-        let high = binlog::current_position(conn, info).await?;
+        let high = capture::current_position(conn, info).await?;
         if let Some(position) = gap.untouched(&low, &high).await? {
             return Ok(position);
         }

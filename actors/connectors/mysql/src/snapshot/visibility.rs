@@ -13,7 +13,7 @@ use super::{
     consistent::{at_source, run, snapshot_coordinates},
 };
 use crate::{
-    binlog,
+    capture,
     connection::{Flavor, ServerInfo, Side},
     replicas::GtidHistory,
 };
@@ -46,7 +46,7 @@ pub(crate) async fn await_visible(conn: &mut Conn, start: &BinlogPosition) -> Re
         match (info.flavor, &start.gtid) {
             (Flavor::MariaDb, _) => await_snapshot_position(conn, &info).await,
             (_, GtidState::None) => await_prepared(conn).await,
-            _ => binlog::start_position(conn, &info).await.map(drop),
+            _ => capture::start_position(conn, &info).await.map(drop),
         }
     };
     timeout(COMMIT_TIMEOUT, waiting).await.unwrap_or_else(|_| {
@@ -58,7 +58,7 @@ pub(crate) async fn await_visible(conn: &mut Conn, start: &BinlogPosition) -> Re
 
 /// MariaDB reports the position up to which a snapshot sees the log.
 async fn await_snapshot_position(conn: &mut Conn, info: &ServerInfo) -> Result<(), Failure> {
-    let end = binlog::log_end(conn, info).await?;
+    let end = capture::log_end(conn, info).await?;
     loop {
         run(conn, "START TRANSACTION WITH CONSISTENT SNAPSHOT").await?;
         let visible = snapshot_coordinates(conn, info.server.clone()).await?;

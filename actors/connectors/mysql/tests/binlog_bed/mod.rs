@@ -8,7 +8,7 @@ use oms_core::{
     TableMap, TableName, TableSchema, Value,
 };
 use oms_mysql::{
-    binlog::{BinlogCapture, BinlogDecoder, CaptureOptions, current_position},
+    capture::{BinlogCapture, BinlogDecoder, CaptureOptions, current_position},
     catalog::Catalog,
     connection::{Endpoint, Secret, ServerInfo, Side, TlsMode, connect},
     snapshot::MysqlSnapshotReader,

@@ -8,9 +8,11 @@ use oms_mysql::connection::Endpoint;
 
 use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
 use crate::{
-    binlog::{missing_privileges, service},
-    source::redefinitions_since,
-    tenant::{close, open},
+    capture::{
+        binlog::{missing_privileges, service},
+        polling::redefinitions_since,
+    },
+    connection::{close, open},
 };
 
 const POLLING_ADVICE: &str = "release the projects that read this data source and run `omsnode datasource update NAME --capture polling`";

@@ -6,9 +6,9 @@ use oms_mysql::connection::{Endpoint, Side, failure};
 
 use super::{LOG, PRIVILEGE, SERVICE, SOURCE, tables, warning};
 use crate::{
-    binlog::service,
+    capture::binlog::service,
+    connection::{close, open},
     scn,
-    tenant::{close, open},
 };
 
 /// OceanBase's default undo retention, in seconds.

@@ -10,8 +10,8 @@ use oms_core::{
 use super::{
     coordinates::put_transaction,
     frame::{self, FieldReader, Truncation},
+    slot::Redefinition,
 };
-use crate::slot::Redefinition;
 
 /// A record is ended when it has so many bytes.
 const RECORD_BYTES: usize = 256 << 10;

@@ -6,11 +6,11 @@ use oms_core::{Failure, LsnPosition, WalProof, codes};
 use super::{
     assembler::EPOCH_US,
     frame::{self, FieldReader},
+    wal::diverged,
 };
 use crate::{
     connection::ReplicationConnection,
     sql::{lsn_text, parse_lsn},
-    wal::diverged,
 };
 
 /// The server's timeline.

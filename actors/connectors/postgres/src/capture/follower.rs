@@ -17,14 +17,16 @@ use tokio::{
 };
 
 use super::{
-    assembler::RecordAssembler, continuity::OverlapCheck, generated::GeneratedValues,
-    large_objects::LargeObjectReader, other_relations, standby_guard::StandbyGuard,
-};
-use crate::{
-    connection::{ReplicationConnection, Session, WalMessage},
+    assembler::RecordAssembler,
+    continuity::OverlapCheck,
+    generated::GeneratedValues,
+    large_objects::LargeObjectReader,
+    other_relations,
     slot::SchemaWatcher,
+    standby_guard::StandbyGuard,
     wal::{self, WalEnd},
 };
+use crate::connection::{ReplicationConnection, Session, WalMessage};
 
 /// Between two status updates while the end of the log has not been reached.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);

@@ -18,7 +18,7 @@ pub(crate) const UPDATE: u8 = b'U';
 pub(crate) const DELETE: u8 = b'D';
 /// A [`Truncation`] as JSON; never in a transaction.
 pub(crate) const TRUNCATE: u8 = b'T';
-/// A [`crate::slot::Redefinition`] as JSON.
+/// A [`super::slot::Redefinition`] as JSON.
 pub(crate) const REDEFINITION: u8 = b'N';
 /// The id, first LSN and origin of the transaction whose changes or TRUNCATE follow. Feature level 8, and only on request.
 pub(crate) const TRANSACTION: u8 = b'X';

@@ -9,7 +9,7 @@ use super::{
     frame::{self, FieldReader},
     visibility::await_commits,
 };
-use crate::{connection::Session, sql, value_policy::ValuePolicy};
+use crate::{connection::Session, schema::value_policy::ValuePolicy, sql};
 
 /// The most bytes of the objects of one row. In hexadecimal they must fit a message, and the server's limit of 1 GiB for a text.
 const MAX_ROW_OBJECT_BYTES: usize = 500 << 20;

@@ -3,13 +3,17 @@
 mod assembler;
 mod continuity;
 pub(crate) mod coordinates;
+pub(crate) mod decoder;
 mod follower;
 pub(crate) mod frame;
 mod generated;
+pub(crate) mod key_guard;
 mod large_objects;
 mod other_relations;
+pub(crate) mod slot;
 mod standby_guard;
 mod visibility;
+pub(crate) mod wal;
 
 use std::sync::{
     Arc,
@@ -24,11 +28,14 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::standby_guard::matches_omsnode;
-use self::{continuity::OverlapCheck, follower::ReplicationWorker};
+use self::{
+    continuity::OverlapCheck,
+    follower::ReplicationWorker,
+    slot::{SchemaWatcher, Slot},
+};
 use crate::{
     connection::{Endpoint, ReplicationConnection, Session, Side},
-    slot::{SchemaWatcher, Slot},
-    sql, wal,
+    sql,
 };
 
 /// How a capture gets its slot, which has one reader at a time.

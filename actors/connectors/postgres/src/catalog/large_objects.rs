@@ -6,7 +6,7 @@ use oms_core::{Failure, TableName, codes};
 use oms_plan::options::values::column_name;
 
 use super::load;
-use crate::{connection::Session, sql, value_policy::large_object_obstacle};
+use crate::{connection::Session, schema::value_policy::large_object_obstacle, sql};
 
 /// `oid` and the types that contain it: domains such as `lo`, arrays and composite types, at any depth.
 const OID_TYPES: &str = "WITH RECURSIVE parts(whole, part) AS ( \

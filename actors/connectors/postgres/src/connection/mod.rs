@@ -1,6 +1,6 @@
 //! Connections for queries and for replication.
 
-mod failure;
+pub(crate) mod failure;
 mod replication;
 mod session;
 mod stream;
@@ -14,7 +14,7 @@ pub(crate) use failure::{concurrent_ddl, failure};
 pub(crate) use replication::{ReplicationConnection, WalMessage};
 pub(crate) use session::Session;
 
-use crate::value_policy::ValuePolicy;
+use crate::schema::value_policy::ValuePolicy;
 
 /// A database and how to log in to it.
 #[derive(Clone, Debug)]

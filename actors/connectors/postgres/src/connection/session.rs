@@ -18,7 +18,7 @@ use super::{
     failure::{code_for_side, failure},
     stream,
 };
-use crate::value_policy::ValuePolicy;
+use crate::schema::value_policy::ValuePolicy;
 
 /// Settings under which values have one text, whatever the server, database or role has set; each with its first version.
 const SETTINGS: [(u32, &str); 16] = [

@@ -9,13 +9,14 @@ use oms_core::{
 };
 
 use crate::{
+    capture::wal,
     catalog::Table,
     connection::{Endpoint, Session},
     sink::{
         PostgresSink, destination_schema, existing_tables, has_marker, no_schema_migration, silence_triggers,
         writing_session,
     },
-    sql, wal,
+    sql,
 };
 
 const SIDE: PrecheckSide = PrecheckSide::Destination;

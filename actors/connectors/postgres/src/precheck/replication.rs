@@ -4,10 +4,10 @@ use oms_core::{Failure, GeneratedKind, PrecheckItem, PrecheckPlan, codes, listed
 
 use super::{DestinationKind, SIDE, failed, none_of, side_effects, warning};
 use crate::{
+    capture::slot::{identity_statement, server_problem, unidentified, unpublishable},
     catalog::Table,
     connection::{Endpoint, ReplicationConnection, Session},
     grants::RDS_ROLE,
-    slot::{identity_statement, server_problem, unidentified, unpublishable},
     sql,
 };
 

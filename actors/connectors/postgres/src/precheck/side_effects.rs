@@ -3,7 +3,10 @@
 use oms_core::{Failure, PrecheckItem};
 
 use super::{SIDE, warning};
-use crate::{capture::matches_omsnode, connection::Session, key_guard};
+use crate::{
+    capture::{key_guard, matches_omsnode},
+    connection::Session,
+};
 
 pub(super) async fn synchronous_standby(session: &Session) -> Result<PrecheckItem, Failure> {
     const KEY: &str = "DB_SYNC_STANDBY";

@@ -1,6 +1,7 @@
 //! Translates PostgreSQL schemas to MySQL DDL, with a conversion note for every difference.
 
 mod column;
+pub(crate) mod column_changes;
 mod column_types;
 mod constraints;
 mod expression;
@@ -11,6 +12,7 @@ mod table;
 mod tokens;
 mod unique;
 mod value_lengths;
+pub(crate) mod value_policy;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -173,7 +175,7 @@ impl ForeignSource for PostgresDatabase {
     }
 
     async fn databases(&self) -> Result<Vec<String>, Failure> {
-        crate::slot::user_schemas(&self.session().await?).await
+        crate::capture::slot::user_schemas(&self.session().await?).await
     }
 
     async fn views(&self, database: &str) -> Result<BTreeSet<TableName>, Failure> {

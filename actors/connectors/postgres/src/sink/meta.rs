@@ -2,7 +2,7 @@
 
 use oms_core::{Epoch, Failure, ProjectId};
 
-use crate::{connection::Session, slot::Slot, sql};
+use crate::{capture::slot::Slot, connection::Session, sql};
 
 /// A row for each component (lane -1) with the latest claim, one for each lane with what it has applied, and commit counters.
 pub(super) const FENCE: &str = "omsnode_meta.fence";

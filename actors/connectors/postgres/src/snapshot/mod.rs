@@ -16,11 +16,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::{lock_watch::ReaderSession, query::TableQuery, rows::CopyRows};
 use crate::{
+    capture::{slot::Slot, wal},
     catalog::{self, Table},
     connection::{Endpoint, ReplicationConnection, Session, Side},
-    dialect,
-    slot::Slot,
-    sql, wal,
+    dialect, sql,
 };
 
 /// Reads rows over one connection.

@@ -6,9 +6,9 @@ use oms_core::{ChunkRange, Failure, KeyOrder, Row, RowCondition, TableName, Tabl
 
 use crate::{
     catalog::{Attribute, Table},
+    schema::value_policy::ValuePolicy,
     sql,
     types::{Substitution, TypeKind, to_text},
-    value_policy::ValuePolicy,
 };
 
 /// A query, and how its columns are read.

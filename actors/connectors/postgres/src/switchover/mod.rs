@@ -2,8 +2,10 @@
 //! objects are left to the user.
 
 mod from_postgres;
+pub(crate) mod open_transactions;
 mod sequences;
 mod to_postgres;
+mod write_freeze;
 
 use oms_connector::{ObjectsReport, Routine};
 use oms_core::Failure;

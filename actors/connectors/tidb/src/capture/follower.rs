@@ -9,12 +9,13 @@ use oms_core::{CapturedRecord, CapturedTables, Failure, TableName, codes};
 use oms_kafka::{TopicMessage, TopicReader};
 use tokio::{runtime::Handle, sync::mpsc::Sender};
 
-use super::{lookup::RowLookup, sorter::EventSorter};
-use crate::{
+use super::{
     changefeed::Changefeed,
     continuity::proof_of,
     entry,
+    lookup::RowLookup,
     message::{self, Event, EventBody},
+    sorter::EventSorter,
 };
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(50);
@@ -49,7 +50,7 @@ pub(super) struct ChangefeedConsumer {
 /// The names of a fixed list of tables, as [`ChangefeedConsumer::tables`] has them.
 pub(super) fn folded(tables: &CapturedTables) -> Option<HashSet<TableName>> {
     match tables {
-        CapturedTables::These(names) => Some(names.iter().map(crate::decoder::folded).collect()),
+        CapturedTables::These(names) => Some(names.iter().map(super::decoder::folded).collect()),
         CapturedTables::Selected { .. } => None,
     }
 }
@@ -189,7 +190,7 @@ impl ChangefeedConsumer {
 }
 
 fn captures(tables: Option<&HashSet<TableName>>, table: &TableName) -> bool {
-    tables.is_none_or(|tables| tables.contains(&crate::decoder::folded(table)))
+    tables.is_none_or(|tables| tables.contains(&super::decoder::folded(table)))
 }
 
 fn capture_ended() -> Failure {

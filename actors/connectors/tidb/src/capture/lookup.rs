@@ -9,10 +9,11 @@ use oms_mysql::{
     snapshot::MysqlSnapshotReader,
 };
 
-use crate::{
+use super::{
     message::{RowEvent, RowImage},
-    tso, value,
+    value,
 };
+use crate::tso;
 
 /// Reads rows as they were at a commit time. Connects when it is first used.
 #[derive(Debug)]

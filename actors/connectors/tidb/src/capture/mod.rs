@@ -1,9 +1,16 @@
 //! Captures changes from a changefeed's topic. See `node/docs/design/tidb-source.md` for the reasoning.
 
+pub(crate) mod changefeed;
+pub(crate) mod continuity;
+pub(crate) mod decoder;
+pub(crate) mod entry;
 mod follower;
 mod lookup;
+pub(crate) mod message;
+pub(crate) mod named_position;
 mod sorter;
 mod spool;
+mod value;
 
 use std::path::PathBuf;
 
@@ -16,7 +23,7 @@ use sorter::EventSorter;
 use spool::SortedSpool;
 use tokio::{runtime::Handle, sync::mpsc};
 
-use crate::changefeed::Changefeed;
+use self::changefeed::Changefeed;
 
 /// Bytes of changes that wait for a resolved mark in memory.
 const HELD_BYTES: usize = 32 << 20;

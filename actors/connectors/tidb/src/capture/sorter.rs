@@ -5,11 +5,11 @@ use std::{collections::VecDeque, io};
 use bytes::Bytes;
 use oms_core::{CapturedRecord, ContinuityProof, Failure, MessageProof, RecordFlags, TsoPosition, codes};
 
-use super::spool::SortedSpool;
-use crate::{
+use super::{
     entry::{self, EntryKind},
-    tso,
+    spool::SortedSpool,
 };
+use crate::tso;
 
 /// Bytes at which a record takes no further entry.
 const RECORD_BYTES: usize = 256 << 10;

@@ -7,8 +7,10 @@ use oms_kafka::TopicMessage;
 
 use super::{SIDE, warning};
 use crate::{
-    changefeed::{self, Changefeed, blocking},
-    message::{self, EventBody, Protocol},
+    capture::{
+        changefeed::{self, Changefeed, blocking},
+        message::{self, EventBody, Protocol},
+    },
     tso,
 };
 

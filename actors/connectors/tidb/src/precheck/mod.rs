@@ -11,7 +11,7 @@ use oms_mysql::{
     connection::{Endpoint, Flavor, Side, failure},
 };
 
-use crate::{changefeed::Changefeed, source::open, tso};
+use crate::{capture::changefeed::Changefeed, source::open, tso};
 
 const SIDE: PrecheckSide = PrecheckSide::Source;
 

@@ -1,6 +1,7 @@
 //! Prechecks for a migration between two MySQL-family servers.
 
 mod generated_columns;
+pub(crate) mod loop_test;
 mod reference_systems;
 
 use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, are_connected};

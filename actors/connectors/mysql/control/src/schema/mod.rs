@@ -1,6 +1,6 @@
 //! Schema migration: planning the statements, and executing them.
 
-mod api_object;
+pub(crate) mod api_object;
 mod blocking_session;
 mod existing_view;
 mod functions;

@@ -12,7 +12,7 @@ use oms_plan::label;
 use oms_proto::v1::SchemaObject;
 
 use super::existing_view;
-use crate::{definers::Definers, server::ServerSession, traits::destination_traits};
+use crate::{server::ServerSession, switchover::definers::Definers, traits::destination_traits};
 
 /// The errors for an existing object: `ER_DB_CREATE_EXISTS`, `ER_TABLE_EXISTS_ERROR`, `ER_DUP_KEYNAME`, `ER_FK_DUP_NAME`.
 const ALREADY_EXISTS_ERRORS: [u16; 4] = [1007, 1050, 1061, 1826];

@@ -23,9 +23,9 @@ use oms_proto::{
 use oms_schema::DestinationTraits;
 
 use crate::{
-    definers::Definers,
     schema_check::{CheckedSource, OpenSource},
     server::{ServerSession, StatementResult},
+    switchover::definers::Definers,
     traits::destination_traits,
 };
 use findings::DriftFindings;

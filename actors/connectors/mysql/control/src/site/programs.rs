@@ -12,7 +12,6 @@ use super::{
     find_hidden_programs, is_application_trigger,
 };
 use crate::{
-    definers::Definers,
     routines::{
         RenderedRoutine, SCRATCH,
         constructs::Construct,
@@ -24,6 +23,7 @@ use crate::{
     switchover::{
         SwitchoverServers,
         behaviour::missing_callee,
+        definers::Definers,
         inventory::{self, PlannedRoutine},
     },
 };

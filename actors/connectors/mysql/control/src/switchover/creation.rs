@@ -18,13 +18,13 @@ use super::{
     account_creation::AccountMover,
     accounts::{self, AccountList},
     behaviour, conversion_triggers, counters,
+    definers::Definers,
     inventory::{self, PlannedRoutine},
     listing,
     scratch::{self, RehearsalOutcome, ScratchSession},
     triggers::{drop_trigger, probe},
 };
 use crate::{
-    definers::Definers,
     routines::{RenderedRoutine, constructs::Construct, is_same, timing},
     server::ServerSession,
 };

@@ -9,12 +9,15 @@ pub(crate) mod behaviour;
 pub(crate) mod conversion_triggers;
 pub(crate) mod counters;
 mod creation;
+pub(crate) mod definers;
 pub(crate) mod inventory;
 mod kept;
 mod listing;
+pub(crate) mod open_transactions;
 mod saved;
 pub(crate) mod scratch;
 pub(crate) mod triggers;
+mod write_freeze;
 
 use std::ops::Deref;
 

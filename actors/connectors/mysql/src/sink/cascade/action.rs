@@ -9,11 +9,13 @@ use super::{
 };
 use crate::sink::{
     collision::folded,
-    literal,
-    plan::{ColumnPlan, TablePlans},
+    encoding::{
+        literal,
+        plan::{ColumnPlan, TablePlans},
+        statement::unfit,
+        value,
+    },
     session::impossible,
-    statement::unfit,
-    value,
 };
 
 /// Most keys of one statement.

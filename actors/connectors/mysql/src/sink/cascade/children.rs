@@ -4,7 +4,7 @@ use oms_core::{ApplyMode, CivilDate, CivilDateTime, ColumnType, Failure, Row, Ro
 
 use super::action::{ReferentialAction, condition};
 use crate::sink::{
-    plan::{TablePlan, TablePlans},
+    encoding::plan::{TablePlan, TablePlans},
     session::impossible,
 };
 

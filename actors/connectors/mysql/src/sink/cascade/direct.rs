@@ -3,7 +3,7 @@
 use oms_core::{CascadeAction, ColumnType, Failure, codes};
 
 use super::{action::ReferentialAction, plan::column_of};
-use crate::sink::{dialect::Dialect, plan::TablePlans};
+use crate::sink::{dialect::Dialect, encoding::plan::TablePlans};
 
 /// Most paths from an action's table to its descendants. Beyond that, reading finds out sooner which have no rows.
 const MAX_PATHS: usize = 24;

@@ -10,13 +10,14 @@ use super::{
     stages::stages,
 };
 use crate::sink::{
-    applier::add_all,
-    fence::TransactionPrelude,
+    applier::{
+        add_all,
+        packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue},
+    },
+    encoding::{plan::TablePlans, statement::Statement},
     journal::Journal,
-    packet::{ExpectedOutcome, StatementOrigin, StatementPacket, StatementQueue},
-    plan::TablePlans,
+    meta::fence::TransactionPrelude,
     session::{Session, impossible},
-    statement::Statement,
 };
 
 /// Most rows that are read at once. They are the keys of the next statement.

@@ -10,8 +10,10 @@ use crate::{
     connection::ServerInfo,
     sink::{
         collision::{differing_collation, is_no_pad},
-        literal,
-        plan::{ColumnPlan, TablePlans},
+        encoding::{
+            literal,
+            plan::{ColumnPlan, TablePlans},
+        },
         session::impossible,
     },
 };

@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, HashSet};
 use oms_core::{ApplyMode, CascadeAction, Failure, RowOp, Value};
 
 use super::action::{MAX_KEYS, ReferentialAction};
-use crate::sink::plan::TablePlans;
+use crate::sink::encoding::plan::TablePlans;
 
 /// Actions, and the changes that are written after them.
 #[derive(Debug, Default)]

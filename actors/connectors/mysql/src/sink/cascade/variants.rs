@@ -18,10 +18,12 @@ use super::{
 };
 use crate::sink::{
     collision::{folded, ignores_case, is_no_pad},
-    literal,
-    plan::{ColumnPlan, TablePlans},
+    encoding::{
+        literal,
+        plan::{ColumnPlan, TablePlans},
+        value,
+    },
     session::{Session, impossible},
-    value,
 };
 
 /// Most written keys, and most variants, that are kept of one foreign key. Beyond that the table is scanned again.

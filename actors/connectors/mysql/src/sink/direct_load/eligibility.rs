@@ -5,7 +5,7 @@ use oms_core::{Failure, TableName};
 use super::unavailable;
 use crate::{
     connection::Flavor,
-    sink::{literal, session::Session},
+    sink::{encoding::literal, session::Session},
 };
 
 /// Indexes that direct load does not build.

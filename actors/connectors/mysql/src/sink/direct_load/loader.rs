@@ -18,8 +18,8 @@ use crate::{
     connection::ServerInfo,
     sink::{
         claim::WriterRow,
-        fence::{ClaimHolder, Fence},
-        plan::TablePlans,
+        encoding::plan::TablePlans,
+        meta::fence::{ClaimHolder, Fence},
         session::{Session, SinkContext, impossible},
     },
 };

@@ -8,7 +8,7 @@ use super::{
     MysqlDirectLoader, eligibility,
     names::{LoadName, component_digest, pending_receipts},
 };
-use crate::sink::{literal, session::Session};
+use crate::sink::{encoding::literal, session::Session};
 
 /// Bounds the wait for a table that a load still locks. `ob_query_timeout` does not.
 const TABLE_LOCK_TIMEOUT: Duration = Duration::from_secs(120);

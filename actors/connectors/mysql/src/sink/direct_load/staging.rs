@@ -9,7 +9,8 @@ use tokio::{sync::mpsc, task::JoinSet};
 
 use super::{MysqlDirectLoader, eligibility, names::LoadName, unavailable};
 use crate::sink::{
-    invalid_dates, load, receipt,
+    encoding::{invalid_dates, load},
+    meta::receipt,
     session::{Session, StatementOutcome, impossible},
 };
 

@@ -6,7 +6,7 @@ use oms_core::Position;
 use proptest::prelude::*;
 
 use super::*;
-use crate::entry::FieldReader;
+use crate::capture::entry::FieldReader;
 
 #[derive(Clone, Debug)]
 enum Message {

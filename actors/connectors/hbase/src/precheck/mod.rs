@@ -1,0 +1,167 @@
+//! The prechecks of HBase as a source.
+
+pub(crate) mod destination_precheck;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_core::{PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, listed};
+
+use crate::{
+    connection::{
+        cluster::{Cluster, Endpoint, RangeScan},
+        wire::messages::ClusterStatus,
+    },
+    family::Family,
+};
+
+const SIDE: PrecheckSide = PrecheckSide::Source;
+
+/// The items, and the families that were found.
+pub(crate) async fn source(endpoint: &Endpoint, plan: &PrecheckPlan) -> (Vec<PrecheckItem>, Vec<Family>) {
+    let cluster = Cluster::new(endpoint);
+    let status = match cluster.status().await {
+        Ok(status) => status,
+        Err(failure) => {
+            let action = "The node must reach ZooKeeper, the master and every region server, by the host names that HBase uses.";
+            return (
+                vec![PrecheckItem::failed("RDB_CONNECT", SIDE, &failure, action)],
+                Vec::new(),
+            );
+        }
+    };
+    let connected = format!("HBase answers; region servers: {}", status.servers.len());
+    let mut items = vec![
+        PrecheckItem::passed("RDB_CONNECT", SIDE, connected),
+        version(&status),
+    ];
+    let names: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
+    let families = match cluster.families(&names).await {
+        Ok(families) => families,
+        Err(failure) => {
+            items.push(PrecheckItem::failed(
+                "RDB_TABLE_EXIST",
+                SIDE,
+                &failure,
+                "Select column families that exist.",
+            ));
+            return (items, Vec::new());
+        }
+    };
+    items.push(PrecheckItem::passed(
+        "RDB_TABLE_EXIST",
+        SIDE,
+        format!("column families: {}", families.len()),
+    ));
+    items.push(readable(&cluster, &families).await);
+    if plan.steps.incr {
+        // From 2.0 on replication cannot be turned off.
+        if status.major_version() < 2 {
+            items.push(replication(&cluster).await);
+        }
+        items.extend([scope(&families), check_wal_durability(&families)]);
+    }
+    (items, families)
+}
+
+/// An item that has failed for what was found, not for an error.
+fn failed_item(key: &'static str, found: String, action: &str) -> PrecheckItem {
+    PrecheckItem {
+        status: PrecheckStatus::Failed,
+        action: action.to_owned(),
+        ..PrecheckItem::passed(key, SIDE, found)
+    }
+}
+
+fn version(status: &ClusterStatus) -> PrecheckItem {
+    let version = &status.version.text;
+    if matches!(status.major_version(), 1 | 2) && !version.starts_with("1.0") && !version.starts_with("1.1.")
+    {
+        return PrecheckItem::passed("DB_VERSION", SIDE, format!("HBase {version}"));
+    }
+    failed_item(
+        "DB_VERSION",
+        format!("HBase {version} is not supported"),
+        "Migrate from HBase 1.2 to 2.6.",
+    )
+}
+
+async fn readable(cluster: &Arc<Cluster>, families: &[Family]) -> PrecheckItem {
+    const KEY: &str = "DB_ACCOUNT_FULL_READ_PRIVILEGE";
+    for family in families {
+        let mut scan = RangeScan::new(cluster.clone(), family.clone(), 1, (None, None)).keys_only();
+        if let Err(failure) = scan.next().await {
+            let action = format!(
+                "Enable the table, and in HBase's shell: grant '{}', 'RWA'",
+                cluster.endpoint.user
+            );
+            return PrecheckItem::failed(KEY, SIDE, &failure, &action);
+        }
+        scan.close().await;
+    }
+    PrecheckItem::passed(KEY, SIDE, "every family can be scanned")
+}
+
+async fn replication(cluster: &Cluster) -> PrecheckItem {
+    const KEY: &str = "DB_INCR_LOG";
+    let peers = async {
+        cluster
+            .zookeeper()
+            .await?
+            .get(&cluster.znode("replication/peers"))
+            .await
+    };
+    match peers.await {
+        Ok(Some(_)) => PrecheckItem::passed(KEY, SIDE, "HBase replicates"),
+        Ok(None) => {
+            let found = "ZooKeeper has no znode for replication peers".to_owned();
+            failed_item(KEY, found, "Set hbase.replication to true, and restart HBase.")
+        }
+        Err(failure) => {
+            PrecheckItem::failed(KEY, SIDE, &failure, "Let omsnode read and write HBase's znodes.")
+        }
+    }
+}
+
+fn scope(families: &[Family]) -> PrecheckItem {
+    const KEY: &str = "HBASE_REPLICATION_SCOPE";
+    let lacking: Vec<&Family> = families.iter().filter(|family| !family.is_replicated).collect();
+    if lacking.is_empty() {
+        return PrecheckItem::passed(KEY, SIDE, "every family has REPLICATION_SCOPE 1");
+    }
+    let names: Vec<String> = lacking.iter().map(|family| family.name.to_string()).collect();
+    let alter = |family: &&Family| {
+        let name = String::from_utf8_lossy(&family.family).replace('\'', "\\'");
+        format!(
+            "alter '{}', {{NAME => '{name}', REPLICATION_SCOPE => 1}}",
+            family.table
+        )
+    };
+    let commands: Vec<String> = lacking.iter().map(alter).collect();
+    let found = format!("no edits are replicated of {}", listed(&names));
+    failed_item(KEY, found, &format!("In HBase's shell: {}", listed(&commands)))
+}
+
+/// Checks for families that bypass the WAL, whose edits are never replicated.
+fn check_wal_durability(families: &[Family]) -> PrecheckItem {
+    const KEY: &str = "HBASE_FAMILY_OPTIONS";
+    let tables: BTreeSet<String> = families
+        .iter()
+        .filter(|f| f.skips_log)
+        .map(|f| f.table.clone())
+        .collect();
+    if tables.is_empty() {
+        return PrecheckItem {
+            status: PrecheckStatus::Warning,
+            action: "Do without these while the project runs. Verification finds what they have changed."
+                .to_owned(),
+            ..PrecheckItem::passed(
+                KEY,
+                SIDE,
+                "HBase does not replicate bulk loads, truncate, restored snapshots and writes with SKIP_WAL",
+            )
+        };
+    }
+    let message = format!("DURABILITY is SKIP_WAL for {}", listed(&Vec::from_iter(tables)));
+    let action = "In HBase's shell: alter 'TABLE', DURABILITY => 'SYNC_WAL'";
+    failed_item(KEY, message, action).skippable()
+}

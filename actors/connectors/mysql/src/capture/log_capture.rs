@@ -1,0 +1,124 @@
+//! Captures a server's binary log as a stream of records.
+
+use async_trait::async_trait;
+use futures::{StreamExt as _, stream::BoxStream};
+use oms_core::{Capture, CapturedRecord, Failure, Position, RecordFlags, codes};
+
+use super::{
+    dump::CaptureOptions,
+    event::{event_header::EventHeader, event_kind},
+    log_stream::LogStream,
+    statement::inspector::StatementInspector,
+    transactions::CommittedStream,
+};
+use crate::connection::Endpoint;
+
+/// A running capture of a MySQL or MariaDB server, on a connection of its own.
+///
+/// The records are those of [`super::LogFollower`], with three differences, so that each transaction can be decoded
+/// without any other and without asking the server:
+///
+/// - Rows that were rolled back to a savepoint are left out.
+/// - A prepared XA transaction has no rows. They come in the transaction of its `XA COMMIT`.
+/// - A statement that changes rows and was logged as text follows a record of what its triggers, views and functions may
+///   write.
+///
+/// A reader of the records needs none before a `TXN_FIRST`: context records are for people and may be dropped.
+pub struct BinlogCapture {
+    /// A stream keeps the work under way when a wait for it is dropped.
+    records: BoxStream<'static, Result<CapturedRecord, Failure>>,
+}
+
+impl std::fmt::Debug for BinlogCapture {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BinlogCapture").finish_non_exhaustive()
+    }
+}
+
+impl BinlogCapture {
+    /// Starts after a position.
+    ///
+    /// A position that names transactions is looked up by them, also on another server than the
+    /// one it was taken from; one without, by file and offset, on the same server only.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0014` when another server answers and the position cannot be translated,
+    /// `OMS-SRC-0008` when the log after the position is gone, `-0001` to `-0005` for the
+    /// connection and the account.
+    pub async fn open(
+        endpoint: &Endpoint,
+        options: &CaptureOptions,
+        from: &Position,
+    ) -> Result<Self, Failure> {
+        let stages = Box::new(CapturePipeline {
+            transactions: CommittedStream::new(LogStream::open(endpoint, options, from).await?),
+            inspector: StatementInspector::default(),
+            statement: None,
+        });
+        let records = futures::stream::try_unfold(stages, |mut stages| async move {
+            let record = stages.next().await?;
+            Ok(Some((record, stages)))
+        });
+        Ok(Self {
+            records: records.boxed(),
+        })
+    }
+}
+
+struct CapturePipeline {
+    transactions: CommittedStream,
+    inspector: StatementInspector,
+    /// The statement whose effects were given last.
+    statement: Option<CapturedRecord>,
+}
+
+impl CapturePipeline {
+    async fn next(&mut self) -> Result<CapturedRecord, Failure> {
+        if let Some(statement) = self.statement.take() {
+            return Ok(statement);
+        }
+        let mut record = self.transactions.next().await?;
+        let kind = record.payload.get(4).copied().unwrap_or_default();
+        if event_kind::role(kind) != event_kind::EventRole::Statement {
+            return Ok(record);
+        }
+        let log = self.transactions.log();
+        let Some(question) = self.inspector.read(&record, log)? else {
+            return Ok(record);
+        };
+        let effects = Box::pin(self.inspector.effects(question, log)).await?;
+        let timestamp = EventHeader::parse(&record.payload).map_or(0, |(header, _)| header.timestamp);
+        let first = RecordFlags(record.flags.0 & RecordFlags::TXN_FIRST.0);
+        record.flags = RecordFlags(record.flags.0 & !first.0);
+        let noted = CapturedRecord {
+            flags: first,
+            source_time_us: record.source_time_us,
+            position: None,
+            payload: effects.event(timestamp),
+        };
+        self.statement = Some(record);
+        Ok(noted)
+    }
+}
+
+#[async_trait]
+impl Capture for BinlogCapture {
+    async fn next(&mut self) -> Result<CapturedRecord, Failure> {
+        let ended = || {
+            Err(Failure::new(
+                codes::src::UNREACHABLE,
+                "the capture has failed before",
+            ))
+        };
+        self.records.next().await.unwrap_or_else(ended)
+    }
+
+    /// The source does not ask: replication is asynchronous.
+    async fn acknowledge(&mut self, _: &Position) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    fn is_repeatable(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,258 @@
+//! Streams the records of one binary log dump connection, in log order.
+
+use std::{
+    collections::VecDeque,
+    hash::{BuildHasher as _, RandomState},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use mysql_async::{Conn, ServerError, prelude::Queryable};
+use oms_core::{BinlogPosition, CapturedRecord, ContinuityProof, Failure, GtidState, Position, codes};
+
+use super::{
+    dump::{BinlogDump, CaptureOptions, DumpPacket},
+    follower::LogFollower,
+    login,
+    position::place,
+    unpacked::UnpackedTransaction,
+};
+use crate::connection::{Endpoint, ServerInfo, Side, connect, failure, lost, unless_lost};
+
+/// The error that MariaDB returns instead of 1236 when another reader has come under our number: its
+/// `ER_SLAVE_SAME_ID`.
+const SAME_SERVER_ID: u16 = 4052;
+/// How long the server may look for the start, which it does in silence. Meanwhile it is looked whether it can be
+/// reached.
+const START_SILENCE: Duration = Duration::from_secs(300);
+
+/// Where the events of a file begin.
+pub(super) const FIRST_EVENT: u64 = 4;
+
+/// The record stream of a dump connection. The records are those of [`LogFollower`], except that some compressed
+/// transactions are emitted event by event ([`UnpackedTransaction`]).
+#[derive(Debug)]
+pub(super) struct LogStream {
+    options: CaptureOptions,
+    unpacked: Option<Box<UnpackedTransaction>>,
+    dump: BinlogDump,
+    follower: LogFollower,
+    ready: VecDeque<CapturedRecord>,
+    endpoint: Endpoint,
+    place: String,
+    silence: Duration,
+    started: bool,
+    /// The source's clock minus ours, in microseconds.
+    clock_difference_us: i64,
+}
+
+impl LogStream {
+    /// Starts after a position, as [`super::BinlogCapture::open`] describes.
+    pub(super) async fn open(
+        endpoint: &Endpoint,
+        options: &CaptureOptions,
+        from: &Position,
+    ) -> Result<Self, Failure> {
+        if options.server_id == 0 {
+            // A server takes 0 for a reader that wants to stop at the end of the log.
+            return Err(Failure::new(
+                codes::src::STATEMENT_FAILED,
+                "a capture needs a server id other than 0",
+            ));
+        }
+        let mut conn = connect(endpoint, Side::Source).await?;
+        let asked = async {
+            let info = ServerInfo::probe(&mut conn, Side::Source).await?;
+            let start = place::start(&mut conn, &info, from).await?;
+            let clock_difference_us = clock_difference(&mut conn).await?;
+            Ok((info, start, clock_difference_us))
+        };
+        let (info, start, clock_difference_us) = unless_lost(endpoint, Side::Source, asked).await?;
+        let dump = BinlogDump::start(endpoint, info.flavor, options, &start).await?;
+        drop(conn);
+        let same_server = matches!(from, Position::Binlog(p) if p.server == start.server);
+        let mut follower = LogFollower::new(start);
+        if same_server {
+            follower = follower.resumed();
+        }
+        Ok(Self {
+            options: options.clone(),
+            unpacked: None,
+            dump,
+            ready: VecDeque::new(),
+            endpoint: endpoint.clone(),
+            place: format!("{}:{}", endpoint.host, endpoint.port),
+            silence: (options.heartbeat * 4).max(Duration::from_secs(5)),
+            started: false,
+            clock_difference_us,
+            follower,
+        })
+    }
+
+    /// A second connection to the same server, from the beginning of a transaction or a file. Beyond the 4 GiB that the
+    /// protocol can ask for it starts at the beginning of the file.
+    pub(super) async fn open_second(&self, file: &str, offset: u64) -> Result<Self, Failure> {
+        let from = Position::from(BinlogPosition {
+            server: self.place().server.clone(),
+            file: file.to_owned(),
+            offset: u32::try_from(offset).map_or(FIRST_EVENT, u64::from),
+            gtid: GtidState::None,
+            proof: ContinuityProof::default(),
+        });
+        // A server ends the older of two dumps with one number.
+        let random = RandomState::new().hash_one(self.options.server_id) as u32;
+        let options = CaptureOptions {
+            server_id: random | 0x8000_0000,
+            ..self.options.clone()
+        };
+        Box::pin(Self::open(&self.endpoint, &options, &from)).await
+    }
+
+    /// Names and sizes of the files up to the one that is read, the newest first.
+    pub(super) async fn files_so_far(&self) -> Result<Vec<(String, u64)>, Failure> {
+        let mut conn = connect(&self.endpoint, Side::Source).await?;
+        let mut files = unless_lost(&self.endpoint, Side::Source, place::files(&mut conn)).await?;
+        if let Err(e) = conn.disconnect().await {
+            tracing::debug!(error = %e, "closing a connection");
+        }
+        let known = files.iter().position(|(name, _)| *name == self.place().file);
+        files.truncate(known.map_or(0, |at| at + 1));
+        files.reverse();
+        Ok(files)
+    }
+
+    pub(super) fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    /// The largest event that is accepted, in bytes.
+    pub(super) fn max_event(&self) -> usize {
+        self.options.max_event
+    }
+
+    /// The place reached: after the last record.
+    pub(super) fn place(&self) -> &BinlogPosition {
+        self.follower.place()
+    }
+
+    /// The next packet. A server that is at the end of its log says so by heartbeats. Before the first record it
+    /// may be looking for the start, silently: then a server that cannot be reached is distinguished from a busy one by
+    /// logins beside this connection.
+    async fn packet(&mut self) -> Result<DumpPacket, Failure> {
+        let silence = if self.started { self.silence } else { START_SILENCE };
+        let packet = match self.started {
+            true => self.dump.next(silence).await,
+            false => {
+                tokio::select! {
+                    biased;
+                    packet = self.dump.next(silence) => packet,
+                    failure = lost(&self.endpoint, Side::Source) => return Err(failure.context(&self.place)),
+                }
+            }
+        };
+        let packet = packet.map_err(|e| login::broken(e).context(&self.place))?;
+        packet.ok_or_else(|| {
+            let what = format!("{}: nothing came for {} s", self.place, silence.as_secs());
+            Failure::new(codes::src::UNREACHABLE, what).lasting_for(silence)
+        })
+    }
+
+    fn dump_failure(&self, error: ServerError) -> Failure {
+        let text = error.message.clone();
+        let lower = text.to_ascii_lowercase();
+        // Servers append to every reason which events they read last. That text does not indicate damage.
+        let lower = lower.split("; the first event ").next().unwrap_or_default();
+        let at = self.follower.place();
+        if error.code == SAME_SERVER_ID {
+            return Failure::new(
+                codes::src::TRANSIENT,
+                format!("{}: the server says: {text}", self.place),
+            );
+        }
+        if error.code != 1236 {
+            return failure(mysql_async::Error::Server(error), Side::Source).context(&self.place);
+        }
+        let has = |phrase: &str| lower.contains(phrase);
+        let wanted = match &at.gtid {
+            GtidState::None => format!("wanted {}:{}", at.file, at.offset),
+            _ => format!("wanted the changes after {at}"),
+        };
+        let code = if has("more gtids than")
+            || has("not in the master's binlog")
+            || has("not in the primary's binlog")
+        {
+            codes::src::SERVER_CHANGED
+        } else if has("purged")
+            || has("could not find first log")
+            || has("could not find next log")
+            || has("could not open log file")
+            || has("missing")
+            || has("binlog truncated")
+        {
+            codes::src::LOG_PURGED
+        } else if has("corrupt")
+            || has("bogus")
+            || has("checksum")
+            || has("event read")
+            || has("impossible position")
+        {
+            codes::src::CORRUPT_EVENT
+        } else if has("uuid/server_id") || has("same server") || has("killed") || has("same uuid") {
+            codes::src::TRANSIENT
+        } else {
+            codes::src::STATEMENT_FAILED
+        };
+        Failure::new(code, format!("{}: {wanted}; the server says: {text}", self.place))
+    }
+
+    /// The next record; waits for it.
+    pub(super) async fn next(&mut self) -> Result<CapturedRecord, Failure> {
+        loop {
+            if let Some(unpacked) = &mut self.unpacked {
+                match unpacked.next().map_err(|e| e.at(self.follower.place()))? {
+                    Some(record) => return Ok(record),
+                    None => self.unpacked = None,
+                }
+            }
+            if let Some(record) = self.ready.pop_front() {
+                self.unpacked = UnpackedTransaction::if_needed(&record, self.options.max_event);
+                if self.unpacked.is_some() {
+                    continue;
+                }
+                return Ok(record);
+            }
+            let packet = self.packet().await?;
+            match packet {
+                DumpPacket::Event(event) => {
+                    let now_us = now_us() + self.clock_difference_us;
+                    self.follower.accept(event, now_us, &mut self.ready)?;
+                    let context = |r: &CapturedRecord| r.flags.has(oms_core::RecordFlags::CONTEXT);
+                    self.started |= self.ready.back().is_some_and(|r| !context(r));
+                }
+                DumpPacket::Error(error) => return Err(self.dump_failure(error)),
+                DumpPacket::End => {
+                    return Err(Failure::new(
+                        codes::src::UNREACHABLE,
+                        format!("{}: the server ended the dump", self.place),
+                    ));
+                }
+            }
+        }
+    }
+}
+
+fn now_us() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+}
+
+/// How far the source's clock is ahead of ours.
+async fn clock_difference(conn: &mut Conn) -> Result<i64, Failure> {
+    let text: Option<String> = conn
+        .query_first("SELECT CAST(UNIX_TIMESTAMP(NOW(/*!50604 6 */)) * 1000000 AS CHAR)")
+        .await
+        .map_err(|e| failure(e, Side::Source))?;
+    let theirs = text
+        .as_deref()
+        .and_then(|t| t.split('.').next()?.parse::<i64>().ok());
+    Ok(theirs.map_or(0, |t| t - now_us()))
+}

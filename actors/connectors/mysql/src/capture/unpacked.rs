@@ -1,0 +1,85 @@
+//! Expands the compressed transactions that the capture must process event by event.
+
+use bytes::Bytes;
+use oms_core::{CapturedRecord, RecordFlags};
+
+use super::event::{
+    error::EventError,
+    event_header::{EventHeader, HEADER_LENGTH},
+    event_kind::{self, EventRole},
+    payload::PayloadReader,
+    query_event::{QueryEvent, begins_with, ends_in_rollback, is_word},
+};
+
+/// The events of a compressed transaction as records, one in memory at a time.
+#[derive(Debug)]
+pub(super) struct UnpackedTransaction {
+    reader: PayloadReader,
+    whole: CapturedRecord,
+    /// Read ahead, to know which one is the last.
+    event: Option<Bytes>,
+}
+
+impl UnpackedTransaction {
+    /// Of a compressed transaction that is more than rows and a commit: XA, a rollback, a statement as text. A damaged one
+    /// is left to the decoder, which reports it.
+    #[inline]
+    pub(super) fn if_needed(record: &CapturedRecord, limit: usize) -> Option<Box<Self>> {
+        if record.payload.get(4) != Some(&event_kind::TRANSACTION_PAYLOAD) {
+            return None;
+        }
+        Self::open(record, limit).ok().flatten()
+    }
+
+    fn open(record: &CapturedRecord, limit: usize) -> Result<Option<Box<Self>>, EventError> {
+        let body = record.payload.slice(HEADER_LENGTH..);
+        if is_plain(PayloadReader::open(&body, limit)?)? {
+            return Ok(None);
+        }
+        let mut reader = PayloadReader::open(&body, limit)?;
+        let event = reader.next()?.map(Bytes::copy_from_slice);
+        Ok(Some(Box::new(Self {
+            reader,
+            whole: record.clone(),
+            event,
+        })))
+    }
+
+    /// The next record; `None` after the last, which ends the transaction.
+    pub(super) fn next(&mut self) -> Result<Option<CapturedRecord>, EventError> {
+        let Some(payload) = self.event.take() else {
+            return Ok(None);
+        };
+        self.event = self.reader.next()?.map(Bytes::copy_from_slice);
+        let mut record = CapturedRecord {
+            flags: RecordFlags::default(),
+            source_time_us: self.whole.source_time_us,
+            position: None,
+            payload,
+        };
+        if self.event.is_none() {
+            let (header, body) = EventHeader::parse(&record.payload)?;
+            if QueryEvent::framing_word(&header, body)?.is_some_and(ends_in_rollback) {
+                record.flags = RecordFlags::TXN_ABORT;
+                record.payload = Bytes::new();
+            } else {
+                record.flags = RecordFlags::TXN_LAST;
+                record.position = self.whole.position.take();
+            }
+        }
+        Ok(Some(record))
+    }
+}
+
+fn is_plain(mut reader: PayloadReader) -> Result<bool, EventError> {
+    while let Some(event) = reader.next()? {
+        let (header, body) = EventHeader::parse(event)?;
+        if event_kind::role(header.kind) == EventRole::Statement {
+            let text = QueryEvent::framing_word(&header, body)?.unwrap_or_default();
+            if !(is_word(text, "BEGIN") || is_word(text, "COMMIT") || begins_with(text, "SAVEPOINT")) {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(true)
+}

@@ -1,0 +1,12 @@
+//! Encodes rows as statements and bulk payloads.
+
+mod bulk;
+mod form;
+pub(super) mod invalid_dates;
+pub(crate) mod literal;
+pub(super) mod load;
+pub(super) mod plan;
+pub(super) mod redefined;
+pub(super) mod rules;
+pub(super) mod statement;
+pub(super) mod value;

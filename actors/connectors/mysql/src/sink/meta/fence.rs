@@ -1,0 +1,505 @@
+//! Fencing: the rows that prevent a former owner from committing.
+//!
+//! The component's own row has lane -1 and holds the highest claim. Each apply worker and each concurrent chunk writer
+//! has a separate row, so that none waits for another.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+
+use oms_core::{
+    ApplyCheckpoint, ClaimNumber, ComponentId, Epoch, Failure, FenceEpochs, LaneState, ProjectId, codes,
+};
+
+use super::locker::LockAnnouncement;
+use crate::sink::{
+    applier::block::CompoundStatement,
+    encoding::{literal, plan::TablePlan},
+    session::{Session, SqlError, StatementOutcome},
+};
+
+/// Lane of the component's own row.
+pub(crate) const COMPONENT_ROW: i64 = -1;
+/// Lane of the first chunk writer.
+pub(crate) const FIRST_WRITER: i64 = 1_000_000;
+/// Lane of the first chunk writer on another node.
+pub(crate) const FIRST_DELEGATED: i64 = 2_000_000;
+/// The claim number in the row of such a writer after it was revoked. No claim has it.
+pub(crate) const REVOKED: u64 = 0;
+/// Too short for a backup and its restore. A lane that commits more often than this finds a restore in its own row.
+const BUSY_COMMIT_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The component, epoch and claim that hold the right to write.
+#[derive(Debug)]
+pub(crate) struct ClaimHolder {
+    pub(crate) component: ComponentId,
+    pub(crate) epoch: Epoch,
+    pub(crate) claim: ClaimNumber,
+    /// The last turn that each lane has committed under this claim.
+    pub(crate) turns: Mutex<BTreeMap<i64, u64>>,
+}
+
+impl ClaimHolder {
+    pub(crate) fn fenced(&self) -> Failure {
+        let Self {
+            component,
+            epoch,
+            claim,
+            ..
+        } = self;
+        Failure::new(
+            codes::apply::FENCED,
+            format!(
+                "{component}: claim {claim} of epoch {epoch} is not the latest, or the destination was restored"
+            ),
+        )
+    }
+
+    pub(crate) fn component_literal(&self) -> String {
+        component_literal(&self.component)
+    }
+
+    fn turns(&self) -> MutexGuard<'_, BTreeMap<i64, u64>> {
+        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The last turn that a lane is known to have committed.
+    pub(crate) fn turn(&self, lane: i64) -> u64 {
+        self.turns().get(&lane).copied().unwrap_or(0)
+    }
+
+    /// Records the turn that a writer on another node has committed.
+    pub(crate) fn note_turn(&self, lane: i64, turn: u64) {
+        self.turns().insert(lane, turn);
+    }
+
+    /// Changes whenever a lane other than this one commits.
+    fn turns_beside(&self, lane: i64) -> u64 {
+        let turns = self.turns();
+        let others = turns.iter().filter(|(other, _)| **other != lane);
+        others.fold(0, |sum, (_, turn)| sum.wrapping_add(*turn))
+    }
+
+    /// Reads the turn of a lane.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004`, also when the destination has lost a commit of any lane.
+    pub(crate) async fn read_turn(&self, session: &mut Session, lane: i64) -> Result<u64, Failure> {
+        let Self { epoch, claim, .. } = self;
+        let committed = self.turns().clone();
+        // The commits of a revoked writer still count.
+        let claims = match lane >= FIRST_DELEGATED || committed.range(FIRST_DELEGATED..).next().is_some() {
+            true => format!("claim IN ({claim},{REVOKED})"),
+            false => format!("claim={claim}"),
+        };
+        let sql = format!(
+            "SELECT lane, turn FROM {} WHERE component={} AND epoch={epoch} AND {claims}",
+            session.meta().fence(),
+            self.component_literal()
+        );
+        let found: Vec<(i64, u64)> = session.rows(sql).await?;
+        let found = BTreeMap::from_iter(found);
+        let intact = committed.iter().all(|(lane, turn)| found.get(lane) >= Some(turn));
+        found
+            .get(&lane)
+            .copied()
+            .filter(|_| intact)
+            .ok_or_else(|| self.fenced())
+    }
+
+    pub(crate) fn row(&self, lane: i64) -> String {
+        let Self { epoch, claim, .. } = self;
+        format!(
+            "component={} AND lane={lane} AND epoch={epoch} AND claim={claim}",
+            self.component_literal()
+        )
+    }
+}
+
+/// A component's name as a literal.
+pub(crate) fn component_literal(component: &ComponentId) -> String {
+    let mut out = Vec::new();
+    literal::text(&mut out, component.to_string().as_bytes());
+    // Names of components are ASCII, so this never replaces anything.
+    String::from_utf8_lossy(&out).into_owned()
+}
+
+/// One row of the fence table, used by one connection.
+#[derive(Debug)]
+pub(crate) struct Fence {
+    holder: Arc<ClaimHolder>,
+    lane: i64,
+    turn: u64,
+    /// The row's turn is at least this, unless the destination was restored.
+    committed: u64,
+    /// When the row was last read or committed.
+    used: Instant,
+    /// [`ClaimHolder::turns_beside`] as of the last commit that [`Fence::check_others`] preceded, and as of its last
+    /// call.
+    others: (u64, u64),
+}
+
+impl Fence {
+    /// Takes the row of a lane for this connection; makes it if it is a chunk writer's first use.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004`.
+    pub(crate) async fn open(
+        session: &mut Session,
+        holder: &Arc<ClaimHolder>,
+        lane: i64,
+    ) -> Result<Self, Failure> {
+        let connection = session.mark().await?;
+        let table = session.meta().fence().to_owned();
+        let take = format!(
+            "UPDATE {table} SET connection={connection} WHERE {}",
+            holder.row(lane)
+        );
+        let mut taken = session.run(take.as_bytes()).await?.affected == 1;
+        if !taken && (FIRST_WRITER..FIRST_DELEGATED).contains(&lane) {
+            make_row(session, holder, lane).await?;
+            taken = session.run(take.as_bytes()).await?.affected == 1;
+        }
+        if !taken {
+            return Err(holder.fenced());
+        }
+        let turn = holder.read_turn(session, lane).await?;
+        Ok(Self {
+            holder: holder.clone(),
+            lane,
+            turn,
+            committed: turn,
+            used: Instant::now(),
+            others: (0, 0),
+        })
+    }
+
+    /// Precedes every transaction. The own row does not show the loss of what other lanes committed while this one was idle,
+    /// and this lane's next watermark would cover it.
+    async fn check_others(&mut self, session: &mut Session) -> Result<(), Failure> {
+        self.others.1 = self.holder.turns_beside(self.lane);
+        if self.others.0 != self.others.1 && self.used.elapsed() > BUSY_COMMIT_INTERVAL {
+            self.holder.read_turn(session, self.lane).await?;
+            self.used = Instant::now();
+        }
+        Ok(())
+    }
+
+    /// The transaction that was begun last has committed.
+    pub(crate) fn note_commit(&mut self) {
+        (self.committed, self.used, self.others.0) = (self.turn, Instant::now(), self.others.1);
+        self.holder.turns().insert(self.lane, self.turn);
+    }
+
+    /// The condition on the own row.
+    fn row(&self) -> String {
+        format!("{} AND turn>={}", self.holder.row(self.lane), self.committed)
+    }
+
+    /// Begins a transaction whose first statement locks the row.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004`.
+    pub(crate) async fn begin(&mut self, session: &mut Session) -> Result<(), Failure> {
+        self.check_others(session).await?;
+        self.turn += 1;
+        let sql = format!(
+            "BEGIN;UPDATE {} SET turn={} WHERE {}",
+            session.meta().fence(),
+            self.turn,
+            self.row()
+        );
+        let outcomes = session.run_all(sql.as_bytes(), 2).await?;
+        if outcomes.last().is_none_or(|o| o.affected != 1) {
+            session.run(b"ROLLBACK").await?;
+            return Err(self.holder.fenced());
+        }
+        Ok(())
+    }
+
+    /// Begins a transaction that locks the row without changing it, so that it may write tables without transactions. It must
+    /// do so before it writes any other, and set no savepoint.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004`.
+    pub(crate) async fn lock(&mut self, session: &mut Session) -> Result<(), Failure> {
+        self.check_others(session).await?;
+        session.run(b"BEGIN").await?;
+        let sql = format!(
+            "SELECT turn FROM {} WHERE {} FOR UPDATE",
+            session.meta().fence(),
+            self.row()
+        );
+        let held: Vec<(u64,)> = session.rows(sql).await?;
+        let Some(&(turn,)) = held.first() else {
+            session.run(b"ROLLBACK").await?;
+            return Err(self.holder.fenced());
+        };
+        self.turn = turn;
+        Ok(())
+    }
+
+    /// Begins a transaction that writes one table first.
+    pub(crate) async fn begin_for(
+        &mut self,
+        session: &mut Session,
+        table: &TablePlan,
+    ) -> Result<(), Failure> {
+        match table.transactional {
+            true => self.begin(session).await,
+            false => self.lock(session).await,
+        }
+    }
+
+    /// The prelude that begins a transaction ahead of its first changes in one packet: [`TransactionPrelude::STATEMENTS`] statements.
+    /// If the row is no longer the holder's, the last of them fails (NULL for a NOT NULL column), so the server does
+    /// not execute the changes.
+    pub(crate) async fn opening(&mut self, session: &mut Session) -> Result<TransactionPrelude, Failure> {
+        self.check_others(session).await?;
+        self.turn += 1;
+        let ClaimHolder { epoch, claim, .. } = *self.holder;
+        let sql = format!(
+            "BEGIN;UPDATE {} SET turn=IF(epoch={epoch} AND claim={claim} AND turn>={},{},NULL) WHERE component={} AND lane={};",
+            session.meta().fence(),
+            self.committed,
+            self.turn,
+            self.holder.component_literal(),
+            self.lane
+        );
+        Ok(TransactionPrelude {
+            sql: sql.into_bytes(),
+            holder: self.holder.clone(),
+        })
+    }
+
+    /// Begins a transaction that is sent as a whole: its first statement locks the row and writes the lane's state.
+    pub(crate) async fn block(
+        &mut self,
+        session: &mut Session,
+        state: &LaneState,
+    ) -> Result<CompoundStatement, Failure> {
+        self.check_others(session).await?;
+        self.turn += 1;
+        let mut sql = format!("UPDATE {} SET turn={},state=", session.meta().fence(), self.turn).into_bytes();
+        literal::text(&mut sql, &encode_state(state)?);
+        sql.extend_from_slice(b" WHERE ");
+        sql.extend_from_slice(self.row().as_bytes());
+        Ok(CompoundStatement::new(&sql))
+    }
+
+    /// Ends the transaction of a block that failed, and makes sure that nothing of it was committed: the error does not show how
+    /// far the server came, the row does.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0005` when it was or may have been committed, `OMS-APPLY-0004`.
+    pub(crate) async fn roll_back_block(
+        &self,
+        session: &mut Session,
+        error: SqlError,
+    ) -> Result<(), Failure> {
+        if error.number.is_none() {
+            return Err(self.unknown(&error));
+        }
+        session.run(b"ROLLBACK").await.map_err(|_| self.unknown(&error))?;
+        let (table, row) = (session.meta().fence(), self.row());
+        let sql = format!("SELECT turn FROM {table} WHERE {row}");
+        let turn: Vec<(u64,)> = session.rows(sql).await.map_err(|_| self.unknown(&error))?;
+        match turn.first() {
+            Some((turn,)) if *turn < self.turn => Ok(()),
+            Some(_) => Err(self.unknown(&error)),
+            None => Err(self.holder.fenced()),
+        }
+    }
+
+    /// Commits, with the lane's state and a chunk's receipt if there are such.
+    ///
+    /// The statement before COMMIT fails by itself (NULL for a NOT NULL column) unless the row still
+    /// shows what [`Fence::begin`] wrote in this very transaction; then the server does not reach
+    /// COMMIT. That guards against anything between us and the server that lost the transaction.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0005` when it is not known whether the transaction was committed.
+    pub(crate) async fn commit(
+        &mut self,
+        session: &mut Session,
+        state: Option<&LaneState>,
+        receipt: Option<&[u8]>,
+    ) -> Result<(), Failure> {
+        let ClaimHolder { epoch, claim, .. } = *self.holder;
+        let mut sql = Vec::new();
+        let mut statements = 2;
+        if let Some(receipt) = receipt {
+            sql.extend_from_slice(receipt);
+            sql.push(b';');
+            statements = 3;
+        }
+        sql.extend_from_slice(
+            format!(
+                "UPDATE {} SET turn=IF(epoch={epoch} AND claim={claim} AND turn={},turn,NULL)",
+                session.meta().fence(),
+                self.turn
+            )
+            .as_bytes(),
+        );
+        if let Some(state) = state {
+            sql.extend_from_slice(b",state=");
+            literal::text(&mut sql, &encode_state(state)?);
+        }
+        sql.extend_from_slice(
+            format!(
+                " WHERE component={} AND lane={};COMMIT",
+                self.holder.component_literal(),
+                self.lane
+            )
+            .as_bytes(),
+        );
+        let done = session.run_all(&sql, statements).await;
+        done.map_err(|error| self.after_commit(error, statements - 1))?;
+        self.note_commit();
+        Ok(())
+    }
+
+    /// `commit` is the place of COMMIT among the statements.
+    fn after_commit(&self, error: SqlError, commit: usize) -> Failure {
+        let component = &self.holder.component;
+        match (error.at < commit, error.number) {
+            (true, Some(1048)) => Failure::new(
+                codes::dst::TRANSIENT,
+                format!(
+                    "{component}: the transaction was lost before its commit; nothing of it was committed"
+                ),
+            ),
+            // Refused before COMMIT was reached.
+            (true, Some(_)) => error.failure,
+            _ => self.unknown(&error),
+        }
+    }
+
+    fn unknown(&self, error: &SqlError) -> Failure {
+        let what = format!("{}: {}", self.holder.component, error.failure.detail());
+        Failure::new(codes::apply::COMMIT_UNKNOWN, what).lasting_for(error.failure.lasting())
+    }
+}
+
+/// The statements that begin a transaction, sent in the same packet as its first changes.
+#[derive(Debug)]
+pub(crate) struct TransactionPrelude {
+    sql: Vec<u8>,
+    holder: Arc<ClaimHolder>,
+}
+
+impl TransactionPrelude {
+    /// The number of its statements.
+    pub(crate) const STATEMENTS: usize = 2;
+
+    /// Its statements, each with a semicolon after it.
+    pub(crate) fn sql(&self) -> &[u8] {
+        &self.sql
+    }
+
+    /// Judges the outcomes of a packet that begins with it.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0004`.
+    pub(crate) fn verify(&self, outcomes: &[StatementOutcome]) -> Result<(), Failure> {
+        match outcomes.get(Self::STATEMENTS - 1) {
+            Some(outcome) if outcome.affected == 1 => Ok(()),
+            _ => Err(self.holder.fenced()),
+        }
+    }
+
+    /// Maps an error of such a packet to a failure, if the prelude itself caused it.
+    pub(crate) fn refusal(&self, error: &SqlError) -> Option<Failure> {
+        (error.at == Self::STATEMENTS - 1 && error.number == Some(1048)).then(|| self.holder.fenced())
+    }
+}
+
+/// Makes the row of a chunk writer that is used for the first time: under the lock of the component's own
+/// row, so that no claim can overlook it, and only if that still shows the holder's claim.
+pub(crate) async fn make_row(session: &mut Session, holder: &ClaimHolder, lane: i64) -> Result<(), Failure> {
+    let component = holder.component_literal();
+    let table = session.meta().fence().to_owned();
+    let locker = LockAnnouncement::announce(session, &component, holder.epoch).await?;
+    session.run(b"BEGIN").await?;
+    let held: Vec<(u8,)> = session
+        .rows(format!(
+            "SELECT 1 FROM {table} WHERE {} FOR UPDATE",
+            holder.row(COMPONENT_ROW)
+        ))
+        .await?;
+    if held.is_empty() {
+        session.run(b"ROLLBACK").await?;
+        locker.withdraw(session).await?;
+        return Err(holder.fenced());
+    }
+    let insert = format!(
+        "INSERT INTO {table} (component, lane, epoch, claim, turn, connection, state) \
+         VALUES ({component}, {lane}, {}, {}, 0, 0, NULL) ON DUPLICATE KEY UPDATE lane = lane",
+        holder.epoch, holder.claim
+    );
+    session.run(insert.as_bytes()).await?;
+    session.run(b"COMMIT").await?;
+    locker.withdraw(session).await
+}
+
+/// Reads a component's checkpoint without claiming; it is empty where there are no hidden tables.
+pub(crate) async fn read_checkpoint(
+    session: &mut Session,
+    component: &ComponentId,
+) -> Result<Option<ApplyCheckpoint>, Failure> {
+    let sql = format!(
+        "SELECT state FROM {} WHERE component={} AND lane<{FIRST_WRITER} AND state IS NOT NULL",
+        session.meta().fence(),
+        component_literal(component)
+    );
+    let stored: Vec<(Vec<u8>,)> = match session.rows(sql).await {
+        Ok(stored) => stored,
+        Err(error) if matches!(error.number, Some(1146 | 1049)) => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    let states: Vec<LaneState> = stored
+        .iter()
+        .map(|(state,)| decode_state(state))
+        .collect::<Result<_, _>>()?;
+    Ok(ApplyCheckpoint::from_lanes(states))
+}
+
+/// The epochs in the own rows of a project's components; `None` without the hidden tables.
+pub(crate) async fn read_epochs(
+    session: &mut Session,
+    project: &ProjectId,
+) -> Result<Option<FenceEpochs>, Failure> {
+    // Ids have only letters, digits and `_`; '/' is the byte after '.'.
+    let sql = format!(
+        "SELECT component, epoch FROM {} WHERE component>'{project}.' AND component<'{project}/' AND lane={COMPONENT_ROW}",
+        session.meta().fence()
+    );
+    let stored: Vec<(Vec<u8>, u64)> = match session.rows(sql).await {
+        Ok(stored) => stored,
+        Err(error) if matches!(error.number, Some(1146 | 1049)) => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    let epochs = stored.iter().filter_map(|(component, epoch)| {
+        let component: ComponentId = std::str::from_utf8(component).ok()?.parse().ok()?;
+        Some((component.kind(), Epoch(*epoch)))
+    });
+    Ok(Some(epochs.collect()))
+}
+
+pub(crate) fn encode_state(state: &LaneState) -> Result<Vec<u8>, Failure> {
+    serde_json::to_vec(state).map_err(|e| {
+        Failure::new(codes::apply::INTERNAL, "the lane's state cannot be encoded").with_source(e)
+    })
+}
+
+pub(crate) fn decode_state(bytes: &[u8]) -> Result<LaneState, Failure> {
+    serde_json::from_slice(bytes).map_err(|e| {
+        Failure::new(
+            codes::apply::INTERNAL,
+            "the state of a lane in the fence table cannot be read",
+        )
+        .with_source(e)
+    })
+}

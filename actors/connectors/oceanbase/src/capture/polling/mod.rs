@@ -1,0 +1,329 @@
+//! OceanBase as a polled source: each polling cycle (a "round" in the code) compares the snapshots at two SCNs. The
+//! design is in `node/docs/design/oceanbase-source.md`.
+
+mod baselines;
+mod batch;
+mod capture;
+mod continuity;
+mod crossing;
+mod decoder;
+mod definition;
+mod emitter;
+mod operations;
+mod own_writes;
+mod past;
+mod probe;
+mod record_encoder;
+mod redefinition;
+mod rewind;
+mod round;
+mod rounds;
+mod selection;
+mod shape;
+mod shared_cycles;
+mod statement;
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use capture::PollingCapture;
+use decoder::PollingDecoder;
+use mysql_async::Conn;
+use oms_connector::SelectionChange;
+use oms_core::{
+    BackfillValues, Capture, CapturedTables, ContinuityProof, Failure, LogDecoder, NamedPositions, Position,
+    ProjectId, RetentionReport, ScnPosition, SnapshotReader, Source, SourceExtensions, TableMap, TableName,
+    TableSchema, codes,
+};
+use oms_mysql::{
+    catalog::Catalog,
+    connection::{Endpoint, ServerInfo, Side},
+    snapshot::MysqlSnapshotReader,
+};
+pub(crate) use operations::redefined_by_others;
+pub(crate) use redefinition::{Redefinition, redefinitions_since};
+use selection::SelectionHistory;
+pub(crate) use statement::{FULL_SCAN_WITH_HIDDEN_KEY, HIDDEN_KEY, quoted};
+
+use crate::{
+    connection::{self, close},
+    scn,
+    snapshot::{OceanBaseReader, SnapshotProvider},
+};
+
+/// Reads from a tenant of OceanBase in MySQL mode, or from seekdb, over SQL alone.
+///
+/// The log of this source is produced by polling: each of its transactions is one polling cycle, the net difference of
+/// the captured tables between two system change numbers (SCNs). Positions compare by SCN; they also hold a checksum of
+/// the tables' structure, and where that differs nothing is read (`OMS-SRC-0019`). With [`CapturedTables::Selected`]
+/// capture continues instead and the log also has the DDL statements, each after the rows that it found and before
+/// those that it left.
+#[derive(Clone, Debug)]
+pub struct OceanBaseSource {
+    endpoint: Endpoint,
+    tables: CapturedTables,
+    history: SelectionHistory,
+    as_of: Option<ScnPosition>,
+    own: Option<ProjectId>,
+}
+
+impl OceanBaseSource {
+    /// A source at this address that follows these tables. Nothing is opened yet.
+    pub fn new(endpoint: Endpoint, tables: CapturedTables) -> Self {
+        Self {
+            endpoint,
+            tables,
+            history: SelectionHistory::default(),
+            as_of: None,
+            own: None,
+        }
+    }
+
+    /// Also accepts positions from before these changes of its tables (oldest first). The first
+    /// cycle after such a position leaves out the added tables, and readers as of it refuse them (`OMS-SRC-0019`).
+    #[must_use]
+    pub fn with_selection_changes(mut self, changes: Vec<SelectionChange>) -> Self {
+        self.history = SelectionHistory::new(changes);
+        self
+    }
+
+    /// Makes readers see all rows as they were at a position: what follows it is exactly what they
+    /// lack.
+    ///
+    /// # Errors
+    /// `OMS-SRC-0014` when the position is not one of OceanBase.
+    pub fn reading_as_of(mut self, position: &Position) -> Result<Self, Failure> {
+        self.as_of = Some(scn::from_position(position)?.clone());
+        Ok(self)
+    }
+
+    /// Leaves out of the log what the projects of this replication topology write, as far as their sinks note it
+    /// ([`crate::OceanBaseSink::journaling`]). A row that both they and others have written since the last cycle is given as it is; so changes
+    /// are to be applied whatever the destination has of their rows ([`oms_core::ApplyMode::Safe`]).
+    #[must_use]
+    pub fn leaving_out(mut self, project: &ProjectId) -> Self {
+        self.own = Some(project.clone());
+        self
+    }
+
+    async fn open(&self) -> Result<(Conn, ServerInfo), Failure> {
+        connection::open(&self.endpoint).await
+    }
+
+    /// Refuses a position that polling cannot resume from; gives the connection back.
+    async fn check_resumable(&self, from: &ScnPosition) -> Result<(), Failure> {
+        let (mut conn, info) = self.open().await?;
+        scn::check_same_server(from, &info)?;
+        continuity::await_scn(&mut conn, from.scn).await?;
+        let shape = shape::read(&mut conn, &self.tables).await?;
+        if self.tables.has_ddl() {
+            // Later changes are found while polling. This query shows for all tables whether their earlier rows are retained.
+            shape::storage(&mut conn, &self.tables, Some(from.scn)).await?;
+        } else {
+            let added = self.history.resume(&mut conn, &self.tables, &shape, from).await?;
+            for table in shape.names() {
+                if !added.contains(table) {
+                    scn::check_retained(&mut conn, table, from.scn).await?;
+                }
+            }
+        }
+        close(conn).await;
+        Ok(())
+    }
+}
+
+impl OceanBaseSource {
+    /// Refuses an SCN whose rows cannot be read with the current schemas.
+    async fn check_readable_as_of(&self, conn: &mut Conn, as_of: &ScnPosition) -> Result<(), Failure> {
+        let shape = shape::read(conn, &self.tables).await?;
+        self.history
+            .check_readable(conn, &self.tables, &shape, as_of)
+            .await
+    }
+}
+
+#[async_trait]
+impl SnapshotProvider for OceanBaseSource {
+    /// Only for an import that no capture follows: another reads as of the start of capture. So it also serves a release or an
+    /// account that cannot poll.
+    async fn take(&self) -> Result<(Position, Option<u64>), Failure> {
+        use codes::src::{LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING};
+        match self.current_position().await {
+            Ok(position) => {
+                let scn = scn::from_position(&position)?.scn;
+                Ok((position, Some(scn)))
+            }
+            Err(refusal) if [LOG_DISABLED, PRIVILEGE_MISSING, TABLE_MISSING].contains(&refusal.code()) => {
+                let (conn, info) = self.open().await?;
+                close(conn).await;
+                let before_all = ScnPosition {
+                    server: info.server,
+                    scn: 0,
+                    shape: String::new(),
+                    defined: None,
+                    proof: ContinuityProof::default(),
+                };
+                Ok((Position::from(before_all), None))
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+}
+
+#[async_trait]
+impl Source for OceanBaseSource {
+    async fn load_tables(&self, names: &[TableName]) -> Result<Vec<TableSchema>, Failure> {
+        let (mut conn, info) = self.open().await?;
+        let tables = Catalog::new(&mut conn, info.flavor, Side::Source)
+            .load_tables(names)
+            .await?;
+        close(conn).await;
+        Ok(tables)
+    }
+
+    async fn backfill_values(&self, tables: &[TableSchema]) -> Result<BackfillValues, Failure> {
+        let (mut conn, info) = self.open().await?;
+        let mut catalog = Catalog::new(&mut conn, info.flavor, Side::Source);
+        let values = catalog.backfill_values(tables, std::convert::identity).await?;
+        close(conn).await;
+        Ok(values)
+    }
+
+    async fn current_position(&self) -> Result<Position, Failure> {
+        let (mut conn, info) = self.open().await?;
+        // Read the SCN first, so that the table layout is not older than it.
+        let scn = scn::current(&mut conn).await?;
+        let shape = shape::read(&mut conn, &self.tables).await?;
+        if let Some(began) = &self.as_of {
+            // What was read as of then was read of these tables.
+            self.check_readable_as_of(&mut conn, began).await?;
+        }
+        close(conn).await;
+        Ok(Position::from(ScnPosition {
+            server: info.server,
+            scn,
+            shape: self.history.shape(shape.digest()),
+            defined: None,
+            proof: ContinuityProof::default(),
+        }))
+    }
+
+    async fn check_position(&self, position: &Position) -> Result<(), Failure> {
+        self.check_resumable(scn::from_position(position)?).await
+    }
+
+    async fn start_position(&self) -> Result<Position, Failure> {
+        let mut start = scn::from_position(&self.current_position().await?)?.clone();
+        let (mut conn, _) = self.open().await?;
+        let names: Vec<TableName> = shape::read(&mut conn, &self.tables)
+            .await?
+            .names()
+            .cloned()
+            .collect();
+        start.proof = ContinuityProof(Some(continuity::newest_row(&mut conn, &names, start.scn).await?));
+        close(conn).await;
+        Ok(start.into())
+    }
+
+    async fn check_continuity(&self, position: &Position) -> Result<(), Failure> {
+        let (mut conn, info) = self.open().await?;
+        if let Position::Scn(at) = position
+            && at.server == info.server
+        {
+            continuity::check(&mut conn, &self.tables, &self.history, at).await?;
+        }
+        close(conn).await;
+        Ok(())
+    }
+
+    async fn open_capture(&self, from: &Position) -> Result<Box<dyn Capture>, Failure> {
+        let from = scn::from_position(from)?.clone();
+        self.check_resumable(&from).await?;
+        let capture = PollingCapture::start(
+            self.endpoint.clone(),
+            (self.tables.clone(), self.own.clone()),
+            self.history.clone(),
+            from,
+        );
+        Ok(Box::new(capture))
+    }
+
+    fn decoder(&self, tables: Arc<TableMap>, _: &Position) -> Result<Box<dyn LogDecoder>, Failure> {
+        Ok(Box::new(PollingDecoder::new(tables)))
+    }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotReader>, Failure> {
+        if let Some(as_of) = &self.as_of {
+            let (mut conn, info) = self.open().await?;
+            scn::check_same_server(as_of, &info)?;
+            self.check_readable_as_of(&mut conn, as_of).await?;
+            close(conn).await;
+        }
+        let inner = MysqlSnapshotReader::open(self.endpoint.clone(), Side::Source, None).await?;
+        let added = self.as_of.as_ref().map(|at| self.history.added_since(at));
+        Ok(Box::new(OceanBaseReader::new(
+            inner,
+            Box::new(self.clone()),
+            self.as_of.clone(),
+            added.unwrap_or_default(),
+        )))
+    }
+
+    fn extensions(&self) -> SourceExtensions<'_> {
+        SourceExtensions {
+            named_positions: Some(self),
+            retention: Some(self),
+            ..SourceExtensions::default()
+        }
+    }
+}
+
+#[async_trait]
+impl NamedPositions for OceanBaseSource {
+    async fn position_named(&self, text: &str) -> Result<Position, Failure> {
+        let now = scn::from_position(&self.current_position().await?)?.clone();
+        let Some(scn) = text.trim().parse().ok().filter(|scn| *scn <= now.scn) else {
+            let message = format!("{text:?} is no SCN of the past; the present one is {}", now.scn);
+            return Err(Failure::new(codes::api::INVALID_ARGUMENT, message));
+        };
+        // The position gets the present checksum of the tables, so that must be the one of then.
+        let (mut conn, _) = self.open().await?;
+        let mut layouts = Vec::new();
+        for at in [scn, now.scn] {
+            let storage = shape::storage(&mut conn, &self.tables, Some(at)).await?;
+            let mut columns = shape::DictionaryColumns::new();
+            if self.tables.has_ddl() {
+                columns = shape::columns(&mut conn, &self.tables, at).await?;
+                columns
+                    .values_mut()
+                    .for_each(|list| list.sort_by(|a, b| a.name.cmp(&b.name)));
+            }
+            layouts.push((storage, columns));
+        }
+        close(conn).await;
+        if layouts.first() != layouts.last() {
+            let message = format!("a table was created, truncated or redefined after SCN {scn}");
+            return Err(Failure::new(codes::src::REDEFINED, message));
+        }
+        let named = ScnPosition { scn, ..now };
+        self.check_resumable(&named).await?;
+        Ok(named.into())
+    }
+}
+
+#[async_trait]
+impl RetentionReport for OceanBaseSource {
+    async fn kept_for(&self, position: &Position) -> Result<Option<Duration>, Failure> {
+        let from = scn::from_position(position)?;
+        let (mut conn, _) = self.open().await?;
+        let kept = scn::undo_retention(&mut conn).await?;
+        let now = scn::current(&mut conn).await?;
+        close(conn).await;
+        let passed = Duration::from_nanos(now.saturating_sub(from.scn));
+        Ok(kept.map(|seconds| Duration::from_secs(seconds).saturating_sub(passed)))
+    }
+
+    async fn log_retention(&self) -> Result<oms_core::LogRetention, Failure> {
+        Ok(oms_core::LogRetention::default())
+    }
+}

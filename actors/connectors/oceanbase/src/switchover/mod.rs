@@ -1,0 +1,3 @@
+//! What a switchover needs of a tenant.
+
+pub(crate) mod other_writers;

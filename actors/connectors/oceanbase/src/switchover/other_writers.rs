@@ -1,0 +1,350 @@
+//! Finds the tables that clients other than omsnode have written, at a tenant without a change log.
+//!
+//! Every transaction of a sink changes the fence table, so a commit is omsnode's exactly if a row of the fence has its SCN. Unlike the
+//! journal of bidirectional replication, this asks nothing of the writer.
+
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
+
+use mysql_async::{Conn, Row, Value, prelude::Queryable as _};
+use oms_connector::ForeignWrites;
+use oms_core::{ContinuityProof, Failure, Position, ProjectId, ScnPosition, TableName, codes};
+use oms_mysql::{
+    connection::{Endpoint, Side, failure},
+    sink::{FENCE_TABLE, META_DATABASE},
+};
+
+use crate::{
+    capture::polling::{FULL_SCAN_WITH_HIDDEN_KEY, HIDDEN_KEY, quoted, redefined_by_others},
+    connection, scn,
+};
+
+/// Deleted rows whose keys are listed at a time.
+const MAX_TRACED_ROWS: usize = 500;
+/// The time in which the deletes of a table or partition must be traced. A commit takes about 35 point queries.
+const TRACE_LIMIT: Duration = Duration::from_secs(10);
+
+/// The origin of some row changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ChangeOrigin {
+    /// omsnode, or nobody.
+    Own,
+    Other,
+    Unknown,
+}
+
+/// A column of the key by which deleted rows are looked up.
+struct KeyColumn {
+    quoted: String,
+    /// Follows its name, and makes a number of a value whose text would not find it again.
+    conversion: &'static str,
+}
+
+impl KeyColumn {
+    fn new(name: &str, column_type: &str) -> Self {
+        let conversion = match column_type.split(['(', ' ']).next() {
+            Some("enum" | "set" | "bit") => " + 0",
+            Some("float") => " + 0e0",
+            _ => "",
+        };
+        Self {
+            quoted: quoted(name),
+            conversion,
+        }
+    }
+}
+
+fn join_terms(key: &[KeyColumn], term: fn(&KeyColumn) -> String, separator: &str) -> String {
+    key.iter().map(term).collect::<Vec<_>>().join(separator)
+}
+
+fn text(row: &Row, at: usize) -> Option<String> {
+    row.get_opt::<String, _>(at).and_then(Result::ok)
+}
+
+/// As [`oms_connector::SourceDatabase::written_by_others`].
+pub(crate) async fn find_foreign_writes(
+    endpoint: &Endpoint,
+    project: &ProjectId,
+    tables: &[TableName],
+    since: &Position,
+) -> Result<ForeignWrites, Failure> {
+    let since = scn::from_position(since)?;
+    let (mut conn, info) = connection::open(endpoint).await?;
+    scn::check_same_server(since, &info)?;
+    let (from, to) = (since.scn, scn::current(&mut conn).await?.max(since.scn));
+    let mut search = WriterSearch {
+        conn,
+        family: project.family().to_owned(),
+        own: HashMap::new(),
+    };
+    // It fails if that SCN is too old, which a table could not distinguish from its having been renamed.
+    search.has_own_commit(from.saturating_sub(1), from).await?;
+    // DDL has dropped, renamed or rewritten the table, and with it the SCNs of its rows.
+    let rewritten = [
+        codes::src::REDEFINED,
+        codes::src::LOG_PURGED,
+        codes::src::TABLE_MISSING,
+    ];
+    let (mut written, mut untraced) = (Vec::new(), Vec::new());
+    for table in tables {
+        match Box::pin(search.writer(table, from, to)).await {
+            Ok(ChangeOrigin::Other) => written.push(table.clone()),
+            Ok(ChangeOrigin::Unknown) => untraced.push(table.clone()),
+            Err(failure) if !rewritten.contains(&failure.code()) => return Err(failure),
+            Ok(ChangeOrigin::Own) | Err(_) => {}
+        }
+    }
+    let lower_case = info.lower_case_table_names == 1;
+    let redefined = match redefined_by_others(&mut search.conn, (from, to), lower_case, tables).await {
+        Err(failure) if failure.is_transient() => return Err(failure),
+        found => found,
+    };
+    connection::close(search.conn).await;
+    let end = ScnPosition {
+        scn: to,
+        defined: None,
+        proof: ContinuityProof::default(),
+        ..since.clone()
+    };
+    Ok(ForeignWrites {
+        written,
+        untraced,
+        redefined,
+        until: end.into(),
+    })
+}
+
+/// A row's values as SQL. Numbers have no quotes: with a string, a BIGINT may be compared as a double.
+fn tuple(row: &Row) -> String {
+    let mut literals = Vec::new();
+    for (at, column) in row.columns_ref().iter().enumerate() {
+        literals.push(match row.as_ref(at) {
+            Some(Value::Bytes(digits)) if column.column_type().is_numeric_type() => {
+                String::from_utf8_lossy(digits).into_owned()
+            }
+            Some(other) => other.as_sql(false),
+            None => "NULL".to_owned(),
+        });
+    }
+    format!("({})", literals.join(", "))
+}
+
+struct WriterSearch {
+    conn: Conn,
+    family: String,
+    /// Whether the commit with this SCN is omsnode's.
+    own: HashMap<u64, bool>,
+}
+
+impl WriterSearch {
+    async fn numbers(&mut self, query: String, at: u64) -> Result<Vec<u64>, Failure> {
+        let found = self.conn.query(query).await;
+        found.map_err(|e| scn::explain_refusal(failure(e, Side::Source), at))
+    }
+
+    async fn rows(&mut self, query: String, at: u64) -> Result<Vec<Row>, Failure> {
+        let found = self.conn.query(query).await;
+        found.map_err(|e| scn::explain_refusal(failure(e, Side::Source), at))
+    }
+
+    /// `table` is a quoted name, perhaps with a PARTITION clause. `filter` is empty, or a WHERE clause on the rows `n`.
+    async fn count(&mut self, table: &str, filter: &str, at: u64) -> Result<u64, Failure> {
+        let query =
+            format!("SELECT {FULL_SCAN_WITH_HIDDEN_KEY}COUNT(*) FROM {table} AS OF SNAPSHOT {at} n {filter}");
+        Ok(self.numbers(query, at).await?.into_iter().sum())
+    }
+
+    /// Whether the project's topology has committed after `from`, up to `to`.
+    async fn has_own_commit(&mut self, from: u64, to: u64) -> Result<bool, Failure> {
+        let family = &self.family;
+        let query = format!(
+            "SELECT 1 FROM {META_DATABASE}.{FENCE_TABLE} AS OF SNAPSHOT {to} f WHERE f.component >= '{family}' \
+             AND f.component < '{family}~' AND f.ora_rowscn > {from} LIMIT 1"
+        );
+        match self.numbers(query, to).await {
+            // The fence was created later.
+            Err(failure) if failure.code() == codes::src::REDEFINED => Ok(false),
+            found => found.map(|rows| !rows.is_empty()),
+        }
+    }
+
+    async fn writer(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
+        // A snapshot query cannot select `ora_rowscn`.
+        let query = format!(
+            "SELECT /*+ FULL(n) */ DISTINCT n.ora_rowscn FROM {table} n WHERE n.ora_rowscn > {from} AND n.ora_rowscn <= {to}"
+        );
+        for commit in self.numbers(query, to).await? {
+            let is_own = match self.own.get(&commit).copied() {
+                Some(known) => known,
+                None => self.has_own_commit(commit.saturating_sub(1), commit).await?,
+            };
+            self.own.insert(commit, is_own);
+            if !is_own && self.is_changed_at(&table.to_string(), commit).await? {
+                return Ok(ChangeOrigin::Other);
+            }
+        }
+        Box::pin(self.deleter(table, from, to)).await
+    }
+
+    /// A compaction may give rows its SCN without changing them.
+    async fn is_changed_at(&mut self, table: &str, commit: u64) -> Result<bool, Failure> {
+        let before = commit.saturating_sub(1);
+        if self.count(table, "", before).await? != self.count(table, "", commit).await? {
+            return Ok(true);
+        }
+        let query = format!(
+            "SELECT 1 FROM (SELECT n.* FROM {table} AS OF SNAPSHOT {commit} n WHERE n.ora_rowscn > {before} \
+             EXCEPT SELECT o.* FROM {table} AS OF SNAPSHOT {before} o) d LIMIT 1"
+        );
+        Ok(!self.numbers(query, before).await?.is_empty())
+    }
+
+    /// Finds the origin of deletes. A deleted row leaves no SCN, so its commit is searched by counting rows.
+    async fn deleter(&mut self, table: &TableName, from: u64, to: u64) -> Result<ChangeOrigin, Failure> {
+        let (whole, untouched) = (table.to_string(), format!("WHERE n.ora_rowscn <= {from}"));
+        let rows = self.count(&whole, "", from).await?;
+        if self.count(&whole, &untouched, to).await? == rows {
+            return Ok(ChangeOrigin::Own);
+        }
+        let mut key = self.primary_key(table, to).await?;
+        let mut parts = Vec::new();
+        if key.is_empty() {
+            key.push(KeyColumn::new(HIDDEN_KEY, ""));
+            // Each partition numbers its rows by itself.
+            parts = self.partitions(table, to).await?;
+        }
+        if parts.is_empty() {
+            parts.push(whole);
+        }
+        for part in parts {
+            match Box::pin(self.trace_deletes(&part, &key, (from, to))).await? {
+                ChangeOrigin::Own => {}
+                found => return Ok(found),
+            }
+        }
+        Ok(ChangeOrigin::Own)
+    }
+
+    async fn primary_key(&mut self, table: &TableName, at: u64) -> Result<Vec<KeyColumn>, Failure> {
+        let parts = self.rows(format!("SHOW INDEX FROM {table}"), at).await?;
+        let columns = self.rows(format!("SHOW COLUMNS FROM {table}"), at).await?;
+        let types: HashMap<String, String> = columns
+            .iter()
+            .filter_map(|column| text(column, 0).zip(text(column, 1)))
+            .collect();
+        Ok(parts
+            .iter()
+            .filter(|part| text(part, 2).as_deref() == Some("PRIMARY"))
+            .filter_map(|part| text(part, 4))
+            .map(|name| KeyColumn::new(&name, types.get(&name).map_or("", String::as_str)))
+            .collect())
+    }
+
+    /// The table's name with the PARTITION clause of each of its smallest partitions.
+    async fn partitions(&mut self, table: &TableName, at: u64) -> Result<Vec<String>, Failure> {
+        let [database, name] = [&table.database, &table.table].map(|n| Value::from(n.as_str()).as_sql(false));
+        let query = format!(
+            "SELECT IFNULL(subpartition_name, partition_name) FROM information_schema.partitions \
+             WHERE table_schema = {database} AND table_name = {name} AND partition_name IS NOT NULL"
+        );
+        let rows = self.rows(query, at).await?;
+        let names = rows.iter().filter_map(|row| text(row, 0));
+        Ok(names
+            .map(|name| format!("{table} PARTITION ({})", quoted(&name)))
+            .collect())
+    }
+
+    /// Up to [`MAX_TRACED_ROWS`] of the keys that the table has at `from` and lacks at `to`, as SQL.
+    async fn deleted_keys(
+        &mut self,
+        table: &str,
+        key: &[KeyColumn],
+        (from, to): (u64, u64),
+    ) -> Result<Vec<String>, Failure> {
+        let query = format!(
+            "SELECT {FULL_SCAN_WITH_HIDDEN_KEY}{} FROM {table} AS OF SNAPSHOT {from} o LEFT JOIN {table} AS OF SNAPSHOT {to} n ON {} \
+             WHERE {} LIMIT {MAX_TRACED_ROWS}",
+            join_terms(key, |c| format!("o.{}{}", c.quoted, c.conversion), ", "),
+            join_terms(key, |c| format!("n.{0} = o.{0}", c.quoted), " AND "),
+            join_terms(key, |c| format!("n.{} IS NULL", c.quoted), " AND "),
+        );
+        Ok(self.rows(query, from).await?.iter().map(tuple).collect())
+    }
+
+    /// Searches the commit of every delete in the interval, until one is not omsnode's. The proof of that is two counts without a
+    /// commit of omsnode between them, so a filter that selects the wrong rows raises no alert.
+    async fn trace_deletes(
+        &mut self,
+        table: &str,
+        key: &[KeyColumn],
+        interval: (u64, u64),
+    ) -> Result<ChangeOrigin, Failure> {
+        let columns = join_terms(key, |c| format!("n.{}{}", c.quoted, c.conversion), ", ");
+        let (mut intervals, mut deadline) = (vec![interval], None);
+        while let Some((mut from, end)) = intervals.pop() {
+            let deleted = self.deleted_keys(table, key, (from, end)).await?;
+            // From here on, so that a large table without deletes is not late.
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + TRACE_LIMIT);
+            if Instant::now() >= deadline {
+                return Ok(ChangeOrigin::Unknown);
+            }
+            if deleted.is_empty() {
+                continue;
+            }
+            let filter = format!("WHERE ({columns}) IN ({})", deleted.join(", "));
+            let remaining = self.count(table, &filter, end).await?;
+            let mut present = self.count(table, &filter, from).await?;
+            if present < remaining + deleted.len() as u64 {
+                return Ok(ChangeOrigin::Unknown);
+            }
+            // Keys beyond the list went with the commits that are found, or between them.
+            let has_more = deleted.len() >= MAX_TRACED_ROWS;
+            while present > remaining {
+                if Instant::now() >= deadline {
+                    return Ok(ChangeOrigin::Unknown);
+                }
+                let (before, commit) = self.bisect(table, &filter, present, (from, end)).await?;
+                let after = self.count(table, &filter, commit).await?;
+                if !self.has_own_commit(before, commit).await? {
+                    // A partition that is dropped meanwhile leaves the earlier snapshots too, so the earlier count comes last.
+                    return Ok(match self.count(table, &filter, before).await? > after {
+                        true => ChangeOrigin::Other,
+                        false => ChangeOrigin::Unknown,
+                    });
+                }
+                if has_more && from < before {
+                    intervals.push((from, before));
+                }
+                (from, present) = (commit, after);
+            }
+            if has_more && from < end {
+                intervals.push((from, end));
+            }
+        }
+        Ok(ChangeOrigin::Own)
+    }
+
+    /// Narrows the interval to one SCN at which fewer rows than `present` pass the filter. One in which omsnode has not committed
+    /// stays as it is.
+    async fn bisect(
+        &mut self,
+        table: &str,
+        filter: &str,
+        present: u64,
+        (mut from, mut to): (u64, u64),
+    ) -> Result<(u64, u64), Failure> {
+        if self.has_own_commit(from, to).await? {
+            while to - from > 1 {
+                let middle = from + (to - from) / 2;
+                match self.count(table, filter, middle).await? < present {
+                    true => to = middle,
+                    false => from = middle,
+                }
+            }
+        }
+        Ok((from, to))
+    }
+}

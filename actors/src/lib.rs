@@ -8,9 +8,12 @@
 //! is reported. A component that was fenced ends without writing anything more. A watchdog restarts one that has work and makes
 //! no progress.
 
+pub(crate) mod assessment;
 mod behavior;
+mod change_log;
 mod clock;
 mod context;
+pub(crate) mod definitions;
 mod destination;
 mod factory;
 mod live;
@@ -18,30 +21,49 @@ mod log;
 mod log_file;
 mod metadata;
 mod observation;
+pub(crate) mod pairs;
+mod plural;
+mod prechecks;
 mod project_ends;
 mod reporter;
 mod shards;
 mod supervision;
+pub(crate) mod switchover_ends;
+pub(crate) mod table_sync;
+pub(crate) mod trigger_watch;
 
 mod components;
 
+pub use assessment::assess;
 pub use behavior::{Behavior, RunCompletion};
+pub use change_log::{
+    log_registry::{LogRegistration, LogRegistry, OpenLog},
+    other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes, StoreSite, log_consumer},
+};
 pub use clock::{Clock, SystemClock};
-pub use components::{CheckedSite, group_prechecks, two_way_auto_increment};
-pub use components::{DIVERGENCE_ALERT_MS, HISTORY_SPILL_DIR, owns_conflict};
 pub use components::{
-    DatabaseTimings, PrimaryWatch, SwitchoverDatabases, assess, other_databases_item, precheck_items,
-    refuse_cycles, reverse_missing, shared_topics, sub_step, untracked_plan,
+    anti_entropy::{DIVERGENCE_ALERT_MS, owns_conflict},
+    incr_sync::HISTORY_SPILL_DIR,
 };
 pub use components::{
-    DdlDecision, DdlEntry, DdlPosition, DdlReplicationSettings, EntryState, EntryStep, FailedChange,
-    FollowedSelection, FullImport, FullImportSettings, FullVerification, FullVerificationSettings, IncrSync,
-    IncrSyncSettings, LogConsumer, LogReaders, LogRegistration, LogRegistry, LogStart, LogStream, LoopCount,
-    NewDatabases, NewTables, NoOtherNodes, OpenLog, OtherNodes, SafeModeTables, SchemaHistoryReader,
-    SettleTarget, SharedStore, SkippedChange, Store, StoreSettings, StoreSite, UserInterventions,
-    load_pairs_each, log_consumer,
+    full_import::{FullImport, FullImportSettings},
+    full_verification::{FullVerification, FullVerificationSettings},
+    incr_sync::{
+        IncrSync, IncrSyncSettings, LoopCount, SettleTarget, UserInterventions,
+        settings::{DdlReplicationSettings, SafeModeTables},
+    },
+    store::{LogReaders, Store, StoreSettings, shared_store::SharedStore},
+};
+pub use components::{
+    full_verification::tracked_logs::untracked_plan,
+    store::primary_watch::PrimaryWatch,
+    switchover::{DatabaseTimings, other_databases_item, reverse_missing, sub_step},
 };
 pub use context::Context;
+pub use definitions::{
+    DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewDatabases, NewTables,
+    SchemaHistoryReader, manual_ddl::DdlPosition,
+};
 pub use destination::{PendingEnds, ProjectDestination};
 pub use factory::ComponentFactory;
 pub use live::LiveOption;
@@ -50,7 +72,15 @@ pub use metadata::{Metadata, MetadataStore};
 pub use observation::{
     BEHIND_MS, ComponentObservation, ErrorStreakSummary, Progress, ProgressCell, RetriedError, RunState,
 };
+pub use pairs::load_pairs_each;
+pub use prechecks::{
+    auto_increment::two_way_auto_increment,
+    group::{CheckedSite, group_prechecks},
+};
+pub use prechecks::{cycles::refuse_cycles, items::precheck_items, shared_topics::shared_topics_item};
 pub use project_ends::ProjectEnds;
 pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
 pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};
+pub use switchover_ends::SwitchoverDatabases;
+pub use table_sync::{SkippedChange, failed_change::FailedChange};

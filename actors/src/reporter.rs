@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use oms_core::{Failure, Position, TableName, TableNameMapping};
 use oms_verify::{RunSummary, TableResult};
 
-use crate::{DdlPosition, RunState};
+use crate::{RunState, definitions::manual_ddl::DdlPosition};
 
 /// A result or milestone of a component that later steps, later owners or users need.
 #[derive(Clone, Debug, PartialEq)]

@@ -168,53 +168,53 @@ phrases! {
     "actors/model/schema/src/convert_ddl/chosen.rs" {
         FILTER_COLUMN_CHANGED = "decide which rows",
     }
-    "actors/src/components/definitions/manual_history.rs" {
+    "actors/src/definitions/manual_history.rs" {
         DDL_REPLICATED_FROM = "is replicated from",
     }
-    "actors/src/components/definitions/manual_history/statements.rs" {
+    "actors/src/definitions/manual_history/statements.rs" {
         TABLE_CREATED = "was created at the source",
     }
-    "actors/src/components/definitions/verdict.rs" {
+    "actors/src/definitions/verdict.rs" {
         DIFFER_IN_CASE = "differ only in case",
     }
-    "actors/src/components/full_import.rs" {
+    "actors/src/components/full_import/mod.rs" {
         ROWS_KEPT = "kept as they were at the destination",
     }
-    "actors/src/components/full_verification.rs" {
+    "actors/src/components/full_verification/mod.rs" {
         NO_DIFFERENCES = "no differences",
         NEWLY_DIFFERENT = "equal in the run before, different now",
     }
-    "actors/src/components/import_shard.rs" {
+    "actors/src/components/full_import/shard.rs" {
         SHARD_WORKS = "copies chunks too",
     }
     "actors/src/components/incr_sync/progress.rs" {
         LOOPED_LEFT_OUT = " of the other direction left out",
     }
-    "actors/src/components/precheck/items.rs" {
+    "actors/src/prechecks/items.rs" {
         NOT_CHECKED = "not checked",
     }
-    "actors/src/components/store.rs" {
+    "actors/src/components/store/mod.rs" {
         CAPTURE_STARTED = "capturing from",
     }
     "actors/src/components/switchover/reverse.rs" {
         THE_SOURCE = "the source",
         CHECKED_BEFORE_STOP = "was checked before writes stopped",
     }
-    "actors/src/components/switchover/verification.rs" {
+    "actors/src/components/full_verification/continuous.rs" {
         ALL_ROWS_OF = "all rows of",
         CHANGED_ROW = "changed row",
     }
-    "actors/src/components/verification_shard.rs" {
+    "actors/src/components/full_verification/shard.rs" {
         SHARD_COMPARES = "compares chunks too",
         TAKEN_BACK = "is taken back from node",
     }
-    "actors/src/components/table_sync/policy.rs" {
+    "actors/src/table_sync/policy.rs" {
         OWN_COLUMNS = "columns that only the destination has",
     }
-    "actors/src/components/table_sync/states.rs" {
+    "actors/src/table_sync/states.rs" {
         WAITS_FOR_COPY = "waits to be copied",
     }
-    "actors/src/components/table_sync/worker.rs" {
+    "actors/src/table_sync/worker.rs" {
         WITHOUT_TRUNCATE = "is rebuilt without a TRUNCATE message",
     }
     "actors/src/supervision/supervisor.rs" {

@@ -9,7 +9,7 @@ use oms_proto::v1::{KafkaOptions, ProjectSpec};
 use oms_publish::CompactionProbe;
 use parking_lot::Mutex;
 
-use crate::components::{COMPACTION_KEY, compacts_new_topics};
+use crate::prechecks::topic_rows::{COMPACTION_KEY, compacts_new_topics};
 
 /// Asks a project's brokers, as the precheck `MQ_COMPACTION` does.
 pub(super) struct BrokerCompaction {

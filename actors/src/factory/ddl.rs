@@ -13,7 +13,10 @@ use oms_proto::{
     v1::{ObjectKind, ObjectState, ProjectSpec},
 };
 
-use crate::{DdlDecision, DdlReplicationSettings, FollowedSelection, components::NewDatabases};
+use crate::{
+    components::incr_sync::settings::DdlReplicationSettings,
+    definitions::{DdlDecision, FollowedSelection, NewDatabases},
+};
 
 /// Builds a project's DDL replication settings.
 pub(super) fn follow_settings(

@@ -21,13 +21,17 @@ use oms_proto::{
 
 use super::{AssignedComponent, shared_log};
 use crate::{
-    Behavior, FullImport, FullImportSettings, LiveOption,
-    components::{
-        ImportHandover, ImportLogSettings, ImportShardService, Recopy, ShardAccess, StoppedSync,
-        cascade_scope, edited_objects,
+    Behavior, LiveOption,
+    components::full_import::{
+        FullImport, FullImportSettings,
+        handover::ImportHandover,
+        recopy::{Recopy, StoppedSync},
+        shard::{ImportShardService, ShardAccess},
     },
     destination::DestinationGuard,
+    prechecks::cascades::cascade_scope,
     shards::ShardService,
+    table_sync::{edited_objects, import_log::ImportLogSettings},
 };
 
 impl AssignedComponent<'_> {

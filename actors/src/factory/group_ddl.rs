@@ -10,7 +10,7 @@ use oms_proto::{meta::ProjectRecord, v1::ProjectState};
 use super::AssignedComponent;
 use crate::{
     Metadata,
-    components::{GroupLink, GroupSites, LinkHistory},
+    definitions::{GroupLink, GroupSites, LinkHistory},
 };
 
 impl AssignedComponent<'_> {

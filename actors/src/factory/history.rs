@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     LiveOption,
-    components::{BaselineReader, HistorySettings, HistorySource},
+    definitions::{BaselineReader, HistorySettings, HistorySource},
 };
 
 impl AssignedComponent<'_> {

@@ -20,10 +20,15 @@ use oms_transform::{MergedSource, MergedTables};
 
 use super::{AssignedComponent, ddl, shared_log};
 use crate::{
-    Behavior, DdlPosition, DdlReplicationSettings, IncrSync, IncrSyncSettings, SafeModeTables, SettleTarget,
-    UserInterventions,
-    components::{NewTableWatch, ObjectKeeper, ProjectTopology, cascade_scope},
+    Behavior,
+    components::incr_sync::{
+        IncrSync, IncrSyncSettings, ProjectTopology, SettleTarget, UserInterventions,
+        kept_objects::ObjectKeeper,
+        settings::{DdlReplicationSettings, SafeModeTables},
+    },
+    definitions::{manual_ddl::DdlPosition, new_tables::NewTableWatch},
     destination::DestinationGuard,
+    prechecks::cascades::cascade_scope,
 };
 
 impl AssignedComponent<'_> {

@@ -31,10 +31,14 @@ use oms_proto::{
 };
 
 use crate::{
-    Behavior, LiveOption, LogRegistry, Metadata, ProjectEnds, ShardRegistry,
+    Behavior, LiveOption, Metadata, ProjectEnds, ShardRegistry,
+    change_log::log_registry::LogRegistry,
     components::{
-        AntiEntropyComponent, MissedTables, ObjectKeeper, Precheck, SchemaMigration, SchemaPhase, Switchover,
-        TopicCreation,
+        anti_entropy::AntiEntropyComponent,
+        incr_sync::kept_objects::ObjectKeeper,
+        precheck::Precheck,
+        schema_migration::{MissedTables, SchemaMigration, SchemaPhase, topic_creation::TopicCreation},
+        switchover::Switchover,
     },
     destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
 };
@@ -196,7 +200,7 @@ impl AssignedComponent<'_> {
             return sync;
         }
         let (source, destination) = (self.source.clone(), self.destination.clone());
-        Arc::new(crate::components::TriggerWatch::new(
+        Arc::new(crate::trigger_watch::TriggerWatch::new(
             self.metadata(),
             source,
             destination,

@@ -8,7 +8,7 @@ use oms_plan::{
 use oms_proto::meta::ProjectRecord;
 use oms_types::ProjectId;
 
-use crate::{LiveOption, LogReaders, Metadata, log_consumer};
+use crate::{LiveOption, Metadata, change_log::other_nodes::log_consumer, components::store::LogReaders};
 
 /// Whether a project's start lies in the log that it reads with others; `None` while it has no start.
 fn shares(project: &ProjectRecord) -> Option<bool> {

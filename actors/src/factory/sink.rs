@@ -18,7 +18,7 @@ use oms_publish::{CompactionProbe, TopicCopyReader, TopicSink};
 use oms_verify::DatabaseCopyReader;
 
 use super::{AssignedComponent, compaction::BrokerCompaction};
-use crate::components::copy_component;
+use crate::table_sync::copy_component;
 
 impl AssignedComponent<'_> {
     /// The destination's tables or topics.

@@ -9,8 +9,14 @@ use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incre
 
 use super::{AssignedComponent, full_import::sync_epoch, shared_log};
 use crate::{
-    Behavior, LiveOption, Metadata, PrimaryWatch, SharedStore, Store, StoreSettings,
-    components::{CapturedLog, StoppedSync},
+    Behavior, LiveOption, Metadata,
+    components::{
+        full_import::recopy::StoppedSync,
+        store::{
+            Store, StoreSettings, captured_log::CapturedLog, primary_watch::PrimaryWatch,
+            shared_store::SharedStore,
+        },
+    },
 };
 
 impl AssignedComponent<'_> {

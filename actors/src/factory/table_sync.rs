@@ -14,8 +14,9 @@ use oms_plan::{
 
 use super::AssignedComponent;
 use crate::{
-    IncrSyncSettings,
-    components::{CopySourceFactory, TableStates, TableSyncSettings, cascade_scope, copy_component},
+    components::incr_sync::IncrSyncSettings,
+    prechecks::cascades::cascade_scope,
+    table_sync::{CopySourceFactory, TableStates, TableSyncSettings, copy_component},
 };
 
 impl AssignedComponent<'_> {

@@ -19,9 +19,15 @@ use oms_verify::{RunScope, TableComparer};
 
 use super::AssignedComponent;
 use crate::{
-    Behavior, FullVerification, FullVerificationSettings, LiveOption,
+    Behavior, LiveOption,
     components::{
-        ContinuousVerification, LateSchemaChanges, ShardColumnWatch, UnsentTables, VerificationFactory,
+        full_verification::{
+            FullVerification, FullVerificationSettings,
+            continuous::{ContinuousVerification, VerificationFactory},
+            merged_columns::ShardColumnWatch,
+            unsent_tables::UnsentTables,
+        },
+        switchover::schema::LateSchemaChanges,
     },
 };
 

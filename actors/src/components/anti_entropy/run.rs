@@ -19,7 +19,7 @@ use super::{
     AntiEntropyComponent, plan::AntiEntropyPlan, sites::Sites, state::ReportedState,
     verification::TableFinding,
 };
-use crate::{Context, ProjectDestination, ReportedFact, components::plural::counted};
+use crate::{Context, ProjectDestination, ReportedFact, plural::counted};
 
 /// Between two barriers.
 const BARRIER_PAUSE: Duration = Duration::from_millis(250);

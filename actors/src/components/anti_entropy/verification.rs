@@ -19,7 +19,7 @@ use super::{
     plan::{PlannedLink, label},
     sites::Sites,
 };
-use crate::load_pairs_each;
+use crate::pairs::load_pairs_each;
 
 /// More than in one direction, because a busy row may return to earlier values at either site.
 const CONFIRMATIONS: u32 = 3;

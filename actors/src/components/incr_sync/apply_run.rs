@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 use super::{IncrSync, SettleTarget, numbering, progress::note_applied, table_map, tables::SchemaOrigin};
 use crate::{
     Context,
-    components::{
+    change_log::{
         followed_log::CurrentLogHandle,
         log_feed::{LogEventSource, PositionIndex},
-        table_sync::TableCoordinator,
     },
+    table_sync::TableCoordinator,
 };
 
 /// How often the applied position is recorded in the metadata, for a Store that must recreate its log.

@@ -6,7 +6,7 @@ use oms_connector::{ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
 use oms_core::{Claim, DdlExecutor, Failure, Record, TableNameMapping, codes};
 
 use super::IncrSync;
-use crate::{Context, components::definitions::forget_definitions};
+use crate::{Context, definitions::forget_definitions};
 
 /// The list of records with one for each dropped or widened column: what the user makes of it afterwards must stay.
 const DROPPED_COLUMNS_LIST: &str = "dropped-columns";

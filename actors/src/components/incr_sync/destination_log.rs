@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     ComponentLog,
-    components::definitions::{SiteCatalog, SiteDefinitions, compressed_parts, joined},
+    definitions::{SiteCatalog, SiteDefinitions, compressed_parts, joined},
 };
 
 const START_LIST: &str = "history/start";

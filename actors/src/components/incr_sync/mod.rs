@@ -4,13 +4,15 @@ mod apply_run;
 mod columns;
 mod conflicts;
 mod destination_log;
+pub(crate) mod kept_objects;
 mod lost_changes;
 mod numbering;
-mod progress;
+pub(super) mod progress;
 mod rounds;
-mod settings;
+pub(crate) mod settings;
 mod tables;
 mod topology;
+pub(crate) mod truncation;
 
 use std::sync::{Arc, OnceLock};
 
@@ -21,17 +23,18 @@ use oms_core::{Failure, Sink, Source, SqlDialect, TableMap, TableName, TablePair
 use oms_transform::{FilterCounters, MergedSource};
 
 use self::progress::PROGRESS_INTERVAL;
-pub(super) use self::progress::left_out_summary;
-pub use self::settings::{
-    DdlReplicationSettings, IncrSyncSettings, SafeModeTables, SettleTarget, UserInterventions,
-};
+use self::settings::DdlReplicationSettings;
+pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
 pub use self::topology::HISTORY_SPILL_DIR;
 pub(crate) use self::topology::ProjectTopology;
-use super::{
-    NewTableWatch, ObjectKeeper, TableStates, continuity::find_reset, definitions::HistorySettings,
-    log_registry::LogRegistry, truncation::Truncation,
+use self::{kept_objects::ObjectKeeper, truncation::Truncation};
+use crate::{
+    Behavior, Context, LiveOption, RunCompletion,
+    change_log::{continuity::find_reset, log_registry::LogRegistry},
+    definitions::{HistorySettings, new_tables::NewTableWatch},
+    destination::DestinationGuard,
+    table_sync::TableStates,
 };
-use crate::{Behavior, Context, LiveOption, RunCompletion, destination::DestinationGuard};
 
 /// Applies a project's changes. Runs until it is stopped.
 ///

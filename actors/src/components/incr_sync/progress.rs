@@ -11,10 +11,10 @@ use tokio::sync::watch;
 use super::IncrSync;
 use crate::{
     Context, ReportedFact,
-    components::{
-        definitions::TableList, followed_log::CurrentLogHandle, log_feed::PositionIndex, plural::counted,
-        table_sync::TableCoordinator,
-    },
+    change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
+    definitions::TableList,
+    plural::counted,
+    table_sync::TableCoordinator,
 };
 
 /// How often progress is published and the change log's retention point is advanced.

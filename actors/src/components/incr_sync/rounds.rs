@@ -17,11 +17,11 @@ use super::{
 };
 use crate::{
     Context, ReportedFact, RunCompletion,
-    components::{
+    definitions::manual_ddl::ManualDdl,
+    pairs::with_reproduced_keys,
+    table_sync::{
+        DetachedTableDdl, TableCoordinator,
         failed_change::{FailedChangeSearch, is_about_a_row},
-        manual_ddl::ManualDdl,
-        pairs::with_reproduced_keys,
-        table_sync::{DetachedTableDdl, TableCoordinator},
     },
 };
 

@@ -8,10 +8,7 @@ use oms_core::{ConflictRules, Position, TableMap, TableName, TableNameMapping};
 use oms_transform::MergedSource;
 use oms_types::ProjectId;
 
-use crate::components::{
-    definitions::{DdlDecision, FollowedSelection, GroupLink},
-    manual_ddl::DdlPosition,
-};
+use crate::definitions::{DdlDecision, FollowedSelection, GroupLink, manual_ddl::DdlPosition};
 
 /// The tables, positions and options of incremental synchronization.
 #[derive(Clone, Debug)]

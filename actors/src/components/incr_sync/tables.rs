@@ -9,19 +9,16 @@ use oms_core::{
 };
 use oms_transform::MergedTables;
 
-use super::{DdlReplicationSettings, IncrSync, table_map};
+use super::{IncrSync, settings::DdlReplicationSettings, table_map};
 use crate::{
     Context,
-    components::{
-        definitions::{
-            CatalogTables, DdlReplicator, DdlReplicatorDeps, HistorySettings, ManualHistory,
-            ManualHistoryDeps, TableList,
-        },
-        log_feed::LogEventSource,
-        manual_ddl::ManualDdl,
-        pairs::load_pairs,
-        table_sync::TableCoordinator,
+    change_log::log_feed::LogEventSource,
+    definitions::{
+        CatalogTables, DdlReplicator, DdlReplicatorDeps, HistorySettings, ManualHistory, ManualHistoryDeps,
+        TableList, manual_ddl::ManualDdl,
     },
+    pairs::load_pairs,
+    table_sync::TableCoordinator,
 };
 
 /// Bytes of rows that are read at a time.

@@ -1,21 +1,5 @@
 //! The precheck component: inspects the source and the destination before anything is changed.
 
-mod auto_increment;
-mod cascades;
-mod conflict_rules;
-mod cycles;
-mod direct_load;
-mod existing_rows;
-mod formats;
-mod group;
-mod items;
-mod long_snapshots;
-mod merged_tables;
-mod retry;
-mod shared_topics;
-mod topic_rows;
-mod values;
-
 use async_trait::async_trait;
 use oms_connector::DataSource;
 use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes};
@@ -26,17 +10,18 @@ use oms_proto::{
     v1::{self, ProjectSpec},
 };
 
-use super::trigger_watch::guard_link;
-use crate::{Behavior, Context, Metadata, RunCompletion};
-pub use auto_increment::two_way_auto_increment;
-pub(crate) use cascades::scope as cascade_scope;
-pub use cycles::refuse_cycles;
-pub use group::{CheckedSite, group_prechecks};
-use items::api_item;
-pub use items::precheck_items;
-use retry::PrecheckRetries;
-pub use shared_topics::item as shared_topics;
-pub(crate) use topic_rows::{COMPACTION_KEY, compacts_new_topics};
+use crate::{
+    Behavior, Context, Metadata, RunCompletion,
+    prechecks::{
+        auto_increment::two_way_auto_increment,
+        cascades::cascade_scope,
+        cycles::refuse_cycles,
+        items::{api_item, precheck_items},
+        retry::PrecheckRetries,
+        shared_topics::shared_topics_item,
+    },
+    trigger_watch::guard_link,
+};
 
 /// Runs the prechecks of a project and records their items.
 pub(crate) struct Precheck {
@@ -166,7 +151,11 @@ impl Behavior for Precheck {
             items.extend(Box::pin(self.values_item(context)).await?);
         }
         let level = self.metadata.state()?.feature_level();
-        cascades::require_level(&mut items, level, &cascades::scope(&self.spec, &self.selection));
+        crate::prechecks::cascades::require_level(
+            &mut items,
+            level,
+            &cascade_scope(&self.spec, &self.selection),
+        );
         if !self.spec.reverse_of.is_empty() || self.is_link_without_copy(context)? {
             let loops = self.loops(context).await?;
             read_only_for_others(&mut items, &loops);
@@ -185,7 +174,7 @@ impl Behavior for Precheck {
                 "data source {id} does not answer; a cycle through another address of its server is not ruled out"
             ));
         }
-        items.extend(shared_topics(
+        items.extend(shared_topics_item(
             &state,
             &self.spec,
             &self.destination.record.id,

@@ -2,6 +2,7 @@
 
 mod decisions;
 mod missed_tables;
+pub(crate) mod topic_creation;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +27,7 @@ use oms_proto::{
     v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
 };
 
-use crate::{Behavior, Context, Metadata, RunCompletion, components::plural::counted};
+use crate::{Behavior, Context, Metadata, RunCompletion, plural::counted};
 
 /// A session that was killed is looked for when a statement takes this long, and again whenever as much time has passed.
 const SESSION_CHECK_INTERVAL: Duration = Duration::from_secs(15);

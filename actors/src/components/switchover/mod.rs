@@ -3,22 +3,17 @@
 //! The metadata records determine the next action ([`switchover_order`]). The component keeps no state of its own, so
 //! the next owner resumes where this one ended.
 
-mod captured_log;
 mod end_names;
-mod ends;
-mod kept_objects;
-mod logs;
 mod open_transactions;
 mod precheck;
 mod quiet;
 mod read_only;
 mod reverse;
 mod reverse_check;
-mod schema;
+pub(crate) mod schema;
 mod source_ddl;
 mod source_watch;
 mod timings;
-mod verification;
 
 use std::{sync::atomic::AtomicU32, time::Duration};
 
@@ -32,20 +27,17 @@ use oms_proto::{
     v1::{ErrorInfo, ProjectState, SourceWrites, SwitchStepKind, SwitchoverAccount, SwitchoverItem},
 };
 
-use crate::{Behavior, Context, Metadata, ProjectDestination, RunCompletion, components::plural::counted};
-pub(crate) use captured_log::{CapturedLog, note_capture};
-pub use ends::SwitchoverDatabases;
-pub(crate) use kept_objects::ObjectKeeper;
-pub use logs::untracked_plan;
+use crate::{
+    Behavior, Context, Metadata, ProjectDestination, RunCompletion, plural::counted,
+    switchover_ends::SwitchoverDatabases,
+};
 pub use read_only::other_databases_item;
 use reverse::ReverseStep;
 pub use reverse::missing as reverse_missing;
 use reverse_check::ReverseCheck;
-pub(crate) use schema::LateSchemaChanges;
 use source_watch::SourceWatcher;
 pub(crate) use source_watch::unwatched_writes;
 pub use timings::DatabaseTimings;
-pub(crate) use verification::{ContinuousVerification, VerificationFactory};
 
 /// Between two looks at what is to be done, where nothing changes.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -231,7 +223,13 @@ impl Switchover {
                 let tables: Vec<_> = ends.scope.all_tables().into_iter().map(|(_, to)| to).collect();
                 let dropped = ends.destination.sink()?.drop_lookup_indexes(&tables).await?;
                 let mut created = match is_emergency {
-                    true => Box::pin(kept_objects::create(ends, self.metadata.now_ms())).await?,
+                    true => {
+                        Box::pin(super::incr_sync::kept_objects::create(
+                            ends,
+                            self.metadata.now_ms(),
+                        ))
+                        .await?
+                    }
                     false => ends.server_objects()?.create().await?,
                 };
                 if dropped > 0 {

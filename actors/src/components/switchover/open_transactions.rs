@@ -8,8 +8,8 @@ use oms_meta::{SwitchoverOrder, SwitchoverWork, opens_logs, switchover_order, ve
 use oms_proto::{Feature, meta::report_switchover::Outcome as ReportOutcome, v1::SwitchStepKind};
 use tokio::time::Instant;
 
-use super::{Switchover, SwitchoverDatabases};
-use crate::Context;
+use super::Switchover;
+use crate::{Context, switchover_ends::SwitchoverDatabases};
 
 /// After this the sub-step fails.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);

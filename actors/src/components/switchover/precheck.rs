@@ -8,7 +8,8 @@ use oms_plan::{deferred, items};
 use oms_proto::meta::report_switchover::Outcome as ReportOutcome;
 use tokio::time::Instant;
 
-use super::{SubStepReport, SwitchoverDatabases};
+use super::SubStepReport;
+use crate::switchover_ends::SwitchoverDatabases;
 
 /// Between two looks at what has arrived.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

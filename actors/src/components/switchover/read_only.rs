@@ -7,7 +7,7 @@ use oms_core::{Failure, META_DATABASE, codes, listed};
 use oms_plan::items;
 use oms_proto::v1::SwitchoverItem;
 
-use super::SwitchoverDatabases;
+use crate::switchover_ends::SwitchoverDatabases;
 
 impl SwitchoverDatabases {
     /// The prediction, with only the databases of which the project moves nothing. `None` without `--set-read-only`.

@@ -21,8 +21,8 @@ use oms_proto::{
     },
 };
 
-use super::{SubStepReport, SwitchoverDatabases, end_names::swapped, reverse_check::ReverseCheck};
-use crate::{Context, Metadata, precheck_items};
+use super::{SubStepReport, end_names::swapped, reverse_check::ReverseCheck};
+use crate::{Context, Metadata, prechecks::items::precheck_items, switchover_ends::SwitchoverDatabases};
 
 /// The item about triggers on tables that are written. Those at the source are guarded at the end of `objects`, not before.
 pub(super) const TRIGGER_ITEM_KEY: &str = "DB_TRIGGER";

@@ -11,8 +11,8 @@ use oms_proto::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{Switchover, SwitchoverDatabases, reverse};
-use crate::Context;
+use super::{Switchover, reverse};
+use crate::{Context, switchover_ends::SwitchoverDatabases};
 
 /// Between two checks while the switchover waits.
 const REPEAT_AFTER: Duration = Duration::from_secs(300);

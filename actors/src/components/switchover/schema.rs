@@ -8,8 +8,8 @@ use oms_proto::{
     v1::{SwitchStepKind, SwitchStepState, SwitchoverItem},
 };
 
-use super::{SubStepReport, SwitchoverDatabases, unwatched_writes};
-use crate::{Context, components::plural::counted};
+use super::{SubStepReport, unwatched_writes};
+use crate::{Context, plural::counted, switchover_ends::SwitchoverDatabases};
 
 /// Applies the keys and defaults that have changed at the source since the comparison before the write stop.
 pub(crate) struct LateSchemaChanges {

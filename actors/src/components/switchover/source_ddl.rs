@@ -9,7 +9,7 @@ use oms_proto::v1::{ProjectState, SourceWatch, WrittenTable};
 use tokio::time::{Instant, sleep};
 
 use super::source_watch::SourceWatcher;
-use crate::components::{definitions::ParsedDdl, table_sync::present_tables};
+use crate::{definitions::ParsedDdl, table_sync::present_tables};
 
 /// The pause between two listings of the tables is so many times as long as a listing, and at least this long.
 const LISTING_FACTOR: u32 = 100;

@@ -19,7 +19,7 @@ use super::{
     quiet::{LoggedWrite, WriteScan},
     source_ddl::changed_by_others,
 };
-use crate::{Context, Metadata, components::table_sync::present_tables};
+use crate::{Context, Metadata, table_sync::present_tables};
 
 /// Between two reports of the position, and between two of written tables.
 const REPORT_POSITION: Duration = Duration::from_secs(5);

@@ -6,8 +6,7 @@ use oms_core::{Failure, Source};
 use oms_plan::mappings;
 use tokio::time::{Instant, timeout};
 
-use super::SwitchoverDatabases;
-use crate::load_pairs_each;
+use crate::{pairs::load_pairs_each, switchover_ends::SwitchoverDatabases};
 
 /// A polling cycle is not waited for any longer.
 const MAX_CYCLE_TIME: Duration = Duration::from_secs(15);

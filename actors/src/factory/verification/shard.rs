@@ -9,7 +9,7 @@ use oms_verify::{ReadFingerprint, SourceAndSink};
 
 use super::{AssignedComponent, VerificationInputs};
 use crate::{
-    components::{VerificationShardAccess, VerificationShardService},
+    components::full_verification::shard::{VerificationShardAccess, VerificationShardService},
     shards::ShardService,
 };
 

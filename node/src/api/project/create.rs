@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use oms_actors::{precheck_items, refuse_cycles, shared_topics};
+use oms_actors::{precheck_items, refuse_cycles, shared_topics_item};
 use oms_connector::DataSource;
 use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPrevention, TableName, codes};
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
@@ -66,7 +66,7 @@ impl ProjectApi {
         let now_us = self.0.metadata.now_ms().saturating_mul(1_000);
         let mut items = precheck_items(spec, &source, &destination, &selection, now_us).await?;
         let queue = &destination.record.id;
-        items.extend(shared_topics(&state, spec, queue, &selection, ""));
+        items.extend(shared_topics_item(&state, spec, queue, &selection, ""));
         let forward = state.project(&spec.reverse_of).and_then(|r| r.public.as_ref());
         if forward.is_some_and(|project| switched_over(project).is_none()) {
             let checking = oms_actors::two_way_auto_increment(&source, &destination, &selection);

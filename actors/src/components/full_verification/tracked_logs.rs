@@ -1,0 +1,196 @@
+//! The logs from which a switchover learns which rows change after they were verified.
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
+
+use oms_connector::SourceOptions;
+use oms_core::{
+    CapturedTables, Failure, META_DATABASE, Position, PrecheckPlan, PrecheckStatus, PrecheckSteps, Source,
+    TableName, TablePair, codes,
+};
+use oms_plan::{
+    captured_tables, mappings, merged,
+    options::{incremental::applies_partial_rows, values::has_large_objects, verify},
+    server_charsets, server_id, spec_of, transformed, transforms,
+};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{ChangeVerification, UntrackedTable},
+};
+use oms_verify::{ChangeLogs, IndirectTracking, Side, TrackedTableTraits, untracked_beforehand};
+
+use crate::{pairs::load_pairs_each, switchover_ends::SwitchoverDatabases};
+
+/// Tables that are named.
+const MAX_NAMED_TABLES: usize = 50;
+/// The prechecks that verify that a log holds all changes and may be read.
+const LOG_PRECHECK_KEYS: [&str; 2] = ["DB_INCR_LOG", "DB_ACCOUNT_INCR_READ_PRIVILEGE"];
+
+/// The logs of both ends. Unlike the project, their readers leave out nobody's writes.
+pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs, Failure> {
+    let (record, reader) = (&ends.scope.record, ends.verification());
+    let of_source = SourceOptions {
+        reader_id: server_id(&reader.to_string()),
+        project: Some(reader.project().clone()),
+        tables: captured_tables(record),
+        partial_rows: applies_partial_rows(&spec_of(record)),
+        ..SourceOptions::default()
+    };
+    let source = ends.source.as_source()?.source(of_source.clone())?;
+    let (destination, tables, folds_names) = ends.destination_log(&reader).await?;
+    let of_destination = SourceOptions {
+        tables: CapturedTables::these(tables),
+        ..SourceOptions::default()
+    };
+    let (from, to, project) = (ends.source.clone(), ends.destination.clone(), record.clone());
+    let as_of = move |side: Side, position: &Position| -> Result<Arc<dyn Source>, Failure> {
+        let (end, mut options) = match side {
+            Side::Source => (&from, of_source.clone()),
+            Side::Destination => (&to, of_destination.clone()),
+        };
+        options.as_of = Some(position.clone());
+        let rows = end.as_source()?.source(options)?;
+        Ok(match side {
+            Side::Source => transformed(rows, &project).0,
+            Side::Destination => rows,
+        })
+    };
+    Ok(ChangeLogs {
+        source: transformed(source, record).0,
+        destination,
+        polled: [&ends.source, &ends.destination].map(|end| end.capabilities().net_changes),
+        as_of: Arc::new(as_of),
+        indirect: indirect(ends),
+        folds_names,
+        traits: traits(record),
+    })
+}
+
+fn indirect(ends: &SwitchoverDatabases) -> Option<IndirectTracking> {
+    ends.tracks_indirectly.then(|| IndirectTracking {
+        same_collations: ends.source.capabilities().product == ends.destination.capabilities().product,
+        sums_keyless: !verify::config(&spec_of(&ends.scope.record), true).ignore_destination_only,
+    })
+}
+
+fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TrackedTableTraits> {
+    let mut all: BTreeMap<TableName, TrackedTableTraits> = BTreeMap::new();
+    let spec = spec_of(record);
+    for (table, shape) in transforms(&spec, &record.selection) {
+        let traits = all.entry(table).or_default();
+        (traits.filtered, traits.leaves_out_changes) = (!shape.is_plain(), !shape.changes.is_all());
+    }
+    for (first, members) in merged(record).iter() {
+        let leaves_out = members
+            .iter()
+            .any(|m| all.get(m).is_some_and(|t| t.leaves_out_changes));
+        let traits = all.entry(first.clone()).or_default();
+        (traits.members, traits.leaves_out_changes) = (members.to_vec(), leaves_out);
+        traits.has_large_objects = members.iter().any(|m| has_large_objects(&spec, m));
+    }
+    for table in mappings(record).into_iter().map(|m| m.source) {
+        if has_large_objects(&spec, &table) {
+            all.entry(table).or_default().has_large_objects = true;
+        }
+    }
+    all
+}
+
+/// The reason why the logs would miss changes; `None` if they hold all.
+pub(crate) async fn unusable(ends: &SwitchoverDatabases, now_ms: i64) -> Result<Option<String>, Failure> {
+    if let Some(why) = ends.source.as_source()?.single_reader().await? {
+        return Ok(Some(why));
+    }
+    let kind = ends.destination.capabilities();
+    if kind.needs_slot {
+        return Ok(Some(format!(
+            "{} keeps no changes for the project to read",
+            kind.product
+        )));
+    }
+    let (_, tables, _) = ends.destination_log(&ends.verification()).await?;
+    let plan = PrecheckPlan {
+        tables: tables.into_iter().map(|table| (table.clone(), table)).collect(),
+        views: Vec::new(),
+        steps: PrecheckSteps {
+            schema: false,
+            full: false,
+            incr: true,
+            follows_ddl: false,
+        },
+        meta_database: META_DATABASE.to_owned(),
+        now_us: now_ms.saturating_mul(1_000),
+        merges: false,
+        locks_keyless_tables: false,
+        needs_old_rows: oms_core::OldRowNeeds::default(),
+        sets_replica_identity: false,
+        seen: Arc::new(Ok),
+    };
+    let items = ends.destination.as_source()?.precheck(&plan).await;
+    let of_log: Vec<_> = items
+        .iter()
+        .filter(|item| LOG_PRECHECK_KEYS.contains(&item.key))
+        .collect();
+    let fails =
+        |status: PrecheckStatus| matches!(status, PrecheckStatus::Failed | PrecheckStatus::NotChecked);
+    // Keys are in every row image.
+    let failed = of_log
+        .iter()
+        .find(|item| fails(item.status) && item.code != Some(codes::src::ROW_IMAGE));
+    let why = match failed {
+        Some(item) => item.message.as_str(),
+        None if of_log.is_empty() => "its prechecks could not be run",
+        None => return Ok(None),
+    };
+    Ok(Some(format!(
+        "the destination's log would not show the writes of others; as a source: {why}"
+    )))
+}
+
+/// Tables with their estimated rows and a reason, as the API shows them.
+pub(crate) fn untracked_report(mut tables: Vec<(TableName, u64, String)>) -> ChangeVerification {
+    tables.sort_by_key(|(_, rows, _)| Reverse(*rows));
+    let named = |(table, estimated_rows, reason): &(TableName, u64, String)| UntrackedTable {
+        table: table.to_string(),
+        reason: reason.clone(),
+        estimated_rows: *estimated_rows,
+    };
+    ChangeVerification {
+        untracked: tables.iter().take(MAX_NAMED_TABLES).map(named).collect(),
+        untracked_tables: tables.len() as u64,
+        untracked_rows: tables.iter().map(|(_, rows, _)| rows).sum(),
+        differing_rows: 0,
+    }
+}
+
+/// All tables, for one reason.
+pub(crate) fn all_untracked(tables: &[TablePair], why: &str) -> ChangeVerification {
+    let listed = tables
+        .iter()
+        .map(|p| (p.source.name.clone(), p.source.estimated_rows, why.to_owned()));
+    untracked_report(listed.collect())
+}
+
+/// The tables that a switchover would compare completely while writes are stopped, and the estimated rows of all tables.
+pub async fn untracked_plan(
+    ends: &SwitchoverDatabases,
+    now_ms: i64,
+) -> Result<(ChangeVerification, u64), Failure> {
+    let (source, sink) = (ends.reads()?, ends.destination.sink()?);
+    let pairs = load_pairs_each(&*source, &*sink, &mappings(&ends.scope.record)).await?;
+    let pairs: Vec<TablePair> = pairs.into_iter().filter_map(|(_, pair)| pair.ok()).collect();
+    let rows = pairs.iter().map(|pair| pair.source.estimated_rows).sum();
+    if let Some(why) = unusable(ends, now_ms).await? {
+        return Ok((all_untracked(&pairs, &why), rows));
+    }
+    let (traits, logs_cascades) = (traits(&ends.scope.record), source.logs_cascades().await?);
+    Ok((
+        untracked_report(untracked_beforehand(
+            &pairs,
+            &traits,
+            logs_cascades,
+            indirect(ends),
+            &server_charsets(),
+        )),
+        rows,
+    ))
+}

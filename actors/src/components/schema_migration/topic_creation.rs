@@ -1,0 +1,97 @@
+//! Topic creation: the schema step of a project to a queue.
+
+use std::{sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use oms_core::{Failure, MessageSink, TableNameMapping, codes};
+use oms_plan::{project_topics, topic_plan, topics};
+use oms_proto::v1::{KafkaOptions, ProjectSpec};
+use oms_publish::PublishedTable;
+
+use crate::{Behavior, Context, RunCompletion, plural::counted};
+
+/// How long brokers may take to learn of a topic, and how often they are asked.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Creates the topics that are missing.
+pub(crate) struct TopicCreation {
+    queue: Arc<dyn MessageSink>,
+    options: KafkaOptions,
+    tables: Vec<PublishedTable>,
+}
+
+impl TopicCreation {
+    pub(crate) fn new(
+        queue: Arc<dyn MessageSink>,
+        spec: &ProjectSpec,
+        options: KafkaOptions,
+        mappings: Vec<TableNameMapping>,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            queue,
+            tables: project_topics(spec, &options, mappings)?,
+            options,
+        })
+    }
+
+    /// Brokers learn of a new topic shortly after it was created.
+    async fn wait_for(&self, topic: &str) -> Result<(), Failure> {
+        let deadline = tokio::time::Instant::now() + PROPAGATION_TIMEOUT;
+        while self.queue.partitions(topic).await?.is_none() {
+            if tokio::time::Instant::now() > deadline {
+                let what = format!("topic `{topic}` was created, and is not known yet");
+                return Err(Failure::new(codes::dst::TRANSIENT, what));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Behavior for TopicCreation {
+    async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
+        let (mut created, mut there) = (0, 0);
+        let of_tables = topics(&self.options, &self.tables).into_iter();
+        let mut plans: Vec<_> = of_tables
+            .map(|(topic, table)| (topic_plan(topic, &self.options), table))
+            .collect();
+        let of_metadata = oms_plan::metadata_topics(&self.options).into_iter().flatten();
+        plans.extend(of_metadata.map(|plan| (plan, "heartbeats or transactions".to_owned())));
+        for (plan, table) in &plans {
+            let topic = plan.name.as_str();
+            if context.cancel.is_cancelled() {
+                return Ok(RunCompletion::Stopped);
+            }
+            context.progress.advance();
+            if self.queue.partitions(topic).await?.is_some() {
+                there += 1;
+                continue;
+            }
+            if self.options.existing_topics_only {
+                return Err(Failure::new(
+                    codes::message::TOPIC_MISSING,
+                    format!("topic `{topic}` of {table}, and `existing_topics_only` is set"),
+                ));
+            }
+            let first = self.tables.iter().find(|table| table.topic == topic);
+            let creation = self.queue.create_topic(plan).await;
+            creation.map_err(|failure| match first {
+                Some(table) => failure.about_table(&table.source),
+                None => failure,
+            })?;
+            self.wait_for(topic).await?;
+            context.log.info(format!("created topic {topic}"));
+            created += 1;
+        }
+        Ok(RunCompletion::Done(format!(
+            "{} created, {there} existed",
+            counted(created, "topic")
+        )))
+    }
+
+    async fn remove(&self, _: &Context) -> Result<(), Failure> {
+        Ok(())
+    }
+}

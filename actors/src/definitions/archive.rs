@@ -1,0 +1,340 @@
+//! Stores the schema history in records at the destination.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use oms_connector::SourceFacts;
+use oms_core::{
+    Failure, Position, Record, RecordReader, RecordWriter, TableName, TableSchema, Watermark, codes,
+};
+use oms_schema::{DestinationTraits, SchemaTracker};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{
+    baseline::{Baseline, CatalogTables},
+    entry::DdlEntry,
+    followed::HistoryState,
+    manual_ddl::DdlPosition,
+};
+
+/// The list of statements. Number: that of the statement times [`MAX_PARTS`], plus the part.
+const HISTORY_LIST: &str = "ddl";
+/// The list with the definitions.
+const DEFINITIONS_LIST: &str = "definitions";
+/// The list with the definitions before a full import, among the records of that.
+const BASELINE_LIST: &str = "baseline";
+/// The list with the definitions of a source whose log has no DDL.
+const CATALOG_LIST: &str = "catalog";
+/// Statements after which the definitions are saved again.
+pub(super) const SAVE_AFTER: u64 = 64;
+/// The first bytes of a Zstandard frame.
+const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
+/// Bytes of a part.
+const PART_BYTES: usize = 40 << 10;
+/// Parts that one statement may have: some 10 MiB.
+const MAX_PARTS: u64 = 256;
+/// Records that are read at once.
+const PAGE_RECORDS: u32 = 64;
+/// Statements that are kept.
+const MAX_KEPT_STATEMENTS: u64 = 10_000;
+/// Version of the texts.
+const VERSION: u32 = 1;
+
+/// The table definitions after one statement of the schema history.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SchemaSnapshot {
+    pub(super) version: u32,
+    /// The last statement that is in it.
+    pub(super) number: u64,
+    pub(super) tracker: SchemaTracker,
+    /// Statements up to here are in what was read first, but for those about tables in `born`.
+    pub(super) read_at: Position,
+    /// Tables that came between the beginning of the log and `read_at`, or whose statements of that time were undone.
+    pub(super) born: BTreeSet<TableName>,
+    /// Tables that were there when definitions were read first and are not selected.
+    pub(super) excluded: BTreeSet<TableName>,
+    /// Columns that the destination lacks because statements were skipped.
+    pub(super) left_out_columns: Vec<(TableName, String)>,
+    /// Tables that are no longer replicated for the same reason.
+    pub(super) left_out_tables: BTreeSet<TableName>,
+    /// Tables that were added to the project while it ran and are taken up, with the position after which they are replicated.
+    #[serde(default, with = "pairs")]
+    pub(super) joined: BTreeMap<TableName, Position>,
+    /// DDL is recorded and not replicated. Stored from feature level 8 on: an older node would not keep it up to date.
+    #[serde(default)]
+    pub(super) manual: bool,
+    /// Tables that no statement has changed since the catalog showed them. They need not be in the tracker. Only if `manual`.
+    #[serde(default, with = "pairs")]
+    pub(super) catalog: BTreeMap<TableName, Arc<TableSchema>>,
+    /// A statement that the user confirmed before the history began.
+    #[serde(default)]
+    pub(super) confirmed: Option<DdlPosition>,
+    /// Tables of edited statements that could not be tracked: they are read from the source.
+    #[serde(default)]
+    pub(super) unknown: BTreeSet<TableName>,
+    /// The source's settings when it was last asked.
+    #[serde(default)]
+    pub(super) facts: Option<SourceFacts>,
+    /// The traits of a queue, which are the source's.
+    #[serde(default)]
+    pub(super) queue_traits: Option<DestinationTraits>,
+    /// Rows before this checkpoint may have other definitions.
+    #[serde(default)]
+    pub(super) valid_from: Option<Watermark>,
+}
+
+/// A map as a list of pairs: JSON has no keys but texts.
+pub(crate) mod pairs {
+    use std::collections::BTreeMap;
+
+    use oms_core::TableName;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(crate) fn serialize<S: Serializer, T: Serialize>(
+        map: &BTreeMap<TableName, T>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(map)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+        deserializer: D,
+    ) -> Result<BTreeMap<TableName, T>, D::Error> {
+        let list = Vec::<(TableName, T)>::deserialize(deserializer)?;
+        Ok(list.into_iter().collect())
+    }
+}
+
+impl SchemaSnapshot {
+    /// The beginning of a history.
+    pub(super) fn new(tracker: SchemaTracker, read_at: Position) -> Self {
+        Self {
+            version: VERSION,
+            number: 0,
+            tracker,
+            read_at,
+            born: BTreeSet::new(),
+            excluded: BTreeSet::new(),
+            left_out_columns: Vec::new(),
+            left_out_tables: BTreeSet::new(),
+            joined: BTreeMap::new(),
+            manual: false,
+            catalog: BTreeMap::new(),
+            confirmed: None,
+            unknown: BTreeSet::new(),
+            facts: None,
+            queue_traits: None,
+            valid_from: None,
+        }
+    }
+}
+
+fn damaged(what: impl std::fmt::Display) -> Failure {
+    Failure::new(codes::apply::DDL_STATE_DAMAGED, what.to_string())
+}
+
+fn parts(list: &str, first: u64, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
+    let text = serde_json::to_vec(value).map_err(|e| damaged(format!("{list} {first}: {e}")))?;
+    split(list, first, &text)
+}
+
+/// The definitions of thousands of tables are tens of megabytes of JSON, which must fit into one transaction.
+pub(crate) fn compressed_parts(list: &str, value: &impl Serialize) -> Result<Vec<Record>, Failure> {
+    let compress = || -> std::io::Result<Vec<u8>> {
+        let mut writer = std::io::BufWriter::new(zstd::Encoder::new(Vec::new(), 1)?);
+        serde_json::to_writer(&mut writer, value)?;
+        writer.into_inner()?.finish()
+    };
+    split(list, 0, &compress().map_err(|e| damaged(format!("{list}: {e}")))?)
+}
+
+/// Cuts a text into parts, each of which begins with their number.
+fn split(list: &str, first: u64, text: &[u8]) -> Result<Vec<Record>, Failure> {
+    let count = u32::try_from(text.len().div_ceil(PART_BYTES).max(1))
+        .map_err(|_| damaged(format!("{list} {first} is too long")))?;
+    let record = |(number, part): (u64, &[u8])| {
+        let mut content = count.to_le_bytes().to_vec();
+        content.extend_from_slice(part);
+        Record {
+            list: list.to_owned(),
+            number,
+            content: content.into(),
+        }
+    };
+    Ok((first..).zip(text.chunks(PART_BYTES)).map(record).collect())
+}
+
+/// Reads a value that spans the given record and those after it.
+pub(crate) async fn joined<T: DeserializeOwned>(
+    reader: &dyn RecordReader,
+    list: &str,
+    first: u64,
+) -> Result<Option<T>, Failure> {
+    let mut text = Vec::new();
+    let mut next = first;
+    let mut end = None;
+    while end.is_none_or(|end| next < end) {
+        let before = next;
+        for record in reader.read(list, next, PAGE_RECORDS).await? {
+            if record.number != next || end.is_some_and(|end| next >= end) {
+                break;
+            }
+            let Some((count, part)) = record.content.split_first_chunk::<4>() else {
+                return Err(damaged(format!("{list} {next} is empty")));
+            };
+            end.get_or_insert(first + u64::from(u32::from_le_bytes(*count)));
+            text.extend_from_slice(part);
+            next += 1;
+        }
+        if end.is_none() {
+            return Ok(None);
+        }
+        if next == before {
+            return Err(damaged(format!(
+                "{list}: {next} is missing, of a text that begins at {first}"
+            )));
+        }
+    }
+    if text.starts_with(&ZSTD_MAGIC) {
+        text = zstd::decode_all(text.as_slice()).map_err(|e| damaged(format!("{list} {first}: {e}")))?;
+    }
+    serde_json::from_slice(&text)
+        .map(Some)
+        .map_err(|e| damaged(format!("{list} {first}: {e}")))
+}
+
+/// Reads a project's schema history, from any node.
+#[derive(Clone, Debug)]
+pub struct SchemaHistoryReader {
+    reader: Arc<dyn RecordReader>,
+}
+
+impl SchemaHistoryReader {
+    /// Of the component's records.
+    pub fn new(reader: Arc<dyn RecordReader>) -> Self {
+        Self { reader }
+    }
+
+    /// The statements with numbers from `from` on, at most `limit`, and not more than are kept.
+    pub async fn entries(&self, from: u64, limit: usize) -> Result<Vec<DdlEntry>, Failure> {
+        let mut all = Vec::new();
+        let mut next = from.max(1);
+        while all.len() < limit {
+            // Old ones may be gone.
+            let found = self
+                .reader
+                .read(HISTORY_LIST, next.saturating_mul(MAX_PARTS), 1)
+                .await?;
+            let Some(number) = found.first().map(|record| record.number / MAX_PARTS) else {
+                break;
+            };
+            match joined(&*self.reader, HISTORY_LIST, number * MAX_PARTS).await? {
+                Some(entry) => all.push(entry),
+                None => return Err(damaged(format!("{HISTORY_LIST}: part 0 of {number} is missing"))),
+            }
+            next = number + 1;
+        }
+        Ok(all)
+    }
+}
+
+/// Removes the schema history, so that it begins as in a new project.
+pub(crate) async fn forget_definitions(writer: &dyn RecordWriter) -> Result<(), Failure> {
+    for list in [DEFINITIONS_LIST, HISTORY_LIST, BASELINE_LIST, CATALOG_LIST] {
+        writer.remove_below(list, i64::MAX.unsigned_abs()).await?;
+    }
+    Ok(())
+}
+
+impl Baseline {
+    pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
+        joined(reader, BASELINE_LIST, 0).await
+    }
+
+    pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
+        writer.put(&compressed_parts(BASELINE_LIST, self)?).await
+    }
+}
+
+impl CatalogTables {
+    pub(crate) async fn load(reader: &dyn RecordReader) -> Result<Option<Self>, Failure> {
+        joined(reader, CATALOG_LIST, 0).await
+    }
+
+    pub(crate) async fn save(&self, writer: &dyn RecordWriter) -> Result<(), Failure> {
+        writer.put(&compressed_parts(CATALOG_LIST, self)?).await
+    }
+}
+
+/// Reads and writes the records of the schema history under a claim.
+pub(super) struct HistoryArchive {
+    reader: Arc<dyn RecordReader>,
+    writer: Arc<dyn RecordWriter>,
+}
+
+impl HistoryArchive {
+    /// Of the component's records.
+    pub(super) fn new(reader: Arc<dyn RecordReader>, writer: Arc<dyn RecordWriter>) -> Self {
+        Self { reader, writer }
+    }
+
+    /// The history after its last statement.
+    pub(super) async fn load(&self) -> Result<Option<HistoryState>, Failure> {
+        let Some(snapshot) = joined::<SchemaSnapshot>(&*self.reader, DEFINITIONS_LIST, 0).await? else {
+            return Ok(None);
+        };
+        if snapshot.version != VERSION {
+            return Err(damaged("the definitions were written by another version"));
+        }
+        // With the last statement that is in them: the log may begin before it, and it is known by its place.
+        let entries = SchemaHistoryReader::new(self.reader.clone())
+            .entries(snapshot.number, usize::MAX)
+            .await?;
+        let mut state = HistoryState::new(snapshot);
+        for entry in entries {
+            state.advance(entry)?;
+        }
+        Ok(Some(state))
+    }
+
+    /// Saves the definitions in one transaction.
+    pub(super) async fn save(&self, snapshot: &SchemaSnapshot) -> Result<(), Failure> {
+        // Older nodes read the definitions of DDL replication, and only its statements are listed.
+        let (records, kept) = match snapshot.manual {
+            true => (compressed_parts(DEFINITIONS_LIST, snapshot)?, SAVE_AFTER),
+            false => (parts(DEFINITIONS_LIST, 0, snapshot)?, MAX_KEPT_STATEMENTS),
+        };
+        self.writer.put(&records).await?;
+        match snapshot.number.saturating_sub(kept).saturating_mul(MAX_PARTS) {
+            0 => Ok(()),
+            below => self.writer.remove_below(HISTORY_LIST, below).await,
+        }
+    }
+
+    /// Removes an earlier history, or the statements that an interrupted removal has left of it.
+    pub(super) async fn clear(&self) -> Result<(), Failure> {
+        for list in [DEFINITIONS_LIST, HISTORY_LIST] {
+            if !self.reader.read(list, 0, 1).await?.is_empty() {
+                self.writer.remove_below(list, i64::MAX.unsigned_abs()).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes a statement, in place of what was written of it before.
+    pub(super) async fn write(&self, entry: &DdlEntry) -> Result<(), Failure> {
+        let records = parts(HISTORY_LIST, entry.number.saturating_mul(MAX_PARTS), entry)?;
+        if records.len() as u64 > MAX_PARTS {
+            return Err(Failure::new(
+                codes::apply::DDL_UNDECIDED,
+                format!(
+                    "a statement of {} bytes is too long to be recorded",
+                    entry.statement.len()
+                ),
+            ));
+        }
+        self.writer.put(&records).await
+    }
+}

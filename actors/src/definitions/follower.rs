@@ -1,0 +1,673 @@
+//! Replicates DDL statements to the destination, each exactly once.
+
+mod detached;
+mod fallback;
+mod in_group;
+mod reading;
+mod rewind;
+mod steps;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use oms_apply::{AfterDdl, DdlHandler, EventSource};
+use oms_connector::{DdlPorts, SourceFacts};
+use oms_core::{
+    Claim, Column, Failure, LoggedDdl, Position, RecordReader, Sink, TableName, TablePair, TableSchema,
+    Watermark, codes,
+};
+use oms_schema::{DdlStatement, OTHER_FILL_TIME, StatementContext, constant_default};
+use oms_transform::MergedSource;
+use parking_lot::Mutex;
+
+use super::{
+    archive::{HistoryArchive, SAVE_AFTER},
+    baseline::refreshed,
+    destination_tables::DestinationTables,
+    entry::{DdlDecision, DdlEntry, EntryState, EntryStep},
+    followed::{HistoryPlacement, HistoryState, is_under_way, without_phase},
+    group::GroupLink,
+    selection::FollowedSelection,
+    verdict::{DdlAction, DdlPlanner, DdlVerdict, is_about, shortened, unusable_key},
+};
+use crate::{Clock, ComponentLog, pairs::as_published, plural::counted, table_sync::TableStates};
+
+/// Converts a schema derived from DDL to the form in which the source reports that table.
+pub(crate) type SchemaNormalizer = Arc<dyn Fn(TableSchema) -> Result<TableSchema, Failure> + Send + Sync>;
+
+/// The dependencies of a [`DdlReplicator`].
+pub(crate) struct DdlReplicatorDeps {
+    pub(crate) ports: Arc<dyn DdlPorts>,
+    /// Normalizes a schema derived from DDL to the form that the source reports.
+    pub(crate) seen: SchemaNormalizer,
+    pub(crate) sink: Arc<dyn Sink>,
+    pub(crate) records: Arc<dyn RecordReader>,
+    /// `None` if the project merges no tables.
+    pub(crate) merged: Option<MergedSource>,
+    pub(crate) selection: FollowedSelection,
+    pub(crate) decisions: Vec<DdlDecision>,
+    /// The project sends changes to a queue, and no rows.
+    pub(crate) sends_only_changes: bool,
+    /// `None` if single tables cannot be copied.
+    pub(crate) table_states: Option<Arc<TableStates>>,
+    /// `None` unless the project is a link of a replication group.
+    pub(crate) group: Option<Arc<GroupLink>>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) log: Arc<ComponentLog>,
+}
+
+/// A followed table as a run has it: its names at the source and at the destination, and all of its columns.
+type ReplicatedTable = (TableName, TableName, Arc<TableSchema>);
+
+/// Replicates the source's DDL and records it in the schema history.
+pub(crate) struct DdlReplicator {
+    parts: DdlReplicatorDeps,
+    judge: DdlPlanner,
+    /// Under the present claim.
+    claim: Mutex<Arc<dyn Claim>>,
+    state: Mutex<HistoryState>,
+    /// The tables of the present run.
+    shapes: Mutex<Vec<ReplicatedTable>>,
+    found: DestinationTables,
+}
+
+impl DdlReplicator {
+    /// Finds out where the definitions stand, and finishes what an earlier owner left under way.
+    ///
+    /// Where nothing is recorded yet, definitions are read from the source now, and `log` is read from the checkpoint up to the
+    /// place at which they were read: a statement about a selected table in between has it rebuilt, or stops.
+    ///
+    /// # Errors
+    /// `OMS-APPLY-0011`, `-0012`, `-0013`, and those of both servers.
+    pub(crate) async fn open(
+        parts: DdlReplicatorDeps,
+        claim: Arc<dyn Claim>,
+        log: &dyn EventSource,
+        checkpoint: &Watermark,
+    ) -> Result<Self, Failure> {
+        let from = &checkpoint.position;
+        let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
+        let stored = archive.load().await?;
+        if stored.as_ref().is_some_and(|state| state.is_ahead_of(checkpoint)) {
+            let message = format!("they hold DDL after the destination's checkpoint, {from}");
+            return Err(Failure::new(codes::apply::DDL_STATE_DAMAGED, message));
+        }
+        let known = stored.as_ref().map(|state| &state.snapshot);
+        let destination = refreshed(
+            known.and_then(|s| s.queue_traits.clone()),
+            parts.ports.destination(),
+        )
+        .await?;
+        let mut options = parts.ports.options();
+        options.renames.lower_case = destination.lower_case_names;
+        let judge = DdlPlanner {
+            facts: refreshed(known.and_then(|s| s.facts.clone()), parts.ports.facts()).await?,
+            destination,
+            options,
+            selection: parts.selection.clone(),
+            announces: parts.sink.announces(),
+        };
+        let mut state = match stored {
+            Some(state) => state,
+            None => {
+                let snapshot = reading::first(&parts, &judge, log, from).await?;
+                archive.clear().await?;
+                parts.log.info(format!(
+                    "DDL of {} is replicated from {from}",
+                    counted(snapshot.tracker.tables().count(), "table")
+                ));
+                HistoryState::new(snapshot)
+            }
+        };
+        let (facts, traits) = (
+            Some(judge.facts.clone()),
+            judge.announces.then(|| judge.destination.clone()),
+        );
+        if state.snapshot.facts != facts || state.snapshot.queue_traits != traits {
+            (state.snapshot.facts, state.snapshot.queue_traits) = (facts, traits);
+            archive.save(&state.snapshot).await?;
+        }
+        // A statement that is under way was judged where it stands.
+        let open = state.last.clone().filter(is_under_way);
+        state.stand_at(
+            open.as_ref().map_or(from, |entry| &entry.position),
+            &parts.selection.joined,
+        )?;
+        let follower = Self {
+            parts,
+            judge,
+            claim: Mutex::new(claim),
+            state: Mutex::new(state),
+            shapes: Mutex::default(),
+            found: DestinationTables::default(),
+        };
+        follower.note_detached();
+        if let Some(mut entry) = open {
+            if follower.is_about_removed(&entry) {
+                "its tables were removed from the project, or are copied again"
+                    .clone_into(&mut entry.outcome);
+                follower.close(entry, EntryState::Passed).await?;
+                return Ok(follower);
+            }
+            follower.parts.log.info(format!(
+                "going on with statement {} at step {} of {}",
+                entry.number,
+                entry.done + 1,
+                entry.steps.len()
+            ));
+            follower.resolve(entry, None).await?;
+        }
+        Ok(follower)
+    }
+
+    /// Whether a statement is about tables only that are no longer selected.
+    fn is_about_removed(&self, entry: &DdlEntry) -> bool {
+        DdlStatement::parse(without_phase(&entry.statement), &entry.context)
+            .is_ok_and(|statement| !statement.objects().is_empty())
+            && self.judge_entry(entry).concerned.is_empty()
+    }
+
+    /// Resumes after a position, with the tables that joined up to it. Returns where the next ones join: they are not among
+    /// [`DdlReplicator::tables`] before.
+    ///
+    /// # Errors
+    /// Those of reading the definitions that the history lacks, from the source and from `log`, which is applied up to `from`.
+    pub(crate) async fn stand_at(
+        &self,
+        at: &Position,
+        log: &dyn EventSource,
+        from: &Position,
+    ) -> Result<Option<Position>, Failure> {
+        self.note_detached();
+        let (new, mut unknown) = {
+            let mut state = self.state.lock();
+            state.stand_at(at, &self.parts.selection.joined)?;
+            (
+                state.pending_joins(&self.parts.selection.joined),
+                state.snapshot.unknown.clone(),
+            )
+        };
+        if !new.is_empty() || !unknown.is_empty() {
+            let mut state = self.state.lock().clone();
+            unknown.extend(new.keys().cloned());
+            state.admit_joined(new);
+            reading::complete(&self.parts, &mut state, unknown, log, from).await?;
+            self.archive()?.save(&state.snapshot).await?;
+            *self.state.lock() = state;
+        }
+        let state = self.state.lock();
+        let mut next: Option<&Position> = None;
+        for joins in state.waiting.values() {
+            if next.is_none_or(|known| joins < known) {
+                next = Some(joins);
+            }
+        }
+        Ok(next.cloned())
+    }
+
+    /// Selected tables that are not followed yet.
+    pub(crate) fn waiting(&self) -> BTreeSet<TableName> {
+        let state = self.state.lock();
+        state
+            .waiting
+            .keys()
+            .chain(&state.snapshot.unknown)
+            .chain(&state.detached)
+            .cloned()
+            .collect()
+    }
+
+    /// As [`oms_core::Source::logs_cascades`].
+    pub(crate) fn logs_cascades(&self) -> bool {
+        self.judge.facts.logs_cascades
+    }
+
+    /// The source's settings, with which its statements are parsed.
+    pub(crate) fn facts(&self) -> SourceFacts {
+        self.judge.facts.clone()
+    }
+
+    /// Works under a later claim from now on.
+    pub(crate) fn renew(&self, claim: Arc<dyn Claim>) {
+        *self.claim.lock() = claim;
+    }
+
+    fn archive(&self) -> Result<HistoryArchive, Failure> {
+        let writer = self.claim.lock().record_writer()?;
+        Ok(HistoryArchive::new(self.parts.records.clone(), writer))
+    }
+
+    /// The tables that are followed now, at the source and at the destination.
+    pub(crate) fn tables(&self) -> BTreeMap<TableName, TableName> {
+        self.state.lock().tables(&self.parts.selection)
+    }
+
+    /// The destination's databases in which a statement may be executed.
+    fn destinations(&self) -> BTreeSet<String> {
+        let (state, selection) = (self.state.lock(), &self.parts.selection);
+        let tracked = state
+            .tracker()
+            .database_names()
+            .filter_map(|name| selection.database(name));
+        tracked
+            .chain(selection.destinations().into_iter().map(str::to_owned))
+            .collect()
+    }
+
+    fn shapes_now(&self) -> Result<Vec<ReplicatedTable>, Failure> {
+        let state = self.state.lock();
+        let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
+        let mut all = Vec::new();
+        for (from, to) in state.tables(&self.parts.selection) {
+            if let Some(shape) = state.shape(&from, &collation)? {
+                all.push((from, to, shape));
+            }
+        }
+        Ok(all)
+    }
+
+    /// The tables of the next run, with what the destination has of them.
+    ///
+    /// # Errors
+    /// `OMS-DST-0009` names destination tables that are missing; those of [`TablePair::by_name`].
+    pub(crate) async fn pairs(&self) -> Result<Arc<Vec<TablePair>>, Failure> {
+        let missing = self.state.lock().missing(&self.parts.selection);
+        let shapes = self.shapes_now()?;
+        let targets: Vec<TableName> = shapes.iter().map(|(_, to, _)| to.clone()).collect();
+        let found = if self.judge.announces {
+            // A queue receives the source's schema unconverted.
+            let published = |(_, to, shape): &ReplicatedTable| {
+                (self.parts.seen)(TableSchema::clone(shape)).map(|seen| Arc::new(as_published(&seen, to)))
+            };
+            shapes.iter().map(published).collect::<Result<Vec<_>, _>>()?
+        } else {
+            self.found.load(&*self.parts.sink, &targets).await?
+        };
+        // The tables of each destination, in the order of their first.
+        let (mut groups, mut places) = (
+            Vec::<(Vec<TableSchema>, Arc<TableSchema>)>::new(),
+            BTreeMap::new(),
+        );
+        for ((_, to, shape), destination) in shapes.iter().zip(found) {
+            let seen = (self.parts.seen)(TableSchema::clone(shape))?;
+            let place = self
+                .parts
+                .merged
+                .as_ref()
+                .map(|_| *places.entry(to).or_insert(groups.len()));
+            match place.and_then(|place| groups.get_mut(place)) {
+                Some((shards, _)) => shards.push(seen),
+                None => groups.push((vec![seen], destination)),
+            }
+        }
+        let default = |table: &TableName, column: &Column| {
+            constant_default(
+                self.state.lock().tracker().table(table)?.column(&column.name)?,
+                &column.ty,
+            )
+        };
+        let mut pairs = Vec::with_capacity(groups.len());
+        for (mut shards, destination) in groups {
+            let left_out: Vec<String> = shards
+                .iter()
+                .flat_map(|t| self.state.lock().left_out(&t.name))
+                .collect();
+            let table = match &self.parts.merged {
+                Some(merged) => merged.follow(shards, &default)?,
+                None => shards.pop(),
+            };
+            if let Some(table) = table {
+                pairs.push(TablePair::by_name_without(
+                    Arc::new(table),
+                    destination,
+                    &left_out,
+                )?);
+            }
+        }
+        if !missing.is_empty() {
+            tracing::debug!(?missing, "selected tables that are gone or no longer replicated");
+        }
+        *self.shapes.lock() = shapes;
+        Ok(Arc::new(pairs))
+    }
+
+    /// Forgets what the destination had of the tables that the last statement was about, before and after it.
+    fn forget_changed(&self, before: &HistoryState, concerned: &BTreeSet<TableName>) {
+        let state = self.state.lock();
+        if state.last.as_ref().is_none_or(|last| last.decided_at_ms != 0) {
+            // What the user wrote may be about any table.
+            self.found.forget_all();
+            return;
+        }
+        let named = [before, &*state].map(|state| state.tables(&self.parts.selection));
+        let changed = named
+            .into_iter()
+            .flatten()
+            .filter(|(from, _)| concerned.contains(from));
+        self.found.forget(&changed.map(|(_, to)| to).collect());
+    }
+
+    /// Stores an entry and advances the history to it.
+    async fn keep(&self, entry: &DdlEntry) -> Result<(), Failure> {
+        self.archive()?.write(entry).await?;
+        let mut state = self.state.lock();
+        state.advance(entry.clone())
+    }
+
+    async fn close(&self, mut entry: DdlEntry, state: EntryState) -> Result<(), Failure> {
+        entry.state = state;
+        entry.ended_at_ms = self.parts.clock.now_ms();
+        if state != EntryState::Passed {
+            self.parts.log.info(format!(
+                "statement {} is {}: {}",
+                entry.number,
+                match state {
+                    EntryState::Skipped => "skipped",
+                    _ => "done",
+                },
+                shortened(&entry.statement)
+            ));
+        }
+        self.keep(&entry).await?;
+        let (due, snapshot) = {
+            let state = self.state.lock();
+            (
+                state.snapshot.number.is_multiple_of(SAVE_AFTER),
+                state.snapshot.clone(),
+            )
+        };
+        if due {
+            self.archive()?.save(&snapshot).await?;
+        }
+        Ok(())
+    }
+
+    /// Stops the project before the statement.
+    async fn wait(&self, mut entry: DdlEntry, code: &str, reason: String) -> Failure {
+        entry.state = EntryState::Waiting;
+        entry.error_code = code.to_owned();
+        entry.outcome.clone_from(&reason);
+        let failure = Failure::new(
+            codes::apply::DDL_UNDECIDED,
+            format!(
+                "statement {} of the source, ending at {}: {}: {code} {reason}",
+                entry.number,
+                entry.position,
+                shortened(&entry.statement)
+            ),
+        )
+        .at_position(&entry.position);
+        match self.keep(&entry).await {
+            Ok(()) => failure,
+            Err(other) => other,
+        }
+    }
+
+    /// Resumes an open entry: as the user decided, or with what is left of its steps.
+    async fn resolve(&self, mut entry: DdlEntry, judged: Option<DdlVerdict>) -> Result<(), Failure> {
+        let decision = self
+            .parts
+            .decisions
+            .iter()
+            .filter(|d| d.number == entry.number && d.decided_at_ms > entry.decided_at_ms)
+            .max_by_key(|d| d.decided_at_ms);
+        if let Some(decision) = decision {
+            let verdict = match judged {
+                Some(verdict) => verdict,
+                None => self.judge_entry(&entry),
+            };
+            entry.decided_at_ms = decision.decided_at_ms;
+            entry.forgotten = verdict.forgotten;
+            if decision.statements.is_empty() && entry.error_code == codes::apply::DDL_AT_OTHER_SITE.as_str()
+            {
+                return Box::pin(self.skip_at_other_site(entry)).await;
+            }
+            // Their rows would go into another table.
+            let colliding = self.judge.colliding(&self.state.lock(), &entry);
+            entry.left_out = colliding.into_iter().map(|name| (name, Vec::new())).collect();
+            if decision.statements.is_empty() {
+                let lacking = self.missing_columns(&entry, &verdict.concerned).await?;
+                entry.left_out.extend(lacking);
+                entry.outcome = left_out_summary(&entry);
+                return self.close(entry, EntryState::Skipped).await;
+            }
+            entry.steps = decision
+                .statements
+                .iter()
+                .map(|s| EntryStep::of_user(s))
+                .collect();
+            (entry.done, entry.begun) = (0, false);
+            entry.outcome = "as the user wrote it".to_owned();
+        } else if let Some(verdict) = judged {
+            if let Some(origin) = Box::pin(self.origin(&entry, &verdict)).await? {
+                return Box::pin(self.track(entry, verdict, origin)).await;
+            }
+            match verdict.verdict {
+                DdlAction::Pass(why) => {
+                    entry.forgotten = verdict.forgotten;
+                    if !self.detached_concerned(&entry).is_empty() {
+                        return Box::pin(self.announce_as_logged(entry, None)).await;
+                    }
+                    entry.outcome = why;
+                    return self.close(entry, EntryState::Passed).await;
+                }
+                DdlAction::Refuse { code, reason } => {
+                    return Box::pin(self.refuse(entry, &code, reason)).await;
+                }
+                DdlAction::Execute { steps, notes } => {
+                    if let Some(reason) = self.journal_obstacle(&entry, &verdict.concerned)? {
+                        let code = codes::apply::DDL_WITHOUT_JOURNAL_KEY.as_str();
+                        return Err(Box::pin(self.wait(entry, code, reason)).await);
+                    }
+                    if let Some(note) = notes.iter().find(|note| note.contains(OTHER_FILL_TIME))
+                        && let Some(states) = &self.parts.table_states
+                        && Box::pin(states.rebuild_obstacle(&verdict.concerned))
+                            .await?
+                            .is_none()
+                    {
+                        let code = codes::schema::CONSTRUCT_NOT_SUPPORTED.as_str();
+                        return Box::pin(self.refuse(entry, code, note.clone())).await;
+                    }
+                    entry.steps = steps;
+                    entry.notes = notes;
+                    entry.outcome.clear();
+                }
+            }
+        }
+        entry.state = EntryState::Running;
+        entry.error_code.clear();
+        self.execute(entry).await
+    }
+
+    fn judge_entry(&self, entry: &DdlEntry) -> DdlVerdict {
+        let ddl = logged(entry);
+        let state = self.state.lock().clone();
+        self.judge.judge(&state, &ddl, &entry.context)
+    }
+
+    /// The columns that the destination lacks in the tables that a skipped statement was about.
+    async fn missing_columns(
+        &self,
+        entry: &DdlEntry,
+        concerned: &BTreeSet<TableName>,
+    ) -> Result<Vec<(TableName, Vec<String>)>, Failure> {
+        if self.judge.announces {
+            return Ok(Vec::new());
+        }
+        let mut after = self.state.lock().clone();
+        after.advance(DdlEntry {
+            state: EntryState::Skipped,
+            ..entry.clone()
+        })?;
+        let tables = after.tables(&self.parts.selection);
+        let collation = |charset: &str| self.judge.facts.traits.default_collation(charset);
+        let mut all = Vec::new();
+        for (from, to) in tables.iter().filter(|(from, _)| concerned.contains(*from)) {
+            let Some(shape) = after.shape(from, &collation)? else {
+                continue;
+            };
+            let Ok(shape) = self.parts.selection.choices.seen(shape) else {
+                all.push((from.clone(), Vec::new()));
+                continue;
+            };
+            if unusable_key(&shape).is_some() || self.lacks_journal_key(&shape)? {
+                all.push((from.clone(), Vec::new()));
+                continue;
+            }
+            let found = self.parts.sink.load_tables(std::slice::from_ref(to)).await?;
+            match found.into_iter().next().flatten() {
+                None => all.push((from.clone(), Vec::new())),
+                Some(there) => {
+                    let columns = shape.columns.iter().filter(|c| c.generated.is_none());
+                    let lacking: Vec<String> = columns
+                        .filter(|c| there.column_index(&c.name).is_none())
+                        .map(|c| c.name.clone())
+                        .collect();
+                    if !lacking.is_empty() {
+                        all.push((from.clone(), lacking));
+                    }
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// The context of a statement with what the source says of its time zone. It is kept with the entry, so that the history
+    /// means the same when it is read again.
+    async fn with_time_zone(
+        &self,
+        ddl: &LoggedDdl,
+        mut context: StatementContext,
+    ) -> Result<StatementContext, Failure> {
+        if let Some(zone) = context.time_zone.clone()
+            && zone != oms_core::DdlContext::UNKNOWN_ZONE
+            && let Ok(statement) = DdlStatement::parse(without_phase(&ddl.statement), &context)
+        {
+            let facts = self
+                .parts
+                .ports
+                .time_zone(&zone, &statement.local_times())
+                .await?;
+            facts.complete(&mut context);
+        }
+        Ok(context)
+    }
+}
+
+/// The statement of an entry as the log gave it.
+fn logged(entry: &DdlEntry) -> LoggedDdl {
+    LoggedDdl {
+        database: entry.database.clone(),
+        statement: entry.statement.clone(),
+        position: entry.position.clone(),
+        source_time_us: entry.source_time_us,
+        // The session is in the entry's own context.
+        context: oms_core::DdlContext {
+            exact: true,
+            in_transaction: entry.in_transaction,
+            ..oms_core::DdlContext::default()
+        },
+    }
+}
+
+fn left_out_summary(entry: &DdlEntry) -> String {
+    let mut clauses = vec!["skipped by the user".to_owned()];
+    for (table, columns) in &entry.left_out {
+        clauses.push(if columns.is_empty() {
+            format!(
+                "{table} is no longer replicated: it is not at the destination, or its filter and columns do not fit it"
+            )
+        } else {
+            format!(
+                "columns of {table} that are not at the destination: {}",
+                columns.join(", ")
+            )
+        });
+    }
+    for table in &entry.forgotten {
+        clauses.push(format!(
+            "what {table} is like now is not known; it is no longer replicated"
+        ));
+    }
+    clauses.join("; ")
+}
+
+#[async_trait]
+impl DdlHandler for DdlReplicator {
+    fn concerns(&self, ddl: &LoggedDdl) -> bool {
+        let state = self.state.lock();
+        // It may have stopped the project before DDL replication was turned on.
+        matches!(
+            state.place(&ddl.position, ddl.context.in_transaction),
+            Ok(HistoryPlacement::Open)
+        ) || self.judge.concerns(state.tracker(), ddl)
+    }
+
+    async fn on_ddl(&self, ddl: &LoggedDdl, checkpoint: &Watermark) -> Result<AfterDdl, Failure> {
+        let (place, early, before) = {
+            let state = self.state.lock();
+            let place = state.place(&ddl.position, ddl.context.in_transaction)?;
+            let early = place == HistoryPlacement::New && state.is_early(ddl)?;
+            (place, early, state.clone())
+        };
+        let context = self.judge.context(ddl);
+        let skipped = early
+            && DdlStatement::parse(without_phase(&ddl.statement), &context)
+                .is_ok_and(|statement| !is_about(&statement, &before.snapshot.born));
+        let entry = match (place, before.last.clone()) {
+            (HistoryPlacement::Closed, _) => return Ok(AfterDdl::Continue),
+            _ if skipped => {
+                Box::pin(self.announce_early(ddl, context, checkpoint)).await?;
+                return Ok(AfterDdl::Continue);
+            }
+            (HistoryPlacement::Open, Some(open)) => DdlEntry {
+                context: self.with_time_zone(ddl, context).await?,
+                forgotten: Vec::new(),
+                manual: None,
+                ..open
+            },
+            (HistoryPlacement::Open | HistoryPlacement::New, _) => {
+                let context = self.with_time_zone(ddl, context).await?;
+                DdlEntry::new(
+                    before.next_number(),
+                    ddl,
+                    context,
+                    checkpoint,
+                    self.parts.clock.now_ms(),
+                )
+            }
+        };
+        let truncates = matches!(
+            DdlStatement::parse(without_phase(&ddl.statement), &entry.context),
+            Ok(DdlStatement::TruncateTable { .. })
+        );
+        let judged = self.judge.judge(&before, ddl, &entry.context);
+        let touches = !judged.concerned.is_empty();
+        let concerned = judged.concerned.clone();
+        self.resolve(entry, Some(judged)).await?;
+        self.forget_changed(&before, &concerned);
+        let passed = self
+            .state
+            .lock()
+            .last
+            .as_ref()
+            .is_some_and(|last| last.state == EntryState::Passed);
+        let same = {
+            let (now, before) = (self.shapes_now()?, self.shapes.lock());
+            // The schemas of messages state defaults.
+            let same_defaults = now
+                .iter()
+                .zip(before.iter())
+                .all(|(a, b)| a.2.has_defaults_of(&b.2));
+            now == *before && (same_defaults || !self.judge.announces)
+        };
+        Ok(if same && (passed || truncates || !touches) {
+            AfterDdl::Continue
+        } else {
+            AfterDdl::Redefined
+        })
+    }
+}

@@ -1,0 +1,422 @@
+//! The schema history of a project whose DDL the user applies by hand.
+
+mod statements;
+mod truncates;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use oms_apply::EventSource;
+use oms_connector::SourceFacts;
+use oms_core::{
+    Claim, ComponentId, ComponentKind, Failure, Position, RecordReader, Sink, TableName, TableNameMapping,
+    TableSchema, Watermark, codes,
+};
+use oms_schema::{Flavor, SchemaTracker, TrackerRules};
+use parking_lot::Mutex;
+
+use super::{
+    archive::{HistoryArchive, SchemaSnapshot},
+    backlog::DdlBacklog,
+    baseline::{Baseline, BaselineReader, CatalogTables, refreshed},
+    followed::HistoryState,
+    history_source::{DecodeRefusal, HistorySource, RunTable},
+    manual_ddl::ManualDdl,
+};
+use crate::{Context, LiveOption, components::incr_sync::settings::DdlReplicationSettings, plural::counted};
+
+/// The inputs of a project's schema history.
+pub(crate) struct HistorySettings {
+    pub(crate) source: Arc<HistorySource>,
+    /// `None` if the log has no DDL, and describes its rows itself.
+    pub(crate) reader: Option<BaselineReader>,
+    /// The selected tables, with every one of those that are merged.
+    pub(crate) tables: Vec<TableNameMapping>,
+    /// Tables that were added or copied again, with the position up to which neither their rows nor their DDL count.
+    pub(crate) joined: BTreeMap<TableName, Position>,
+    /// The tables that the last import read, and the position at which it ended.
+    pub(crate) imported: Option<(BTreeSet<TableName>, Position)>,
+    /// Whether every node keeps the history up to date. Until then each run begins one in memory.
+    pub(crate) is_stored: LiveOption<bool>,
+    /// The tables whose TRUNCATE is sent to a queue instead of stopping the project, each with the position of the consistent
+    /// snapshot that it was copied in, if any.
+    pub(crate) sent_truncates: BTreeMap<TableName, Option<Position>>,
+}
+
+/// The dependencies of a [`ManualHistory`].
+pub(crate) struct ManualHistoryDeps {
+    pub(crate) settings: Arc<HistorySettings>,
+    pub(crate) reader: BaselineReader,
+    pub(crate) sink: Arc<dyn Sink>,
+    pub(crate) records: Arc<dyn RecordReader>,
+    pub(crate) stops: Arc<ManualDdl>,
+    pub(crate) context: Context,
+}
+
+/// Records the source's DDL as [`super::DdlReplicator`] does, and stops at statements about selected tables instead of
+/// executing them.
+pub(crate) struct ManualHistory {
+    parts: ManualHistoryDeps,
+    is_stored: bool,
+    claim: Mutex<Arc<dyn Claim>>,
+    state: Mutex<HistoryState>,
+    /// The tables of the present run.
+    tables: Mutex<BTreeMap<TableName, RunTable>>,
+}
+
+impl ManualHistory {
+    /// Loads the history or begins an empty one, and passes the statement that the user has confirmed.
+    ///
+    /// `None` if the history is DDL replication's, and that is still wanted (`follows`).
+    pub(crate) async fn open(
+        parts: ManualHistoryDeps,
+        claim: Arc<dyn Claim>,
+        checkpoint: &Watermark,
+        follows: bool,
+    ) -> Result<Option<Self>, Failure> {
+        let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
+        let stored = archive.load().await?;
+        let is_stored = stored.is_some() || parts.settings.is_stored.now();
+        let state = match stored {
+            Some(state) if follows && !state.snapshot.manual => return Ok(None),
+            Some(state) if state.snapshot.manual && !state.is_ahead_of(checkpoint) => state,
+            unusable => {
+                archive.clear().await?;
+                // The first baseline brings the rules.
+                let tracker = SchemaTracker::new(TrackerRules::new(Flavor::MySql, 0, BTreeMap::new()));
+                let confirmed = parts.stops.applied.last();
+                HistoryState::new(SchemaSnapshot {
+                    manual: true,
+                    confirmed: confirmed
+                        .filter(|ddl| unusable.is_none() && ddl.is_after(&checkpoint.position))
+                        .cloned(),
+                    ..SchemaSnapshot::new(tracker, checkpoint.position.clone())
+                })
+            }
+        };
+        let history = Self {
+            parts,
+            is_stored,
+            claim: Mutex::new(claim),
+            state: Mutex::new(state),
+            tables: Mutex::default(),
+        };
+        history.refresh_facts().await?;
+        history.pass_confirmed().await?;
+        Ok(Some(history))
+    }
+
+    /// Works under a later claim from now on.
+    pub(crate) fn renew(&self, claim: Arc<dyn Claim>) {
+        *self.claim.lock() = claim;
+    }
+
+    fn archive(&self) -> Result<HistoryArchive, Failure> {
+        Ok(HistoryArchive::new(
+            self.parts.records.clone(),
+            self.claim.lock().record_writer()?,
+        ))
+    }
+
+    async fn save(&self, state: HistoryState) -> Result<(), Failure> {
+        if self.is_stored {
+            self.archive()?.save(&state.snapshot).await?;
+        }
+        *self.state.lock() = state;
+        Ok(())
+    }
+
+    /// The source may have been upgraded.
+    async fn refresh_facts(&self) -> Result<(), Failure> {
+        let stored = self.state.lock().snapshot.facts.clone();
+        let (Some(stored), Some(schema)) = (stored, &self.parts.reader.schema) else {
+            return Ok(());
+        };
+        let facts = refreshed(Some(stored.clone()), schema.facts()).await?;
+        if facts == stored {
+            return Ok(());
+        }
+        let mut state = self.state.lock().clone();
+        if stored.logs_cascades && !facts.logs_cascades {
+            // They were read without their foreign keys.
+            state.snapshot.catalog.clear();
+        }
+        state.snapshot.facts = Some(facts);
+        self.save(state).await
+    }
+
+    /// Sets the definitions of the run from `at` on, and reads those that the history lacks. Gives the tables that join later.
+    pub(crate) async fn stand_at(
+        &self,
+        at: &Position,
+        log: &dyn EventSource,
+        checkpoint: &Watermark,
+        detached: &BTreeSet<TableName>,
+    ) -> Result<BTreeMap<TableName, Position>, Failure> {
+        let settings = &self.parts.settings;
+        let (joining, waiting, mut tables, mut lacking);
+        {
+            let mut state = self.state.lock();
+            state.stand_at(at, &settings.joined)?;
+            (joining, waiting) = (state.pending_joins(&settings.joined), state.waiting.clone());
+            (tables, lacking) = (BTreeMap::new(), Vec::new());
+            let names = settings.tables.iter().map(|table| &table.source);
+            for name in names.filter(|name| !waiting.contains_key(name) && !detached.contains(name)) {
+                match schema_of(&state, name).filter(|_| !joining.contains_key(name)) {
+                    Some(schema) => drop(tables.insert(
+                        name.clone(),
+                        RunTable {
+                            schema,
+                            refusal: None,
+                        },
+                    )),
+                    None => lacking.push(name.clone()),
+                }
+            }
+        }
+        if !lacking.is_empty() {
+            let mut state = self.state.lock().clone();
+            state.admit_joined(joining);
+            tables.extend(self.read(&mut state, &lacking, log, &checkpoint.position).await?);
+            state.snapshot.valid_from = Some(checkpoint.clone());
+            self.save(state).await?;
+        }
+        // Without the source's settings all tables are from its catalog, which omits foreign keys whose actions are logged.
+        let logs_cascades = self
+            .state
+            .lock()
+            .snapshot
+            .facts
+            .as_ref()
+            .is_some_and(|facts| facts.logs_cascades);
+        settings.source.set_logs_cascades(logs_cascades);
+        self.set_tables(tables);
+        Ok(waiting)
+    }
+
+    /// The source's settings, with which its statements are parsed.
+    pub(crate) fn facts(&self) -> Option<SourceFacts> {
+        self.state.lock().snapshot.facts.clone()
+    }
+
+    /// Forgets tables that were copied again, so that the next run reads them.
+    pub(crate) async fn take_back(&self, tables: &[TableName]) -> Result<(), Failure> {
+        let mut state = self.state.lock().clone();
+        for name in tables {
+            state.snapshot.catalog.remove(name);
+            state.snapshot.tracker.forget(name);
+        }
+        self.save(state).await
+    }
+
+    fn set_tables(&self, tables: BTreeMap<TableName, RunTable>) {
+        self.parts.settings.source.set_tables(tables.clone());
+        *self.tables.lock() = tables;
+    }
+
+    /// The baseline of the last full import, if it has these tables and is not older than `from`.
+    async fn import_baseline(
+        &self,
+        names: &[TableName],
+        from: &Position,
+    ) -> Result<Option<Baseline>, Failure> {
+        let import = ComponentId::new(self.parts.context.id.project().clone(), ComponentKind::FullImport);
+        let Some(records) = self
+            .parts
+            .sink
+            .records(&import)
+            .filter(|_| self.parts.settings.imported.is_some())
+        else {
+            return Ok(None);
+        };
+        let baseline = Baseline::load(&*records).await?;
+        Ok(baseline
+            .filter(|b| *from <= b.read_at && names.iter().all(|name| b.tables.schemas.contains_key(name))))
+    }
+
+    /// Adds tables to the history as they were at `from`. Where that cannot be determined, the run gets one that refuses rows.
+    async fn read(
+        &self,
+        state: &mut HistoryState,
+        names: &[TableName],
+        log: &dyn EventSource,
+        from: &Position,
+    ) -> Result<BTreeMap<TableName, RunTable>, Failure> {
+        let baseline = match self.import_baseline(names, from).await? {
+            Some(baseline) => {
+                // The history did not begin late, so a confirmation is from before a restore of the destination.
+                state.snapshot.confirmed = None;
+                baseline
+            }
+            None => self.parts.reader.read(names, &self.parts.context.log).await?,
+        };
+        if let Some((facts, _)) = &baseline.parsed {
+            state.snapshot.facts = Some(facts.clone());
+        }
+        let backlog = DdlBacklog::read(state, log, (from, &baseline.read_at), names).await?;
+        if let Some((_, read)) = &baseline.parsed {
+            backlog.adopt(&mut state.snapshot.tracker, &read.tracker, names);
+        }
+        let mut tables = BTreeMap::new();
+        for name in names {
+            let Some(read) = baseline.tables.schemas.get(name) else {
+                continue;
+            };
+            let refusal = backlog.refusal(name);
+            let known = match refusal {
+                None => Some(read.clone()),
+                Some(_) => backlog.undo(name, read).map(Arc::new),
+            };
+            state
+                .snapshot
+                .catalog
+                .extend(known.map(|schema| (name.clone(), schema)));
+            let table = match schema_of(state, name) {
+                Some(schema) => RunTable {
+                    schema,
+                    refusal: None,
+                },
+                None => RunTable {
+                    schema: read.clone(),
+                    refusal,
+                },
+            };
+            tables.insert(name.clone(), table);
+        }
+        Ok(tables)
+    }
+
+    /// The tables of the run that the source defines otherwise now, with that definition.
+    pub(crate) async fn changed_since(&self) -> Result<BTreeMap<TableName, Arc<TableSchema>>, Failure> {
+        let tables = self.tables.lock().clone();
+        let names: Vec<TableName> = tables.keys().cloned().collect();
+        let mut present = CatalogTables::read(&self.parts.settings.source, &names)
+            .await?
+            .schemas;
+        present.retain(|name, now| {
+            tables
+                .get(name)
+                .is_some_and(|then| then.schema.columns != now.columns || then.schema.keys != now.keys)
+        });
+        Ok(present)
+    }
+
+    /// Gives the run a later definition of a table, and makes a row of it fail like `failure`.
+    pub(crate) fn refuse_rows(&self, name: &TableName, schema: Arc<TableSchema>, failure: &Failure) {
+        let refusal = DecodeRefusal {
+            code: failure.code(),
+            detail: format!(
+                "rows of {name} were logged before its next DDL: {}",
+                failure.detail()
+            ),
+        };
+        let mut tables = self.tables.lock().clone();
+        tables.insert(
+            name.clone(),
+            RunTable {
+                schema,
+                refusal: Some(refusal),
+            },
+        );
+        self.set_tables(tables);
+    }
+
+    /// Forgets the table whose rows did not fit its definition, as after DDL that was not logged. The next run reads it again.
+    pub(crate) async fn forget_misfit(&self, failure: &Failure) -> Result<(), Failure> {
+        if failure.code() != codes::schema::DEFINITION_DIFFERS {
+            return Ok(());
+        }
+        let tables = self.tables.lock().clone();
+        let mut named = tables
+            .iter()
+            .filter(|(_, table)| failure.detail().contains(&table.schema.name.to_string()));
+        let (Some((name, RunTable { refusal: None, .. })), None) = (named.next(), named.next()) else {
+            return Ok(());
+        };
+        let mut state = self.state.lock().clone();
+        state.snapshot.catalog.remove(name);
+        state.snapshot.tracker.forget(name);
+        self.save(state).await
+    }
+
+    /// Hands the history over to DDL replication, with the tables that are not selected. `false`: not before the next statement,
+    /// because a selected table's definition is not fully known or the destination is ahead of it.
+    ///
+    /// # Errors
+    /// `OMS-SCHEMA-0004` for a selected table whose definition cannot be parsed.
+    pub(crate) async fn hand_over(
+        &self,
+        follow: &DdlReplicationSettings,
+        log: &dyn EventSource,
+        from: &Position,
+    ) -> Result<bool, Failure> {
+        let (mut state, tables) = (self.state.lock().clone(), self.tables.lock().clone());
+        let confirmed = state.snapshot.confirmed.take();
+        if confirmed
+            .is_some_and(|ddl| ddl.is_after(from) && !state.has_closed(&ddl.position, ddl.in_transaction))
+            || tables.values().any(|table| table.refusal.is_some())
+        {
+            return Ok(false);
+        }
+        state.snapshot.facts = Some(follow.ports.facts().await?);
+        let databases = follow.selection.source_databases(&*follow.ports).await?;
+        let read = follow.ports.read_source(&databases, None).await?;
+        if let Some((name, reason)) = read.unreadable.iter().find(|(name, _)| tables.contains_key(name)) {
+            return Err(Failure::new(
+                codes::schema::STATEMENT_NOT_UNDERSTOOD,
+                format!("{name}: {reason}"),
+            ));
+        }
+        let unreadable = read.unreadable.iter().map(|(name, _)| name.clone());
+        let mut lacking: Vec<TableName> = read
+            .tracker
+            .tables()
+            .map(|(name, _)| name)
+            .chain(unreadable)
+            .collect();
+        lacking.retain(|name| state.tracker().table(name).is_none());
+        let backlog = DdlBacklog::read(&state, log, (from, &read.read_at), &lacking).await?;
+        lacking.retain(|name| !backlog.creates(name));
+        let snapshot = &mut state.snapshot;
+        backlog.adopt(&mut snapshot.tracker, &read.tracker, &lacking);
+        if tables.keys().any(|name| snapshot.tracker.table(name).is_none()) {
+            return Ok(false);
+        }
+        let existing = snapshot.tracker.tables().map(|(name, _)| name).chain(lacking);
+        snapshot.excluded = existing
+            .filter(|name| !follow.selection.named.contains_key(name))
+            .collect();
+        snapshot.catalog.clear();
+        snapshot.manual = false;
+        let archive = self.archive()?;
+        if let Some(last) = &state.last {
+            archive.write(last).await?;
+        }
+        archive.save(&state.snapshot).await?;
+        self.parts.settings.source.set_tables(BTreeMap::new());
+        self.parts.context.log.info(format!(
+            "DDL of {} is replicated from {from}",
+            counted(tables.len(), "table")
+        ));
+        Ok(true)
+    }
+}
+
+/// A table at the history's position.
+fn schema_of(state: &HistoryState, name: &TableName) -> Option<Arc<TableSchema>> {
+    state
+        .snapshot
+        .catalog
+        .get(name)
+        .cloned()
+        .or_else(|| tracked_schema(state, name))
+}
+
+fn tracked_schema(state: &HistoryState, name: &TableName) -> Option<Arc<TableSchema>> {
+    let traits = &state.snapshot.facts.as_ref()?.traits;
+    state
+        .shape(name, &|charset| traits.default_collation(charset))
+        .ok()?
+}

@@ -1,0 +1,40 @@
+//! The schema history (`node/docs/design/schema-history.md`) and DDL replication (`ddl-synchronization.md`).
+
+mod archive;
+mod backlog;
+mod baseline;
+pub(crate) mod ddl_tables;
+mod destination_tables;
+mod entry;
+mod followed;
+mod follower;
+mod group;
+mod history_source;
+mod kept_rows;
+pub(crate) mod manual_ddl;
+mod manual_history;
+pub(crate) mod new_tables;
+mod parsed_ddl;
+mod selection;
+mod shards;
+mod site_definitions;
+mod table_list;
+#[cfg(test)]
+mod tests;
+mod unlogged_rows;
+mod verdict;
+
+pub use archive::SchemaHistoryReader;
+pub(crate) use archive::{compressed_parts, forget_definitions, joined, pairs};
+pub(crate) use baseline::{Baseline, BaselineReader, CatalogTables};
+pub use entry::{DdlDecision, DdlEntry, EntryState, EntryStep};
+pub(crate) use follower::{DdlReplicator, DdlReplicatorDeps};
+pub(crate) use group::{GroupLink, GroupSites, LinkHistory};
+pub(crate) use history_source::HistorySource;
+pub(crate) use manual_history::{HistorySettings, ManualHistory, ManualHistoryDeps};
+pub(crate) use parsed_ddl::ParsedDdl;
+pub use selection::{FollowedSelection, NewDatabases, NewTables};
+pub(crate) use site_definitions::{SiteCatalog, SiteDefinitions};
+pub(crate) use table_list::TableList;
+pub(crate) use unlogged_rows::UnloggedRows;
+pub(crate) use verdict::shortened;

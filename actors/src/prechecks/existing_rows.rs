@@ -1,0 +1,85 @@
+//! Warns about destination tables that already hold rows before the import.
+
+use std::collections::BTreeSet;
+
+use futures::future::try_join_all;
+use oms_connector::DataSource;
+use oms_core::{Failure, PrecheckItem, PrecheckSide, PrecheckStatus, TableName, listed};
+use oms_proto::v1::{OnExistingRows, ProjectSpec};
+
+/// Tables that are queried at once.
+const CONCURRENCY: usize = 4;
+
+/// The item for these pairs of source and destination tables. It only warns: full import applies the policy.
+pub(crate) async fn item(
+    spec: &ProjectSpec,
+    destination: &DataSource,
+    tables: &[(TableName, TableName)],
+) -> PrecheckItem {
+    let advice = match spec.full.unwrap_or_default().on_existing_rows() {
+        OnExistingRows::Ignore => {
+            "Their rows are kept. Full import stops at those without a key (OMS-IMPORT-0001), and resuming then empties these."
+        }
+        _ => {
+            "Full import stops at them (OMS-IMPORT-0001); resuming then overwrites rows with a key of the source and empties tables \
+             without a key. Empty or rename them first, or keep the rows of tables with a key by `full.on_existing_rows: ignore`."
+        }
+    };
+    let (status, message, action) = match non_empty(destination, tables).await {
+        Ok(names) if names.is_empty() => (
+            PrecheckStatus::Passed,
+            "the tables are empty or do not exist yet".to_owned(),
+            "",
+        ),
+        Ok(names) => (
+            PrecheckStatus::Warning,
+            format!("these tables hold rows: {}", listed(&names)),
+            advice,
+        ),
+        Err(failure) => (PrecheckStatus::NotChecked, failure.text(), ""),
+    };
+    PrecheckItem {
+        key: "DB_TABLE_EMPTY",
+        side: PrecheckSide::Destination,
+        status,
+        skippable: true,
+        code: None,
+        message,
+        action: action.to_owned(),
+    }
+}
+
+async fn non_empty(
+    destination: &DataSource,
+    tables: &[(TableName, TableName)],
+) -> Result<Vec<String>, Failure> {
+    let (catalog, sink) = (destination.as_source()?.catalog(), destination.sink()?);
+    let folds = catalog.folds_names().await?;
+    let stored = |name: &TableName| match folds {
+        true => TableName::new(name.database.to_lowercase(), name.table.to_lowercase()),
+        false => name.clone(),
+    };
+    let wanted: BTreeSet<TableName> = tables.iter().map(|(_, to)| stored(to)).collect();
+    let mut databases: Vec<String> = wanted.iter().map(|name| name.database.clone()).collect();
+    databases.dedup();
+    // One listing spares a connection for each table that does not exist yet.
+    let objects = catalog.objects(&databases).await?;
+    let existing: Vec<TableName> = objects
+        .into_values()
+        .flatten()
+        .map(|o| o.name)
+        .filter(|name| wanted.contains(&stored(name)))
+        .collect();
+    let mut names = Vec::new();
+    for batch in existing.chunks(CONCURRENCY) {
+        let answers = try_join_all(batch.iter().map(|name| sink.has_rows(name))).await?;
+        names.extend(
+            batch
+                .iter()
+                .zip(answers)
+                .filter(|(_, has_rows)| *has_rows)
+                .map(|(name, _)| name.to_string()),
+        );
+    }
+    Ok(names)
+}

@@ -1,0 +1,320 @@
+//! All prechecks of a spec: those of the connectors, and those that hold for every database.
+
+use std::{sync::Arc, time::Instant};
+
+use oms_connector::{DataSource, SchemaPlan, SourceDatabase, SourceOptions};
+use oms_core::{
+    CapturedTables, Failure, META_DATABASE, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus,
+    PrecheckSteps, Projection, TableName, TableNameMapping, TableSchema, are_connected, codes, listed,
+};
+use oms_meta::has_step;
+use oms_plan::{
+    Operation, label, losses, message_options, old_row_needs,
+    options::{
+        incremental::{applies_partial_rows, start_at_us},
+        schema::stops_at_losses,
+    },
+    route_obstacle, server_charsets, server_id, table_name, transforms,
+};
+use oms_proto::{
+    meta::SelectedObject,
+    v1::{self, LostChanges, ProjectSpec, StepKind},
+};
+use oms_transform::CompiledTransform;
+
+use super::{
+    cascades, conflict_rules, direct_load, existing_rows, formats, long_snapshots, merged_tables,
+    retry::PrecheckRetries, topic_rows,
+};
+
+/// Runs all prechecks that change nothing of the user's, and gives their items as the API shows them.
+///
+/// # Errors
+/// `OMS-API-0001` when a data source cannot play its part. What is wrong at a server is an item.
+pub async fn precheck_items(
+    spec: &ProjectSpec,
+    source: &DataSource,
+    destination: &DataSource,
+    selection: &[SelectedObject],
+    now_us: i64,
+) -> Result<Vec<v1::PrecheckItem>, Failure> {
+    let (began, mut retries) = (Instant::now(), PrecheckRetries::default());
+    let items = loop {
+        // The servers' clocks are compared with this time.
+        let now_us = now_us.saturating_add(i64::try_from(began.elapsed().as_micros()).unwrap_or_default());
+        let items = Box::pin(check_once(spec, source, destination, selection, now_us)).await?;
+        if !retries.should_repeat(&items).await {
+            break items;
+        }
+    };
+    let skipped = spec
+        .precheck
+        .as_ref()
+        .map(|p| p.skip.as_slice())
+        .unwrap_or_default();
+    Ok(items.iter().map(|item| api_item(item, skipped)).collect())
+}
+
+async fn check_once(
+    spec: &ProjectSpec,
+    source: &DataSource,
+    destination: &DataSource,
+    selection: &[SelectedObject],
+    now_us: i64,
+) -> Result<Vec<PrecheckItem>, Failure> {
+    let plan = plan(spec, selection, destination, now_us);
+    let (database, reader) = (source.as_source()?, source.reader()?);
+    let mut route = None;
+    let mut items = match message_options(spec) {
+        Some(options) => {
+            let mapping =
+                |(source, destination): (TableName, TableName)| TableNameMapping { source, destination };
+            let tables: Vec<TableNameMapping> = plan.tables.iter().cloned().map(mapping).collect();
+            let mut items = database.precheck(&plan).await;
+            let ends = (source.capabilities(), destination.capabilities());
+            let rebuilds = route_obstacle(Operation::AutomaticRebuild, spec, ends).is_none()
+                || spec
+                    .incremental
+                    .is_some_and(|i| i.lost_changes() == LostChanges::Reconcile);
+            items.push(formats::item(&options, rebuilds, &*reader, &plan.seen, &tables).await);
+            // No action is reproduced at a queue, so no table needs a snapshot at a known position.
+            items.retain(|item| item.key != cascades::KEY);
+            let queue = destination.as_queue()?;
+            items.extend(queue.precheck(spec, tables.clone()).await);
+            if items
+                .iter()
+                .all(|item| item.key != "MQ_CONNECT" || item.status == PrecheckStatus::Passed)
+            {
+                items.extend(
+                    Box::pin(topic_rows::items(
+                        (spec, &options),
+                        (&*reader, queue),
+                        &plan,
+                        &tables,
+                    ))
+                    .await,
+                );
+            }
+            items
+        }
+        None => {
+            let route = route.insert(source.route_to(destination)?);
+            route.precheck(&plan, !spec.reverse_of.is_empty()).await
+        }
+    };
+    if are_connected(&items) {
+        items.extend(database.precheck_replicas(&plan).await);
+        if plan.steps.incr {
+            let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
+            items.push(cascades::item(&cascades::cascade_scope(spec, selection), &*reader, &tables).await);
+        }
+        if plan.steps.full {
+            let tables: Vec<TableName> = plan.tables.iter().map(|(table, _)| table.clone()).collect();
+            let is_same_product = source.capabilities().product == destination.capabilities().product;
+            let reproduces_actions = plan.steps.incr && !spec.publishes();
+            let checking = long_snapshots::item(
+                &*reader,
+                &tables,
+                reproduces_actions,
+                is_same_product,
+                !spec.publishes(),
+            );
+            items.extend(Box::pin(checking).await);
+        }
+        if let Some(options) = &spec.conflicts {
+            let checking = conflict_rules::project_item(options, (source, destination), &plan.tables);
+            items.extend(Box::pin(checking).await);
+        }
+        if spec.merge_tables {
+            items.extend(
+                merged_tables::items(spec, reader, database.catalog(), selection, &plan.tables).await,
+            );
+        }
+        if route.is_some() && plan.steps.full {
+            items.push(existing_rows::item(spec, destination, &plan.tables).await);
+            items.extend(Box::pin(direct_load::item(spec, (source, destination), &plan)).await);
+        }
+        if let Some(route) = route.filter(|_| plan.steps.schema) {
+            let (planned, rehearsal) = match route.rehearse_schema(spec, selection).await {
+                Ok((planned, rehearsal)) => (Ok(planned), rehearsal),
+                Err(failure) => (Err(failure), None),
+            };
+            items.push(conversions(planned, spec));
+            items.extend(rehearsal);
+        }
+        if start_at_us(spec).is_some() || !spec.start_position.is_empty() {
+            items.push(start(spec, database, &plan).await);
+        }
+    }
+    for item in items.iter_mut().filter(|_| applies_partial_rows(spec)) {
+        if item.code == Some(codes::src::ROW_IMAGE) && item.status == PrecheckStatus::Failed {
+            item.status = PrecheckStatus::Warning;
+        }
+    }
+    Ok(items)
+}
+
+pub(crate) fn plan(
+    spec: &ProjectSpec,
+    selection: &[SelectedObject],
+    destination: &DataSource,
+    now_us: i64,
+) -> PrecheckPlan {
+    let pairs = |views: bool| {
+        let objects = selection.iter().filter(|o| o.view == views);
+        let pair = |o: &SelectedObject| {
+            Some((
+                table_name(o.source.as_ref()?),
+                table_name(o.destination.as_ref()?),
+            ))
+        };
+        objects.filter_map(pair).collect()
+    };
+    let incr = has_step(spec, StepKind::IncrTransfer);
+    PrecheckPlan {
+        needs_old_rows: old_row_needs(spec, selection, destination.record.connection.as_ref()),
+        sets_replica_identity: spec.incremental.is_some_and(|i| i.set_replica_identity),
+        tables: pairs(false),
+        views: pairs(true),
+        steps: PrecheckSteps {
+            schema: has_step(spec, StepKind::StructTransfer),
+            full: has_step(spec, StepKind::FullTransfer),
+            incr,
+            follows_ddl: incr && (spec.replicates_ddl() || spec.follows_columns()),
+        },
+        meta_database: META_DATABASE.to_owned(),
+        now_us,
+        merges: spec.merge_tables,
+        locks_keyless_tables: spec.full.is_some_and(|full| full.lock_keyless_tables),
+        seen: projection(spec, selection),
+    }
+}
+
+/// Tables with the columns that the spec chooses of them.
+fn projection(spec: &ProjectSpec, selection: &[SelectedObject]) -> Projection {
+    let (choices, texts) = (transforms(spec, selection), server_charsets());
+    Arc::new(move |table: TableSchema| {
+        let Some(choice) = choices.get(&table.name) else {
+            return Ok(table);
+        };
+        let name = table.name.clone();
+        match CompiledTransform::new(choice, Arc::new(table), &texts) {
+            Ok(shape) => Ok(TableSchema::clone(shape.seen())),
+            Err(problems) => Err(Failure::new(codes::filter::NOT_USABLE, problems.join("; ")).context(name)),
+        }
+    })
+}
+
+/// Whether the source's log reaches back to the time or position from which on changes are wanted.
+async fn start(spec: &ProjectSpec, source: &dyn SourceDatabase, plan: &PrecheckPlan) -> PrecheckItem {
+    let finding = async {
+        let source = source.source(SourceOptions {
+            reader_id: server_id(&format!("{}/precheck", spec.name)),
+            tables: CapturedTables::these(plan.tables.iter().map(|(table, _)| table.clone())),
+            ..SourceOptions::default()
+        })?;
+        match start_at_us(spec) {
+            Some(time_us) => source.position_at(time_us).await,
+            None => source.position_named(&spec.start_position).await,
+        }
+    };
+    let found = finding.await;
+    let (status, code, message, action) = match found {
+        Ok(position) => (
+            PrecheckStatus::Passed,
+            None,
+            format!("changes are taken from {position} on"),
+            "",
+        ),
+        Err(failure) => (
+            PrecheckStatus::Failed,
+            Some(failure.code()),
+            failure.detail().to_owned(),
+            "Make the project with a `start_position` or `incremental.start_at` that the log has, or with the step `full` instead.",
+        ),
+    };
+    PrecheckItem {
+        key: "DB_INCR_START",
+        side: PrecheckSide::Source,
+        status,
+        skippable: false,
+        code,
+        message,
+        action: action.to_owned(),
+    }
+}
+
+/// Names what cannot be created and what is lost, before anything is executed. Schema migration itself stops at the former,
+/// where each object can be decided.
+fn conversions(planned: Result<SchemaPlan, Failure>, spec: &ProjectSpec) -> PrecheckItem {
+    let item = |status, message: String, action: &str| PrecheckItem {
+        key: "DB_SCHEMA_CONVERSION",
+        side: PrecheckSide::Both,
+        status,
+        skippable: true,
+        code: None,
+        message,
+        action: action.to_owned(),
+    };
+    let plan = match planned {
+        Ok(plan) => plan,
+        Err(f) => return item(PrecheckStatus::NotChecked, f.text(), ""),
+    };
+    let (mut refused, mut lossy) = (Vec::new(), Vec::new());
+    for object in plan.objects {
+        let name = label(&object);
+        if let Some(error) = &object.error {
+            refused.push(format!("{name}: {}", error.message));
+        } else if losses(&object).next().is_some() {
+            lossy.push(name);
+        }
+    }
+    if refused.is_empty() && lossy.is_empty() {
+        let message = "every object can be created without a loss".to_owned();
+        return item(PrecheckStatus::Passed, message, "");
+    }
+    let mut message = Vec::new();
+    if !refused.is_empty() {
+        message.push(format!("objects that cannot be created: {}", listed(&refused)));
+    }
+    if !lossy.is_empty() {
+        message.push(format!(
+            "objects whose conversion loses something: {}",
+            listed(&lossy)
+        ));
+    }
+    let action = if refused.is_empty() && !stops_at_losses(spec) {
+        "See what is lost with `omsnode project preview --changes`; `schema.lossy: stop` makes the project wait there."
+    } else {
+        "See them with `omsnode project preview --changes`. Schema migration will stop at them, before any row moves."
+    };
+    item(PrecheckStatus::Warning, message.join("; "), action)
+}
+
+/// An item as the API shows it.
+pub(crate) fn api_item(item: &PrecheckItem, skipped: &[String]) -> v1::PrecheckItem {
+    let status = match item.status {
+        PrecheckStatus::Passed => v1::PrecheckStatus::Passed,
+        PrecheckStatus::Warning | PrecheckStatus::NotChecked => v1::PrecheckStatus::Warning,
+        PrecheckStatus::Failed if item.blocks(skipped) => v1::PrecheckStatus::Failed,
+        PrecheckStatus::Failed => v1::PrecheckStatus::Skipped,
+    };
+    let unchecked = if item.status == PrecheckStatus::NotChecked {
+        "not checked: "
+    } else {
+        ""
+    };
+    let code = item.code.map(|c| format!("{c} ")).unwrap_or_default();
+    v1::PrecheckItem {
+        key: item.key.to_owned(),
+        side: match item.side {
+            PrecheckSide::Source => v1::Side::Source,
+            PrecheckSide::Destination => v1::Side::Destination,
+            PrecheckSide::Both => v1::Side::Both,
+        } as i32,
+        status: status as i32,
+        skippable: item.skippable,
+        message: format!("{unchecked}{code}{}", item.message),
+        action: item.action.clone(),
+    }
+}

@@ -1,0 +1,19 @@
+//! The prechecks that hold for every database. Projects, switchovers, groups and assessments run them.
+
+pub(crate) mod auto_increment;
+pub(crate) mod cascades;
+mod collisions;
+mod conflict_rules;
+pub(crate) mod cycles;
+mod direct_load;
+mod existing_rows;
+mod formats;
+pub(crate) mod group;
+pub(crate) mod items;
+mod long_snapshots;
+mod merged_tables;
+pub(crate) mod retry;
+pub(crate) mod shared_topics;
+pub(crate) mod topic_rows;
+pub(super) mod value_scan;
+mod values;

@@ -1,0 +1,372 @@
+//! Checks that consumers can rebuild the tables from their topics.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use oms_codec::{DeleteMode, TablePlan};
+use oms_connector::Queue;
+use oms_core::{
+    Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, Source, TableName, TableNameMapping,
+    TableSchema, codes, listed,
+};
+use oms_meta::has_step;
+use oms_plan::{MessageOrigin, RemovalMessages, follows_debezium, message_settings, project_topics};
+use oms_proto::v1::{
+    KafkaOptions, MessageDialect, MessageFormat, MessagePartition, OversizedMessages, ProjectSpec, StepKind,
+};
+use oms_publish::{CompactionLoss, lacks_message_key};
+
+const REBUILD_KEY: &str = "MQ_REBUILD";
+pub(crate) const COMPACTION_KEY: &str = "MQ_COMPACTION";
+
+/// A risk to consumers, and the action that avoids it.
+type ConsumerRisk = (String, String);
+
+/// The uniqueness of a table's message key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum MessageKey {
+    Unique,
+    /// Several rows may have one key.
+    Shared,
+    Missing,
+}
+
+/// A table's place in the queue.
+struct KeyedTable {
+    name: TableName,
+    topic: String,
+    key: MessageKey,
+}
+
+/// The items `MQ_REBUILD` and, if a topic is or may be compacted, `MQ_COMPACTION`. None if the tables or their topics' names
+/// are wrong, which other items report.
+pub(crate) async fn items(
+    (spec, options): (&ProjectSpec, &KafkaOptions),
+    (source, queue): (&dyn Source, &dyn Queue),
+    plan: &PrecheckPlan,
+    mappings: &[TableNameMapping],
+) -> Vec<PrecheckItem> {
+    let names: Vec<TableName> = mappings.iter().map(|m| m.source.clone()).collect();
+    let (Ok(schemas), Ok(published)) = (
+        source.load_tables(&names).await,
+        project_topics(spec, options, mappings.to_vec()),
+    ) else {
+        return Vec::new();
+    };
+    let (mut tables, mut defaulted) = (Vec::new(), Vec::new());
+    for (schema, table) in schemas.into_iter().zip(published) {
+        if let Ok(seen) = (plan.seen)(schema) {
+            tables.push(KeyedTable {
+                key: message_key(options, &seen, &table.key_columns),
+                name: table.source,
+                topic: table.topic,
+            });
+            defaulted.extend(defaulted_columns(options, seen));
+        }
+    }
+    let topics: BTreeSet<String> = tables.iter().map(|table| table.topic.clone()).collect();
+    let mut hazards = option_hazards(spec, options);
+    if !defaulted.is_empty() {
+        hazards.push((
+            format!(
+                "NULL is sent as the column's default, as Debezium does, in {}",
+                listed(&defaulted)
+            ),
+            "Set `kafka.debezium.keep_nulls: true`.".to_owned(),
+        ));
+    }
+    if plan.steps.full {
+        hazards.extend(earlier_messages(spec, queue, &topics).await);
+    }
+    let passed = "changed keys, TRUNCATE and new tables have messages";
+    let mut items = vec![warning_of(REBUILD_KEY, hazards, passed)];
+    match queue.compaction(&topics).await {
+        Ok(existing) => {
+            let compacts_new = compacts_new_topics(options);
+            tables.retain(|table| existing.get(&table.topic).copied().unwrap_or(compacts_new));
+            items.extend(compaction(spec, options, &tables));
+        }
+        Err(failure) => {
+            let action = "Let the account describe the topics' settings.";
+            items.push(PrecheckItem {
+                status: PrecheckStatus::NotChecked,
+                ..PrecheckItem::failed(COMPACTION_KEY, PrecheckSide::Destination, &failure, action)
+                    .skippable()
+            });
+        }
+    }
+    items
+}
+
+/// The full names of a table's columns whose NULL is sent as their default.
+fn defaulted_columns(options: &KafkaOptions, table: TableSchema) -> Vec<String> {
+    let (name, settings) = (
+        table.name.clone(),
+        message_settings(options, &MessageOrigin::default()),
+    );
+    // `MQ_FORMAT` reports a table that has no plan.
+    let Ok(plan) = TablePlan::new(Arc::new(table), &settings, None, &[]) else {
+        return Vec::new();
+    };
+    plan.defaulted_columns()
+        .map(|(_, column)| format!("{name}.{column}"))
+        .collect()
+}
+
+fn warning_of(key: &'static str, hazards: Vec<ConsumerRisk>, passed: &str) -> PrecheckItem {
+    if hazards.is_empty() {
+        return PrecheckItem::passed(key, PrecheckSide::Destination, passed);
+    }
+    let (messages, actions): (Vec<String>, Vec<String>) = hazards.into_iter().unzip();
+    PrecheckItem {
+        status: PrecheckStatus::Warning,
+        action: actions.join(" "),
+        ..PrecheckItem::passed(key, PrecheckSide::Destination, messages.join("; "))
+    }
+}
+
+fn message_key(options: &KafkaOptions, table: &TableSchema, chosen: &[String]) -> MessageKey {
+    let is_maxwell =
+        options.format() == MessageFormat::Maxwell && options.dialect() == MessageDialect::Upstream;
+    let is_by_table =
+        options.partition() == MessagePartition::Table && !follows_debezium(options) && !is_maxwell;
+    let is_chosen = |column: &usize| {
+        chosen
+            .iter()
+            .any(|name| table.column_index(name) == Some(*column))
+    };
+    match table.row_key_columns() {
+        _ if lacks_message_key(table, chosen) => MessageKey::Missing,
+        Some(key) if !is_by_table && (chosen.is_empty() || key.iter().all(is_chosen)) => MessageKey::Unique,
+        _ => MessageKey::Shared,
+    }
+}
+
+/// The options that leave changes without a message.
+fn option_hazards(spec: &ProjectSpec, options: &KafkaOptions) -> Vec<ConsumerRisk> {
+    let mut hazards = Vec::new();
+    if !has_step(spec, StepKind::IncrTransfer) {
+        return hazards;
+    }
+    let section = if spec.kafka.is_some() { "kafka" } else { "rocketmq" };
+    if !options.split_key_change && !follows_debezium(options) {
+        hazards.push((
+            "no message deletes the old key of a row whose key changes".to_owned(),
+            format!("Set `{section}.split_key_change: true`."),
+        ));
+    }
+    if !spec.replicates_ddl() {
+        hazards.push((
+            "tables that are created later are not sent".to_owned(),
+            "Set `incremental.ddl: follow`.".to_owned(),
+        ));
+    }
+    let flat = message_settings(options, &MessageOrigin::default())
+        .flat()
+        .map(|flat| flat.deletes);
+    if flat == Some(DeleteMode::Drop) {
+        hazards.push((
+            "deleted rows have no message".to_owned(),
+            "Choose another `kafka.debezium.flatten.deletes`.".to_owned(),
+        ));
+    }
+    if !RemovalMessages::of(options).truncates {
+        let action = match options.dialect() {
+            _ if flat.is_some() => "Run `omsnode project repair` after a TRUNCATE.",
+            MessageDialect::Debezium3 => "Set `kafka.debezium.send_truncates: true`.",
+            _ if spec.kafka.is_some() => {
+                "Choose a format with DDL messages, or `kafka.dialect: debezium_3` with `kafka.debezium.send_truncates: true`."
+            }
+            _ => "Choose a `rocketmq.format` with DDL messages.",
+        };
+        let message =
+            "the source's TRUNCATE has no message, so the table's topic is stale until it is corrected";
+        hazards.push((message.to_owned(), action.to_owned()));
+    }
+    hazards
+}
+
+/// A snapshot deletes nothing, so rows that earlier messages brought stay.
+async fn earlier_messages(
+    spec: &ProjectSpec,
+    queue: &dyn Queue,
+    topics: &BTreeSet<String>,
+) -> Option<ConsumerRisk> {
+    let (sink, mut used) = (queue.sink(spec), Vec::new());
+    for topic in topics {
+        // Asking for the offsets of a missing topic waits for it.
+        let ends = match sink.partitions(topic).await {
+            Ok(Some(_)) => sink.end_offsets(topic).await,
+            other => other.map(|_| BTreeMap::new()),
+        };
+        match ends {
+            Ok(ends) if ends.values().any(|end| *end > 0) => used.push(format!("`{topic}`")),
+            Ok(_) => {}
+            Err(failure) => {
+                let message = format!(
+                    "it is unknown whether topic `{topic}` has messages: {}",
+                    failure.detail()
+                );
+                return Some((message, "Let the account describe the topics.".to_owned()));
+            }
+        }
+    }
+    let verb = if spec.kafka.is_some() { "repair" } else { "rebuild" };
+    (!used.is_empty()).then(|| {
+        (
+            format!("these topics have messages, and the snapshot deletes no row that the source has lost since: {}", listed(&used)),
+            format!("Choose new topics, or run `omsnode project {verb} PROJECT --table DB.TABLE` after the snapshot."),
+        )
+    })
+}
+
+/// Whether the topics that the project creates are compacted.
+pub(crate) fn compacts_new_topics(options: &KafkaOptions) -> bool {
+    let mut settings = options.topic_config.iter();
+    settings.any(|setting| setting.name == "cleanup.policy" && setting.value.contains("compact"))
+}
+
+/// The item about these tables, whose topics are compacted. Compaction keeps only the last message of each key.
+fn compaction(spec: &ProjectSpec, options: &KafkaOptions, tables: &[KeyedTable]) -> Option<PrecheckItem> {
+    if tables.is_empty() {
+        return None;
+    }
+    let named = |wanted: &dyn Fn(&KeyedTable) -> bool| -> Vec<String> {
+        tables
+            .iter()
+            .filter(|table| wanted(table))
+            .map(|table| table.name.to_string())
+            .collect()
+    };
+    let mut losses: Vec<ConsumerRisk> = Vec::new();
+    if options.oversized() == OversizedMessages::Split {
+        losses.push(CompactionLoss::SplitMessages.describe(&named(&|_| true)));
+    }
+    let keyless = named(&|table| table.key == MessageKey::Missing);
+    if !keyless.is_empty() {
+        losses.push(CompactionLoss::KeylessRows.describe(&keyless));
+    }
+    if !losses.is_empty() {
+        let (messages, actions): (Vec<String>, Vec<String>) = losses.into_iter().unzip();
+        let failure = Failure::new(codes::message::COMPACTED, messages.join("; "));
+        return Some(
+            PrecheckItem::failed(
+                COMPACTION_KEY,
+                PrecheckSide::Destination,
+                &failure,
+                &actions.join(" "),
+            )
+            .skippable(),
+        );
+    }
+    let mut per_topic: BTreeMap<&str, usize> = BTreeMap::new();
+    for table in tables {
+        *per_topic.entry(&table.topic).or_default() += 1;
+    }
+    let shared = named(&|table| {
+        table.key == MessageKey::Shared
+            || per_topic
+                .get(table.topic.as_str())
+                .is_some_and(|count| *count > 1)
+    });
+    let mut hazards: Vec<ConsumerRisk> = Vec::new();
+    if !shared.is_empty() {
+        hazards.push((
+            format!(
+                "several rows may have one message key, of which compaction keeps one: {}",
+                listed(&shared)
+            ),
+            "Give each table its own topic, `kafka.partition: hash`, and `key_columns` that are unique."
+                .to_owned(),
+        ));
+    }
+    if spec.replicates_ddl() && RemovalMessages::of(options).statements {
+        hazards.push((
+            "compaction keeps only a table's last DDL message, so a later one replaces a TRUNCATE".to_owned(),
+            "Run `omsnode project repair` after a TRUNCATE, or choose `kafka.format: debezium`.".to_owned(),
+        ));
+    }
+    Some(warning_of(
+        COMPACTION_KEY,
+        hazards,
+        "compaction keeps the last message of every row",
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::v1::{DdlSynchronization, IncrementalOptions, RocketmqOptions};
+
+    use super::*;
+
+    #[test]
+    fn warnings_name_the_options_that_avoid_them() {
+        let mut spec = ProjectSpec {
+            kafka: Some(KafkaOptions::default()),
+            ..Default::default()
+        };
+        let mut options = KafkaOptions::default();
+        let action = |spec: &ProjectSpec, options: &KafkaOptions| {
+            warning_of(REBUILD_KEY, option_hazards(spec, options), "").action
+        };
+        assert_eq!(
+            action(&spec, &options),
+            "Set `kafka.split_key_change: true`. Set `incremental.ddl: follow`."
+        );
+        spec.incremental = Some(IncrementalOptions {
+            ddl: DdlSynchronization::Follow as i32,
+            ..Default::default()
+        });
+        options.split_key_change = true;
+        assert_eq!(action(&spec, &options), "");
+        options.split_key_change = false;
+        options.set_format(MessageFormat::Debezium);
+        options.set_dialect(MessageDialect::Debezium3);
+        assert_eq!(
+            action(&spec, &options),
+            "Set `kafka.debezium.send_truncates: true`."
+        );
+        (spec.kafka, spec.rocketmq) = (None, Some(RocketmqOptions::default()));
+        options.set_dialect(MessageDialect::Oms);
+        assert_eq!(
+            action(&spec, &options),
+            "Set `rocketmq.split_key_change: true`. Choose a `rocketmq.format` with DDL messages."
+        );
+    }
+
+    #[test]
+    fn compaction_is_refused_where_it_destroys_rows() {
+        let status = |oversized: OversizedMessages, keys: &[(&str, MessageKey)]| {
+            let options = KafkaOptions {
+                oversized: oversized as i32,
+                ..Default::default()
+            };
+            let table = |(topic, key): &(&str, MessageKey)| KeyedTable {
+                name: TableName::new("d", "t"),
+                topic: (*topic).to_owned(),
+                key: *key,
+            };
+            let tables: Vec<KeyedTable> = keys.iter().map(table).collect();
+            compaction(&ProjectSpec::default(), &options, &tables).map(|item| item.status)
+        };
+        let (unique, other) = (("a", MessageKey::Unique), ("b", MessageKey::Unique));
+        let (split, whole) = (OversizedMessages::Split, OversizedMessages::Fail);
+        assert_eq!(status(split, &[]), None);
+        assert_eq!(status(split, &[unique]), Some(PrecheckStatus::Failed));
+        assert_eq!(
+            status(OversizedMessages::ClaimCheck, &[unique, other]),
+            Some(PrecheckStatus::Passed)
+        );
+        assert_eq!(
+            status(whole, &[other, ("a", MessageKey::Missing)]),
+            Some(PrecheckStatus::Failed)
+        );
+        assert_eq!(
+            status(whole, &[("a", MessageKey::Shared)]),
+            Some(PrecheckStatus::Warning)
+        );
+        assert_eq!(status(whole, &[unique, unique]), Some(PrecheckStatus::Warning));
+    }
+}

@@ -1,0 +1,225 @@
+//! Finds the change that the destination rejected, and records its key for later lookup.
+
+use std::sync::Arc;
+
+use oms_apply::{DdlHandler, EventSource, RowByRowClaim, SyncConfig, SyncPlan, Synchronizer};
+use oms_charset::Charsets;
+use oms_core::{
+    ApplyCheckpoint, ChangeKind, Claim, ColumnPair, Failure, Record, RecordReader, Row, RowOp, SqlDialect,
+    TablePair, codes,
+};
+use serde::{Deserialize, Serialize};
+
+use crate::{Context, ReportedFact, SyncBlocker};
+
+/// The list of records that holds it. It is kept at the destination, because row values belong in no log and no metadata.
+const RECORD_LIST: &str = "failed-change";
+/// Bytes of a condition, so that it fits into a record.
+const CONDITION_BYTES: usize = 8 << 10;
+
+/// A change that the destination refused.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedChange {
+    /// The number of its transaction.
+    pub transaction: u64,
+    /// The kind of change.
+    pub change: ChangeKind,
+    /// The SQL condition that finds its row at the destination.
+    pub condition: String,
+}
+
+impl FailedChange {
+    /// Describes a change, without its transaction.
+    pub(crate) fn describe(
+        op: &RowOp,
+        pair: &TablePair,
+        dialect: &dyn SqlDialect,
+        charsets: &dyn Charsets,
+    ) -> Self {
+        let row = op.before.as_ref().or(op.after.as_ref());
+        Self {
+            transaction: 0,
+            change: kind_of(op),
+            condition: row.map_or_else(String::new, |row| {
+                condition(pair, row, op.cascades, dialect, charsets)
+            }),
+        }
+    }
+
+    /// The last one that incremental synchronization noted.
+    ///
+    /// # Errors
+    /// Those of the destination; `OMS-APPLY-0008` when the record cannot be read.
+    pub async fn read(records: &dyn RecordReader) -> Result<Option<Self>, Failure> {
+        let found = records.read(RECORD_LIST, 0, 1).await?;
+        let parsed = found
+            .first()
+            .map(|record| serde_json::from_slice(&record.content));
+        parsed.transpose().map_err(|_| {
+            Failure::new(
+                codes::apply::INTERNAL,
+                "the record of the failed change is damaged",
+            )
+        })
+    }
+}
+
+/// Whether the destination answers a single change with this failure.
+pub(crate) fn is_about_a_row(failure: &Failure) -> bool {
+    [
+        codes::apply::ROW_MISSING,
+        codes::apply::ROW_EXISTS,
+        codes::apply::CONFLICT,
+        codes::dst::VALUE_NOT_REPRESENTABLE,
+        codes::dst::STATEMENT_FAILED,
+        codes::import::KEYS_COLLIDE,
+    ]
+    .contains(&failure.code())
+}
+
+/// A run that replays the failed transactions one change at a time, to find the rejected change.
+pub(crate) struct FailedChangeSearch<'a> {
+    pub(crate) plan: SyncPlan,
+    pub(crate) config: &'a SyncConfig,
+    pub(crate) ddl: Arc<dyn DdlHandler>,
+    pub(crate) claim: Arc<dyn Claim>,
+    pub(crate) checkpoint: ApplyCheckpoint,
+    pub(crate) log: &'a dyn EventSource,
+    /// The run that failed had begun no later transaction.
+    pub(crate) last_number: u64,
+    /// The dialect and character sets that format the key. `None`: only its table is wanted, and the user is offered no skip.
+    pub(crate) key_format: Option<(&'a dyn SqlDialect, &'a dyn Charsets)>,
+}
+
+impl FailedChangeSearch<'_> {
+    /// Applies all transactions before the one that fails, and records that one. Gives its failure; `None` if none fails now.
+    pub(crate) async fn run(self, context: &Context) -> Result<Option<Failure>, Failure> {
+        let pairs = self.plan.tables.clone();
+        let serial = Synchronizer::new(self.plan, RowByRowClaim::config(self.config)).following(self.ddl);
+        let claim = RowByRowClaim::new(self.claim.clone());
+        let mut progress = serial.progress();
+        let passed = async {
+            let beyond = |now: &oms_apply::ApplyProgress| {
+                now.watermark
+                    .as_ref()
+                    .is_some_and(|w| w.applied > self.last_number)
+            };
+            let _ = progress.wait_for(beyond).await;
+        };
+        let ended = tokio::select! {
+            ended = serial.run(&claim, self.log, self.checkpoint, &context.cancel) => ended,
+            () = passed => return Ok(None),
+        };
+        let (failure, op) = match (ended, claim.refused()) {
+            (Ok(_), _) => return Ok(None),
+            (Err(failure), Some(op)) if is_about_a_row(&failure) => (failure, op),
+            (Err(failure), _) => return Err(failure),
+        };
+        // A constraint that is checked at the commit names its table, and no row.
+        let has_row = op.before.is_some() || op.after.is_some();
+        let pair = match has_row {
+            true => pairs.get(op.table as usize),
+            false => pairs
+                .iter()
+                .find(|pair| Some(&pair.source.name) == failure.table()),
+        };
+        let (Some(origin), Some(pair)) = (&op.origin, pair) else {
+            return Ok(Some(failure));
+        };
+        let (place, position) = match &origin.id {
+            Some(id) => ("GTID", id.to_string()),
+            None => ("after", origin.behind.to_string()),
+        };
+        let description = format!("transaction {} ({place} {position})", origin.number);
+        let failure = without_transaction(failure, origin.number)
+            .context(&description)
+            .at_position(position)
+            .of_table(&pair.source.name);
+        let Some((dialect, charsets)) = self.key_format else {
+            return Ok(Some(failure));
+        };
+        let change = FailedChange {
+            transaction: origin.number,
+            ..FailedChange::describe(&op, pair, dialect, charsets)
+        };
+        if has_row && let Err(why) = keep(&*self.claim, &change).await {
+            context
+                .log
+                .warn(format!("the key of the failed change is not kept: {why}"));
+        }
+        let blocker = SyncBlocker::Transaction {
+            number: origin.number,
+            table: pair.source.name.clone(),
+            keyless: pair.key.is_none(),
+            description,
+        };
+        context.reporter.facts(ReportedFact::Blocked(blocker)).await?;
+        Ok(Some(failure))
+    }
+}
+
+/// Removes the apply worker's own mention of the transaction, so that the message names it once.
+fn without_transaction(failure: Failure, number: u64) -> Failure {
+    let mention = format!("{}: transaction {number}, ending at ", failure.code().title());
+    let text = failure.text();
+    let rest = text.strip_prefix(&mention);
+    match rest.and_then(|rest| rest.split_once(": ")) {
+        Some((_, detail)) => Failure::new(failure.code(), detail).with_fields_of(&failure),
+        None => failure,
+    }
+}
+
+fn kind_of(op: &RowOp) -> ChangeKind {
+    match (&op.before, &op.after) {
+        (None, _) => ChangeKind::Insert,
+        (Some(_), Some(_)) => ChangeKind::Update,
+        (Some(_), None) => ChangeKind::Delete,
+    }
+}
+
+/// Finds the row by its key; by all columns that it carries without one, or if it stands for the action of a foreign key.
+fn condition(
+    pair: &TablePair,
+    row: &Row,
+    cascades: bool,
+    dialect: &dyn SqlDialect,
+    charsets: &dyn Charsets,
+) -> String {
+    let key = pair.key.as_ref().filter(|_| !cascades);
+    let columns: Vec<&ColumnPair> = match key {
+        Some(key) => key.iter().filter_map(|at| pair.columns.get(*at)).collect(),
+        None => pair.columns.iter().collect(),
+    };
+    let mut parts = Vec::new();
+    let mut bytes = 0;
+    for at in columns {
+        let (from, to) = (
+            pair.source.columns.get(at.source),
+            pair.destination.columns.get(at.destination),
+        );
+        let value = row.get(at.source);
+        let (Some(from), Some(to), false) = (from, to, value.is_absent()) else {
+            continue;
+        };
+        let part = match key {
+            Some(_) => dialect.key_condition(&to.name, &from.ty, value, charsets),
+            None => dialect.exact_condition(&to.name, &from.ty, value, charsets),
+        };
+        let part = part.ok().filter(|part| bytes + part.len() <= CONDITION_BYTES);
+        let part = part.unwrap_or_else(|| format!("TRUE /* column {} is not shown */", at.destination + 1));
+        bytes += part.len();
+        parts.push(part);
+    }
+    parts.join(" AND ")
+}
+
+async fn keep(claim: &dyn Claim, change: &FailedChange) -> Result<(), Failure> {
+    let content =
+        serde_json::to_vec(change).map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
+    let record = Record {
+        list: RECORD_LIST.to_owned(),
+        number: 0,
+        content: content.into(),
+    };
+    claim.record_writer()?.put(&[record]).await
+}

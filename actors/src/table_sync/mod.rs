@@ -1,0 +1,38 @@
+//! Parks, copies and rebuilds single tables while incremental synchronization applies the others
+//! (`node/docs/design/table-states.md`).
+
+mod addition;
+mod bad_values;
+mod batch;
+mod cascade_watch;
+mod catalog;
+mod catch_up;
+mod coordinator;
+mod ddl;
+pub(crate) mod failed_change;
+pub(crate) mod import_log;
+mod join;
+mod lost_changes;
+mod policy;
+mod queue;
+mod record;
+pub(crate) mod repair;
+mod replay;
+mod requests;
+mod selection;
+mod settings;
+mod shards;
+mod stale_topics;
+mod states;
+mod tied_repair;
+mod topic_repair;
+mod worker;
+
+pub use bad_values::SkippedChange;
+pub(crate) use batch::present_tables;
+pub(crate) use coordinator::TableCoordinator;
+pub(crate) use ddl::DetachedTableDdl;
+pub(crate) use policy::{SchemaChangeRefusal, edited_objects};
+pub(crate) use record::restart_table_copies;
+pub(crate) use settings::{CopySourceFactory, TableSyncSettings, copy_component};
+pub(crate) use states::TableStates;

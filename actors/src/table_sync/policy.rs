@@ -1,0 +1,298 @@
+//! Decides whether a schema change or an error of a table leads to a rebuild, parks the table, or stops the project.
+
+use std::collections::BTreeSet;
+
+use oms_connector::{SchemaChange, SchemaEffect};
+use oms_core::{ErrorCode, Failure, TableName, TablePair, codes};
+use oms_proto::{
+    Feature,
+    meta::ProjectRecord,
+    v1::{ObjectKind, ObjectState, SchemaObject},
+};
+
+use super::{
+    TableStates,
+    batch::present_tables,
+    record::{CascadeTie, CopyMode, DetachedTable, ParkCause, TablePhase, add_tied},
+};
+use crate::definitions::ParsedDdl;
+
+/// Why a schema change is not executed at the destination.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SchemaChangeRefusal {
+    pub(crate) code: ErrorCode,
+    /// Why a rebuild would not help, or is not safe.
+    pub(crate) obstacle: Option<&'static str>,
+}
+
+impl SchemaChangeRefusal {
+    /// The obstacle of DROP DATABASE: a mistake at the source must not destroy the destination's copy too.
+    pub(crate) const DROPPED_DATABASE: &'static str =
+        "the tables of a dropped database are only dropped on request";
+
+    /// The refusal of a logged statement that has no error of its own.
+    pub(crate) fn from_ddl(ddl: &ParsedDdl) -> Self {
+        Self {
+            obstacle: ddl.drops_database().then_some(Self::DROPPED_DATABASE),
+            ..Self::default()
+        }
+    }
+}
+
+impl Default for SchemaChangeRefusal {
+    fn default() -> Self {
+        Self {
+            code: codes::apply::TABLE_NOT_STREAMING,
+            obstacle: None,
+        }
+    }
+}
+
+/// The properties of the streaming tables in the main stream's last run.
+#[derive(Debug, Default)]
+pub(super) struct StreamingTables {
+    pub(super) ties: Vec<CascadeTie>,
+    /// The tables with columns that only the destination has.
+    extended: BTreeSet<TableName>,
+}
+
+impl StreamingTables {
+    pub(super) fn from_pairs(pairs: &[TablePair], has_ties: bool) -> Self {
+        let mut tables = Self::default();
+        for pair in pairs {
+            let name = &pair.source.name;
+            let keys = pair.source.cascades.iter().filter(|_| has_ties);
+            tables
+                .ties
+                .extend(keys.map(|key| (name.clone(), key.parent.clone())));
+            let stored = pair.destination.columns.iter().filter(|c| c.generated.is_none());
+            if stored.count() > pair.columns.len() {
+                tables.extended.insert(name.clone());
+            }
+        }
+        tables
+    }
+}
+
+/// The tables and views that the user has created or edited at the destination.
+pub(crate) fn edited_objects(project: &ProjectRecord) -> BTreeSet<TableName> {
+    let destination = |o: &SchemaObject| TableName::new(&o.destination_database, &o.destination_table);
+    // Of merged tables only the first is created.
+    let created = project
+        .objects
+        .iter()
+        .filter(|o| o.kind() == ObjectKind::Table && o.started_at_ms != 0);
+    let created: BTreeSet<TableName> = created.map(destination).collect();
+    let is_users = |o: &&SchemaObject| {
+        let was_there = o.kind() == ObjectKind::Table && !created.contains(&destination(o));
+        o.state() != ObjectState::Removed && (o.edited || was_there)
+    };
+    project
+        .objects
+        .iter()
+        .filter(is_users)
+        .map(|o| TableName::new(&o.database, &o.table))
+        .collect()
+}
+
+impl TableStates {
+    /// The customization that a rebuild of this table would lose or expose. `edited` are the project's [`edited_objects`].
+    pub(super) fn customization(
+        &self,
+        project: &ProjectRecord,
+        edited: &BTreeSet<TableName>,
+        name: &TableName,
+    ) -> Option<String> {
+        let what = if self.settings.filtered.contains(name) && !self.settings.resendable.contains(name) {
+            "has a filter or a choice of columns"
+        } else if edited.contains(name) {
+            "was created or edited by hand at the destination"
+        } else if self.streaming.lock().extended.contains(name) {
+            "has columns that only the destination has"
+        } else if project.existing_rows_accepted {
+            "may have rows that only the destination has"
+        } else {
+            return None;
+        };
+        Some(format!("{name} {what}"))
+    }
+
+    /// Why these tables are not rebuilt without asking.
+    pub(crate) async fn rebuild_obstacle(
+        &self,
+        tables: &BTreeSet<TableName>,
+    ) -> Result<Option<String>, Failure> {
+        let limit = match &self.settings.automatic_rebuild {
+            Ok(limit) => *limit,
+            Err(obstacle) => return Ok(Some(obstacle.clone())),
+        };
+        if !self.settings.metadata.state()?.supports(Feature::TableStates) {
+            return Ok(Some(format!(
+                "that needs feature level {}",
+                Feature::TableStates.level()
+            )));
+        }
+        let mut group = self.settings.selection()?.with_shards(&self.record(), tables);
+        add_tied(&mut group, &self.streaming.lock().ties);
+        let customized = |project: &ProjectRecord| {
+            let edited = edited_objects(project);
+            group
+                .iter()
+                .find_map(|name| self.customization(project, &edited, name))
+        };
+        if let Some(customization) = self.settings.with_project(customized)? {
+            return Ok(Some(customization));
+        }
+        let bytes: u64 = match present_tables(&*(self.settings.source)(None)?, &Vec::from_iter(group)).await {
+            Ok(present) => present.iter().map(|table| table.estimated_bytes).sum(),
+            Err(failure) if failure.is_transient() => return Err(failure),
+            Err(failure) => return Ok(Some(failure.to_string())),
+        };
+        Ok((bytes > limit).then(|| {
+            format!(
+                "it would copy about {} MiB, and `incremental.max_rebuild_mib` is {}",
+                bytes.div_ceil(1 << 20),
+                limit >> 20
+            )
+        }))
+    }
+
+    /// Whether the user has asked for copies of all its tables since the change.
+    pub(crate) fn were_requested_after(&self, change: &SchemaChange) -> bool {
+        let record = self.record();
+        change.objects.iter().all(|name| {
+            let table = record.tables.get(name).zip(change.position.as_ref());
+            table.is_some_and(|(table, at)| table.was_requested_after(at))
+        })
+    }
+
+    /// Whether the table has a filter or a choice of columns.
+    pub(crate) fn is_filtered(&self, name: &TableName) -> bool {
+        self.settings.filtered.contains(name)
+    }
+
+    /// Whether a filter may no longer hide what it should, after this change or an earlier one: filters name tables and columns.
+    fn may_expose(&self, change: &SchemaChange) -> bool {
+        let record = self.record();
+        let is_marked = |name: &TableName| record.tables.get(name).is_some_and(|table| table.may_expose);
+        change.may_rename && !self.settings.filtered.is_disjoint(&change.objects)
+            || change.objects.iter().any(is_marked)
+    }
+
+    /// Rebuilds or parks the tables of a change. If neither is allowed, gives why they are not rebuilt: the project must stop.
+    pub(crate) async fn take_over(
+        &self,
+        change: &SchemaChange,
+        refusal: SchemaChangeRefusal,
+    ) -> Result<Option<String>, Failure> {
+        let record = self.record();
+        let is_queued = |name: &TableName| {
+            let table = record.tables.get(name);
+            table.is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_parked() && t.requested_at.is_none())
+        };
+        let obstacle = if let Some(obstacle) = refusal.obstacle {
+            Some(obstacle.to_owned())
+        } else if self.may_expose(change) {
+            Some("a filter or a choice of columns may no longer hide what it should".to_owned())
+        } else if change.objects.iter().all(is_queued) {
+            None
+        } else if change.are_views {
+            self.rebuild_obstacle(&BTreeSet::new()).await?
+        } else {
+            self.rebuild_obstacle(&change.objects).await?
+        };
+        let is_parked = |name: &TableName| record.tables.get(name).is_some_and(DetachedTable::is_parked);
+        let parks = self.settings.parks || change.objects.is_subset(&self.being_added()?);
+        let cause = match obstacle {
+            None => None,
+            Some(obstacle) if parks || change.objects.iter().all(is_parked) => {
+                let message = format!("{}; it is not rebuilt: {obstacle}", change.description);
+                Some(ParkCause::from(&Failure::new(refusal.code, message)))
+            }
+            obstacle => return Ok(obstacle),
+        };
+        self.detach(change, cause).await?;
+        Ok(None)
+    }
+
+    /// Lets the tables of a change wait for their rebuild, or parks them.
+    pub(super) async fn detach(
+        &self,
+        change: &SchemaChange,
+        cause: Option<ParkCause>,
+    ) -> Result<(), Failure> {
+        let now_ms = self.settings.metadata.now_ms();
+        let selection = self.settings.selection()?;
+        let may_expose = cause.is_some() && self.may_expose(change);
+        let table = |name: &TableName| {
+            let destination = selection.destination(name)?;
+            let table = DetachedTable {
+                is_view: change.are_views,
+                is_new: !change.are_views && !selection.listed.contains_key(name),
+                may_expose,
+                may_be_gone: change.may_remove() && self.settings.new_tables.is_some(),
+                phase: cause.clone().map_or(TablePhase::Waiting, TablePhase::Parked),
+                ..DetachedTable::waiting(destination, CopyMode::Rebuild, change.description.clone(), now_ms)
+            };
+            Some((name.clone(), table))
+        };
+        self.detach_all(change.objects.iter().filter_map(table).collect())
+            .await
+            .map(drop)
+    }
+
+    /// Parks the table of a failure if the project asks for that, or it is being added. Otherwise gives the failure back.
+    pub(crate) async fn park(&self, failure: Failure) -> Result<(), Failure> {
+        let (record, passes) = (self.record(), failure.is_transient() || failure.is_fenced());
+        let added = self.being_added()?;
+        let parks = |name: &TableName| {
+            self.settings.parks || added.contains(name) && record.tables.contains_key(name)
+        };
+        let Some(name) = failure.table().filter(|name| !passes && parks(name)) else {
+            return Err(failure);
+        };
+        let known = record.tables.get(name).cloned();
+        let destination = self.settings.selection()?.destination(name);
+        let Some(destination) = destination.filter(|_| !known.as_ref().is_some_and(DetachedTable::is_parked))
+        else {
+            return Err(failure);
+        };
+        let now_ms = self.settings.metadata.now_ms();
+        let table = DetachedTable {
+            phase: TablePhase::Parked(ParkCause::from(&failure)),
+            ..known.unwrap_or_else(|| {
+                DetachedTable::waiting(destination, CopyMode::Recopy, String::new(), now_ms)
+            })
+        };
+        self.detach_all(vec![(name.clone(), table)]).await.map(drop)
+    }
+
+    /// Rebuilds the table of a failure that a schema change has caused, or parks it. Otherwise gives the failure back.
+    pub(crate) async fn rebuild(&self, failure: Failure) -> Result<(), Failure> {
+        let (record, passes) = (self.record(), failure.is_transient() || failure.is_fenced());
+        let is_left_out = |name: &&TableName| {
+            record
+                .tables
+                .get(*name)
+                .is_some_and(|t| t.mode == CopyMode::Rebuild && !t.is_streamed)
+        };
+        let Some(name) = failure.table().filter(|name| !passes && !is_left_out(name)) else {
+            return self.park(failure).await;
+        };
+        let change = SchemaChange::of_table(name, SchemaEffect::Definition, failure.detail().to_owned());
+        let refusal = SchemaChangeRefusal {
+            code: failure.code(),
+            obstacle: (failure.code() == codes::dst::PRIVILEGE_MISSING).then_some("that would not help"),
+        };
+        match self.take_over(&change, refusal).await? {
+            Some(obstacle) => Err(not_rebuilt(&change, &obstacle)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The stop for a change that needs the user's decision.
+pub(super) fn not_rebuilt(change: &SchemaChange, obstacle: &str) -> Failure {
+    let message = format!("{}; it is not rebuilt: {obstacle}", change.description);
+    Failure::new(codes::apply::TABLE_NOT_STREAMING, message)
+}

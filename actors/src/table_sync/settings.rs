@@ -1,0 +1,111 @@
+//! The project's connections and options for copying single tables.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use oms_apply::{CascadeScope, FailureMemory, ImportConfig, ImportTuning, SnapshotResume, SyncConfig};
+use oms_connector::{ColumnChanges, TableRebuilder};
+use oms_core::{
+    ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableName, codes,
+};
+use oms_plan::{NewTables, RemovalMessages, server_id};
+use oms_proto::meta::ProjectRecord;
+
+use super::selection::TableSelection;
+use crate::{
+    LiveOption, Metadata, change_log::log_registry::LogRegistry,
+    components::incr_sync::settings::SafeModeTables,
+};
+
+/// Opens the source with its present definitions and the project's filters, merging nothing. Each copy needs its own: a standby is only as
+/// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
+pub(crate) type CopySourceFactory =
+    Box<dyn Fn(Option<&Position>) -> Result<Arc<dyn Source>, Failure> + Send + Sync>;
+
+/// The connections and options for copying single tables.
+pub(crate) struct TableSyncSettings {
+    pub(crate) metadata: Metadata,
+    pub(crate) project: ProjectId,
+    pub(crate) log_registry: Arc<LogRegistry>,
+    /// The project whose change log it reads.
+    pub(crate) log_project: ProjectId,
+    pub(crate) source: CopySourceFactory,
+    /// `None` unless the source logs no DDL.
+    pub(crate) catalog: Option<Arc<dyn ColumnChanges>>,
+    /// The main stream's.
+    pub(crate) sink: Arc<dyn Sink>,
+    /// For claims of the [`copy_component`].
+    pub(crate) copy_sink: Arc<dyn Sink>,
+    /// The sink for repairs if the destination is a queue, with the directory of their temporary files.
+    pub(crate) topics: Option<(oms_publish::TopicSink, std::path::PathBuf)>,
+    /// `None` if the destination's tables cannot be replaced.
+    pub(crate) rebuilder: Option<Arc<dyn TableRebuilder>>,
+    pub(crate) import: ImportConfig,
+    pub(crate) resume: SnapshotResume,
+    pub(crate) tuning: LiveOption<ImportTuning>,
+    pub(crate) apply: SyncConfig,
+    /// Of the workers that catch up, one after the other.
+    pub(crate) failure_memory: FailureMemory,
+    pub(crate) cascades: CascadeScope,
+    /// The source and the destination are the same database product.
+    pub(crate) is_same_product: bool,
+    pub(crate) always_safe: SafeModeTables,
+    /// The first changes may be in the destination's tables already (`incremental.start_at`).
+    pub(crate) replays_onto_backup: bool,
+    /// Several tables may have one destination.
+    pub(crate) merges: bool,
+    /// An error of one table parks it.
+    pub(crate) parks: bool,
+    /// A change with a value that the destination cannot hold is skipped, and its key is written in this SQL.
+    pub(crate) skips_bad_values: Option<Arc<dyn SqlDialect>>,
+    /// The most bytes that are rebuilt without asking, or why none are.
+    pub(crate) automatic_rebuild: Result<u64, String>,
+    /// Tables with a filter or a choice of columns. These name columns, so after a change they may no longer hide what they should.
+    pub(crate) filtered: BTreeSet<TableName>,
+    /// The tables that are sent to a queue again unasked, unless a statement may have renamed something.
+    pub(crate) resendable: BTreeSet<TableName>,
+    /// The name of the queue's format, if it has no message that makes consumers forget a table's rows.
+    pub(crate) format_without_truncate: Option<&'static str>,
+    /// To a queue: the messages that its format has for an emptied table.
+    pub(crate) removals: RemovalMessages,
+    /// `None` unless DDL is replicated.
+    pub(crate) new_tables: Option<NewTables>,
+}
+
+impl TableSyncSettings {
+    /// Reads this node's copy of the project's record.
+    pub(super) fn with_project<T>(&self, read: impl FnOnce(&ProjectRecord) -> T) -> Result<T, Failure> {
+        let state = self.metadata.state()?;
+        let record = state.project(self.project.as_str());
+        record
+            .map(read)
+            .ok_or_else(|| Failure::new(codes::apply::FENCED, "the project was deleted"))
+    }
+
+    /// The selection as this node's copy of the project's record has it now.
+    pub(super) fn selection(&self) -> Result<TableSelection<'_>, Failure> {
+        self.with_project(|project| {
+            TableSelection::from_project(project, self.new_tables.as_ref(), self.merges)
+        })
+    }
+
+    /// Whether the destination is a queue.
+    pub(super) fn publishes(&self) -> bool {
+        self.sink.announces()
+    }
+
+    pub(super) fn rebuilder(&self) -> Result<&dyn TableRebuilder, Failure> {
+        let message = "tables of this destination cannot be replaced; alter the table there and recopy it";
+        self.rebuilder
+            .as_deref()
+            .ok_or_else(|| Failure::new(codes::apply::TABLE_NOT_STREAMING, message))
+    }
+}
+
+/// The name under which copies claim the destination, for a checkpoint and chunk receipts of their own. It is of the
+/// project's family, so that loop prevention and a switchover know these writes.
+pub(crate) fn copy_component(project: &ProjectId) -> Result<ComponentId, Failure> {
+    let own = format!("t{:06x}", server_id(project.as_str()) & 0xff_ffff);
+    let project = project.reverse(&own).or_else(|_| ProjectId::from_suffix(&own));
+    let project = project.map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
+    Ok(ComponentId::new(project, ComponentKind::IncrSync))
+}

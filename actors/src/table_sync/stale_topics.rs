@@ -1,0 +1,309 @@
+//! Reports the tables whose topics may hold other rows than the source, and those that are corrected.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use async_trait::async_trait;
+use oms_apply::{AfterDdl, DdlHandler};
+use oms_connector::SourceFacts;
+use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark};
+use oms_meta::{MetaCommand, stale_topic_command};
+use oms_plan::{RemovalMessages, spec_of, table_name};
+use oms_proto::{
+    Feature,
+    meta::{ProjectRecord, ReportStaleTopics},
+    v1::{ObjectName, StaleTopic},
+};
+
+use super::{
+    TableStates,
+    record::{CopyMode, TableStateRecord},
+    worker::TableWorker,
+};
+use crate::definitions::{ParsedDdl, UnloggedRows};
+
+/// Tables, each with the reason why its topic is stale.
+pub(super) type StaleTables = BTreeMap<TableName, String>;
+
+/// The reason for a TRUNCATE at the source.
+pub(super) const TRUNCATED: &str = "it was truncated, and no message says so";
+const REPLACED: &str = "its name was given to another table, and no message says so";
+
+/// The listed tables, each with the time since when.
+fn listed(project: &ProjectRecord) -> BTreeMap<TableName, i64> {
+    let topics = project.public.iter().flat_map(|p| &p.stale_topics);
+    topics
+        .filter_map(|stale| {
+            let name = stale.table.as_ref()?;
+            Some((TableName::new(&name.database, &name.table), stale.since_ms))
+        })
+        .collect()
+}
+
+/// The selected tables that exist, or those that are gone.
+fn selected(project: &ProjectRecord, gone: bool) -> BTreeSet<TableName> {
+    let tables = project.selection.iter().filter(|o| !o.view && o.gone == gone);
+    tables.filter_map(|o| o.source.as_ref()).map(table_name).collect()
+}
+
+fn object_name(name: &TableName) -> ObjectName {
+    ObjectName {
+        database: name.database.clone(),
+        table: name.table.clone(),
+    }
+}
+
+impl TableStates {
+    /// Lists tables as stale. Callers do so before the checkpoint passes the cause, so that no restart loses the report.
+    pub(super) async fn report_stale(&self, stale: StaleTables) -> Result<(), Failure> {
+        self.report_topics(stale, Vec::new()).await
+    }
+
+    async fn report_topics(
+        &self,
+        mut stale: StaleTables,
+        mut corrected: Vec<TableName>,
+    ) -> Result<(), Failure> {
+        let settings = &self.settings;
+        if stale.is_empty() && corrected.is_empty()
+            || !settings.metadata.state()?.supports(Feature::TableStates)
+        {
+            return Ok(());
+        }
+        let known = settings.with_project(listed)?;
+        corrected.retain(|name| known.contains_key(name));
+        // A DML filter without deletes asks for rows that the source no longer has.
+        let keeps_rows = |name: &TableName| {
+            settings
+                .cascades
+                .choices
+                .get(name)
+                .is_some_and(|c| !c.changes.delete)
+        };
+        stale.retain(|name, _| !known.contains_key(name) && !keeps_rows(name));
+        if !stale.is_empty() {
+            let present = settings.with_project(|project| selected(project, false))?;
+            stale.retain(|name, _| present.contains(name));
+        }
+        if stale.is_empty() && corrected.is_empty() {
+            return Ok(());
+        }
+        let (context, spec) = (self.owner()?.0, settings.with_project(spec_of)?);
+        let topic = |(name, reason): (&TableName, &String)| StaleTopic {
+            table: Some(object_name(name)),
+            reason: reason.clone(),
+            since_ms: 0,
+        };
+        let report = ReportStaleTopics {
+            project: settings.project.to_string(),
+            epoch: context.epoch.0,
+            stale: stale.iter().map(topic).collect(),
+            corrected: corrected.iter().map(object_name).collect(),
+        };
+        settings
+            .metadata
+            .propose(MetaCommand::ReportStaleTopics(report))
+            .await?;
+        for (name, reason) in &stale {
+            let command = stale_topic_command(&spec, &[format!("{}.{}", name.database, name.table)]);
+            context
+                .log
+                .warn(format!("the topic of {name} is stale: {reason}. Run `{command}`"));
+        }
+        Ok(())
+    }
+
+    /// Whether the topics can be read back, which a repair needs.
+    pub(super) fn can_repair_topics(&self) -> Result<bool, Failure> {
+        self.settings
+            .with_project(|project| spec_of(project).kafka.is_some())
+    }
+
+    /// Reports what a batch does to its topics. It runs before any row is read, so that a later cause lists a table again.
+    pub(super) async fn report_copied_topics(&self, record: &TableStateRecord) -> Result<(), Failure> {
+        let settings = &self.settings;
+        let known = settings.with_project(listed)?;
+        let can_repair = self.can_repair_topics()?;
+        let (mut stale, mut corrected) = (StaleTables::new(), Vec::new());
+        for (name, table) in record.copied().filter(|(_, table)| table.next_copy.is_none()) {
+            // Where nothing else helps, the user empties the consumers' tables and then asks for the rebuild.
+            let was_advised = !can_repair
+                && table.requested_at.is_some()
+                && known
+                    .get(name)
+                    .is_some_and(|since_ms| *since_ms <= table.since_ms);
+            match table.mode {
+                CopyMode::Changes | CopyMode::Recopy => {}
+                CopyMode::Rebuild if !settings.removals.rebuilds && !was_advised => {
+                    let is_dropped = record
+                        .batch
+                        .as_ref()
+                        .is_some_and(|batch| batch.dropped.contains(name));
+                    if !is_dropped
+                        && !record.first_copies.contains(name)
+                        && !record.repaired_next.contains(name)
+                    {
+                        let reason = "its rows were sent again, and the format has no TRUNCATE message";
+                        stale.insert(name.clone(), reason.to_owned());
+                    }
+                }
+                CopyMode::Repair | CopyMode::Rebuild => corrected.push(name.clone()),
+            }
+        }
+        self.report_topics(stale, corrected).await
+    }
+
+    /// The new tables whose topics have the rows of a dropped table, if no TRUNCATE message can precede theirs.
+    pub(super) fn reused_topics(&self, new: &[TableNameMapping]) -> Result<StaleTables, Failure> {
+        if !self.settings.publishes() || self.settings.removals.rebuilds {
+            return Ok(StaleTables::new());
+        }
+        let gone = self.settings.with_project(|project| selected(project, true))?;
+        let reused = new.iter().filter(|table| gone.contains(&table.source));
+        Ok(reused
+            .map(|table| (table.source.clone(), REPLACED.to_owned()))
+            .collect())
+    }
+
+    /// Whether an earlier change of the project's objects has named the table. Its topic then has rows that may be gone.
+    pub(super) fn was_published(&self, name: &TableName) -> bool {
+        let was_changed = |project: &ProjectRecord| {
+            let changes = project.public.iter().flat_map(|p| p.changes.iter().rev().skip(1));
+            let mut objects = changes.flat_map(|change| &change.objects);
+            objects.any(|o| o.database == name.database && o.table == name.table)
+        };
+        self.settings.publishes() && self.settings.with_project(was_changed).unwrap_or(true)
+    }
+
+    /// Wraps the handler of a run to a queue. `follows`: the handler sends the statements that it passes.
+    pub(crate) fn watching_statements(
+        self: &Arc<Self>,
+        handler: Arc<dyn DdlHandler>,
+        facts: Option<SourceFacts>,
+        follows: bool,
+    ) -> Arc<dyn DdlHandler> {
+        Arc::new(StatementWatch {
+            handler,
+            states: self.clone(),
+            facts,
+            follows,
+        })
+    }
+}
+
+impl TableWorker {
+    /// Gives up a repair that nobody has asked for if its topic cannot be compared, so that the table is not parked for it.
+    /// Says whether it has.
+    pub(super) async fn give_up_repair(&mut self, failure: &Failure) -> Result<bool, Failure> {
+        let is_unrequested = |name: &&TableName| {
+            let table = self.record.tables.get(*name);
+            table.is_some_and(|t| t.mode == CopyMode::Repair && t.requested_at.is_none())
+        };
+        let is_comparison =
+            self.states.settings.publishes() && failure.code().as_str().starts_with("OMS-VERIFY-");
+        let Some(name) = failure
+            .table()
+            .filter(|_| is_comparison)
+            .filter(is_unrequested)
+            .cloned()
+        else {
+            return Ok(false);
+        };
+        let reason = format!(
+            "its rows were sent again without a TRUNCATE message, and the repair failed with {}",
+            failure.code()
+        );
+        self.states.report_stale([(name.clone(), reason)].into()).await?;
+        Ok(self.repaired.insert(name))
+    }
+}
+
+/// Why a statement with this effect leaves a topic stale. `sent` is what consumers get of the statement.
+fn reason(effect: UnloggedRows, sent: RemovalMessages, was_gone: bool) -> Option<&'static str> {
+    match effect {
+        UnloggedRows::Truncated => (!sent.truncates).then_some(TRUNCATED),
+        UnloggedRows::PartlyReplaced => {
+            Some("a partition or tablespace came or went, and the source does not log its rows")
+        }
+        UnloggedRows::Created if !was_gone => None,
+        UnloggedRows::Created | UnloggedRows::Replaced => (!sent.statements).then_some(REPLACED),
+    }
+}
+
+/// Reports the topics that a statement leaves stale.
+struct StatementWatch {
+    handler: Arc<dyn DdlHandler>,
+    states: Arc<TableStates>,
+    facts: Option<SourceFacts>,
+    follows: bool,
+}
+
+impl StatementWatch {
+    fn stale_tables(&self, ddl: &LoggedDdl) -> Result<StaleTables, Failure> {
+        let effects = ParsedDdl::new(ddl.clone(), self.facts.as_ref()).unlogged_rows();
+        if effects.is_empty() {
+            return Ok(StaleTables::new());
+        }
+        let settings = &self.states.settings;
+        let mut sent = match self.follows || !ddl.context.truncated.is_empty() {
+            true => settings.removals,
+            false => RemovalMessages::default(),
+        };
+        // A polled source's TRUNCATE is sent as that of a rebuild.
+        sent.truncates |= sent.rebuilds && ddl.position.ends_polling_cycle();
+        // Debezium's truncate event is also sent where other DDL stops the project, except for merged tables.
+        if settings.removals.truncates && !settings.removals.statements {
+            sent.truncates |= !settings.with_project(|project| spec_of(project).merge_tables)?;
+        }
+        let gone = settings.with_project(|project| selected(project, true))?;
+        let stale = effects.into_iter().filter_map(|(name, effect)| {
+            let why = reason(effect, sent, gone.contains(&name))?;
+            Some((name, why.to_owned()))
+        });
+        Ok(stale.collect())
+    }
+}
+
+#[async_trait]
+impl DdlHandler for StatementWatch {
+    fn concerns(&self, ddl: &LoggedDdl) -> bool {
+        self.handler.concerns(ddl) || !self.stale_tables(ddl).is_ok_and(|stale| stale.is_empty())
+    }
+
+    async fn on_ddl(&self, ddl: &LoggedDdl, watermark: &Watermark) -> Result<AfterDdl, Failure> {
+        let mut stale = self.stale_tables(ddl)?;
+        let after = match self.handler.concerns(ddl) {
+            true => self.handler.on_ddl(ddl, watermark).await?,
+            false => AfterDdl::Continue,
+        };
+        // Their copies decide.
+        let detached = self.states.detached();
+        stale.retain(|name, _| !detached.contains(name));
+        self.states.report_stale(stale).await?;
+        Ok(after)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_is_stale_unless_a_message_tells_of_the_statement() {
+        use UnloggedRows as U;
+        let stale = |statements, truncates, was_gone| {
+            let sent = RemovalMessages {
+                statements,
+                truncates,
+                rebuilds: true,
+            };
+            [U::Truncated, U::PartlyReplaced, U::Replaced, U::Created]
+                .map(|effect| reason(effect, sent, was_gone).is_some())
+        };
+        assert_eq!(stale(true, true, true), [false, true, false, false]);
+        assert_eq!(stale(false, true, false), [false, true, true, false]);
+        assert_eq!(stale(false, false, true), [true; 4]);
+    }
+}

@@ -1,0 +1,219 @@
+//! Repairs tables whose rows cascades change. An action cannot be replayed over rows of unknown times, so the batch catches up to
+//! a consistent snapshot of the source, and stands there while these tables are compared with it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use oms_core::{
+    ChunkRange, ChunkReceipt, Claim, ExistingRows, Failure, Position, SnapshotReader, TableName, TablePair,
+};
+
+use super::{
+    catch_up::CatchUp,
+    record::{CascadeTie, CopyMode, TableStateRecord, add_tied},
+    repair::move_checkpoint,
+    worker::TableWorker,
+};
+use crate::pairs::load_pairs;
+
+/// The tables of a batch that cascades tie together, where some of them keep their rows. Full import copies the others in snapshots
+/// of its own.
+#[derive(Debug, Default)]
+pub(super) struct TiedTables {
+    all: BTreeSet<TableName>,
+    /// The tables that foreign key actions change, and that need more than their changes.
+    pub(super) children: BTreeSet<TableName>,
+}
+
+impl TiedTables {
+    pub(super) fn from_record(record: &TableStateRecord) -> Self {
+        let Some(batch) = &record.batch else {
+            return Self::default();
+        };
+        let mut modes: BTreeMap<TableName, CopyMode> = record
+            .copied()
+            .map(|(name, table)| (name.clone(), table.mode))
+            .collect();
+        modes.retain(|name, _| !batch.dropped.contains(name));
+        let mut ties: Vec<CascadeTie> = batch.ties.clone();
+        ties.retain(|(child, parent)| modes.contains_key(child) && modes.contains_key(parent));
+        let mut all: BTreeSet<TableName> = ties.iter().flat_map(|(a, b)| [a.clone(), b.clone()]).collect();
+        all.retain(|name| modes.get(name).is_some_and(|mode| *mode <= CopyMode::Repair));
+        add_tied(&mut all, &ties);
+        let mut children: BTreeSet<TableName> = ties.into_iter().map(|(child, _)| child).collect();
+        children.retain(|name| all.contains(name) && modes.get(name) != Some(&CopyMode::Changes));
+        Self { all, children }
+    }
+}
+
+impl TableWorker {
+    /// Makes the tied children equal to the source's at one position, which becomes the checkpoint. Gives the last claim.
+    ///
+    /// After an interruption it is repeated at a later position: the batch's other tables get each change once either way.
+    pub(super) async fn repair_tied(
+        &mut self,
+        mut catch_up: CatchUp,
+        tied: &TiedTables,
+    ) -> Result<Arc<dyn Claim>, Failure> {
+        let mut repaired = self.targets(|table| table.mode == CopyMode::Repair);
+        repaired.retain(|table| tied.children.contains(&table.source));
+        let mut copied = self.targets(|table| table.mode > CopyMode::Repair);
+        copied.retain(|table| tied.children.contains(&table.source));
+        let source = catch_up.source.clone();
+        let copied = load_pairs(&*source, &*self.states.settings.sink, &copied).await?;
+
+        // The snapshot must hold every transaction that was applied so far.
+        let visible = source.start_position().await?;
+        let mut reader = source.open_snapshot().await?;
+        let watched: Vec<TableName> = tied.all.iter().cloned().collect();
+        let begun = reader.begin_consistent(&watched).await;
+        let at = match begun {
+            Ok(at) => at,
+            Err(failure) if failure.is_transient() || copied.iter().any(|pair| pair.key.is_none()) => {
+                return Err(failure);
+            }
+            Err(failure) => {
+                self.context.log.warn(format!(
+                    "tables that foreign keys change are repaired without a snapshot, so verify them afterwards: {failure}"
+                ));
+                // A new source, because the standby of the first may be older.
+                let recent = self.source(&visible)?;
+                reader = recent.open_snapshot().await?;
+                visible
+            }
+        };
+        for pair in copied.iter() {
+            catch_up.snapshots.push((pair.source.name.clone(), at.clone()));
+        }
+        catch_up.safe_until = at.clone();
+        let reached = catch_up.follow_to(&at, &mut self.main, &self.progress).await?;
+
+        let claim = self.claim(Arc::default()).await?;
+        let state = move_checkpoint(&*claim, &reached, 0).await?;
+        drop(claim);
+        let mut snapshot = Some(reader);
+        for table in &repaired {
+            self.repair(&source, table, &state, &mut snapshot).await?;
+        }
+        let claim = self.claim(copied.clone()).await?;
+        if let Some(mut reader) = snapshot {
+            reader.mark_json_types();
+            for (number, pair) in (0..).zip(copied.iter()) {
+                Box::pin(self.replace_rows(&*claim, (number, pair), reader.as_mut(), &at))
+                    .await
+                    .map_err(|failure| failure.of_table(&pair.source.name))?;
+            }
+            // All rows are written, and the connection is closed anyway.
+            drop(reader.end_consistent().await);
+        }
+        Ok(claim)
+    }
+
+    /// Empties a table of the claim, and copies the rows of the reader's snapshot into it.
+    async fn replace_rows(
+        &self,
+        claim: &dyn Claim,
+        (table, pair): (u32, &TablePair),
+        reader: &mut dyn SnapshotReader,
+        at: &Position,
+    ) -> Result<(), Failure> {
+        claim.clear_table(table).await?;
+        let mut writer = claim.chunk_writer().await?;
+        reader.read_all(pair.source.clone()).await?;
+        let mut number = 0;
+        while let Some(batch) = reader.next_batch(self.states.settings.import.batch_bytes).await? {
+            if batch.rows.is_empty() {
+                continue;
+            }
+            let receipt = ChunkReceipt {
+                table: pair.source.name.clone(),
+                number,
+                range: ChunkRange::default(),
+                rows: batch.rows.len() as u64,
+                bytes: batch.bytes,
+                snapshot: Some(at.clone()),
+            };
+            writer.begin(table, ExistingRows::Replace).await?;
+            writer.write(&batch.rows).await?;
+            writer.commit(&receipt).await?;
+            self.progress.lock().rows += receipt.rows;
+            number += 1;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_core::{ContinuityProof, LsnPosition};
+
+    use super::{
+        super::record::{CopyBatch, DetachedTable, TablePhase},
+        *,
+    };
+
+    fn name(table: &str) -> TableName {
+        TableName::new("d", table)
+    }
+
+    #[test]
+    fn children_share_a_snapshot_only_where_a_tied_table_keeps_its_rows() {
+        let copying = |(table, mode): (&str, CopyMode)| {
+            let mut state = DetachedTable::waiting(name(table), mode, String::new(), 0);
+            state.phase = TablePhase::Copying;
+            (name(table), state)
+        };
+        let tables = [
+            ("users", CopyMode::Repair),
+            ("orders", CopyMode::Changes),
+            ("items", CopyMode::Repair),
+            ("tags", CopyMode::Recopy),
+            ("parent", CopyMode::Recopy),
+            ("child", CopyMode::Recopy),
+            ("orphan", CopyMode::Repair),
+        ];
+        let ties = [
+            ("orders", "users"),
+            ("items", "orders"),
+            ("tags", "items"),
+            ("child", "parent"),
+            ("orphan", "unselected"),
+        ];
+        let from = LsnPosition {
+            system: 1,
+            lsn: 1,
+            part: 0,
+            proof: ContinuityProof::default(),
+        };
+        let record = TableStateRecord {
+            tables: tables.map(copying).into(),
+            batch: Some(CopyBatch {
+                number: 1,
+                from: from.into(),
+                ties: ties.map(|(child, parent)| (name(child), name(parent))).into(),
+                dropped: BTreeSet::new(),
+                hidden: BTreeSet::new(),
+                swap: None,
+            }),
+            ..Default::default()
+        };
+        let tied = TiedTables::from_record(&record);
+        assert_eq!(
+            tied.all,
+            BTreeSet::from(["users", "orders", "items", "tags"].map(name))
+        );
+        assert_eq!(tied.children, BTreeSet::from(["items", "tags"].map(name)));
+    }
+
+    #[test]
+    fn a_tied_table_is_compared_once_it_has_missed_a_change() {
+        let mut table = DetachedTable::waiting(name("a"), CopyMode::Changes, String::new(), 0);
+        table.is_streamed = true;
+        let mut record = TableStateRecord::default();
+        assert!(!record.needs_unrequested_repair(&table));
+        record.detach(&name("a"), table);
+        assert!(record.needs_unrequested_repair(&record.tables[&name("a")]));
+    }
+}

@@ -48,10 +48,7 @@ pub use components::{
 pub use components::{
     full_import::{FullImport, FullImportSettings},
     full_verification::{FullVerification, FullVerificationSettings},
-    incr_sync::{
-        IncrSync, IncrSyncSettings, LoopCount, SettleTarget, UserInterventions,
-        settings::{DdlReplicationSettings, SafeModeTables},
-    },
+    incr_sync::{IncrSync, IncrSyncSettings, LoopCount, SettleTarget, UserInterventions},
     store::{LogReaders, Store, StoreSettings, shared_store::SharedStore},
 };
 pub use components::{
@@ -60,6 +57,7 @@ pub use components::{
     switchover::{DatabaseTimings, other_databases_item, reverse_missing, sub_step},
 };
 pub use context::Context;
+pub use definitions::settings::DdlReplicationSettings;
 pub use definitions::{
     DdlDecision, DdlEntry, EntryState, EntryStep, FollowedSelection, NewDatabases, NewTables,
     SchemaHistoryReader, manual_ddl::DdlPosition,
@@ -83,4 +81,5 @@ pub use reporter::{DdlTables, ReportedFact, Reporter, SyncBlocker};
 pub use shards::{ShardRegistry, ShardTransport};
 pub use supervision::{ComponentHost, HostError, RestartPolicy};
 pub use switchover_ends::SwitchoverDatabases;
+pub use table_sync::settings::SafeModeTables;
 pub use table_sync::{SkippedChange, failed_change::FailedChange};

@@ -4,11 +4,14 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_connector::DataSource;
+use oms_connector::{DataSource, SelectionChange};
 use oms_core::{Failure, IdentityCheck, TableName, codes};
 use oms_meta::{MetaState, emergency_switchover};
 use oms_plan::{all_mappings, spec_of};
-use oms_proto::{meta::ProjectRecord, v1::ProjectState};
+use oms_proto::{
+    meta::ProjectRecord,
+    v1::{ObjectChange, ObjectChangeKind, ObjectChangeState, ProjectState},
+};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -150,4 +153,25 @@ impl IdentityCheck for DistinctEnds {
         }
         Ok(())
     }
+}
+
+/// The tables that were added to the project and removed from it. An addition that was aborted during its copy is both.
+pub(crate) fn selection_changes(project: &ProjectRecord) -> Vec<SelectionChange> {
+    let changes = project.public.iter().flat_map(|project| &project.changes);
+    let change = |change: &ObjectChange, is_undone: bool| {
+        let tables = change.objects.iter().filter(|object| !object.view);
+        SelectionChange {
+            number: change.number.saturating_mul(2).saturating_add(is_undone.into()),
+            adds: change.kind() == ObjectChangeKind::Add && !is_undone,
+            tables: tables.map(|o| TableName::new(&o.database, &o.table)).collect(),
+        }
+    };
+    let mut all = Vec::new();
+    for made in changes.filter(|c| c.selected || c.state() == ObjectChangeState::Succeeded) {
+        all.push(change(made, false));
+        if made.state() == ObjectChangeState::Aborted {
+            all.push(change(made, true));
+        }
+    }
+    all
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use oms_changelog::ChangeLog;
 use oms_core::{Failure, Position, Source, codes};
 
-use crate::components::store::failure_of;
+use super::failure_of;
 
 /// The first and the longest pause between two checks of a position that stands still.
 const CHECK_PAUSE_RANGE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));

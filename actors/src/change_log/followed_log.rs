@@ -12,13 +12,11 @@ use oms_types::ProjectId;
 use tokio::time::sleep;
 
 use super::{
+    CONSUMER, failure_of,
     log_registry::{LocalStream, LogRegistry},
     other_nodes::{LogConsumer, LogStart, LogStream, StoreSite, log_consumer},
 };
-use crate::{
-    ComponentLog,
-    components::store::{CONSUMER, failure_of},
-};
+use crate::ComponentLog;
 
 /// Longest pause.
 const MAX_PAUSE: Duration = Duration::from_secs(1);

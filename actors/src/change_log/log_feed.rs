@@ -18,10 +18,11 @@ use oms_core::{
 use oms_types::ProjectId;
 
 use super::{
+    failure_of,
     followed_log::{CurrentLogHandle, ResumingLogReader},
     log_registry::LogRegistry,
 };
-use crate::{ComponentLog, components::store::failure_of};
+use crate::ComponentLog;
 
 /// Records between two marks.
 const RECORDS_PER_MARK: u64 = 2_000;

@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    failure_of,
     other_nodes::{LogConsumer, LogStart, LogStream, NoOtherNodes, OtherNodes},
     preview::{LogPreview, PreviewReader},
 };
-use crate::components::store::failure_of;
 
 /// A change log that a Store on this node has open.
 #[derive(Clone)]

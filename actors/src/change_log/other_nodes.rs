@@ -7,7 +7,7 @@ use oms_changelog::{LogId, LogRecord, LogSeq};
 use oms_core::{Failure, Position};
 use oms_types::{Epoch, ProjectId};
 
-use crate::components::store::CONSUMER;
+use super::CONSUMER;
 
 /// The node that a project's Store is assigned to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,8 +24,9 @@ use super::{
     followed::HistoryState,
     history_source::{DecodeRefusal, HistorySource, RunTable},
     manual_ddl::ManualDdl,
+    settings::DdlReplicationSettings,
 };
-use crate::{Context, LiveOption, components::incr_sync::settings::DdlReplicationSettings, plural::counted};
+use crate::{Context, LiveOption, plural::counted};
 
 /// The inputs of a project's schema history.
 pub(crate) struct HistorySettings {

@@ -16,6 +16,7 @@ mod manual_history;
 pub(crate) mod new_tables;
 mod parsed_ddl;
 mod selection;
+pub(crate) mod settings;
 mod shards;
 mod site_definitions;
 mod table_list;

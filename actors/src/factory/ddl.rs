@@ -13,10 +13,7 @@ use oms_proto::{
     v1::{ObjectKind, ObjectState, ProjectSpec},
 };
 
-use crate::{
-    components::incr_sync::settings::DdlReplicationSettings,
-    definitions::{DdlDecision, FollowedSelection, NewDatabases},
-};
+use crate::definitions::{DdlDecision, FollowedSelection, NewDatabases, settings::DdlReplicationSettings};
 
 /// Builds a project's DDL replication settings.
 pub(super) fn follow_settings(

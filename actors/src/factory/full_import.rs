@@ -25,13 +25,13 @@ use crate::{
     components::full_import::{
         FullImport, FullImportSettings,
         handover::ImportHandover,
-        recopy::{Recopy, StoppedSync},
+        recopy::Recopy,
         shard::{ImportShardService, ShardAccess},
     },
     destination::DestinationGuard,
     prechecks::cascades::cascade_scope,
     shards::ShardService,
-    table_sync::{edited_objects, import_log::ImportLogSettings},
+    table_sync::{edited_objects, import_log::ImportLogSettings, stopped_sync::StoppedSync},
 };
 
 impl AssignedComponent<'_> {

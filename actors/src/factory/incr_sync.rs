@@ -24,11 +24,11 @@ use crate::{
     components::incr_sync::{
         IncrSync, IncrSyncSettings, ProjectTopology, SettleTarget, UserInterventions,
         kept_objects::ObjectKeeper,
-        settings::{DdlReplicationSettings, SafeModeTables},
     },
-    definitions::{manual_ddl::DdlPosition, new_tables::NewTableWatch},
+    definitions::{manual_ddl::DdlPosition, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,
     prechecks::cascades::cascade_scope,
+    table_sync::settings::SafeModeTables,
 };
 
 impl AssignedComponent<'_> {

@@ -16,8 +16,8 @@ mod verification;
 
 use std::{path::PathBuf, sync::Arc};
 
-use oms_connector::{DataSource, SelectionChange, SourceOptions};
-use oms_core::{ComponentId, ComponentKind, Failure, TableName};
+use oms_connector::{DataSource, SourceOptions};
+use oms_core::{ComponentId, ComponentKind, Failure};
 use oms_meta::{direction_ended, emergency_switchover, prepares_constraints};
 use oms_plan::{
     Operation, mappings, message_options,
@@ -27,7 +27,7 @@ use oms_plan::{
 use oms_proto::{
     Feature,
     meta::{ComponentRecord, ProjectRecord},
-    v1::{LostChanges, ObjectChange, ObjectChangeKind, ObjectChangeState, ProjectSpec, StepKind},
+    v1::{LostChanges, ProjectSpec, StepKind},
 };
 
 use crate::{
@@ -41,6 +41,7 @@ use crate::{
         switchover::Switchover,
     },
     destination::{DestinationGuard, GuardedBehavior, ProjectDestination},
+    project_ends::selection_changes,
 };
 
 /// Builds the behavior of each component from its project's record.
@@ -268,25 +269,4 @@ impl AssignedComponent<'_> {
             },
         }))
     }
-}
-
-/// The tables that were added to the project and removed from it. An addition that was aborted during its copy is both.
-pub(crate) fn selection_changes(project: &ProjectRecord) -> Vec<SelectionChange> {
-    let changes = project.public.iter().flat_map(|project| &project.changes);
-    let change = |change: &ObjectChange, is_undone: bool| {
-        let tables = change.objects.iter().filter(|object| !object.view);
-        SelectionChange {
-            number: change.number.saturating_mul(2).saturating_add(is_undone.into()),
-            adds: change.kind() == ObjectChangeKind::Add && !is_undone,
-            tables: tables.map(|o| TableName::new(&o.database, &o.table)).collect(),
-        }
-    };
-    let mut all = Vec::new();
-    for made in changes.filter(|c| c.selected || c.state() == ObjectChangeState::Succeeded) {
-        all.push(change(made, false));
-        if made.state() == ObjectChangeState::Aborted {
-            all.push(change(made, true));
-        }
-    }
-    all
 }

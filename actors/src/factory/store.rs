@@ -10,13 +10,11 @@ use oms_plan::{captured_tables, facts, log_family, old_row_needs, options::incre
 use super::{AssignedComponent, full_import::sync_epoch, shared_log};
 use crate::{
     Behavior, LiveOption, Metadata,
-    components::{
-        full_import::recopy::StoppedSync,
-        store::{
-            Store, StoreSettings, captured_log::CapturedLog, primary_watch::PrimaryWatch,
-            shared_store::SharedStore,
-        },
+    components::store::{
+        Store, StoreSettings, captured_log::CapturedLog, primary_watch::PrimaryWatch,
+        shared_store::SharedStore,
     },
+    table_sync::stopped_sync::StoppedSync,
 };
 
 impl AssignedComponent<'_> {

@@ -20,14 +20,12 @@ use oms_verify::{RunScope, TableComparer};
 use super::AssignedComponent;
 use crate::{
     Behavior, LiveOption,
-    components::{
-        full_verification::{
-            FullVerification, FullVerificationSettings,
-            continuous::{ContinuousVerification, VerificationFactory},
-            merged_columns::ShardColumnWatch,
-            unsent_tables::UnsentTables,
-        },
-        switchover::schema::LateSchemaChanges,
+    components::full_verification::{
+        FullVerification, FullVerificationSettings,
+        continuous::{ContinuousVerification, VerificationFactory},
+        late_schema_changes::LateSchemaChanges,
+        merged_columns::ShardColumnWatch,
+        unsent_tables::UnsentTables,
     },
 };
 

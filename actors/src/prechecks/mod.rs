@@ -16,4 +16,3 @@ pub(crate) mod retry;
 pub(crate) mod shared_topics;
 pub(crate) mod topic_rows;
 pub(super) mod value_scan;
-mod values;

@@ -12,13 +12,12 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{
     TableStates,
+    ddl::announce_truncation,
     failed_change::{FailedChangeSearch, is_about_a_row},
     stale_topics::TRUNCATED,
     worker::WorkerProgress,
 };
-use crate::{
-    Context, change_log::log_feed::LogEventSource, components::incr_sync::truncation::announce_truncation,
-};
+use crate::{Context, change_log::log_feed::LogEventSource};
 
 /// The main stream waits for the last round. After a round as short as this, or no shorter than the one before, that is the next.
 const SHORT_ROUND: Duration = Duration::from_secs(2);

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
 use oms_connector::{SchemaChange, SourceFacts};
-use oms_core::{Failure, LoggedDdl, TableName, Watermark};
+use oms_core::{
+    Claim, DdlAnnouncement, DdlStatementKind, Failure, LoggedDdl, Position, TableName, TablePair, Watermark,
+    codes,
+};
 
 use super::{SchemaChangeRefusal, TableStates, policy::not_rebuilt};
 use crate::definitions::{ParsedDdl, shortened};
@@ -106,4 +109,26 @@ impl DdlHandler for DetachedTableDdl {
         self.states.report().await?;
         Ok(AfterDdl::Redefined)
     }
+}
+
+/// Sends a logged TRUNCATE of the table with this number to a queue, once.
+pub(crate) async fn announce_truncation(
+    claim: &dyn Claim,
+    ddl: &LoggedDdl,
+    (number, pair): (u32, &TablePair),
+) -> Result<(), Failure> {
+    let Position::Lsn(at) = &ddl.position else {
+        return Err(Failure::new(codes::apply::INTERNAL, "TRUNCATE without an LSN"));
+    };
+    let announcement = DdlAnnouncement {
+        number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
+        kind: DdlStatementKind::TruncateTable,
+        statement: format!("TRUNCATE TABLE {}", pair.destination.name),
+        is_rebuild: false,
+        tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
+        position: ddl.position.clone(),
+        source_time_us: ddl.source_time_us,
+        coordinates: ddl.context.coordinates.clone(),
+    };
+    claim.announce(&announcement).await
 }

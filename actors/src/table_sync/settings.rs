@@ -5,16 +5,14 @@ use std::{collections::BTreeSet, sync::Arc};
 use oms_apply::{CascadeScope, FailureMemory, ImportConfig, ImportTuning, SnapshotResume, SyncConfig};
 use oms_connector::{ColumnChanges, TableRebuilder};
 use oms_core::{
-    ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableName, codes,
+    ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableMap, TableName,
+    codes,
 };
 use oms_plan::{NewTables, RemovalMessages, server_id};
 use oms_proto::meta::ProjectRecord;
 
 use super::selection::TableSelection;
-use crate::{
-    LiveOption, Metadata, change_log::log_registry::LogRegistry,
-    components::incr_sync::settings::SafeModeTables,
-};
+use crate::{LiveOption, Metadata, change_log::log_registry::LogRegistry};
 
 /// Opens the source with its present definitions and the project's filters, merging nothing. Each copy needs its own: a standby is only as
 /// recent as the primary was when the first reader was opened. A source that can shows its rows as of the position.
@@ -108,4 +106,23 @@ pub(crate) fn copy_component(project: &ProjectId) -> Result<ComponentId, Failure
     let project = project.reverse(&own).or_else(|_| ProjectId::from_suffix(&own));
     let project = project.map_err(|e| Failure::new(codes::apply::INTERNAL, e.to_string()))?;
     Ok(ComponentId::new(project, ComponentKind::IncrSync))
+}
+
+/// The tables whose changes are always applied in safe mode.
+#[derive(Clone, Debug)]
+pub enum SafeModeTables {
+    /// Also those that join later.
+    All,
+    /// These.
+    Listed(Vec<TableName>),
+}
+
+impl SafeModeTables {
+    /// Their indexes in the map.
+    pub(crate) fn among(&self, tables: &TableMap) -> BTreeSet<u32> {
+        match self {
+            Self::All => (0..).zip(tables.iter()).map(|(index, _)| index).collect(),
+            Self::Listed(names) => names.iter().filter_map(|name| tables.find(name)).collect(),
+        }
+    }
 }

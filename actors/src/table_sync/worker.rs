@@ -21,6 +21,7 @@ use super::{
     catch_up::CatchUp,
     copy_component,
     import_log::ImportLogSettings,
+    import_summary::verdict,
     record::{CopyBatch, CopyMode, DetachedTable, TablePhase, TableStateRecord, rebuilt_table},
     repair::{TableRepair, move_checkpoint},
     tied_repair::TiedTables,
@@ -28,7 +29,6 @@ use super::{
 use crate::{
     Context,
     change_log::continuity::find_reset,
-    components::full_import::verdict,
     pairs::{load_pairs, with_reproduced_keys},
     plural::counted,
 };

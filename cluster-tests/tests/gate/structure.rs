@@ -297,3 +297,37 @@ fn unsafe_code_stands_where_it_was_measured() {
     }
     assert_eq!(found, UNSAFE.iter().map(|s| (*s).to_owned()).collect());
 }
+
+/// What components share lies below them. Only the factory, the assessment and the crate's exports lie above.
+#[test]
+fn components_do_not_import_each_other() {
+    let files = sources("actors/src");
+    let owner = |file: &str| {
+        Some(
+            file.strip_prefix("actors/src/components/")?
+                .split_once('/')?
+                .0
+                .to_owned(),
+        )
+    };
+    let components: BTreeSet<String> = files.keys().filter_map(|file| owner(file)).collect();
+    assert_eq!(components.len(), 8, "{components:?}");
+    for (file, text) in &files {
+        if ["factory/", "assessment/", "lib.rs"]
+            .iter()
+            .any(|above| file["actors/src/".len()..].starts_with(above))
+        {
+            continue;
+        }
+        let imports = text
+            .split("use ")
+            .filter(|rest| rest.starts_with("crate::") || rest.starts_with("super::"));
+        let words = imports
+            .flat_map(|rest| rest.split(';').take(1))
+            .flat_map(|tree| tree.split([' ', '{', ':']));
+        for word in words {
+            let is_other = components.contains(word) && owner(file).is_none_or(|own| own != word);
+            assert!(!is_other && word != "factory", "{file} imports {word}");
+        }
+    }
+}

@@ -18,7 +18,6 @@ use oms_proto::v1::{StepState, TableCounts};
 use oms_transform::FilterCounters;
 
 use self::{handover::ImportHandover, shard::ShardAccess};
-use super::incr_sync::progress::left_out_summary;
 use crate::{
     Behavior, Context, LiveOption, ReportedFact, RetriedError, RunCompletion,
     change_log::continuity::find_reset,
@@ -26,13 +25,14 @@ use crate::{
     destination::DestinationGuard,
     pairs::{load_pairs, with_reproduced_keys},
     plural::counted,
-    table_sync::import_log::ImportLogSettings,
+    table_sync::{
+        import_log::ImportLogSettings,
+        import_summary::{left_out_summary, verdict},
+    },
 };
 
 /// How often progress is published.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
-/// Failed tables that are named in the component's error.
-const MAX_NAMED_TABLES: usize = 5;
 
 /// The tables and options of a full import.
 #[derive(Clone, Debug)]
@@ -283,50 +283,6 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
             p.retried_at_ms = context.clock.now_ms();
         }
     });
-}
-
-/// A line about the import, or the failure of its first table that failed.
-pub(super) fn verdict(report: &ImportReport) -> Result<String, Failure> {
-    let mut failed = report
-        .tables
-        .iter()
-        .filter_map(|t| t.failure.as_ref().map(|f| (&t.table, f)));
-    if let Some((table, first)) = failed.next() {
-        let name = format!("{table}: ");
-        let mut message = format!(
-            "{name}{}",
-            first.detail().strip_prefix(&name).unwrap_or(first.detail())
-        );
-        let rest: Vec<_> = failed.collect();
-        for (table, failure) in rest.iter().take(MAX_NAMED_TABLES - 1) {
-            let failure = failure.to_string().replacen(&format!(": {table}: "), ": ", 1);
-            message.push_str(&format!("; {table}: {failure}"));
-        }
-        if rest.len() >= MAX_NAMED_TABLES {
-            message.push_str(&format!(
-                "; and {} more tables",
-                rest.len() + 1 - MAX_NAMED_TABLES
-            ));
-        }
-        return Err(Failure::new(first.code(), message)
-            .with_fields_of(first)
-            .of_table(table));
-    }
-    let rows: u64 = report.tables.iter().map(|t| t.rows).sum();
-    let conflicts: u64 = report.tables.iter().map(|t| t.conflicts).sum();
-    let kept = if conflicts > 0 {
-        format!(
-            ", {} kept as they were at the destination",
-            counted(conflicts, "row")
-        )
-    } else {
-        String::new()
-    };
-    Ok(format!(
-        "{} in {}{kept}",
-        counted(rows, "row"),
-        counted(report.tables.len(), "table")
-    ))
 }
 
 #[async_trait]

@@ -7,10 +7,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_core::{
-    Claim, ClaimToken, ComponentId, ComponentKind, Epoch, Failure, Position, Sink, SinkOptions, Source,
-    TableName, TableNameMapping, TablePair, codes,
-};
+use oms_core::{Claim, ClaimToken, Failure, Sink, Source, TableName, TableNameMapping, TablePair, codes};
 use oms_meta::MetaCommand;
 use oms_proto::meta::ReportRecopy;
 use oms_transform::MergedTables;
@@ -23,8 +20,8 @@ use crate::{
     pairs::load_pairs,
     plural::counted,
     table_sync::{
-        repair::{TableRepair, lane_state, move_checkpoint},
-        restart_table_copies,
+        repair::{TableRepair, lane_state},
+        stopped_sync::{StoppedSync, claim},
     },
 };
 
@@ -44,46 +41,6 @@ pub(crate) struct Recopy {
     pub(crate) sync: Option<StoppedSync>,
     /// The preparation has ended, with this position to report.
     pub(crate) prepared: OnceLock<String>,
-}
-
-/// The project's incremental synchronization, which waits for the import.
-pub(crate) struct StoppedSync {
-    /// Higher than that of all its owners so far; `None` if it had none.
-    pub(crate) epoch: Option<Epoch>,
-    /// The position at which capture restarted, if it did.
-    pub(crate) restart: Option<Position>,
-}
-
-async fn claim(
-    sink: &dyn Sink,
-    token: ClaimToken,
-    tables: Arc<Vec<TablePair>>,
-) -> Result<Arc<dyn Claim>, Failure> {
-    let options = SinkOptions { tables, lanes: 1 };
-    sink.claim(token, options).await
-}
-
-impl StoppedSync {
-    /// Fences its owners, and moves its checkpoint to where capture has begun again.
-    pub(crate) async fn stop(&self, context: &Context, sink: &dyn Sink) -> Result<(), Failure> {
-        let Some(epoch) = self.epoch else { return Ok(()) };
-        let component = ComponentId::new(context.id.project().clone(), ComponentKind::IncrSync);
-        let records = sink.records(&component);
-        let claim = claim(sink, ClaimToken { component, epoch }, Arc::default()).await?;
-        let Some(start) = &self.restart else {
-            return Ok(());
-        };
-        if let Some(records) = records {
-            let writer = claim.record_writer()?;
-            forget_definitions(&*writer).await?;
-            restart_table_copies(&*records, &*writer).await?;
-        }
-        claim.forget_announcements().await?;
-        if claim.checkpoint().await?.is_some() {
-            move_checkpoint(&*claim, start, 0).await?;
-        }
-        Ok(())
-    }
 }
 
 impl Recopy {

@@ -1,6 +1,7 @@
 //! Full verification: proves the source and the destination equal, or reports their differences.
 
 pub(crate) mod continuous;
+pub(crate) mod late_schema_changes;
 pub(crate) mod merged_columns;
 pub(crate) mod shard;
 pub(crate) mod tracked_logs;
@@ -21,8 +22,9 @@ use oms_verify::{
     VerifyResults,
 };
 
-use self::{merged_columns::ShardColumnWatch, shard::VerificationShardAccess};
-use super::switchover::schema::LateSchemaChanges;
+use self::{
+    late_schema_changes::LateSchemaChanges, merged_columns::ShardColumnWatch, shard::VerificationShardAccess,
+};
 use crate::{
     Behavior, Context, LiveOption, ProgressCell, ReportedFact, RunCompletion, pairs::load_pairs_each,
     plural::counted,

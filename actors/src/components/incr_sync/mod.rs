@@ -23,11 +23,11 @@ use oms_core::{Failure, Sink, Source, SqlDialect, TableMap, TableName, TablePair
 use oms_transform::{FilterCounters, MergedSource};
 
 use self::progress::PROGRESS_INTERVAL;
-use self::settings::DdlReplicationSettings;
 pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
 pub use self::topology::HISTORY_SPILL_DIR;
 pub(crate) use self::topology::ProjectTopology;
 use self::{kept_objects::ObjectKeeper, truncation::Truncation};
+use crate::definitions::settings::DdlReplicationSettings;
 use crate::{
     Behavior, Context, LiveOption, RunCompletion,
     change_log::{continuity::find_reset, log_registry::LogRegistry},

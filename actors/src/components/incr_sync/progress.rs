@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 use oms_apply::{ApplyProgress, ApplyStatistics};
 use oms_core::{Failure, Position, ProgressCounters};
 use oms_proto::v1::TableCounts;
-use oms_transform::FilterCounters;
 use tokio::sync::watch;
 
 use super::IncrSync;
@@ -14,7 +13,7 @@ use crate::{
     change_log::{followed_log::CurrentLogHandle, log_feed::PositionIndex},
     definitions::TableList,
     plural::counted,
-    table_sync::TableCoordinator,
+    table_sync::{TableCoordinator, import_summary::left_out_summary},
 };
 
 /// How often progress is published and the change log's retention point is advanced.
@@ -128,14 +127,6 @@ impl IncrSync {
                 *caught_up = true;
             }
         }
-    }
-}
-
-/// Summarizes what filters excluded, with a leading comma; empty if nothing.
-pub(in crate::components) fn left_out_summary(left_out: Option<&FilterCounters>) -> String {
-    match left_out.map(|l| l.read().words()) {
-        Some(summary) if !summary.is_empty() => format!(", {summary}"),
-        _ => String::new(),
     }
 }
 

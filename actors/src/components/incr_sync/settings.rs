@@ -1,14 +1,12 @@
 //! The settings of incremental synchronization and of its DDL replication.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::time::Duration;
 
 use oms_apply::SyncConfig;
-use oms_connector::DdlPorts;
-use oms_core::{ConflictRules, Position, TableMap, TableName, TableNameMapping};
-use oms_transform::MergedSource;
+use oms_core::{ConflictRules, Position, TableName, TableNameMapping};
 use oms_types::ProjectId;
 
-use crate::definitions::{DdlDecision, FollowedSelection, GroupLink, manual_ddl::DdlPosition};
+use crate::{definitions::manual_ddl::DdlPosition, table_sync::settings::SafeModeTables};
 
 /// The tables, positions and options of incremental synchronization.
 #[derive(Clone, Debug)]
@@ -41,25 +39,6 @@ pub struct IncrSyncSettings {
     pub source_awaits_apply: bool,
 }
 
-/// The tables whose changes are always applied in safe mode.
-#[derive(Clone, Debug)]
-pub enum SafeModeTables {
-    /// Also those that join later.
-    All,
-    /// These.
-    Listed(Vec<TableName>),
-}
-
-impl SafeModeTables {
-    /// Their indexes in the map.
-    pub(crate) fn among(&self, tables: &TableMap) -> BTreeSet<u32> {
-        match self {
-            Self::All => (0..).zip(tables.iter()).map(|(index, _)| index).collect(),
-            Self::Listed(names) => names.iter().filter_map(|name| tables.find(name)).collect(),
-        }
-    }
-}
-
 /// Orders incremental synchronization to stop applying at an exact position: every change before it is at the
 /// destination, and none after it.
 #[derive(Clone, Debug, Default)]
@@ -79,21 +58,4 @@ pub struct UserInterventions {
     pub applied_ddl: Vec<DdlPosition>,
     /// DDL replication was turned on after the start.
     pub follows_late: bool,
-}
-
-/// The settings of DDL replication.
-#[derive(Clone)]
-pub struct DdlReplicationSettings {
-    /// Both servers.
-    pub ports: Arc<dyn DdlPorts>,
-    /// Decodes merged tables as one; `None` if the project merges none.
-    pub merged: Option<MergedSource>,
-    /// Which tables are followed, and where they go.
-    pub selection: FollowedSelection,
-    /// The user's decisions about DDL statements.
-    pub decisions: Vec<DdlDecision>,
-    /// The project sends changes to a queue, and no rows.
-    pub sends_only_changes: bool,
-    /// `None` unless the project is a link of a replication group.
-    pub(crate) group: Option<Arc<GroupLink>>,
 }

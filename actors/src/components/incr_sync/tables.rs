@@ -9,13 +9,13 @@ use oms_core::{
 };
 use oms_transform::MergedTables;
 
-use super::{IncrSync, settings::DdlReplicationSettings, table_map};
+use super::{IncrSync, table_map};
 use crate::{
     Context,
     change_log::log_feed::LogEventSource,
     definitions::{
         CatalogTables, DdlReplicator, DdlReplicatorDeps, HistorySettings, ManualHistory, ManualHistoryDeps,
-        TableList, manual_ddl::ManualDdl,
+        TableList, manual_ddl::ManualDdl, settings::DdlReplicationSettings,
     },
     pairs::load_pairs,
     table_sync::TableCoordinator,

@@ -19,7 +19,7 @@ use oms_proto::{
 };
 
 use super::destination_log::DestinationSite;
-use crate::{ComponentLog, Metadata, definitions::SiteCatalog, factory::selection_changes};
+use crate::{ComponentLog, Metadata, definitions::SiteCatalog, project_ends::selection_changes};
 
 /// The directory, beside a node's change logs, for histories that outgrow memory. Nothing in it outlasts the process.
 pub const HISTORY_SPILL_DIR: &str = ".history";

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_apply::{AfterDdl, DdlHandler};
-use oms_core::{
-    Claim, DdlAnnouncement, DdlStatementKind, Failure, LoggedDdl, Position, TableName, TablePair, Watermark,
-    codes,
-};
+use oms_core::{Claim, Failure, LoggedDdl, Position, TableName, TablePair, Watermark, codes};
 use oms_transform::MergedTables;
 
-use super::{IncrSyncSettings, settings::SafeModeTables};
-use crate::definitions::manual_ddl::ManualDdl;
+use super::IncrSyncSettings;
+use crate::{
+    definitions::manual_ddl::ManualDdl,
+    table_sync::{ddl::announce_truncation, settings::SafeModeTables},
+};
 
 /// Empties the destination's tables under the fence, or publishes the statement. Both are safe to repeat, because
 /// nothing after the statement is applied until the checkpoint has passed it.
@@ -114,26 +114,4 @@ impl DdlHandler for ClaimedTruncation {
         }
         Ok(AfterDdl::Continue)
     }
-}
-
-/// Sends a logged TRUNCATE of the table with this number to a queue, once.
-pub(crate) async fn announce_truncation(
-    claim: &dyn Claim,
-    ddl: &LoggedDdl,
-    (number, pair): (u32, &TablePair),
-) -> Result<(), Failure> {
-    let Position::Lsn(at) = &ddl.position else {
-        return Err(Failure::new(codes::apply::INTERNAL, "TRUNCATE without an LSN"));
-    };
-    let announcement = DdlAnnouncement {
-        number: (at.lsn, u64::from(at.part) << 32 | u64::from(number)),
-        kind: DdlStatementKind::TruncateTable,
-        statement: format!("TRUNCATE TABLE {}", pair.destination.name),
-        is_rebuild: false,
-        tables: vec![(pair.source.name.clone(), pair.destination.name.clone())],
-        position: ddl.position.clone(),
-        source_time_us: ddl.source_time_us,
-        coordinates: ddl.context.coordinates.clone(),
-    };
-    claim.announce(&announcement).await
 }

@@ -1,5 +1,7 @@
 //! The precheck component: inspects the source and the destination before anything is changed.
 
+mod values;
+
 use async_trait::async_trait;
 use oms_connector::DataSource;
 use oms_core::{ClaimToken, Failure, PrecheckSide, TableName, codes};

@@ -18,8 +18,11 @@ use oms_proto::{
 use super::store_log;
 use crate::{
     Behavior, Context, Metadata, RunCompletion,
-    change_log::log_registry::{LogRegistry, OpenLog},
-    components::store::{Store, StoreSettings, failure_of},
+    change_log::{
+        failure_of,
+        log_registry::{LogRegistry, OpenLog},
+    },
+    components::store::{Store, StoreSettings},
 };
 
 /// Takes the place of a [`Store`]. It does not connect to the source, so the log's end stays where it is.

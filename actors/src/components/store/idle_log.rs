@@ -8,10 +8,13 @@ use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio_util::sync::DropGuard;
 
-use super::{StoreSettings, failure_of, store_log};
+use super::{StoreSettings, store_log};
 use crate::{
     Context,
-    change_log::log_registry::{LogRegistry, OpenLog},
+    change_log::{
+        failure_of,
+        log_registry::{LogRegistry, OpenLog},
+    },
 };
 
 /// A log that is open for readers only. It is closed when this is dropped or the component stops.

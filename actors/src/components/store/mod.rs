@@ -18,7 +18,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use oms_changelog::{ChangeLog, ChangeLogError, NewRecord, RetentionPolicy};
+use oms_changelog::{ChangeLog, NewRecord, RetentionPolicy};
 use oms_connector::DataSource;
 use oms_core::{ComponentId, ComponentKind, Failure, Position, RecordFlags, Sink, Source, codes};
 use tokio::{
@@ -32,17 +32,17 @@ use self::{
     primary_watch::PrimaryWatch,
     recorder::{BufferedRecord, CaptureWriter},
 };
-use super::full_import::recopy::StoppedSync;
 use crate::{
     Behavior, Context, LiveOption, Metadata, ReportedFact, RunCompletion,
     change_log::{
+        CONSUMER,
         continuity::{AppliedCheck, until_reset},
+        failure_of,
         log_registry::{LogRegistry, OpenLog},
     },
+    table_sync::stopped_sync::StoppedSync,
 };
 
-/// Name under which incremental synchronization holds back retention.
-pub(crate) const CONSUMER: &str = "incr-sync";
 /// Bytes that may be between the network and the disk.
 const IN_FLIGHT: usize = 32 << 20;
 /// Records of one commit, at most.
@@ -513,11 +513,6 @@ impl Store {
         }
         Ok(())
     }
-}
-
-/// The public failure of a change-log error.
-pub(crate) fn failure_of(error: ChangeLogError) -> Failure {
-    Failure::new(error.code(), error.to_string())
 }
 
 impl Store {

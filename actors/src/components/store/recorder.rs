@@ -9,8 +9,10 @@ use tokio::{
     time::Instant,
 };
 
-use super::failure_of;
-use crate::{Context, change_log::preview::LogPreview};
+use crate::{
+    Context,
+    change_log::{failure_of, preview::LogPreview},
+};
 
 /// An idle source's position is noted this often.
 const HEARTBEAT: Duration = Duration::from_secs(1);

@@ -10,8 +10,11 @@ use oms_changelog::{
 };
 use oms_core::{Failure, Position, Source, codes};
 
-use super::{CONSUMER, StoreSettings, failure_of};
-use crate::ComponentLog;
+use super::StoreSettings;
+use crate::{
+    ComponentLog,
+    change_log::{CONSUMER, failure_of},
+};
 
 const START_FILE: &str = "start.json";
 

@@ -1,55 +1,15 @@
 //! Compares the schemas of both ends for a switchover, and applies the source's changes.
 
-use oms_connector::{DataSource, DriftAction, DriftReport};
+use oms_connector::{DriftAction, DriftReport};
 use oms_core::Failure;
-use oms_plan::{SwitchoverScope, items};
+use oms_plan::items;
 use oms_proto::{
     meta::report_switchover::Outcome as ReportOutcome,
     v1::{SwitchStepKind, SwitchStepState, SwitchoverItem},
 };
 
 use super::{SubStepReport, unwatched_writes};
-use crate::{Context, plural::counted, switchover_ends::SwitchoverDatabases};
-
-/// Applies the keys and defaults that have changed at the source since the comparison before the write stop.
-pub(crate) struct LateSchemaChanges {
-    source: DataSource,
-    destination: DataSource,
-    scope: SwitchoverScope,
-}
-
-impl LateSchemaChanges {
-    /// `None` if the switchover does not compare schemas.
-    pub(crate) fn between(
-        source: &DataSource,
-        destination: &DataSource,
-        scope: SwitchoverScope,
-    ) -> Option<Self> {
-        let compares = scope.switchover().is_some_and(|s| s.compares_schemas);
-        compares.then(|| Self {
-            source: source.clone(),
-            destination: destination.clone(),
-            scope,
-        })
-    }
-
-    /// Whether it has changed the destination. What it cannot apply is left to the verification.
-    pub(crate) async fn apply(&self, context: &Context) -> Result<bool, Failure> {
-        let route = self.source.route_to(&self.destination)?;
-        let drift = route
-            .schema_drift(&self.scope, DriftAction::BeforeVerification)
-            .await?;
-        for change in &drift.changes {
-            context.log.info(format!("applied at the destination: {change}"));
-        }
-        let is_open =
-            |i: &&SwitchoverItem| i.needs_user() && !items::is_done_by_user(self.scope.items(), &i.name);
-        for item in drift.items.iter().filter(is_open) {
-            context.log.warn(format!("{}: {}", item.name, item.error));
-        }
-        Ok(!drift.changes.is_empty())
-    }
-}
+use crate::{plural::counted, switchover_ends::SwitchoverDatabases};
 
 impl SwitchoverDatabases {
     async fn schema_drift(&self, action: DriftAction) -> Result<DriftReport, Failure> {

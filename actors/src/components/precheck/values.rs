@@ -10,8 +10,11 @@ use oms_proto::{
     v1::{self, Finding, FindingSeverity, StepKind},
 };
 
-use super::{items::api_item, value_scan::ValueScan};
-use crate::{Context, components::precheck::Precheck};
+use crate::{
+    Context,
+    components::precheck::Precheck,
+    prechecks::{items::api_item, value_scan::ValueScan},
+};
 
 const KEY: &str = "DB_DATA_TYPE";
 /// An assessment reads for longer.

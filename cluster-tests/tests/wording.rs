@@ -16,16 +16,16 @@ phrases! {
     "actors/engines/apply/src/cascade/scope.rs" {
         PARENT_FILTERED = "is filtered",
     }
-    "actors/engines/apply/src/import/pacing/back_pressure.rs" {
+    "actors/engines/copy/src/pacing/back_pressure.rs" {
         LAG_UNREADABLE = "cannot be read",
         NO_REPLICAS = "lists no replica",
         REPLICA_LAGS = "lags",
     }
-    "actors/engines/apply/src/import/cascade/chunked.rs" {
+    "actors/engines/copy/src/cascade/chunked.rs" {
         GROUP_HANDED_OVER = "left to incremental synchronization",
         GROUP_RESTARTS = "copied again by chunks",
     }
-    "actors/engines/apply/src/import/snapshot/resume.rs" {
+    "actors/engines/copy/src/snapshot/resume.rs" {
         SNAPSHOT_RESTARTS = "is copied from its start",
         SNAPSHOT_RESUMED = "stale ones deleted",
     }

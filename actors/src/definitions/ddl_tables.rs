@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use oms_apply::{ColumnPlace, NewColumn};
+use oms_copy::{ColumnPlace, NewColumn};
 use oms_core::{LoggedDdl, TableName};
 use oms_schema::{AlterClause, ColumnPosition, DdlStatement, Flavor, StatementContext, TableOption};
 

@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use oms_apply::{ExistingPolicy, ImportConfig, ImportShardSettings, ImportTuning};
 use oms_connector::SourceOptions;
+use oms_copy::{ExistingPolicy, ImportConfig, ImportShardSettings, ImportTuning};
 use oms_core::{ClaimToken, ComponentKind, Epoch, Failure, Position, Source, TableName, TableNameMapping};
 use oms_meta::copied_addition;
 use oms_plan::{

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use oms_apply::SnapshotResume;
 use oms_connector::SinkSettings;
+use oms_copy::SnapshotResume;
 use oms_core::{ComponentId, ComponentKind, CopyReader, Failure, ProjectId, Sink};
 use oms_plan::{
     envelope_options, facts, mappings, message_options, position, publication, server_charsets,

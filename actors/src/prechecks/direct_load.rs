@@ -1,7 +1,7 @@
 //! Reports the tables that `full.direct_load` will not apply to.
 
-use oms_apply::DirectLoadPolicy;
 use oms_connector::DataSource;
+use oms_copy::DirectLoadPolicy;
 use oms_core::{
     Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, direct_load_obstacle,
     listed,

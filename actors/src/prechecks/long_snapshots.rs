@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_apply::snapshot_reason;
+use oms_copy::snapshot_reason;
 use oms_core::{
     CascadeGraph, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TablePair, TableSchema,
     codes, listed,

@@ -3,7 +3,8 @@
 use std::{fmt, sync::Arc};
 
 use async_trait::async_trait;
-use oms_apply::{EventFeed, EventSource as _, ImportLog, NewColumn};
+use oms_apply::{EventFeed, EventSource as _};
+use oms_copy::{ImportLog, NewColumn};
 use oms_core::{Failure, LoggedDdl, Position, Source, TableMap, TableNameMapping};
 use oms_plan::{position, table_name};
 use oms_types::ProjectId;

@@ -1,6 +1,6 @@
 //! Summarizes a copy for the user.
 
-use oms_apply::ImportReport;
+use oms_copy::ImportReport;
 use oms_core::Failure;
 use oms_transform::FilterCounters;
 

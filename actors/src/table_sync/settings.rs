@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_apply::{CascadeScope, FailureMemory, ImportConfig, ImportTuning, SnapshotResume, SyncConfig};
+use oms_apply::{CascadeScope, FailureMemory, SyncConfig};
 use oms_connector::{ColumnChanges, TableRebuilder};
+use oms_copy::{ImportConfig, ImportTuning, SnapshotResume};
 use oms_core::{
     ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableMap, TableName,
     codes,

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use oms_apply::{ImportConfig, ImportEnd, ImportReport, Importer};
 use oms_connector::RebuiltTable;
+use oms_copy::{ImportConfig, ImportEnd, ImportReport, Importer};
 use oms_core::{
     Backoff, Claim, ClaimToken, DdlAnnouncement, DdlStatementKind, Failure, LaneState, Position, Record,
     SnapshotReader, Source, TableName, TableNameMapping, TablePair, codes,

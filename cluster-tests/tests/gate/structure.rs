@@ -16,7 +16,7 @@ const LAYERS: &[&[&str]] = &[
         "oms-transform",
     ],
     &["oms-apply", "oms-verify"],
-    &["oms-publish", "oms-bidirectional"],
+    &["oms-copy", "oms-publish", "oms-bidirectional"],
     &["oms-plan", "oms-mysql", "oms-raft"],
     &["oms-connector"],
     &["oms-mysql-control", "oms-kafka", "oms-rocketmq", "oms-actors"],

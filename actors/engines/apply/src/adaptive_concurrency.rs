@@ -56,7 +56,7 @@ pub enum OverloadLevel {
 
 impl OverloadLevel {
     /// Classifies the destination's load by the time that a batch took.
-    pub(crate) fn of_batch(took: Duration) -> Self {
+    pub fn of_batch(took: Duration) -> Self {
         if took >= TOO_SLOW_BATCH {
             Self::Ease
         } else if took >= SLOW_BATCH {

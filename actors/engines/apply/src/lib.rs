@@ -1,8 +1,7 @@
-//! The incremental apply and full import engines, independent of any database and of the actor runtime.
+//! The incremental apply engine, independent of any database and of the actor runtime.
 //!
 //! * [`Synchronizer`] applies a log: it numbers transactions, determines which may run in parallel ([`KeyExtractor`],
 //!   [`ConflictGraph`]), dispatches them to lanes (apply workers), and stores its checkpoint at the destination;
-//! * [`Importer`] copies existing rows in resumable chunks;
 //! * [`AdaptiveConcurrency`] tunes the number of workers;
 //! * `node/docs/design/incremental-apply.md` explains why the destination is correct at all times.
 
@@ -10,7 +9,6 @@ mod adaptive_concurrency;
 mod cascade;
 mod conflict;
 mod error;
-mod import;
 mod sync;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -19,14 +17,6 @@ pub use adaptive_concurrency::{AdaptiveConcurrency, AdaptiveConfig, OverloadLeve
 pub use cascade::CascadeScope;
 pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, LanePlacement, TransactionKeys};
 pub use error::ApplyError;
-pub use import::DirectLoadPolicy;
-pub use import::{
-    ChunkPlan, ConflictedChunk, ExistingPolicy, ImportConfig, ImportEnd, ImportProgress, ImportReport,
-    ImportTuning, ImportWorkers, Importer, InFlightCalls, RetryPolicy, TableProgress, TableReport,
-    TableState, TokenBucket,
-};
-pub use import::{ColumnPlace, NewColumn, SnapshotResume};
-pub use import::{ImportLog, ImportShard, ImportShardSettings, ImportShards, ShardEvent, snapshot_reason};
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,
     FailureMemory, ReselectScope, RowByRowClaim, SyncConfig, SyncEnd, SyncPlan, Synchronizer,

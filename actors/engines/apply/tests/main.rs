@@ -1,13 +1,10 @@
-//! Full import and incremental apply against a model of a database.
+//! Incremental apply against a model of a database.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-mod cascade_copy;
-mod importer;
 mod lane_opening;
 mod large_transaction;
 mod linger;
 mod locks;
-mod merged_tables;
 mod model;
 mod pace;
 mod references;

@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_apply::ImportReport;
 use oms_connector::{ColumnChanges, SchemaEffect};
+use oms_copy::ImportReport;
 use oms_core::{Claim, ColumnType, Failure, Sink, Source, TableName, TableNameMapping, TablePair, codes};
 use oms_meta::MetaCommand;
 use oms_plan::qualified_name;

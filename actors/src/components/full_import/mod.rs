@@ -7,9 +7,9 @@ pub(crate) mod shard;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_apply::{
-    CascadeScope, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
-    SnapshotResume, TableState,
+use oms_apply::CascadeScope;
+use oms_copy::{
+    ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, SnapshotResume, TableState,
 };
 use oms_core::{
     Claim, ClaimToken, Failure, Position, Sink, SinkOptions, Source, TableName, TableNameMapping,
@@ -252,7 +252,7 @@ fn publish(context: &Context, importer: &Importer, left_out: Option<&FilterCount
         p.rows = tables.iter().map(|t| t.rows).sum();
         p.bytes = tables.iter().map(|t| t.bytes).sum();
         // An estimate may be too low: what is done counts at least.
-        let total = |t: &oms_apply::TableProgress| {
+        let total = |t: &oms_copy::TableProgress| {
             if t.state == TableState::Finished {
                 t.rows
             } else {

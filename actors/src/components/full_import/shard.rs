@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_apply::{ImportShard, ImportShardSettings, ImportShards, ShardEvent};
+use oms_copy::{ImportShard, ImportShardSettings, ImportShards, ShardEvent};
 use oms_core::{Failure, ShardSession, Shards, TableNameMapping};
 use oms_transform::FilterCounters;
 use tokio::sync::Mutex;

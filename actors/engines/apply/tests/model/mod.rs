@@ -4,27 +4,14 @@
 use std::sync::Arc;
 
 use oms_apply::{
-    SnapshotResume, SyncPlan,
+    SyncPlan,
     testing::{MemorySink, MemorySource, MemoryTable},
 };
 use oms_core::{
     ClaimToken, Column, ColumnType, ComponentId, Epoch, Key, KeyPart, Row, RowBuilder, RowChange,
     SinkOptions, TableName, TablePair, TableSchema, Value,
 };
-use oms_verify::{DatabaseCopyReader, Utf8Charsets};
 use proptest::prelude::*;
-
-/// Reads a sink's rows back as a node does.
-pub(crate) fn snapshot_resume(sink: &MemorySink) -> SnapshotResume {
-    let reader = DatabaseCopyReader {
-        sink: Arc::new(sink.clone()),
-        charsets: Arc::new(Utf8Charsets),
-    };
-    SnapshotResume {
-        reader: Arc::new(reader),
-        spill_dir: std::env::temp_dir(),
-    }
-}
 
 pub(crate) fn int() -> ColumnType {
     ColumnType::Integer {

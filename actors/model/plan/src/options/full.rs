@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_apply::{DirectLoadPolicy, ExistingPolicy, ImportConfig, ImportTuning, ImportWorkers};
+use oms_copy::{DirectLoadPolicy, ExistingPolicy, ImportConfig, ImportTuning, ImportWorkers};
 use oms_meta::check_full;
 use oms_proto::v1::{Concurrency, FullOptions, OnExistingRows, ProjectSpec};
 

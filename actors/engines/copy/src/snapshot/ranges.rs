@@ -14,7 +14,7 @@ use super::{
     markers::{TableTotals, stored_handle},
     writers::SnapshotWriters,
 };
-use crate::import::{
+use crate::{
     ChunkPlan,
     cascade::{markers::RANGES, sets::SnapshotGroup},
     copy_keyed::ChunkTotals,

@@ -5,12 +5,12 @@ use std::{
     time::Duration,
 };
 
+use oms_apply::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 use oms_core::{Failure, codes};
 use tokio::{sync::watch, task::JoinSet, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::{ImportTuning, ImportWorkers, pass::ImportPass};
-use crate::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 
 /// The interval between throughput samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);

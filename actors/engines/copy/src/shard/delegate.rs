@@ -15,7 +15,7 @@ use oms_core::{
 use oms_transform::{FilterCounters, FilterCounts};
 
 use super::protocol::{BatchPermit, ChunkOrder, CopyDefinition, ShardReport};
-use crate::import::{
+use crate::{
     copy_keyed::ChunkTotals,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     retries::RetryState,

@@ -18,7 +18,7 @@ use super::{
     sets::SnapshotGroup,
     stale_rows::LoggedActions,
 };
-use crate::import::{
+use crate::{
     ExistingPolicy, ImportConfig, ImportLog, TableState, merged_receipts,
     pass::{CopyFailure, ImportPass},
     retries::RetryState,

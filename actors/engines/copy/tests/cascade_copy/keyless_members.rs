@@ -1,10 +1,11 @@
 //! A group with tables without a key: they are read from the snapshot that the refresh reaches.
 
-use oms_apply::{TableState, testing::Fault};
+use oms_apply::testing::Fault;
+use oms_copy::TableState;
 use oms_core::codes;
 
 use super::*;
-use crate::model::snapshot_resume;
+use crate::importer::snapshot_resume;
 
 /// The group of the tables without a key.
 const GROUP: [usize; 5] = [1, 2, 3, 6, 7];

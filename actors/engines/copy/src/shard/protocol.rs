@@ -7,7 +7,7 @@ use bytes::Bytes;
 use oms_core::{ChunkRange, ClaimNumber, Failure, Row, TablePair, TableSchema, WriterSlot, codes};
 use serde::{Deserialize, Serialize};
 
-use crate::import::copy_keyed::ChunkTotals;
+use crate::copy_keyed::ChunkTotals;
 
 /// The order to copy one chunk.
 #[derive(Serialize, Deserialize)]

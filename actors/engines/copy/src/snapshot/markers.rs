@@ -3,7 +3,7 @@
 
 use oms_core::{ChunkRange, ChunkReceipt, Position, Row, RowBatch, TablePair, Value};
 
-use crate::import::{
+use crate::{
     cascade::{
         markers::{RANGES, RESUMED},
         row_lookup::build_row,

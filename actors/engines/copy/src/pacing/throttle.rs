@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::import::ImportTuning;
+use crate::ImportTuning;
 
 /// A token bucket that refills at a constant rate and holds one second's worth of tokens. A caller may overdraw it, and
 /// then waits until the deficit is refilled. Pure: the caller passes the time.

@@ -8,7 +8,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::import::ImportTuning;
+use crate::ImportTuning;
 
 /// Time between two readings.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -3,10 +3,10 @@
 use std::{mem::discriminant, sync::Arc};
 
 use bytes::Bytes;
+use oms_apply::ApplyError;
 use oms_core::{ColumnType, Failure, Key, KeyPart, Row, RowBuilder, TablePair, TableSchema, Value};
 
 use super::key_collations::{LookupCoverage, coverage};
-use crate::ApplyError;
 
 /// Columns of a table whose values are the same at both ends.
 #[derive(Debug)]

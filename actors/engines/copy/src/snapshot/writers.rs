@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::Ordering};
 use oms_core::{ChunkReceipt, Failure, RowBatch, TablePair, codes};
 use tokio::task::{JoinError, JoinSet};
 
-use crate::import::pass::{CopyFailure, ImportPass, WorkerConnections};
+use crate::pass::{CopyFailure, ImportPass, WorkerConnections};
 
 /// The writers that help the worker which reads a table without a key. Its rows have no order, and each batch has its own checkpoint.
 #[derive(Default)]

@@ -6,10 +6,10 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use model::*;
 use oms_apply::{
-    EventFeed, EventSource, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
-    RetryPolicy, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
+    EventFeed, EventSource, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
     testing::{MemorySink, MemorySource},
 };
+use oms_copy::{ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, RetryPolicy};
 use oms_core::{
     Backoff, Capture, ChunkRange, Failure, KeyOrder, LogDecoder, LogEvent, Position, RecordFlags, Row,
     RowChange, Sink as _, Source, TableMap, TableName, TablePair, TableSchema, Value, codes,

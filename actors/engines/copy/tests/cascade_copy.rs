@@ -11,9 +11,12 @@ use std::{
 
 use async_trait::async_trait;
 use oms_apply::{
-    ColumnPlace, EventFeed, EventSource, ImportConfig, ImportEnd, ImportLog, ImportReport, ImportTuning,
-    ImportWorkers, Importer, NewColumn, snapshot_reason,
+    EventFeed, EventSource,
     testing::{MemorySink, MemorySource},
+};
+use oms_copy::{
+    ColumnPlace, ImportConfig, ImportEnd, ImportLog, ImportReport, ImportTuning, ImportWorkers, Importer,
+    NewColumn, snapshot_reason,
 };
 use oms_core::{
     Cascade, CascadeAction, Column, ColumnType, Failure, Key, KeyPart, LogEvent, LoggedDdl, Position, Row,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::{markers::TableTotals, ranges::RangeOutcome, resume::ResumedTable, writers::SnapshotWriters};
-use crate::import::{
+use crate::{
     TableState,
     cascade::sets::SnapshotGroup,
     merged_receipts,

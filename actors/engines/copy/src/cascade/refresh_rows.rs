@@ -2,6 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use oms_apply::ApplyError;
 use oms_core::{
     AppliedSet, Applier, ApplyMode, ChunkRange, ContinuityProof, Failure, KeyOrder, LaneId, LaneState,
     Position, Row, RowOp, SnapshotReader, TableName, TableSchema, Watermark, codes,
@@ -15,7 +16,7 @@ use super::{
     row_lookup::{RowLookup, has_null},
     stale_rows::{StaleRowLookup, StaleRows},
 };
-use crate::{ApplyError, import::pass::ImportPass};
+use crate::pass::ImportPass;
 
 /// Values of one query, and keys of one transaction.
 const PAGE_SIZE: usize = 1_000;

@@ -5,11 +5,15 @@ use std::{sync::Arc, time::Duration};
 
 use model::*;
 use oms_apply::{
-    ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
-    RetryPolicy, SyncConfig, SyncEnd, SyncPlan, Synchronizer, TableState, resume_or_initialize,
+    SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
     testing::{Fault, MemorySink, MemorySource},
 };
+use oms_copy::{
+    ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
+    RetryPolicy, SnapshotResume, TableState,
+};
 use oms_core::{Backoff, Position, RowChange, Sink, TableSchema, codes};
+use oms_verify::{DatabaseCopyReader, Utf8Charsets};
 use proptest::prelude::*;
 use tokio_util::sync::CancellationToken;
 
@@ -281,7 +285,7 @@ fn a_table_is_emptied_if_its_copied_rows_cannot_be_compared() {
         let (first, cancel) = (world.importer(1, config.clone()), CancellationToken::new());
         let killed = tokio::time::timeout(Duration::from_millis(20), Box::pin(first.run(&cancel))).await;
         assert!(killed.is_err() && first.counters().read().rows > 0);
-        let without_disk = oms_apply::SnapshotResume {
+        let without_disk = oms_copy::SnapshotResume {
             spill_dir: "/dev/null/spill".into(),
             ..snapshot_resume(&world.sink)
         };
@@ -649,4 +653,16 @@ fn limits_and_workers_change_while_it_runs() {
         assert!(begun.elapsed() < Duration::from_secs(30), "{:?}", begun.elapsed());
         assert!(world.is_equal());
     });
+}
+
+/// Reads a sink's rows back as a node does.
+pub(crate) fn snapshot_resume(sink: &MemorySink) -> SnapshotResume {
+    let reader = DatabaseCopyReader {
+        sink: Arc::new(sink.clone()),
+        charsets: Arc::new(Utf8Charsets),
+    };
+    SnapshotResume {
+        reader: Arc::new(reader),
+        spill_dir: std::env::temp_dir(),
+    }
 }

@@ -11,7 +11,7 @@ use super::{
     kept_rows::KeptRows,
     markers::TableTotals,
 };
-use crate::import::{
+use crate::{
     cascade::markers::FIRST_MARKER,
     pass::{CopyFailure, ImportPass, WorkerConnections},
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use oms_core::{CascadeGraph, Claim, Failure, Sink, Source, TableName, TablePair};
 
 use super::markers::FIRST_MARKER;
-use crate::import::{ExistingPolicy, ImportConfig, merged_receipts};
+use crate::{ExistingPolicy, ImportConfig, merged_receipts};
 
 /// Tables that are copied in one snapshot, all or none.
 #[derive(Clone, Debug)]

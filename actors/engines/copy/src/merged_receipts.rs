@@ -28,7 +28,7 @@ mod tests {
     use oms_core::{BinlogPosition, ChunkRange, ContinuityProof, GtidState, Position, RowBuilder, Value};
 
     use super::*;
-    use crate::import::{ChunkPlan, cascade::markers::FIRST_MARKER};
+    use crate::{ChunkPlan, cascade::markers::FIRST_MARKER};
 
     fn chunk(number: u64) -> ChunkReceipt {
         let key = |n: u64| RowBuilder::build([Value::UInt(n)].into_iter()).unwrap();

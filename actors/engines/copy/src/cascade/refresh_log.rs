@@ -8,6 +8,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use oms_apply::EventFeed;
 use oms_core::{
     Capture, CapturedRecord, DecodeProgress, Failure, LogDecoder, LogEvent, LoggedDdl, Position, TableMap,
     codes,
@@ -20,7 +21,7 @@ use super::{
     refresh_plan::RefreshPlan,
     stale_rows::{LoggedActions, StaleRows},
 };
-use crate::{EventFeed, import::pass::ImportPass};
+use crate::pass::ImportPass;
 
 /// Bytes of rows that are decoded at a time.
 const FEED_BYTES: usize = 1 << 20;
@@ -96,7 +97,7 @@ pub(crate) struct LogCursor<'c> {
     /// The end of the last transaction that was collected.
     pub(crate) reached: Position,
     pub(crate) is_in_transaction: bool,
-    pub(crate) seen: LoggedActions,
+    pub(super) seen: LoggedActions,
 }
 
 fn order(a: &Position, b: &Position) -> Result<Ordering, RefreshError> {
@@ -138,7 +139,7 @@ impl<'c> LogCursor<'c> {
     /// Collects the next segment of the log, and returns whether it includes the last change up to `end`.
     ///
     /// A segment may end inside a transaction, and `end` must then stay the same for the next one.
-    pub(crate) async fn collect(&mut self, end: &Position) -> Result<(StaleRows, bool), RefreshError> {
+    pub(super) async fn collect(&mut self, end: &Position) -> Result<(StaleRows, bool), RefreshError> {
         let (mut stale, began) = (StaleRows::default(), Instant::now());
         while order(&self.reached, end)?.is_lt() {
             if stale.bytes >= SEGMENT_BYTES || (self.events.is_empty() && began.elapsed() >= SEGMENT_TIME) {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use oms_core::{Position, SnapshotReader};
 
-use crate::import::{
+use crate::{
     TableState,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     snapshot::{copy::SnapshotOutcome, resume::ResumedTable},

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
+use oms_apply::ApplyError;
 use oms_core::{ChunkRange, ChunkReceipt, Row};
 
 use super::cascade::markers::FIRST_MARKER;
-use crate::ApplyError;
 
 /// The chunks of a table with a key, planned on demand. Pure.
 ///
@@ -93,7 +93,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::import::merged_receipts::add_page;
+    use crate::merged_receipts::add_page;
 
     fn key(v: i64) -> Row {
         RowBuilder::build([Value::Int(v)].into_iter()).unwrap()

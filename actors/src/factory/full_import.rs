@@ -6,7 +6,7 @@ use std::{
 };
 
 use oms_connector::SourceOptions;
-use oms_copy::{ExistingPolicy, ImportConfig, ImportShardSettings, ImportTuning};
+use oms_copy::{DirectLoadPolicy, ExistingPolicy, ImportConfig, ImportShardSettings, ImportTuning};
 use oms_core::{ClaimToken, ComponentKind, Epoch, Failure, Position, Source, TableName, TableNameMapping};
 use oms_meta::copied_addition;
 use oms_plan::{
@@ -41,7 +41,7 @@ impl AssignedComponent<'_> {
         let (metadata, id, first) = (
             self.metadata(),
             self.id.project().clone(),
-            full::tuning(&self.spec),
+            ImportTuning::from_spec(&self.spec),
         );
         LiveOption::new(move || {
             let state = metadata.state().ok();
@@ -49,7 +49,7 @@ impl AssignedComponent<'_> {
             let addition = record.and_then(copied_addition);
             let sub = addition.and_then(|change| state.as_ref()?.project(&change.sub_project));
             let spec = sub.or(record).and_then(|r| r.public.as_ref()?.spec.as_ref());
-            spec.map_or(first, full::tuning)
+            spec.map_or(first, ImportTuning::from_spec)
         })
     }
 
@@ -77,7 +77,7 @@ impl AssignedComponent<'_> {
         let is_possible = self.obstacle(Operation::CopyTable).is_none()
             && project.public.as_ref().is_some_and(|p| p.parent.is_empty())
             && !project.existing_rows_accepted
-            && full::config(spec).existing != ExistingPolicy::Ignore
+            && ImportConfig::from_spec(spec).existing != ExistingPolicy::Ignore
             && self.factory.metadata.state()?.supports(Feature::TableStates);
         if !is_possible {
             return Ok(None);
@@ -130,7 +130,7 @@ impl AssignedComponent<'_> {
         let as_of = self.import_position()?.as_ref().map(Position::encode);
         Ok(format!(
             "{servers:?} {as_of:?} {:?}",
-            full::config(&self.spec).existing
+            ImportConfig::from_spec(&self.spec).existing
         ))
     }
 
@@ -153,7 +153,7 @@ impl AssignedComponent<'_> {
                 component: self.id.clone(),
                 epoch: Epoch(self.component.epoch),
             },
-            config: full::config(&self.spec),
+            config: ImportConfig::from_spec(&self.spec),
             fingerprint: self.import_fingerprint()?,
             left_out,
         };
@@ -176,9 +176,9 @@ impl AssignedComponent<'_> {
             },
             config: ImportConfig {
                 check_empty: !project.existing_rows_accepted,
-                direct_load: full::direct_load(spec),
+                direct_load: DirectLoadPolicy::from_spec(spec),
                 resumes_snapshots: self.factory.metadata.state()?.supports(Feature::TableStates),
-                ..full::config(spec)
+                ..ImportConfig::from_spec(spec)
             },
             tuning: self.import_tuning(),
             log_position: steps_include(project, StepKind::IncrTransfer),

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use oms_apply::SyncConfig;
 use oms_connector::SourceOptions;
 use oms_core::{
     ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes, site_component,
@@ -140,7 +141,7 @@ impl AssignedComponent<'_> {
         let noted = facts(project, ComponentKind::IncrSync).filter(|_| forgets || accepted);
         let start = position(noted.as_ref().map(|f| f.applied.as_str()))?.unwrap_or(start);
         let filters_new_tables = spec.replicates_ddl() && spec.incremental.is_some_and(|i| i.dml.is_some());
-        let mut config = incremental::config(spec, source);
+        let mut config = SyncConfig::from_spec(spec, source);
         // The captured changes must be applied without the source.
         if emergency_switchover(project).is_some() {
             config.reselect = oms_apply::ReselectScope::Never;

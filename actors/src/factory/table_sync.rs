@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use oms_apply::FailureMemory;
 use oms_connector::{ColumnChanges, SourceOptions};
+use oms_copy::ImportConfig;
 use oms_core::{Failure, LoopFilter, LoopPrevention, Sink, TableName};
 use oms_plan::{
     MessageOrigin, NewTables, Operation, RemovalMessages, captured_tables, filtered, message_options,
@@ -69,7 +70,7 @@ impl AssignedComponent<'_> {
             copy_sink,
             topics: topics.map(|sink| (sink, self.factory.logs_dir.clone())),
             rebuilder,
-            import: full::config(spec),
+            import: ImportConfig::from_spec(spec),
             resume: self.snapshot_resume()?,
             tuning: self.import_tuning(),
             apply: match spec.publishes() {

@@ -7,15 +7,13 @@ use std::sync::Arc;
 use oms_connector::{DataSource, SchemaCheck, SourceOptions};
 use oms_core::{Failure, Sink};
 use oms_meta::{MetaState, verification_order, verifies_failed};
-use oms_plan::{
-    SwitchoverScope, mappings, merged, options::verify, server_charsets, spec_of, steps_include, transformed,
-};
+use oms_plan::{SwitchoverScope, mappings, merged, server_charsets, spec_of, steps_include, transformed};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{StepKind, TableStatus, VerifyScope},
 };
 use oms_publish::{TopicComparer, TopicSink};
-use oms_verify::{RunScope, TableComparer};
+use oms_verify::{RunScope, TableComparer, VerifyOptions};
 
 use super::AssignedComponent;
 use crate::{
@@ -129,7 +127,7 @@ impl VerificationInputs {
             tables: mappings(project),
             run,
             scope,
-            options: verify::config(&spec_of(project), synchronized || has_reverse),
+            options: VerifyOptions::from_spec(&spec_of(project), synchronized || has_reverse),
             charsets: server_charsets(),
             synchronized,
             awaits_backlog: project

@@ -6,7 +6,6 @@ use oms_core::{
     Failure, PrecheckItem, PrecheckPlan, PrecheckSide, PrecheckStatus, TableName, direct_load_obstacle,
     listed,
 };
-use oms_plan::options::full;
 use oms_proto::v1::ProjectSpec;
 
 /// The item of a project that asks for direct load. It only warns: full import falls back by itself.
@@ -15,7 +14,7 @@ pub(crate) async fn item(
     ends: (&DataSource, &DataSource),
     plan: &PrecheckPlan,
 ) -> Option<PrecheckItem> {
-    let found = match full::direct_load(spec) {
+    let found = match DirectLoadPolicy::from_spec(spec) {
         DirectLoadPolicy::Off => return None,
         DirectLoadPolicy::Excluded(reason) => Ok(Some(for_all(reason))),
         DirectLoadPolicy::On => obstacles(ends, plan).await,

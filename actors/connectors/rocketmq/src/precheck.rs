@@ -3,9 +3,8 @@
 use oms_core::{
     Failure, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, TableNameMapping, codes, listed,
 };
-use oms_plan::{as_kafka_options, oversized, published_to_rocketmq, topics};
+use oms_plan::{OversizePolicy, PublishedTable, as_kafka_options, oversized, published_to_rocketmq, topics};
 use oms_proto::v1::RocketmqOptions;
-use oms_publish::{OversizePolicy, PublishedTable};
 
 use crate::RocketmqSink;
 

@@ -15,6 +15,7 @@ mod report;
 mod retries;
 mod shard;
 mod snapshot;
+mod spec;
 mod work;
 mod worker_pool;
 

@@ -67,13 +67,13 @@ mod tests {
 
     use super::*;
     use crate::{
-        OversizePolicy,
         composer::{ComposerContext, MessageComposer},
         example::{
             insert,
             tests::{publication, table},
         },
     };
+    use oms_plan::OversizePolicy;
 
     struct FixedProbe(bool);
 

@@ -20,19 +20,6 @@ use crate::{
     topic_claim::existing_topic,
 };
 
-/// The settings of a sink in the dialect `debezium_3` that do not concern tables.
-#[derive(Clone, Debug, Default)]
-pub struct EnvelopeOptions {
-    /// The topic of heartbeats, if they are sent.
-    pub heartbeats: Option<TopicPlan>,
-    /// The topic of BEGIN and END messages, if they are sent.
-    pub transactions: Option<TopicPlan>,
-    /// Whether these topics are created when they are missing.
-    pub creates_topics: bool,
-    /// The position that snapshot rows name: changes are sent from it on.
-    pub snapshot_position: Option<Position>,
-}
-
 #[derive(Debug)]
 struct MetadataTopic {
     name: Arc<str>,

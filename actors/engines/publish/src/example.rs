@@ -8,9 +8,9 @@ use oms_core::{
     Failure, Gtid, GtidState, Message, Position, Row, RowBuilder, RowOp, TablePair, TableSchema,
     TransactionOrigin, Value, codes,
 };
+use oms_plan::Publication;
 
 use crate::{
-    Publication,
     composer::{ComposerContext, MessageComposer},
     topic_sink::Clock,
 };
@@ -168,7 +168,7 @@ pub(crate) mod tests {
     use oms_core::{Key, KeyPart, TableName};
 
     use super::*;
-    use crate::PublishedTable;
+    use oms_plan::PublishedTable;
 
     fn every_type() -> Vec<ColumnType> {
         let (charset, collation) = ("utf16".to_owned(), "utf16_bin".to_owned());
@@ -277,7 +277,7 @@ pub(crate) mod tests {
                 topic: "topic".into(),
                 key_columns: Vec::new(),
             }],
-            oversized: crate::OversizePolicy::Whole,
+            oversized: oms_plan::OversizePolicy::Whole,
             replaces_invalid_values: false,
             follows: None,
             heartbeat: None,

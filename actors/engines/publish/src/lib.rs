@@ -14,7 +14,6 @@ mod header_names;
 pub mod journal;
 mod largest_row;
 mod note_records;
-mod publication;
 mod receipt_note;
 mod receipt_store;
 mod registration;
@@ -28,11 +27,7 @@ mod transactions;
 mod verify;
 
 pub use compaction::{CompactionLoss, CompactionProbe, lacks_message_key};
-pub use envelope::EnvelopeOptions;
 pub use example::example;
 pub use note_records::NoteRecords;
-pub use publication::{
-    NewTableTopics, OversizePolicy, Publication, PublishedTable, TopicPlanner, TopicResolver,
-};
 pub use topic_sink::{Clock, TopicSink};
 pub use verify::{TopicComparer, TopicCopyReader, topic_key};

@@ -16,9 +16,9 @@ use oms_core::{
     LaneId, LaneState, MessageClaim, MessageSink, PARTITION_NOTES, RecordWriter, Row, SinkOptions, TableName,
     TablePair, TopicPlan, codes,
 };
+use oms_plan::{OversizePolicy, Publication};
 
 use crate::{
-    OversizePolicy, Publication,
     claim_check::ClaimCheck,
     composer::{ComposerContext, MessageComposer},
     note_records::NoteRecordWriter,

@@ -7,12 +7,10 @@ use oms_core::{
     ApplyCheckpoint, Claim, ClaimToken, ComponentId, ComponentKind, Failure, LaneId, MessageSink,
     RecordReader, Sink, SinkOptions, SnapshotReader, TableName, TableSchema, codes,
 };
+use oms_plan::{EnvelopeOptions, Publication};
 use parking_lot::Mutex;
 
-use crate::{
-    CompactionProbe, EnvelopeOptions, Publication, note_records::NoteRecords, state_store::StateStore,
-    topic_claim::TopicClaim,
-};
+use crate::{CompactionProbe, note_records::NoteRecords, state_store::StateStore, topic_claim::TopicClaim};
 
 /// The time now, in milliseconds since the epoch.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use oms_plan::options::verify::{MAX_DIFFERENCES, RECHECK_ROUNDS, resolved};
+use oms_proto::v1::{Concurrency, OnExistingRows, ProjectSpec};
 use serde::{Deserialize, Serialize};
 
 /// A preset for the load that a verification puts on both sides.
@@ -96,9 +98,9 @@ impl Default for VerifyOptions {
             undivided_rows: 1_500,
             lookup_keys: 400,
             memory_bytes: 64 << 20,
-            max_differences: 10_000,
+            max_differences: MAX_DIFFERENCES,
             max_candidates: 20_000,
-            recheck_rounds: 20,
+            recheck_rounds: RECHECK_ROUNDS,
             recheck_pause: Duration::from_secs(3),
             confirmations: 2,
             barrier_wait: Duration::from_secs(60),
@@ -113,5 +115,33 @@ impl VerifyOptions {
     /// Bytes of one batch: each worker holds up to four (two streams, and one to come for each).
     pub(crate) fn batch_bytes(&self) -> usize {
         (self.memory_bytes / (self.workers.max(1) * 4)).clamp(16 << 10, 4 << 20)
+    }
+}
+
+impl VerifyOptions {
+    /// The settings of the verifier; `changing` as for [`resolved`].
+    pub fn from_spec(spec: &ProjectSpec, changing: bool) -> Self {
+        let verify = resolved(spec, changing);
+        let preset = match verify.concurrency() {
+            Concurrency::Stable => VerifyPreset::Stable,
+            // The others are refused in specs.
+            Concurrency::Normal | Concurrency::Unspecified | Concurrency::Auto | Concurrency::Custom => {
+                VerifyPreset::Normal
+            }
+            Concurrency::Fast => VerifyPreset::Fast,
+        };
+        Self {
+            workers: preset.workers(),
+            max_differences: verify.max_differences,
+            recheck_rounds: verify.recheck_rounds,
+            ignore_destination_only: spec
+                .full
+                .is_some_and(|f| f.on_existing_rows() == OnExistingRows::Ignore),
+            pacing: ReadRateLimit {
+                rows_per_second: Some(verify.max_rows_per_second).filter(|n| *n > 0),
+                bytes_per_second: Some(verify.max_bytes_per_second).filter(|n| *n > 0),
+            },
+            ..Self::default()
+        }
     }
 }

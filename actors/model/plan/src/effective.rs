@@ -116,8 +116,8 @@ mod tests {
             let effective = effective_spec(&spec, &WITH_LOG);
             check_spec(&effective, &WITH_LOG).unwrap();
             assert_eq!(effective_spec(&effective, &WITH_LOG), effective, "{options}");
-            assert_eq!(full::config(&effective), full::config(&spec), "{options}");
-            let lanes = |spec| incremental::config(spec, &WITH_LOG).lanes;
+            assert_eq!(full::resolved(&effective), full::resolved(&spec), "{options}");
+            let lanes = |spec| incremental::resolved(spec, &WITH_LOG).lanes;
             assert_eq!(lanes(&effective), lanes(&spec), "{options}");
             let messages =
                 |spec| message_options(spec).map(|o| message_settings(&o, &MessageOrigin::default()));

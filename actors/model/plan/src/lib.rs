@@ -2,7 +2,7 @@
 //!
 //! * [`check_spec`], [`check_ends`] and [`check_against`] are all checks of a spec: alone, against the capabilities of its data
 //!   sources, and against its tables;
-//! * [`options`] has the defaults of each section and the engine settings that it becomes; [`effective_spec`] shows them;
+//! * [`options`] has the defaults of each section; [`effective_spec`] shows them;
 //! * [`resolve`] finds the objects that a spec selects, and [`publication`] their topics;
 //! * [`reverse_record`] builds the record of the reverse replication project.
 
@@ -34,7 +34,10 @@ pub use findings::{FindingEntry, Findings};
 pub use group::{check_group, default_group_rule, link_record, link_spec};
 pub use group_ddl::check_link_ends;
 pub use ids::{log_family, server_id};
-pub use messages::indistinct_tables;
+pub use messages::{
+    EnvelopeOptions, NewTableTopics, OversizePolicy, Publication, PublishedTable, TopicPlanner,
+    TopicResolver, indistinct_tables,
+};
 pub use messages::{
     MessageOrigin, as_kafka_options, creates_topics, message_options, message_settings, oversized,
     publication, published, published_tables, published_to_rocketmq, resolved_rocketmq, topic_plan, topics,

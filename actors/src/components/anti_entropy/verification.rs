@@ -7,7 +7,7 @@ use std::{
 };
 
 use oms_core::{Failure, TableName, TableNameMapping, TablePair, codes};
-use oms_plan::{mappings, options::verify, server_charsets, spec_of, transformed};
+use oms_plan::{mappings, server_charsets, spec_of, transformed};
 use oms_proto::meta::ProjectRecord;
 use oms_verify::{
     ReplicationBarrier as _, RunResults, SourceAndSink, TableResult, TableVerdict, Verifier, VerifyOptions,
@@ -99,7 +99,7 @@ impl Sites {
             confirmations: CONFIRMATIONS,
             recheck_rounds: RECHECK_ROUNDS,
             recheck_pause: RECHECK_PAUSE,
-            ..verify::config(&spec_of(&record), true)
+            ..VerifyOptions::from_spec(&spec_of(&record), true)
         };
         options.pacing.rows_per_second = Some(self.plan.rows_per_second);
         Ok(LinkComparison {

@@ -9,14 +9,16 @@ use oms_core::{
 };
 use oms_plan::{
     captured_tables, mappings, merged,
-    options::{incremental::applies_partial_rows, values::has_large_objects, verify},
+    options::{incremental::applies_partial_rows, values::has_large_objects},
     server_charsets, server_id, spec_of, transformed, transforms,
 };
 use oms_proto::{
     meta::ProjectRecord,
     v1::{ChangeVerification, UntrackedTable},
 };
-use oms_verify::{ChangeLogs, IndirectTracking, Side, TrackedTableTraits, untracked_beforehand};
+use oms_verify::{
+    ChangeLogs, IndirectTracking, Side, TrackedTableTraits, VerifyOptions, untracked_beforehand,
+};
 
 use crate::{pairs::load_pairs_each, switchover_ends::SwitchoverDatabases};
 
@@ -68,7 +70,7 @@ pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs
 fn indirect(ends: &SwitchoverDatabases) -> Option<IndirectTracking> {
     ends.tracks_indirectly.then(|| IndirectTracking {
         same_collations: ends.source.capabilities().product == ends.destination.capabilities().product,
-        sums_keyless: !verify::config(&spec_of(&ends.scope.record), true).ignore_destination_only,
+        sums_keyless: !VerifyOptions::from_spec(&spec_of(&ends.scope.record), true).ignore_destination_only,
     })
 }
 

@@ -4,9 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use oms_core::{Failure, MessageSink, TableNameMapping, codes};
-use oms_plan::{project_topics, topic_plan, topics};
+use oms_plan::{PublishedTable, project_topics, topic_plan, topics};
 use oms_proto::v1::{KafkaOptions, ProjectSpec};
-use oms_publish::PublishedTable;
 
 use crate::{Behavior, Context, RunCompletion, plural::counted};
 

@@ -16,7 +16,8 @@ use oms_mysql::{
     MysqlSource,
     capture::{CaptureOptions, decode_bytes},
 };
-use oms_publish::{OversizePolicy, Publication, PublishedTable, TopicSink};
+use oms_plan::{OversizePolicy, Publication, PublishedTable};
+use oms_publish::TopicSink;
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::bed::DATABASE;

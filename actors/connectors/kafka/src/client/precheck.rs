@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use oms_core::{
     Failure, MessageSink as _, PrecheckItem, PrecheckSide, PrecheckStatus, TableNameMapping, codes, listed,
 };
-use oms_plan::{oversized, published_tables, topics};
+use oms_plan::{OversizePolicy, PublishedTable, oversized, published_tables, topics};
 use oms_proto::v1::{KafkaOptions, MessageCompression, MessageDialect, MessageFormat};
-use oms_publish::{OversizePolicy, PublishedTable};
 
 use super::{KafkaFacts, KafkaSink};
 use crate::OldBrokers;

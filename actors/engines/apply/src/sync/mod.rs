@@ -16,6 +16,7 @@ mod reason;
 mod reselect;
 mod row_by_row;
 mod running;
+mod spec;
 mod statistics;
 mod stream;
 mod tracker;

@@ -7,6 +7,7 @@ use oms_core::{
     DdlAnnouncement, DdlStatementKind, Failure, Message, MessageProducer, SchemaRegistry, TableName,
     TablePair, codes,
 };
+use oms_plan::{OversizePolicy, Publication};
 use parking_lot::Mutex;
 
 use super::{
@@ -14,8 +15,8 @@ use super::{
     file, offset,
 };
 use crate::{
-    CompactionLoss, CompactionProbe, OversizePolicy, Publication, claim_check::ClaimCheck,
-    envelope::DebeziumEnvelope, lacks_message_key, registration::register,
+    CompactionLoss, CompactionProbe, claim_check::ClaimCheck, envelope::DebeziumEnvelope, lacks_message_key,
+    registration::register,
 };
 
 /// A table's encoding plan, topic and partition count.

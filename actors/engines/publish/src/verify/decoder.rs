@@ -4,12 +4,12 @@ use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
 use oms_codec::Encoding;
 use oms_core::{Failure, SchemaRegistry};
+use oms_plan::Publication;
 
 use super::{
     avro::{AvroSchema, schema_id},
     units::{ColumnUnits, units_of},
 };
-use crate::Publication;
 
 /// Schemas of each kind that are cached.
 const MAX_CACHED_SCHEMAS: usize = 256;

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use oms_core::{Failure, Message, MessageProducer, MessageSink, StoredMessage, TablePair, codes};
+use oms_plan::{OversizePolicy, Publication};
 
 use super::{
     decoder::SchemaCache,
@@ -11,7 +12,7 @@ use super::{
     whole_messages::{WholeMessage, WholeMessages},
 };
 use crate::{
-    Clock, OversizePolicy, Publication,
+    Clock,
     claim_check::ClaimCheck,
     composer::{PART_HEADER, PARTS_OF_HEADER},
 };

@@ -8,10 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use oms_core::{Failure, MessageReader, MessageSink, StoredMessage, TopicExtent};
+use oms_plan::{OversizePolicy, Publication};
 use serde_json::Value;
 
 use crate::{
-    OversizePolicy, Publication,
     claim_check::HEADER as CLAIM_CHECK_HEADER,
     composer::{PART_HEADER, PARTS_OF_HEADER},
 };

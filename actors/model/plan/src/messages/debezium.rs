@@ -10,9 +10,9 @@ use oms_proto::v1::{
     BigintUnsignedHandling, BinaryHandling, DebeziumOptions, DebeziumSchema, DecimalHandling,
     IntervalHandling, KafkaOptions, MessageDialect, MessageEncoding, TimePrecision,
 };
-use oms_publish::PublishedTable;
 
 use super::flatten::{flat_settings, flatten_problems};
+use crate::PublishedTable;
 
 /// Sets an empty `debezium.topic_prefix` to the project's name. A sub-project, `PARENT~N`, gets its parent's.
 pub(crate) fn with_topic_prefix(mut options: KafkaOptions, project: &str) -> KafkaOptions {

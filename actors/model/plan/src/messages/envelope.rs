@@ -2,7 +2,6 @@
 
 use oms_core::{Position, TopicPlan};
 use oms_proto::v1::{KafkaOptions, MessageDialect, ProjectSpec};
-use oms_publish::EnvelopeOptions;
 
 use super::{creates_topics, debezium::topic_prefix, topic_plan};
 
@@ -49,6 +48,19 @@ pub fn envelope_options(
         creates_topics: creates_topics(spec, options),
         snapshot_position,
     }
+}
+
+/// The settings of a sink in the dialect `debezium_3` that do not concern tables.
+#[derive(Clone, Debug, Default)]
+pub struct EnvelopeOptions {
+    /// The topic of heartbeats, if they are sent.
+    pub heartbeats: Option<TopicPlan>,
+    /// The topic of BEGIN and END messages, if they are sent.
+    pub transactions: Option<TopicPlan>,
+    /// Whether these topics are created when they are missing.
+    pub creates_topics: bool,
+    /// The position that snapshot rows name: changes are sent from it on.
+    pub snapshot_position: Option<Position>,
 }
 
 #[cfg(test)]

@@ -14,11 +14,11 @@ use oms_proto::{
         SchemaOptions, Tombstones,
     },
 };
-use oms_publish::{OversizePolicy, PublishedTable};
 
 use super::debezium::{check_debezium, debezium_settings, topic_prefix};
 use super::topic_name::TopicNaming;
 use crate::{
+    OversizePolicy, PublishedTable,
     options::{full::MAX_PUBLISHING_WORKERS, or},
     selection::MatchRule,
 };

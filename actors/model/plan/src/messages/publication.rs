@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use oms_core::{Failure, TableName, TableNameMapping, TopicPlan, codes};
 use oms_meta::has_step;
 use oms_proto::v1::{KafkaOptions, ProjectSpec, StepKind};
-use oms_publish::{NewTableTopics, Publication, PublishedTable, TopicPlanner};
 
 use super::{
     debezium::with_topic_prefix,
@@ -15,7 +14,9 @@ use super::{
     rocketmq::as_kafka_options,
     topic_name::TopicNaming,
 };
-use crate::options::full::MAX_PUBLISHING_WORKERS;
+use crate::{
+    NewTableTopics, Publication, PublishedTable, TopicPlanner, options::full::MAX_PUBLISHING_WORKERS,
+};
 
 /// The project's message options, as Kafka options; `None` if it publishes no messages.
 pub fn message_options(spec: &ProjectSpec) -> Option<KafkaOptions> {

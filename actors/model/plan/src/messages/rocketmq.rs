@@ -5,10 +5,9 @@ use oms_proto::v1::{
     KafkaOptions, MessageFormat, MessagePartition, OversizedMessages, ProjectSpec, RocketmqOptions,
     Tombstones,
 };
-use oms_publish::PublishedTable;
 
 use super::{kafka, topic_name::TopicNaming};
-use crate::options::or;
+use crate::{PublishedTable, options::or};
 
 /// Queues on each broker of topics that are created, where the spec says nothing.
 const DEFAULT_QUEUES: u32 = 4;

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use oms_core::{Failure, TableName, codes};
 use oms_proto::v1::{KafkaOptions, ProjectSpec, TopicRule};
-use oms_publish::PublishedTable;
 
 use super::{kafka, rocketmq};
-use crate::selection::MatchRule;
+use crate::{PublishedTable, selection::MatchRule};
 
 /// The kind of brokers whose rules a topic's name must follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

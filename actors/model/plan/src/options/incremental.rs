@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use oms_apply::{AdaptiveConfig, SyncConfig};
 use oms_core::Capabilities;
 use oms_meta::{MAX_WORKERS, check_incremental, has_step};
 use oms_proto::v1::{
@@ -11,13 +10,6 @@ use oms_proto::v1::{
 };
 
 use super::{or, preset_workers};
-
-/// The maximum number of apply workers that `auto` opens.
-const AUTO_LANES: u32 = 16;
-/// Least time between two watermarks without rows, where the source sends no more until one is durable.
-const AWAITED_WATERMARK_INTERVAL: Duration = Duration::from_millis(50);
-/// Bytes of rows that are read ahead from such a source. Its capture needs memory for the batches that it receives.
-const AWAITED_READ_AHEAD_BYTES: usize = 32 << 20;
 
 /// The section with its defaults. `lanes` is 0 only with `auto`.
 pub fn resolved(spec: &ProjectSpec, source: &Capabilities) -> IncrementalOptions {
@@ -48,33 +40,6 @@ pub fn resolved(spec: &ProjectSpec, source: &Capabilities) -> IncrementalOptions
         ddl: or(options.ddl, DdlSynchronization::Stop as i32),
         lost_changes: or(options.lost_changes, LostChanges::Stop as i32),
         ..options
-    }
-}
-
-/// The settings of the synchronizer.
-pub fn config(spec: &ProjectSpec, source: &Capabilities) -> SyncConfig {
-    let options = resolved(spec, source);
-    let mut base = SyncConfig::default();
-    if source.awaits_apply {
-        (base.mark_interval, base.memory_bytes) = (AWAITED_WATERMARK_INTERVAL, AWAITED_READ_AHEAD_BYTES);
-    }
-    SyncConfig {
-        lanes: or(options.lanes, AUTO_LANES),
-        adaptive: (options.lanes == 0).then(AdaptiveConfig::default),
-        commit_order: match options.commit_order() {
-            CommitOrder::Strict => oms_apply::CommitOrder::Strict,
-            CommitOrder::Relaxed | CommitOrder::Unspecified => oms_apply::CommitOrder::Relaxed,
-        },
-        range_deletes: source.range_changes,
-        unlogged_keys: source.omits_unchanged,
-        shares_rows: spec.conflicts.is_some(),
-        reselect: match (source.omits_unchanged, spec.publishes()) {
-            (false, false) => oms_apply::ReselectScope::Never,
-            (false, true) => oms_apply::ReselectScope::Generated,
-            (true, false) => oms_apply::ReselectScope::Tables,
-            (true, true) => oms_apply::ReselectScope::Messages,
-        },
-        ..base
     }
 }
 

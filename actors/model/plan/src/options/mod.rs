@@ -1,4 +1,4 @@
-//! The sections of a spec. Each submodule has one section's defaults, validation and conversion to engine settings.
+//! The sections of a spec. Each submodule has one section's defaults and validation.
 
 pub mod conflicts;
 pub mod full;
@@ -21,6 +21,6 @@ fn preset_workers(concurrency: Concurrency) -> Option<u32> {
 }
 
 /// The value, or the default where it is zero.
-pub(crate) fn or<T: Default + PartialEq>(value: T, default: T) -> T {
+pub fn or<T: Default + PartialEq>(value: T, default: T) -> T {
     if value == T::default() { default } else { value }
 }

@@ -6,12 +6,14 @@ use oms_codec::Encoder;
 use oms_connector::DataSource;
 use oms_core::{Failure, TableName, TableNameMapping, TableSchema};
 use oms_meta::{MetaState, steps_of};
-use oms_plan::{creates_topics, message_options, publication, topic_plan, transforms};
+use oms_plan::{
+    Publication, PublishedTable, creates_topics, message_options, publication, topic_plan, transforms,
+};
 use oms_proto::v1::{
     ChosenRows, DdlSynchronization, ErrorInfo, KafkaOptions, MessageFormat, MessagePartition, MessagePreview,
     ObjectKind, ObjectName, ObjectState, PreviewItem, ProjectSpec, SchemaObject, StepKind, TopicPreview,
 };
-use oms_publish::{Publication, PublishedTable, example};
+use oms_publish::example;
 
 use super::{chosen, programs, to_unselected_object};
 use crate::api::project::{

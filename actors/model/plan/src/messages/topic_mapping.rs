@@ -86,7 +86,7 @@ impl Publication {
     ///
     /// # Errors
     /// `OMS-APPLY-0008` for a table that the project does not have; `OMS-API-0001` for a pattern that gives no topic.
-    pub(crate) fn table(
+    pub fn table(
         &self,
         source: &TableName,
         published: &TableName,

@@ -233,7 +233,7 @@ phrases! {
         A_VALUE = "a value",
         END_OF_FILTER = "the end",
     }
-    "actors/model/transform/src/merge/groups.rs" {
+    "actors/model/transform/src/merge/sets.rs" {
         COLUMN_DIFFERS = "is defined otherwise",
         MERGED_COLUMN_MISSING = "has no column",
     }

@@ -13,11 +13,11 @@ mod history_source;
 mod kept_rows;
 pub(crate) mod manual_ddl;
 mod manual_history;
+mod merged;
 pub(crate) mod new_tables;
 mod parsed_ddl;
 mod selection;
 pub(crate) mod settings;
-mod shards;
 mod site_definitions;
 mod table_list;
 #[cfg(test)]

@@ -440,8 +440,8 @@ impl RecordWriter for FakeWriter {
     async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure> {
         self.inner.remove_below(list, below).await
     }
-    async fn remove_group(&self, group: &str) -> Result<(), Failure> {
-        self.inner.remove_group(group).await
+    async fn remove_lists(&self, group: &str) -> Result<(), Failure> {
+        self.inner.remove_lists(group).await
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{
         FullVerification, FullVerificationSettings,
         continuous::{ContinuousVerification, VerificationFactory},
         late_schema_changes::LateSchemaChanges,
-        merged_columns::ShardColumnWatch,
+        merged_columns::MergedColumnWatch,
         unsent_tables::UnsentTables,
     },
 };
@@ -140,7 +140,7 @@ impl VerificationInputs {
         };
         let server = self.source.as_source()?.source(self.options.clone())?;
         let follows = spec_of(project).replicates_ddl();
-        let shards = follows.then(|| ShardColumnWatch::new(server.clone(), merged(project)));
+        let shards = follows.then(|| MergedColumnWatch::new(server.clone(), merged(project)));
         let (source, _) = transformed(server, project);
         let late_changes = match at_rest {
             true => LateSchemaChanges::between(

@@ -143,7 +143,7 @@ impl TableStates {
             self.owner()?
                 .1
                 .record_writer()?
-                .remove_group(&group(table))
+                .remove_lists(&group(table))
                 .await?;
         }
         Ok(())

@@ -148,7 +148,7 @@ impl TableStates {
                 );
             }
         }
-        if self.detach_tied(&ties).await? || self.park_unequal_shards(&present).await? {
+        if self.detach_tied(&ties).await? || self.park_unequal_members(&present).await? {
             return Ok(());
         }
         let has_keys = self.settings.publishes() && present.iter().any(|table| !table.cascades.is_empty());

@@ -179,7 +179,10 @@ impl TableStates {
             if is_listed && !table.is_gone && self.resend(&change, name, mode).await? {
                 return Ok(());
             }
-            if !is_listed && detached.is_none() && Box::pin(self.add_shard(name, &change, refusal)).await? {
+            if !is_listed
+                && detached.is_none()
+                && Box::pin(self.add_merge_member(name, &change, refusal)).await?
+            {
                 return Ok(());
             }
             // A new table replaces nothing.

@@ -132,7 +132,10 @@ impl TableStates {
                 Feature::TableStates.level()
             )));
         }
-        let mut group = self.settings.selection()?.with_shards(&self.record(), tables);
+        let mut group = self
+            .settings
+            .selection()?
+            .with_merged_tables(&self.record(), tables);
         add_tied(&mut group, &self.streaming.lock().ties);
         let customized = |project: &ProjectRecord| {
             let edited = edited_objects(project);

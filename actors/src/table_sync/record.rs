@@ -169,7 +169,7 @@ pub(super) struct TableStateRecord {
     pub(super) kept: BTreeSet<TableName>,
     /// For a source that logs no DDL: the columns that only some of the merged tables have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) backfills: Vec<super::shards::Backfill>,
+    pub(super) backfills: Vec<super::merged::Backfill>,
     /// To a queue: the foreign keys whose actions the source does not log.
     #[serde(default, with = "pairs", skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) unlogged_keys: super::cascade_watch::UnloggedKeys,

@@ -88,7 +88,7 @@ impl TableStates {
             .filter(|name| !streamed.contains(*name))
             .cloned()
             .collect();
-        let leaving = selection.with_shards(&record, &leaving);
+        let leaving = selection.with_merged_tables(&record, &leaving);
         streamed.retain(|name| !leaving.contains(name));
         let added = requests.iter().flat_map(|request| &request.added).map(table_name);
         let added: Vec<TableName> = added.filter(|name| selection.listed.contains_key(name)).collect();

@@ -69,7 +69,7 @@ impl<'a> TableSelection<'a> {
     }
 
     /// These tables and those that are merged with them.
-    pub(super) fn with_shards(
+    pub(super) fn with_merged_tables(
         &self,
         record: &TableStateRecord,
         tables: &BTreeSet<TableName>,

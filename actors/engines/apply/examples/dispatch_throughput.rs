@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, collections::VecDeque, sync::Arc, time::Instant
 
 use async_trait::async_trait;
 use oms_apply::{
-    ConflictGraph, EventFeed, EventSource, KeyExtractor, LanePlacement, SyncConfig, SyncPlan, Synchronizer,
+    DependencyGraph, EventFeed, EventSource, KeyExtractor, LanePlacement, SyncConfig, SyncPlan, Synchronizer,
 };
 use oms_core::{
     AppliedSet, Applier, ApplyCheckpoint, ApplyMode, BinlogPosition, ChunkReceipt, ChunkWriter, Claim,
@@ -187,7 +187,7 @@ fn main() {
         .collect();
 
     let extractor = KeyExtractor::new(&tables, &[]);
-    let mut graph = ConflictGraph::new();
+    let mut graph = DependencyGraph::new();
     let mut in_flight = VecDeque::new();
     let (mut behind, mut waits) = (0u64, 0u64);
     let begun = Instant::now();

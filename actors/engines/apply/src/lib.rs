@@ -1,13 +1,13 @@
 //! The incremental apply engine, independent of any database and of the actor runtime.
 //!
 //! * [`Synchronizer`] applies a log: it numbers transactions, determines which may run in parallel ([`KeyExtractor`],
-//!   [`ConflictGraph`]), dispatches them to lanes (apply workers), and stores its checkpoint at the destination;
+//!   [`DependencyGraph`]), dispatches them to lanes (apply workers), and stores its checkpoint at the destination;
 //! * [`AdaptiveConcurrency`] tunes the number of workers;
 //! * `node/docs/design/incremental-apply.md` explains why the destination is correct at all times.
 
 mod adaptive_concurrency;
 mod cascade;
-mod conflict;
+mod dependency;
 mod error;
 mod sync;
 #[cfg(feature = "testing")]
@@ -15,7 +15,9 @@ pub mod testing;
 
 pub use adaptive_concurrency::{AdaptiveConcurrency, AdaptiveConfig, OverloadLevel, ThroughputSample};
 pub use cascade::CascadeScope;
-pub use conflict::{ConflictGraph, ForeignKeyEdge, KeyExtractor, KeyLock, LanePlacement, TransactionKeys};
+pub use dependency::{
+    DependencyGraph, ForeignKeyEdge, KeyExtractor, KeyLock, LanePlacement, TransactionKeys,
+};
 pub use error::ApplyError;
 pub use sync::{
     AfterDdl, ApplyProgress, ApplyStatistics, ChangeCounts, CommitOrder, DdlHandler, EventFeed, EventSource,

@@ -6,7 +6,7 @@ use crate::model;
 use std::sync::Arc;
 
 use model::*;
-use oms_apply::{ConflictGraph, ForeignKeyEdge, KeyExtractor, LanePlacement, TransactionKeys};
+use oms_apply::{DependencyGraph, ForeignKeyEdge, KeyExtractor, LanePlacement, TransactionKeys};
 use oms_core::{
     ApplyMode, Column, ColumnType, Failure, Key, KeyPart, Row, RowBuilder, RowOp, TableSchema, Value, codes,
 };
@@ -62,7 +62,7 @@ fn op(table: u32, before: Option<&[Value<'_>]>, after: Option<&[Value<'_>]>) -> 
 }
 
 fn conflict(a: &TransactionKeys, b: &TransactionKeys) -> bool {
-    let mut graph = ConflictGraph::new();
+    let mut graph = DependencyGraph::new();
     graph.enter(a, 0);
     graph.place(b) != LanePlacement::Anywhere
 }

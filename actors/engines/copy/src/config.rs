@@ -53,7 +53,7 @@ pub struct ImportConfig {
     /// Whether a table that is read from a snapshot can be resumed, and is read in ranges where the source can. Needs feature
     /// level 8: an older node that begins to empty such a table leaves checkpoints of ranges that are gone.
     pub resumes_snapshots: bool,
-    /// The tables that are rebuilt after the import if DDL has changed them. A cascade group of these that meets such DDL ends as
+    /// The tables that are rebuilt after the import if DDL has changed them. A cascade set of these that meets such DDL ends as
     /// [waiting](super::TableState::Waiting), without a failure, and the caller must have it copied.
     pub rebuildable: BTreeSet<TableName>,
     /// Repetition of transient failures.

@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::{
     ImportConfig, ImportLog, ImportProgress, ImportReport, ImportShards, ImportTuning, SnapshotResume,
     cascade::{
-        chunked::ChunkedGroup,
-        sets::{SnapshotGroup, snapshot_groups},
+        chunked::ChunkedCascadeSet,
+        sets::{SnapshotSet, snapshot_sets},
     },
     direct_load::{DirectLoadLog, DirectLoadPhase},
     pacing::{back_pressure::BackPressure, load::WorkerLoad, throttle::Throttle},
@@ -183,13 +183,14 @@ impl Importer {
         Ok(ImportEnd::Finished(report))
     }
 
-    /// The cascade groups that are copied in one snapshot, and those that are copied by chunks.
-    async fn groups(&self, claim: &dyn Claim) -> Result<(Vec<SnapshotGroup>, Vec<ChunkedGroup>), Failure> {
+    /// The cascade sets that are copied in one snapshot, and those that are copied by chunks.
+    async fn groups(&self, claim: &dyn Claim) -> Result<(Vec<SnapshotSet>, Vec<ChunkedCascadeSet>), Failure> {
         let (tables, sink) = (self.tables.as_slice(), &*self.sink);
         let (mut whole, mut chunked) = (Vec::new(), Vec::new());
-        for group in snapshot_groups(tables, &self.config, (&*self.source, sink, claim)).await? {
+        for group in snapshot_sets(tables, &self.config, (&*self.source, sink, claim)).await? {
             let begun =
-                ChunkedGroup::begin(&group, (tables, &self.config), self.log.as_ref(), (sink, claim)).await?;
+                ChunkedCascadeSet::begin(&group, (tables, &self.config), self.log.as_ref(), (sink, claim))
+                    .await?;
             match begun {
                 Some(begun) => chunked.push(begun),
                 None => whole.push(group),

@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::{
     ImportConfig, ImportProgress, ImportTuning, TableState,
-    cascade::sets::SnapshotGroup,
+    cascade::sets::SnapshotSet,
     pacing::{back_pressure::BackPressure, load::WorkerLoad, throttle::Throttle},
     work::TableScheduler,
 };
@@ -22,7 +22,7 @@ pub(super) struct ImportPass {
     pub(super) sink: Arc<dyn Sink>,
     pub(super) claim: Arc<dyn Claim>,
     pub(super) tables: Arc<Vec<TablePair>>,
-    pub(super) groups: Vec<SnapshotGroup>,
+    pub(super) groups: Vec<SnapshotSet>,
     pub(super) config: ImportConfig,
     pub(super) work: Arc<TableScheduler>,
     pub(super) throttle: Arc<Throttle>,
@@ -49,7 +49,7 @@ pub(super) enum CopyFailure {
 }
 
 impl From<Failure> for CopyFailure {
-    /// A lost claim, a commit with an unknown outcome, and a cascade group that needs one snapshot end the pass.
+    /// A lost claim, a commit with an unknown outcome, and a cascade set that needs one snapshot end the pass.
     fn from(failure: Failure) -> Self {
         if failure.is_fenced()
             || [codes::apply::COMMIT_UNKNOWN, codes::import::COPIED_AGAIN].contains(&failure.code())
@@ -163,10 +163,10 @@ impl ImportPass {
                 .iter()
                 .find(|group| group.tables.first() == Some(&table))
             {
-                Some(group) => self.copy_group(table, group, &mut connections).await,
+                Some(group) => self.copy_set(table, group, &mut connections).await,
                 None if pair.key.is_some() => self.copy_chunk(table, pair, &mut connections).await,
                 None => {
-                    self.copy_group(table, &SnapshotGroup::single(table, pair), &mut connections)
+                    self.copy_set(table, &SnapshotSet::single(table, pair), &mut connections)
                         .await
                 }
             };

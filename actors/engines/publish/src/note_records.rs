@@ -113,7 +113,7 @@ impl RecordWriter for NoteRecordWriter {
             .await
     }
 
-    async fn remove_group(&self, group: &str) -> Result<(), Failure> {
+    async fn remove_lists(&self, group: &str) -> Result<(), Failure> {
         let prefix = format!("{PREFIX}{group}/");
         self.remove(|name| name.strip_prefix(&prefix).is_some_and(|rest| rest.contains('/')))
             .await

@@ -12,14 +12,14 @@ use oms_transform::MergedTables;
 type UnequalGroups = BTreeMap<TableName, Vec<BTreeSet<String>>>;
 
 /// A run expects the backfill value in all rows of a shard that lacks a column. Once the shard has the column, that is wrong.
-pub(crate) struct ShardColumnWatch {
+pub(crate) struct MergedColumnWatch {
     /// Merges nothing.
     source: Arc<dyn Source>,
     merged: MergedTables,
     at_start: OnceLock<UnequalGroups>,
 }
 
-impl ShardColumnWatch {
+impl MergedColumnWatch {
     pub(crate) fn new(source: Arc<dyn Source>, merged: MergedTables) -> Self {
         Self {
             source,

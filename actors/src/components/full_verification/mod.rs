@@ -23,7 +23,7 @@ use oms_verify::{
 };
 
 use self::{
-    late_schema_changes::LateSchemaChanges, merged_columns::ShardColumnWatch, shard::VerificationShardAccess,
+    late_schema_changes::LateSchemaChanges, merged_columns::MergedColumnWatch, shard::VerificationShardAccess,
 };
 use crate::{
     Behavior, Context, LiveOption, ProgressCell, ReportedFact, RunCompletion, pairs::load_pairs_each,
@@ -69,7 +69,7 @@ pub struct FullVerification {
     sink: Arc<dyn Sink>,
     settings: FullVerificationSettings,
     node_shards: Option<VerificationShardAccess>,
-    shards: Option<ShardColumnWatch>,
+    shards: Option<MergedColumnWatch>,
     late_changes: Option<Box<LateSchemaChanges>>,
     comparer: Option<Arc<dyn TableComparer>>,
 }
@@ -103,7 +103,7 @@ impl FullVerification {
 
     /// Makes a run expire if the columns of merged tables change during it.
     #[must_use]
-    pub(crate) fn watching(self, shards: Option<ShardColumnWatch>) -> Self {
+    pub(crate) fn watching(self, shards: Option<MergedColumnWatch>) -> Self {
         Self { shards, ..self }
     }
 

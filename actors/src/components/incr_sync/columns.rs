@@ -110,7 +110,7 @@ impl IncrSync {
             plan.changes.extend(is_due.then_some(change));
         }
         if let Some(states) = self.table_states.as_ref().filter(|_| self.merged.is_some())
-            && Box::pin(states.follow_shards(&mut plan.changes)).await?
+            && Box::pin(states.follow_merged_tables(&mut plan.changes)).await?
         {
             return Ok(None);
         }

@@ -167,7 +167,7 @@ impl RecordWriter for PostgresRecordWriter {
             .await
     }
 
-    async fn remove_group(&self, group: &str) -> Result<(), Failure> {
+    async fn remove_lists(&self, group: &str) -> Result<(), Failure> {
         // `0` follows `/`.
         let (first, beyond) = (
             sql::string(&format!("{group}/")),

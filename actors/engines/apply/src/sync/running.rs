@@ -20,7 +20,7 @@ use super::{
     reselect::Reselector,
     statistics::{ApplyStatistics, UncommittedCounts},
 };
-use crate::{ApplyError, ConflictGraph, KeyExtractor, LanePlacement, TransactionKeys};
+use crate::{ApplyError, DependencyGraph, KeyExtractor, LanePlacement, TransactionKeys};
 
 /// So many rows stay on one lane beside idle ones, at a destination that answers at once.
 const FEW_ROWS: usize = 32;
@@ -71,7 +71,7 @@ pub(super) struct RunDispatcher<'a> {
     source: &'a dyn EventSource,
     reselector: Option<Arc<Reselector>>,
     keys: KeyExtractor,
-    graph: ConflictGraph,
+    graph: DependencyGraph,
     lanes: Vec<LaneHandle>,
     /// Decides how many lanes get work; the others finish what they have.
     pace: LaneScaler<'a>,
@@ -154,7 +154,7 @@ impl<'a> RunDispatcher<'a> {
             progress,
             cancel,
             keys,
-            graph: ConflictGraph::new(),
+            graph: DependencyGraph::new(),
             claim,
             source,
             reselector,

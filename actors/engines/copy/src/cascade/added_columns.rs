@@ -1,4 +1,4 @@
-//! Follows columns that are added while a cascade group is copied, so that its logged rows can still be read. No I/O.
+//! Follows columns that are added while a cascade set is copied, so that its logged rows can still be read. No I/O.
 
 use oms_core::{Failure, Row, RowChange, TableName, TableSchema};
 

@@ -1,4 +1,4 @@
-//! Copies a cascade group by chunks, and then refreshes the rows that changed meanwhile until it equals one snapshot.
+//! Copies a cascade set by chunks, and then refreshes the rows that changed meanwhile until it equals one snapshot.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,11 +11,11 @@ use tokio::time::Instant;
 
 use super::{
     added_columns::has_same_columns_and_keys,
-    markers::{GroupMarker, MarkedState},
+    markers::{CascadeMarker, MarkedState},
     refresh_log::LogCursor,
     refresh_plan::RefreshPlan,
     refresh_rows::RowRefresher,
-    sets::SnapshotGroup,
+    sets::SnapshotSet,
     stale_rows::LoggedActions,
 };
 use crate::{
@@ -51,8 +51,8 @@ enum RestartMethod {
     Snapshot,
 }
 
-/// A cascade group whose tables with a key are copied like others.
-pub(crate) struct ChunkedGroup {
+/// A cascade set whose tables with a key are copied like others.
+pub(crate) struct ChunkedCascadeSet {
     log: Arc<dyn ImportLog>,
     pub(crate) plan: RefreshPlan,
     members: Vec<usize>,
@@ -69,7 +69,7 @@ async fn mark(
     claim: &dyn Claim,
     tables: &[TablePair],
     members: &[usize],
-    marker: GroupMarker,
+    marker: CascadeMarker,
 ) -> Result<(), Failure> {
     let mut writer = claim.chunk_writer().await?;
     for &table in members {
@@ -86,10 +86,10 @@ fn names(tables: &[TablePair], members: &[usize]) -> String {
     listed(&names)
 }
 
-impl ChunkedGroup {
+impl ChunkedCascadeSet {
     /// Begins or resumes the copy of a group. `None`: it is copied in one snapshot, or is complete.
     pub(crate) async fn begin(
-        group: &SnapshotGroup,
+        group: &SnapshotSet,
         (tables, config): (&[TablePair], &ImportConfig),
         log: Option<&Arc<dyn ImportLog>>,
         (sink, claim): (&dyn Sink, &dyn Claim),
@@ -136,7 +136,7 @@ impl ChunkedGroup {
         }
         let Some((log, plan)) = log.zip(planned.and_then(Result::ok)) else {
             if is_started {
-                mark(claim, tables, &keyed, GroupMarker::Abandoned).await?;
+                mark(claim, tables, &keyed, CascadeMarker::Abandoned).await?;
             }
             return Ok(None);
         };
@@ -163,8 +163,8 @@ impl ChunkedGroup {
         let from = match earliest {
             Some(position) => position,
             None => {
-                mark(claim, tables, &keyed, GroupMarker::Started).await?;
-                mark(claim, tables, &keyed, GroupMarker::Refreshed(log.start())).await?;
+                mark(claim, tables, &keyed, CascadeMarker::Started).await?;
+                mark(claim, tables, &keyed, CascadeMarker::Refreshed(log.start())).await?;
                 log.start()
             }
         };
@@ -190,7 +190,7 @@ impl ChunkedGroup {
                 pair.source.name.database == fields.database && pair.source.name.table == fields.table
             });
         if is_own && failure.code() == codes::import::COPIED_AGAIN {
-            mark(&*pass.claim, &pass.tables, &self.keyed, GroupMarker::Abandoned).await?;
+            mark(&*pass.claim, &pass.tables, &self.keyed, CascadeMarker::Abandoned).await?;
             self.log.warn(failure.to_string());
         }
         Ok(())
@@ -314,7 +314,7 @@ impl ChunkedGroup {
     ) -> Result<Failure, Failure> {
         let (claim, tables) = (&*pass.claim, pass.tables.as_slice());
         // Also before a restart, because an interrupted emptying leaves checkpoints without their rows.
-        mark(claim, tables, &self.keyed, GroupMarker::Abandoned).await?;
+        mark(claim, tables, &self.keyed, CascadeMarker::Abandoned).await?;
         let group = names(tables, &self.members);
         let failure = Failure::new(codes::import::COPIED_AGAIN, format!("{group}: {reason}"));
         let Some(from) = from else {
@@ -331,8 +331,8 @@ impl ChunkedGroup {
             pass.progress.set(table, 0, 0);
             pass.progress.enter(table, TableState::Waiting);
             pass.counters.add_transactions(1);
-            mark(claim, tables, &[table], GroupMarker::Restarted).await?;
-            mark(claim, tables, &[table], GroupMarker::Refreshed(from.clone())).await?;
+            mark(claim, tables, &[table], CascadeMarker::Restarted).await?;
+            mark(claim, tables, &[table], CascadeMarker::Refreshed(from.clone())).await?;
         }
         Ok(failure)
     }
@@ -354,7 +354,7 @@ impl ChunkedGroup {
                             continue;
                         }
                         Ok(_) => {
-                            let marker = GroupMarker::Complete(snapshot.clone());
+                            let marker = CascadeMarker::Complete(snapshot.clone());
                             mark(&*pass.claim, &pass.tables, &self.keyed, marker).await?;
                             return Ok(snapshot);
                         }
@@ -405,7 +405,7 @@ impl ChunkedGroup {
                     let after = state.scanned_to.take();
                     state.scanned_to = rows.refresh_orphans(*table, &references, after).await?;
                     state.is_scanned = state.scanned_to.is_none();
-                    let marker = GroupMarker::Scanned(state.scanned_to.clone());
+                    let marker = CascadeMarker::Scanned(state.scanned_to.clone());
                     mark(claim, tables, &[*table], marker).await?;
                     pass.counters.add_transactions(1);
                 }
@@ -418,13 +418,13 @@ impl ChunkedGroup {
                         claim,
                         tables,
                         &self.keyed,
-                        GroupMarker::Refreshed(self.from.clone()),
+                        CascadeMarker::Refreshed(self.from.clone()),
                     )
                     .await?;
                 }
                 return Ok((rows.into_source(), snapshot));
             }
-            let marker = GroupMarker::Refreshed(cursor.checkpoint());
+            let marker = CascadeMarker::Refreshed(cursor.checkpoint());
             mark(claim, tables, &self.keyed, marker).await?;
             if cursor.reached >= round_end {
                 // The source changes rows faster than they are refreshed, so only a snapshot that stays can be reached.

@@ -1,4 +1,4 @@
-//! Copies the tables without a key of a cascade group from the snapshot that the group's refresh has reached.
+//! Copies the tables without a key of a cascade set from the snapshot that the group's refresh has reached.
 //!
 //! `node/docs/design/cascade-copy.md` has the argument.
 

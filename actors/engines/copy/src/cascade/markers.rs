@@ -1,4 +1,4 @@
-//! The checkpoints of a cascade group that is copied by chunks. They are chunk checkpoints without rows, so that emptying a table
+//! The checkpoints of a cascade set that is copied by chunks. They are chunk checkpoints without rows, so that emptying a table
 //! removes them too.
 
 use oms_core::{
@@ -15,7 +15,7 @@ const SCANNED: u64 = FIRST_MARKER + 1;
 const STARTED: u64 = FIRST_MARKER + 2;
 const COMPLETE: u64 = FIRST_MARKER + 3;
 const ABANDONED: u64 = FIRST_MARKER + 4;
-/// The marker of a table without a key that is copied in ranges. Such a table is in no cascade group.
+/// The marker of a table without a key that is copied in ranges. Such a table is in no cascade set.
 pub(crate) const RANGES: u64 = FIRST_MARKER + 5;
 /// The marker of a table that was resumed in a new snapshot. It has the highest number, so it overrides all others.
 pub(crate) const RESUMED: u64 = FIRST_MARKER + 6;
@@ -25,7 +25,7 @@ pub(crate) const RESUMED: u64 = FIRST_MARKER + 6;
 /// A copy in one snapshot takes a table for complete if its highest checkpoint has a position and no rows. The numbers are
 /// ordered so that this holds exactly after `Complete`.
 #[derive(Clone, Debug)]
-pub(crate) enum GroupMarker {
+pub(crate) enum CascadeMarker {
     /// The changes up to this position are in the copy.
     Refreshed(Position),
     /// Orphans are looked for up to this key of the destination. `None`: to the end.
@@ -40,7 +40,7 @@ pub(crate) enum GroupMarker {
     Abandoned,
 }
 
-impl GroupMarker {
+impl CascadeMarker {
     /// Commits the marker in place of an earlier one of its kind.
     pub(crate) async fn write(
         &self,

@@ -1,4 +1,4 @@
-//! Reads the changes that a cascade group's tables and their parents got during the copy.
+//! Reads the changes that a cascade set's tables and their parents got during the copy.
 
 use std::{
     cmp::Ordering,
@@ -31,7 +31,7 @@ const SEGMENT_TIME: Duration = Duration::from_secs(10);
 /// A change log that is silent for so long may be full, which only the end of the import cures.
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// An import's access to the change log, which lets it copy cascade groups by chunks.
+/// An import's access to the change log, which lets it copy cascade sets by chunks.
 #[async_trait]
 pub trait ImportLog: Send + Sync + std::fmt::Debug {
     /// A position whose changes are in every row that the import reads.

@@ -1,4 +1,4 @@
-//! Plans the lookups of the rows that foreign key actions change while a cascade group is copied by chunks. No I/O.
+//! Plans the lookups of the rows that foreign key actions change while a cascade set is copied by chunks. No I/O.
 //!
 //! `node/docs/design/cascade-copy.md` has the argument.
 
@@ -27,7 +27,7 @@ pub(crate) struct ParentReference {
 
 /// A table of the group that has a key.
 #[derive(Debug)]
-pub(crate) struct GroupMember {
+pub(crate) struct CascadeMember {
     pub(crate) key: RowLookup,
     /// Its other unique keys, if actions delete its rows and cascade further.
     pub(crate) unique: Vec<RowLookup>,
@@ -37,10 +37,10 @@ pub(crate) struct GroupMember {
     pub(crate) ascii_columns: Vec<usize>,
 }
 
-/// The lookups of one cascade group.
+/// The lookups of one cascade set.
 #[derive(Debug)]
 pub(crate) struct RefreshPlan {
-    pub(crate) members: BTreeMap<usize, GroupMember>,
+    pub(crate) members: BTreeMap<usize, CascadeMember>,
     pub(crate) references: Vec<ParentReference>,
     /// The group's tables without a key. They are not refreshed, but read from the last snapshot.
     pub(crate) keyless: Vec<usize>,
@@ -62,7 +62,7 @@ impl RefreshPlan {
         let edges = graph
             .edges()
             .filter(|edge| keyed.contains(&(edge.child as usize)));
-        let planner = GroupPlanner {
+        let planner = CascadePlanner {
             tables,
             graph: &graph,
             edges: edges.collect(),
@@ -145,7 +145,7 @@ fn split_by_key(
     Ok((keyed, keyless.into_keys().collect()))
 }
 
-struct GroupPlanner<'p> {
+struct CascadePlanner<'p> {
     tables: &'p [TablePair],
     graph: &'p CascadeGraph,
     /// The foreign keys of the group's tables that have a key.
@@ -157,7 +157,7 @@ fn overlap(a: &[usize], b: &[usize]) -> bool {
     a.iter().any(|column| b.contains(column))
 }
 
-impl GroupPlanner<'_> {
+impl CascadePlanner<'_> {
     fn pair(&self, table: usize) -> Result<&TablePair, String> {
         let pair = self.tables.get(table);
         pair.ok_or_else(|| format!("table number {table} is not copied"))
@@ -168,7 +168,7 @@ impl GroupPlanner<'_> {
         edges.filter(|edge| edge.child as usize == child).collect()
     }
 
-    fn member(&self, table: usize) -> Result<GroupMember, String> {
+    fn member(&self, table: usize) -> Result<CascadeMember, String> {
         let pair = self.pair(table)?;
         let name = &pair.source.name;
         let key = pair.source_key().filter(|_| pair.destination.row_key().is_some());
@@ -176,7 +176,7 @@ impl GroupPlanner<'_> {
         if self.edges_of(table).len() != pair.source.cascades.len() {
             return Err(format!("a parent of {name} is not copied with it"));
         }
-        Ok(GroupMember {
+        Ok(CascadeMember {
             key: RowLookup::new(table, pair, &key)?,
             unique: Vec::new(),
             follows: Vec::new(),

@@ -1,4 +1,4 @@
-//! Overwrites copied rows of a cascade group with those of a recent snapshot, children before their parents.
+//! Overwrites copied rows of a cascade set with those of a recent snapshot, children before their parents.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     chunked::RefreshError,
     key_collations::{is_plain_ascii, non_ascii_reason},
-    refresh_plan::{GroupMember, RefreshPlan},
+    refresh_plan::{CascadeMember, RefreshPlan},
     row_lookup::{RowLookup, has_null},
     stale_rows::{StaleRowLookup, StaleRows},
 };
@@ -232,7 +232,7 @@ impl<'p> RowRefresher<'p> {
         let schema = pass
             .tables
             .get(table)
-            .ok_or_else(|| not_in_group(table))?
+            .ok_or_else(|| not_in_set(table))?
             .destination
             .clone();
         let mut reader = self.destination().await?;
@@ -430,15 +430,15 @@ impl<'p> RowRefresher<'p> {
     }
 }
 
-fn not_in_group(table: usize) -> Failure {
-    ApplyError::Protocol(format!("table number {table} is not in its cascade group")).into()
+fn not_in_set(table: usize) -> Failure {
+    ApplyError::Protocol(format!("table number {table} is not in its cascade set")).into()
 }
 
-fn member(plan: &RefreshPlan, table: usize) -> Result<&GroupMember, Failure> {
-    plan.members.get(&table).ok_or_else(|| not_in_group(table))
+fn member(plan: &RefreshPlan, table: usize) -> Result<&CascadeMember, Failure> {
+    plan.members.get(&table).ok_or_else(|| not_in_set(table))
 }
 
 fn source_of(pass: &ImportPass, table: usize) -> Result<Arc<TableSchema>, Failure> {
-    let pair = pass.tables.get(table).ok_or_else(|| not_in_group(table))?;
+    let pair = pass.tables.get(table).ok_or_else(|| not_in_set(table))?;
     Ok(pair.source.clone())
 }

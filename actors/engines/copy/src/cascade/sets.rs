@@ -9,14 +9,14 @@ use crate::{ExistingPolicy, ImportConfig, merged_receipts};
 
 /// Tables that are copied in one snapshot, all or none.
 #[derive(Clone, Debug)]
-pub(crate) struct SnapshotGroup {
+pub(crate) struct SnapshotSet {
     /// Their numbers, ascending.
     pub(crate) tables: Vec<usize>,
     /// The tables whose logged changes may change them: themselves and their parents.
     pub(crate) watched: Vec<TableName>,
 }
 
-impl SnapshotGroup {
+impl SnapshotSet {
     /// A table by itself.
     pub(crate) fn single(table: usize, pair: &TablePair) -> Self {
         Self {
@@ -28,11 +28,11 @@ impl SnapshotGroup {
 
 /// The groups of cascading keys that can be copied in a snapshot. The answer is the same in every pass, because each way of
 /// copying leaves receipts that identify it.
-pub(crate) async fn snapshot_groups(
+pub(crate) async fn snapshot_sets(
     tables: &[TablePair],
     config: &ImportConfig,
     (source, sink, claim): (&dyn Source, &dyn Sink, &dyn Claim),
-) -> Result<Vec<SnapshotGroup>, Failure> {
+) -> Result<Vec<SnapshotSet>, Failure> {
     let keeps_rows = config.existing == ExistingPolicy::Ignore || !config.check_empty;
     let mut groups = Vec::new();
     for numbers in CascadeGraph::of(tables).groups() {
@@ -56,7 +56,7 @@ pub(crate) async fn snapshot_groups(
         }
         let watched = Vec::from_iter(watched);
         if !by_chunks && (begun || !config.optional_snapshots || has_snapshots(source, &watched).await?) {
-            groups.push(SnapshotGroup {
+            groups.push(SnapshotSet {
                 tables: numbers,
                 watched,
             });

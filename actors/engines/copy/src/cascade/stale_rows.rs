@@ -1,4 +1,4 @@
-//! Derives from logged changes which copied rows of a cascade group may be out of date. No I/O.
+//! Derives from logged changes which copied rows of a cascade set may be out of date. No I/O.
 
 use std::collections::{BTreeMap, HashSet};
 

@@ -10,7 +10,7 @@ use tracing::Instrument as _;
 use super::{markers::TableTotals, ranges::RangeOutcome, resume::ResumedTable, writers::SnapshotWriters};
 use crate::{
     TableState,
-    cascade::sets::SnapshotGroup,
+    cascade::sets::SnapshotSet,
     merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     retries::RetryState,
@@ -84,10 +84,10 @@ impl<'t> BatchSequence<'t> {
 
 impl ImportPass {
     /// Copies the tables in one snapshot, unless all are complete. `first` stands for them among the work.
-    pub(crate) async fn copy_group(
+    pub(crate) async fn copy_set(
         self: &Arc<Self>,
         first: usize,
-        group: &SnapshotGroup,
+        group: &SnapshotSet,
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
         connections.shard.make_local(self);
@@ -119,7 +119,7 @@ impl ImportPass {
 
     async fn copy_once(
         self: &Arc<Self>,
-        group: &SnapshotGroup,
+        group: &SnapshotSet,
         (by_ranges, not_resumable): (bool, &BTreeSet<usize>),
         connections: &mut WorkerConnections,
     ) -> Result<SnapshotOutcome, CopyFailure> {

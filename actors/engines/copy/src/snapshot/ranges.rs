@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     ChunkPlan,
-    cascade::{markers::RANGES, sets::SnapshotGroup},
+    cascade::{markers::RANGES, sets::SnapshotSet},
     copy_keyed::ChunkTotals,
     pass::{CopyFailure, ImportPass, WorkerConnections},
     retries::RetryState,
@@ -61,7 +61,7 @@ fn abandon_snapshot(
 
 impl ImportPass {
     /// Whether the group is one table without a key whose ranges the destination can commit atomically and in any order.
-    pub(super) fn may_copy_ranges(&self, group: &SnapshotGroup) -> bool {
+    pub(super) fn may_copy_ranges(&self, group: &SnapshotSet) -> bool {
         let pair = match group.tables.as_slice() {
             [table] => self.tables.get(*table),
             _ => None,

@@ -183,7 +183,7 @@ impl ResultRecorder {
             groups.extend(earlier.map(|n| n.to_string()));
         }
         for group in groups {
-            writer.remove_group(&group).await.map_err(VerifyError::Records)?;
+            writer.remove_lists(&group).await.map_err(VerifyError::Records)?;
         }
         if self.run.scope == RunScope::All {
             for runs in [DONE_LIST, RUNS_LIST] {

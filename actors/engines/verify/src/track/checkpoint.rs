@@ -75,7 +75,7 @@ impl CheckpointStore {
         let forgotten = self.writer.remove_below(&self.list("checkpoint"), u64::MAX).await;
         forgotten.map_err(VerifyError::Records)?;
         self.writer
-            .remove_group(GROUP)
+            .remove_lists(GROUP)
             .await
             .map_err(VerifyError::Records)?;
         for (number, content) in (0..).zip(pack(tables)?) {

@@ -41,5 +41,5 @@ pub trait RecordWriter: Send + Sync + std::fmt::Debug {
     async fn remove_below(&self, list: &str, below: u64) -> Result<(), Failure>;
 
     /// Removes all lists whose name is `<group>/…`, in transactions of bounded size.
-    async fn remove_group(&self, group: &str) -> Result<(), Failure>;
+    async fn remove_lists(&self, group: &str) -> Result<(), Failure>;
 }

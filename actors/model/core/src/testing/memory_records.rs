@@ -142,7 +142,7 @@ impl RecordWriter for RecordHandle {
         })
     }
 
-    async fn remove_group(&self, group: &str) -> Result<(), Failure> {
+    async fn remove_lists(&self, group: &str) -> Result<(), Failure> {
         self.write(|inner| {
             let inside = |name: &str| name.strip_prefix(group).is_some_and(|rest| rest.starts_with('/'));
             inner

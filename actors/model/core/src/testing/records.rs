@@ -100,7 +100,7 @@ pub async fn newer_claims_fence_writers(bed: &dyn RecordFixture) {
             let refused = [
                 fenced.put(&[record("7/a", 1, b"late")]).await,
                 fenced.remove_below("7/a", 10).await,
-                fenced.remove_group("7").await,
+                fenced.remove_lists("7").await,
             ];
             for outcome in refused {
                 let failure = outcome.expect_err("a former owner writes");
@@ -134,8 +134,8 @@ pub async fn removing_takes_what_was_named(bed: &dyn RecordFixture) {
     for list in &lists[1..] {
         assert_eq!(numbers(&*reader, list).await.len(), 1_300, "{list}");
     }
-    writer.remove_group("1").await.expect("remove");
-    writer.remove_group("1").await.expect("remove twice");
+    writer.remove_lists("1").await.expect("remove");
+    writer.remove_lists("1").await.expect("remove twice");
     for (list, left) in lists.iter().zip([0, 0, 0, 1_300, 1_300, 1_300]) {
         assert_eq!(numbers(&*reader, list).await.len(), left, "{list}");
     }

@@ -6,13 +6,13 @@
 //! that occur in several of the tables are detected.
 
 mod decoder;
-mod groups;
 mod keys;
 mod layout;
 mod reader;
+mod sets;
 mod source;
 mod union;
 
-pub use groups::{MergedTables, merge_problems};
+pub use sets::{MergedTables, merge_problems};
 pub use source::MergedSource;
 pub use union::{common_backfill, merged_schema};

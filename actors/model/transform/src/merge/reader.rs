@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     keys::{DuplicateKeyDetector, key_bytes, order},
-    source::{MergeGroupRegistry, MergeGroupSchemas},
+    source::{MergeSetRegistry, MergeSetSchemas},
 };
 
 /// How often a key must be found in several tables. Orders alternate, so that a row that moves from one table to another
@@ -28,13 +28,13 @@ const BATCH_BYTES: usize = 1 << 20;
 /// Reads the tables of a merge group one after another, over a single connection.
 pub(super) struct MergedReader {
     inner: Box<dyn SnapshotReader>,
-    known: Arc<MergeGroupRegistry>,
-    reading: Option<GroupRead>,
+    known: Arc<MergeSetRegistry>,
+    reading: Option<MergeSetRead>,
 }
 
 /// The state of a read over the tables of a merge group.
-struct GroupRead {
-    members: MergeGroupSchemas,
+struct MergeSetRead {
+    members: MergeSetSchemas,
     /// The columns of the key.
     key: Vec<usize>,
     /// The table that comes next.
@@ -53,7 +53,7 @@ fn unreadable(error: RowError) -> Failure {
 }
 
 /// Gives the rows of the table at this place of a group the group's columns.
-fn convert(members: &MergeGroupSchemas, place: usize, batch: &mut RowBatch) -> Result<(), Failure> {
+fn convert(members: &MergeSetSchemas, place: usize, batch: &mut RowBatch) -> Result<(), Failure> {
     let Some(Some(layout)) = members.layouts.get(place) else {
         return Ok(());
     };
@@ -75,7 +75,7 @@ fn key_is_one_integer(table: &TableSchema) -> bool {
 }
 
 impl MergedReader {
-    pub(super) fn new(inner: Box<dyn SnapshotReader>, known: Arc<MergeGroupRegistry>) -> Self {
+    pub(super) fn new(inner: Box<dyn SnapshotReader>, known: Arc<MergeSetRegistry>) -> Self {
         Self {
             inner,
             known,
@@ -83,13 +83,13 @@ impl MergedReader {
         }
     }
 
-    async fn begin(&mut self, members: MergeGroupSchemas, what: ReadTarget) -> Result<(), Failure> {
+    async fn begin(&mut self, members: MergeSetSchemas, what: ReadTarget) -> Result<(), Failure> {
         let key = members
             .own
             .first()
             .and_then(|first| first.row_key_columns())
             .unwrap_or_default();
-        self.reading = Some(GroupRead {
+        self.reading = Some(MergeSetRead {
             members,
             key,
             next: 0,
@@ -116,7 +116,7 @@ impl MergedReader {
     }
 
     /// Fails if a key that was read occurs in several of the tables.
-    async fn check_duplicate_keys(&mut self, mut reading: GroupRead) -> Result<(), Failure> {
+    async fn check_duplicate_keys(&mut self, mut reading: MergeSetRead) -> Result<(), Failure> {
         let mut keys = reading.seen.suspects();
         let mut places = BTreeSet::new();
         for round in 0..CONFIRMATION_ROUNDS {

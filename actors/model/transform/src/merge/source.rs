@@ -29,7 +29,7 @@ use super::{
 #[derive(Clone)]
 pub struct MergedSource {
     inner: Arc<dyn Source>,
-    known: Arc<MergeGroupRegistry>,
+    known: Arc<MergeSetRegistry>,
     backfills: bool,
 }
 
@@ -38,7 +38,7 @@ type MemberSchemas = Arc<Vec<Arc<TableSchema>>>;
 
 /// The schemas of the tables in one merge group.
 #[derive(Clone)]
-pub(super) struct MergeGroupSchemas {
+pub(super) struct MergeSetSchemas {
     /// As they are defined.
     pub(super) own: MemberSchemas,
     /// As they are to be read: verification reads by views, which have one key and maybe take its values in another
@@ -49,14 +49,14 @@ pub(super) struct MergeGroupSchemas {
 
 /// Tables, and the one that they are presented as.
 #[derive(Clone)]
-struct MergeGroup {
+struct MergeSet {
     table: Arc<TableSchema>,
     members: MemberSchemas,
     /// The row layout of each member.
     layouts: Arc<Vec<Option<RowLayout>>>,
 }
 
-impl MergeGroup {
+impl MergeSet {
     /// `default` gives a member's backfill value of a column.
     fn new(
         table: &TableSchema,
@@ -119,11 +119,11 @@ impl MergeGroup {
 }
 
 /// The member schemas of each merge group, recorded when the representative's schema was returned.
-pub(super) struct MergeGroupRegistry {
+pub(super) struct MergeSetRegistry {
     tables: Mutex<Arc<MergedTables>>,
-    known: Mutex<BTreeMap<TableName, MergeGroup>>,
+    known: Mutex<BTreeMap<TableName, MergeSet>>,
     /// The groups given to [`MergedSource::follow`]. Decoders prefer them.
-    followed: Mutex<BTreeMap<TableName, MergeGroup>>,
+    followed: Mutex<BTreeMap<TableName, MergeSet>>,
 }
 
 impl fmt::Debug for MergedSource {
@@ -140,7 +140,7 @@ impl MergedSource {
     pub fn new(inner: Arc<dyn Source>, tables: MergedTables) -> Self {
         Self {
             inner,
-            known: Arc::new(MergeGroupRegistry {
+            known: Arc::new(MergeSetRegistry {
                 tables: Mutex::new(Arc::new(tables)),
                 known: Mutex::default(),
                 followed: Mutex::default(),
@@ -195,7 +195,7 @@ impl MergedSource {
                 return Err(Failure::new(codes::schema::DEFINITION_DIFFERS, message).of_table(&member.name));
             }
         }
-        let group = MergeGroup::new(&union, members, default)?;
+        let group = MergeSet::new(&union, members, default)?;
         self.known.followed().insert(union.name.clone(), group);
         Ok(Some(union))
     }
@@ -226,32 +226,32 @@ impl MergedSource {
         };
         let default =
             |name: &TableName, column: &Column| values.get(&(name.clone(), column.name.clone())).cloned();
-        let group = MergeGroup::new(table, members, &default)?;
+        let group = MergeSet::new(table, members, &default)?;
         self.known.known().insert(table.name.clone(), group);
         Ok(())
     }
 }
 
-impl MergeGroupRegistry {
+impl MergeSetRegistry {
     fn tables(&self) -> Arc<MergedTables> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeGroup>> {
+    fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeSet>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn followed(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeGroup>> {
+    fn followed(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeSet>> {
         self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The merge group that the table represents; `None` if it is not merged.
-    pub(super) fn find(&self, table: &TableSchema) -> Result<Option<MergeGroupSchemas>, Failure> {
+    pub(super) fn find(&self, table: &TableSchema) -> Result<Option<MergeSetSchemas>, Failure> {
         if self.tables().members(&table.name).is_none() {
             return Ok(None);
         }
         let group = self.known().get(&table.name).cloned();
-        let alike = |group: &MergeGroup| {
+        let alike = |group: &MergeSet| {
             let names = group.table.columns.iter().map(|c| &c.name);
             names.eq(table.columns.iter().map(|c| &c.name))
         };
@@ -271,7 +271,7 @@ impl MergeGroupRegistry {
                 .map(|member| Arc::new(group.viewed(member, table)));
             Arc::new(views.collect())
         };
-        Ok(Some(MergeGroupSchemas {
+        Ok(Some(MergeSetSchemas {
             own: group.members,
             read,
             layouts: group.layouts,

@@ -177,15 +177,20 @@ impl ProjectSchemaCheck {
                 let found = definition::compare((wanted, &schema), existing, defaults.get(&existing.name));
                 found.harmful.is_empty().then_some(())
             };
-            let is_shard = |o: &&SelectedObject| {
+            let is_merge_member = |o: &&SelectedObject| {
                 o.destination
                     .as_ref()
                     .is_some_and(|to| table_name(to) == mapping.destination)
             };
-            let fits_a_shard = self.spec.replicates_ddl()
+            let fits_a_merged_table = self.spec.replicates_ddl()
                 && !differences.harmful.is_empty()
-                && self.selection.iter().filter(is_shard).find_map(fits).is_some();
-            if fits_a_shard
+                && self
+                    .selection
+                    .iter()
+                    .filter(is_merge_member)
+                    .find_map(fits)
+                    .is_some();
+            if fits_a_merged_table
                 || self.ddl_decided
                 || self.by_user.as_ref().is_none_or(|tables| tables.contains(name))
             {

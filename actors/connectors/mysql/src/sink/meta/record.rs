@@ -214,7 +214,7 @@ impl RecordWriter for MysqlRecordWriter {
             .await
     }
 
-    async fn remove_group(&self, group: &str) -> Result<(), Failure> {
+    async fn remove_lists(&self, group: &str) -> Result<(), Failure> {
         // All names that begin with `<group>/`: '0' is the byte after '/'.
         let (first, beyond) = (format!("{group}/"), format!("{group}0"));
         self.remove(&format!(

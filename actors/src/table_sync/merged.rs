@@ -91,7 +91,7 @@ fn execute_once(changes: &mut Vec<ColumnChange>) {
 
 impl TableStates {
     /// Why these shards cannot be copied in this mode yet. A rebuild creates the table from one of them, so it needs them equal.
-    async fn shard_problem(
+    async fn member_problem(
         &self,
         (destination, shards): (&TableName, &[TableSchema]),
         mode: CopyMode,
@@ -127,7 +127,7 @@ impl TableStates {
     }
 
     /// Parks the merged tables whose definitions differ: a schema change has not reached all of them. Says whether there are any.
-    pub(super) async fn park_unequal_shards(&self, present: &[TableSchema]) -> Result<bool, Failure> {
+    pub(super) async fn park_unequal_members(&self, present: &[TableSchema]) -> Result<bool, Failure> {
         if !self.settings.merges {
             return Ok(false);
         }
@@ -146,7 +146,7 @@ impl TableStates {
         groups.retain(|_, (.., shards)| shards.len() > 1);
         let mut parked = Vec::new();
         for (destination, (name, table, shards)) in groups {
-            if let Some(problem) = Box::pin(self.shard_problem((destination, &shards), table.mode)).await? {
+            if let Some(problem) = Box::pin(self.member_problem((destination, &shards), table.mode)).await? {
                 let message = format!("{AWAIT_EQUALITY}: {problem}");
                 let cause = ParkCause::from(&Failure::new(codes::schema::DEFINITION_DIFFERS, message));
                 let table = DetachedTable {
@@ -168,21 +168,21 @@ impl TableStates {
         let source = (self.settings.source)(None)?;
         let shards = present_tables(&*source, names).await?;
         Ok(shards.len() < 2
-            || Box::pin(self.shard_problem((destination, &shards), mode))
+            || Box::pin(self.member_problem((destination, &shards), mode))
                 .await?
                 .is_none())
     }
 
     /// Lets a new table join those that it is merged with: by a repair if it is defined like them, otherwise by a rebuild. Says
     /// whether there are any that the destination has.
-    pub(super) async fn add_shard(
+    pub(super) async fn add_merge_member(
         &self,
         name: &TableName,
         change: &SchemaChange,
         refusal: SchemaChangeRefusal,
     ) -> Result<bool, Failure> {
         let (record, selection) = (self.record(), self.settings.selection()?);
-        let group = Vec::from_iter(selection.with_shards(&record, &change.objects));
+        let group = Vec::from_iter(selection.with_merged_tables(&record, &change.objects));
         let states: Vec<&DetachedTable> = group
             .iter()
             .filter_map(|shard| record.tables.get(shard))
@@ -223,7 +223,10 @@ impl TableStates {
 
     /// For a source that logs no DDL, between planning these changes and making them: has the shards rebuilt whose destination cannot
     /// follow in place, and lets parked ones wait that have become equal. Says whether a state has changed; the changes are void then.
-    pub(crate) async fn follow_shards(&self, changes: &mut Vec<ColumnChange>) -> Result<bool, Failure> {
+    pub(crate) async fn follow_merged_tables(
+        &self,
+        changes: &mut Vec<ColumnChange>,
+    ) -> Result<bool, Failure> {
         let (before, listed) = (self.record(), self.settings.selection()?.listed);
         let mut groups: BTreeMap<TableName, Vec<TableName>> = BTreeMap::new();
         for (name, destination) in listed {
@@ -232,7 +235,7 @@ impl TableStates {
         for (destination, names) in &groups {
             let state = names.first().and_then(|name| before.tables.get(name));
             if let Some(table) = state.filter(|table| awaits_equality(table)) {
-                Box::pin(self.release_shards((destination, names), table.mode)).await?;
+                Box::pin(self.release_members((destination, names), table.mode)).await?;
             }
         }
         groups.retain(|_, names| names.len() > 1 && names.iter().all(|name| self.takes_columns(name)));
@@ -263,7 +266,7 @@ impl TableStates {
     }
 
     /// Lets parked shards wait for their copy if they have become equal.
-    async fn release_shards(
+    async fn release_members(
         &self,
         (destination, names): (&TableName, &[TableName]),
         mode: CopyMode,

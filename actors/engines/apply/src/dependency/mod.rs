@@ -6,6 +6,6 @@ mod hash;
 mod keys;
 mod specs;
 
-pub use graph::{ConflictGraph, LanePlacement};
+pub use graph::{DependencyGraph, LanePlacement};
 pub use keys::{KeyExtractor, KeyLock, TransactionKeys};
 pub use specs::ForeignKeyEdge;

@@ -37,7 +37,7 @@ fn pass_action(why: &str) -> DdlAction {
 }
 
 /// One of the tables that are merged, around a statement.
-struct MergedShard<'a> {
+struct MergeMember<'a> {
     name: &'a TableName,
     others: Vec<TableName>,
     before: &'a SchemaTracker,
@@ -45,7 +45,7 @@ struct MergedShard<'a> {
     collation: &'a dyn Fn(&str) -> String,
 }
 
-impl MergedShard<'_> {
+impl MergeMember<'_> {
     fn schema(&self, tracker: &SchemaTracker, name: &TableName) -> Option<TableSchema> {
         tracker.table(name)?.to_schema(name.clone(), self.collation).ok()
     }
@@ -176,7 +176,7 @@ impl DdlPlanner {
             let others = tables
                 .iter()
                 .filter(|(other, theirs)| *other != name && **theirs == to);
-            let shard = MergedShard {
+            let shard = MergeMember {
                 name,
                 others: others.map(|(other, _)| other.clone()).collect(),
                 before: before.tracker(),

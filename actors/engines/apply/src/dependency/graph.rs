@@ -20,10 +20,10 @@ pub enum LanePlacement {
 
 /// The locks of all transactions in flight.
 ///
-/// Pure. The caller asks [`ConflictGraph::place`] in log order, enters the transaction on a lane
+/// Pure. The caller asks [`DependencyGraph::place`] in log order, enters the transaction on a lane
 /// that the answer allows, and leaves once it is committed. Lanes execute in the order of entering.
 #[derive(Debug, Default)]
-pub struct ConflictGraph {
+pub struct DependencyGraph {
     held: HashedMap<LockHolders>,
 }
 
@@ -37,7 +37,7 @@ struct LockHolder {
     exclusive: u32,
 }
 
-impl ConflictGraph {
+impl DependencyGraph {
     /// A graph with nothing in flight.
     pub fn new() -> Self {
         Self::default()
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn readers_do_not_exclude_each_other() {
-        let mut graph = ConflictGraph::new();
+        let mut graph = DependencyGraph::new();
         graph.enter(&keys(&[(1, true)]), 0);
         assert_eq!(graph.place(&keys(&[(1, true)])), LanePlacement::Anywhere);
         graph.enter(&keys(&[(1, true)]), 1);
@@ -166,7 +166,7 @@ mod tests {
             let conflict = |a: &TransactionKeys, b: &TransactionKeys| a.locks().iter().any(|x| {
                 b.locks().iter().any(|y| x.hash == y.hash && !(x.shared && y.shared))
             });
-            let mut graph = ConflictGraph::new();
+            let mut graph = DependencyGraph::new();
             let mut queues = vec![VecDeque::new(); lanes as usize];
             let mut ended: Vec<usize> = Vec::new();
             let mut choice = choices.into_iter().cycle();

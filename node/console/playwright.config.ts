@@ -1,5 +1,5 @@
 /** Playwright configuration of the browser tests. */
-// cluster-tests/tests/console.rs starts the node and the databases, and says in the environment where they are.
+// cluster-tests/tests/usage/console.rs starts the node and the databases, and says in the environment where they are.
 import { defineConfig } from "@playwright/test";
 import { execSync } from "node:child_process";
 

@@ -88,16 +88,16 @@ fn links_lead_somewhere() {
     assert!(checked >= 10, "only {checked} links");
 }
 
-/// A test is named `FILE::TEST`.
+/// A test is named `FOLDER::FILE::TEST`.
 #[test]
 fn tests_that_pages_name_exist() {
     let mut checked = 0;
     for (path, text) in pages() {
         for name in quoted(&text) {
-            let Some((file, test)) = name.split_once("::").filter(|(f, _)| f.starts_with("cluster_")) else {
+            let Some((file, test)) = name.rsplit_once("::").filter(|(f, _)| f.starts_with("cluster")) else {
                 continue;
             };
-            let file = root().join(format!("cluster-tests/tests/{file}.rs"));
+            let file = root().join(format!("cluster-tests/tests/{}.rs", file.replace("::", "/")));
             let code =
                 fs::read_to_string(&file).unwrap_or_else(|e| panic!("{}: {name}: {e}", path.display()));
             assert!(

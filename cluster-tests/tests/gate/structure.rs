@@ -70,6 +70,29 @@ fn is_for_tests(name: &str) -> bool {
     name.ends_with("-tests") || name.ends_with("-fuzz") || ["oms-testbed", "oms-bench"].contains(&name)
 }
 
+/// Asserts that a `main.rs` or `mod.rs` names every module in its folder, and counts them.
+fn declared_modules(parent: &std::path::Path) -> usize {
+    let (text, mut count) = (std::fs::read_to_string(parent).expect("a source"), 0);
+    for entry in std::fs::read_dir(parent.with_file_name(""))
+        .expect("a directory")
+        .flatten()
+    {
+        let (path, nested) = (entry.path(), entry.path().join("mod.rs"));
+        if (path.extension().is_some_and(|e| e == "rs") || nested.exists()) && path != parent {
+            let module = path.file_stem().expect("a name").to_string_lossy();
+            assert!(
+                text.contains(&format!("mod {module};\n")),
+                "{} does not name {module}",
+                parent.display()
+            );
+            // Elsewhere, nested files may be named by `#[path]`.
+            let is_plain = nested.exists() && path.starts_with(env!("CARGO_MANIFEST_DIR"));
+            count += if is_plain { declared_modules(&nested) } else { 1 };
+        }
+    }
+    count
+}
+
 /// Each directory of integration tests is one program, and a file that its `main.rs` does not name would never run.
 #[test]
 fn every_test_file_is_compiled() {
@@ -84,20 +107,7 @@ fn every_test_file_is_compiled() {
                 "{name} has a further test program"
             );
             let main = std::path::Path::new(program["src_path"].as_str().expect("a path"));
-            let text = std::fs::read_to_string(main).expect("main.rs");
-            for entry in std::fs::read_dir(main.with_file_name(""))
-                .expect("a directory")
-                .flatten()
-            {
-                let path = entry.path();
-                let is_module = path.extension().is_some_and(|e| e == "rs") || path.join("mod.rs").exists();
-                if is_module && path != main {
-                    let module = path.file_stem().expect("a name").to_string_lossy();
-                    let line = format!("\nmod {module};\n");
-                    assert!(text.contains(&line), "{} does not name {module}", main.display());
-                    checked += 1;
-                }
-            }
+            checked += declared_modules(main);
         }
     }
     assert!(checked > 100, "only {checked} files");

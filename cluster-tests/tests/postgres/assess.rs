@@ -7,7 +7,7 @@ use oms_proto::v1::{
 use oms_testbed::ServerKind;
 
 use super::{PostgresFixture, spec};
-use crate::assess::expect;
+use crate::usage::assess::expect;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn values_that_will_not_fit_are_found_in_every_chunk() {

@@ -58,7 +58,7 @@ async fn toast_truncate_and_partitions_are_applied() {
     bed.assert_stops("OMS-APPLY-0001", &[]).await;
     let soon = "parameter set alerts.high.failed_seconds=1 alerts.medium.failed_seconds=1 alerts.low.failed_seconds=1";
     omsnode(&bed.node, 0, soon);
-    crate::table_states::until("the alert on the retained WAL", async || {
+    crate::ddl::table_states::until("the alert on the retained WAL", async || {
         omsnode(&bed.node, 0, "alert list").contains("oms_source_log_retained")
     })
     .await;
@@ -298,7 +298,7 @@ async fn release_10_stops_at_truncate_long() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_definitions_serve_a_dropped_column_and_a_dead_source() {
-    use crate::schema_history::{until_captured, until_found};
+    use crate::ddl::schema_history::{until_captured, until_found};
     let mut bed = PostgresFixture::usual("CREATE TABLE t (id int PRIMARY KEY, old text, v text)").await;
     bed.migrate("").await;
     bed.project.pause(&bed.node).await.unwrap().unwrap();

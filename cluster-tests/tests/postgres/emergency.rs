@@ -27,7 +27,7 @@ async fn captured_changes_and_constraints_arrive_without_postgres() {
     bed.run("INSERT INTO parent (n) SELECT 2 FROM generate_series(1, 100); DELETE FROM parent WHERE id = 1")
         .await;
     let end = bed.sql.query_one("SELECT pg_current_wal_lsn()").await.unwrap();
-    crate::table_states::until("the capture", async || {
+    crate::ddl::table_states::until("the capture", async || {
         let store = component(&bed.node, "store");
         let position = store["progress"]["position"].as_str().unwrap_or_default();
         let lsn = position.split(' ').nth(1).unwrap_or("0/0");

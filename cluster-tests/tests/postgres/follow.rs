@@ -114,7 +114,8 @@ async fn a_deployment_stops_nothing_smoke() {
     for id in [7, 8] {
         bed.run(&format!("INSERT INTO member (id) VALUES ({id})")).await;
         let arrived = format!("SELECT id FROM shop.member WHERE id = {id}");
-        crate::table_states::until("the row", async || !bed.at_destination(&arrived).await.is_empty()).await;
+        crate::ddl::table_states::until("the row", async || !bed.at_destination(&arrived).await.is_empty())
+            .await;
     }
     omsnode(&bed.node, 0, "project rebuild test --table public.file");
     let has_none = |p: &oms_proto::v1::Project| p.table_states.is_empty();
@@ -153,7 +154,7 @@ async fn routine_ddl_needs_no_rebuild() {
 
     bed.run("CREATE TABLE added (id int PRIMARY KEY, content oid); INSERT INTO added VALUES (1, lo_from_bytea(0, 'copied'))")
         .await;
-    crate::objects::add_table(&bed.project, &bed.node, "public", "added").await;
+    crate::selection::objects::add_table(&bed.project, &bed.node, "public", "added").await;
     bed.run("INSERT INTO added VALUES (2, lo_from_bytea(0, 'captured'))")
         .await;
     bed.verify().await;

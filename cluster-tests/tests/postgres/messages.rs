@@ -8,7 +8,7 @@ use oms_testbed::{
 use serde_json::Value;
 
 use super::reverse::omsnode;
-use crate::kafka_bed::committed;
+use crate::kafka::bed::committed;
 
 const FORMATS: [&str; 9] = [
     "default",

@@ -151,7 +151,7 @@ async fn restore_under_the_reverse_project(bed: &PostgresFixture) {
         DELETE FROM public.transfers WHERE n = -2; DROP TABLE saved";
     admin.execute(restore).await.unwrap();
     // That was a write of others at the old database.
-    crate::table_states::until("the written table", async || {
+    crate::ddl::table_states::until("the written table", async || {
         omsnode(&bed.node, 0, "project show test").contains("`public`.`transfers`")
     })
     .await;
@@ -365,12 +365,12 @@ async fn open_transactions_delay_the_switchover_and_do_not_fail_it_long() {
             .iter()
             .any(|step| step.summary.split(' ').any(|word| word == session))
     };
-    crate::table_states::until("the session's name in prepared", async || is_named().await).await;
+    crate::ddl::table_states::until("the session's name in prepared", async || is_named().await).await;
     // The slot would follow a note of what is applied long before the next note.
     for _ in 0..2 {
         let noted_at = || component(&bed.node, "incr-sync")["updated_at_ms"].clone();
         let before = noted_at();
-        crate::table_states::until("a note of what is applied", async || {
+        crate::ddl::table_states::until("a note of what is applied", async || {
             bed.run("INSERT INTO transfers VALUES (1, 'meanwhile')").await;
             noted_at() != before
         })
@@ -386,7 +386,7 @@ async fn open_transactions_delay_the_switchover_and_do_not_fail_it_long() {
 
     job.execute(begin).await.unwrap();
     omsnode(&bed.node, 0, "project switchover confirm test writes-stopped");
-    crate::table_states::until("the session's name", is_named).await;
+    crate::ddl::table_states::until("the session's name", is_named).await;
     job.execute("COMMIT").await.unwrap();
     finish(&bed.node, "test");
     assert_eq!(

@@ -3,7 +3,7 @@
 use oms_proto::v1::PrecheckStatus;
 
 use super::{PostgresFixture, until};
-use crate::source_rewound::{DiskSnapshot, assert_diverged, durability};
+use crate::sources::source_rewound::{DiskSnapshot, assert_diverged, durability};
 
 async fn start_source(bed: &mut PostgresFixture, promotes: bool) {
     if promotes {

@@ -3,7 +3,7 @@
 use oms_proto::v1::{Project, TableState};
 
 use super::{PostgresFixture, reverse::omsnode};
-use crate::{table_states::until, wording::WAITS_FOR_COPY};
+use crate::{ddl::table_states::until, wording::WAITS_FOR_COPY};
 
 /// The schema of a tenant with one row, and these further columns.
 fn tenant(number: u32, columns: &str) -> String {

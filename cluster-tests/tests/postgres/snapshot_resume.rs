@@ -1,7 +1,7 @@
 //! Tests that a table without a key keeps the ranges of an exported snapshot that a kill has lost.
 
 use super::{PostgresFixture, spec};
-use crate::snapshot_resume::{begun, lift_limit, resumed};
+use crate::copy::snapshot_resume::{begun, lift_limit, resumed};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ranges_are_kept_after_rows_have_changed_and_moved() {

@@ -9,14 +9,18 @@ use futures::future::join_all;
 use oms_proto::v1::{CreateTokenRequest, Project, SwitchStepKind, SwitchStepState};
 use oms_testbed::{Client, JoinArguments, OmsNode, Server, ServerKind, ServerOptions};
 
-use super::databases::{ACCOUNT, FixedPorts};
-use super::routes::{WAIT, change, create, id, rows};
-use super::servers::{create_account, load_mysql, save_mysql};
-use super::stored::{pack, unpack};
-use super::{LEVEL_8, Release, command_line};
-use crate::operations::{shell::Shell, sql, until};
-use crate::table_states::value;
-use crate::wording::SHARD_WORKS;
+use super::{
+    LEVEL_8, Release, command_line,
+    databases::{ACCOUNT, FixedPorts},
+    routes::{WAIT, change, create, id, rows},
+    servers::{create_account, load_mysql, save_mysql},
+    stored::{pack, unpack},
+};
+use crate::{
+    ddl::table_states::value,
+    operations::{shell::Shell, sql, until},
+    wording::SHARD_WORKS,
+};
 
 const SITES: [&str; 3] = ["east", "west", "north"];
 const GROUP: &str = "name: shop\nsites: [east, west, north]\ndatabases: [shop]\n\

@@ -9,11 +9,15 @@ use oms_rocketmq::{RocketmqSettings, RocketmqSink};
 use oms_testbed::{OmsNode, Server};
 use serde_json::Value;
 
-use super::servers::FixtureServers;
-use super::stored::{pack, unpack};
-use super::{LEVEL_7, LEVEL_8, Release, command_line, http};
-use crate::kafka_bed::committed;
-use crate::operations::{shell::Shell, sql, until};
+use super::{
+    LEVEL_7, LEVEL_8, Release, command_line, http,
+    servers::FixtureServers,
+    stored::{pack, unpack},
+};
+use crate::{
+    kafka::bed::committed,
+    operations::{shell::Shell, sql, until},
+};
 
 const ROWS: usize = 200;
 const TABLE: &str = "(\n  `id` int(11) NOT NULL,\n  `n` int(11) NOT NULL,\n  PRIMARY KEY (`id`)\n)";

@@ -3,7 +3,7 @@
 use oms_testbed::{Listener, ServerKind, ServerOptions};
 
 use super::{TidbFixture, bank::table, encoder::Format, spec, until};
-use crate::kafka_bed::committed;
+use crate::kafka::bed::committed;
 
 const ID: &str = "`id` bigint(20) NOT NULL";
 const KEY: &str = "PRIMARY KEY (`id`) /*T![clustered_index] CLUSTERED */";
@@ -123,7 +123,7 @@ async fn a_deployment_stops_nothing_and_a_backup_catches_up_long() {
         .query_drop("DELETE FROM shop.orders")
         .await
         .unwrap();
-    crate::objects::add_table(&bed.project, &bed.node, "shop", "orders").await;
+    crate::selection::objects::add_table(&bed.project, &bed.node, "shop", "orders").await;
     bed.tidb.commit(&["INSERT INTO orders (id) VALUES (4)"]).await;
     bed.assert_caught_up(&["items", "orders"]).await;
 }

@@ -13,7 +13,7 @@ use super::{
     profile::TicdcProfile,
     spec, until,
 };
-use crate::kafka_bed::committed;
+use crate::kafka::bed::committed;
 
 const TABLES: [&str; 6] = ["accounts", "ledger", "orders", "kinds", "seats", "measured"];
 const SEATS: [&str; 5] = [

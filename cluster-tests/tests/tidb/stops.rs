@@ -235,7 +235,7 @@ async fn a_broken_changefeed_stops_the_project_and_nothing_is_lost_long() {
     }
     let mut changefeed = Changefeed::start(&bed.tidb, &timely, FORMAT, now).await;
     bed.node.restart().await.unwrap();
-    crate::source_rewound::assert_diverged(&bed.project, &bed.node).await;
+    crate::sources::source_rewound::assert_diverged(&bed.project, &bed.node).await;
     bed.omsnode("project recopy test --all --until monitoring")
         .unwrap();
     bed.assert_caught_up(&["notes"]).await;

@@ -1,0 +1,8 @@
+//! Incremental synchronization.
+
+mod cascades;
+mod commit_order;
+mod generated_columns;
+mod keyless_changes;
+mod large;
+mod member_keys;

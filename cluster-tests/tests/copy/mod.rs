@@ -1,0 +1,9 @@
+//! Full import, recopy and repair.
+
+mod cascade_copy;
+mod direct_load;
+mod keyless;
+mod recopy;
+pub(crate) mod snapshot_resume;
+pub(crate) mod start_position;
+mod tune;

@@ -1,0 +1,11 @@
+//! Failures of nodes, disks and databases.
+
+mod bad_days;
+mod bounded;
+mod disk;
+mod kill;
+mod precheck_retry;
+mod release;
+pub(crate) mod restored;
+mod retrying;
+mod starved;

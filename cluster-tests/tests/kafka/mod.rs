@@ -1,0 +1,19 @@
+//! Projects to Kafka.
+
+mod bad_days;
+pub(crate) mod bed;
+mod console;
+mod debezium3;
+mod debezium_takeover;
+mod dialects;
+mod logins;
+mod options;
+mod projects;
+mod releases;
+mod servers;
+mod sources;
+mod stale_topics;
+mod stops;
+mod sync;
+mod table_states;
+mod verification;

@@ -1,0 +1,6 @@
+//! Whole migrations, scripted and random.
+
+mod differential;
+mod life;
+mod migrate;
+mod production;

@@ -1,0 +1,8 @@
+//! Kinds and states of source servers.
+
+mod oceanbase_clusters;
+mod oceanbase_source;
+mod old_mysql;
+pub(crate) mod source_replicas;
+pub(crate) mod source_rewound;
+mod source_sessions;

@@ -1,0 +1,114 @@
+//! Accounts with nothing but what `omsnode grants --steps switchover` prints migrate, switch over and switch back.
+
+use oms_proto::v1::{ProjectState, StepKind, StepState};
+use oms_testbed::{OmsNode, ProjectClient, Scenario, Server, ServerKind};
+
+use crate::{
+    ddl::table_states::value,
+    operations::{shell::Shell, sql},
+};
+
+const SHOP: [&str; 8] = [
+    "CREATE DATABASE shop COLLATE utf8mb4_general_ci",
+    "CREATE TABLE shop.customers (id INT PRIMARY KEY, name VARCHAR(20), KEY (name))",
+    "CREATE TABLE shop.orders (id INT PRIMARY KEY, customer INT, FOREIGN KEY (customer) REFERENCES shop.customers (id))",
+    "CREATE TABLE shop.notes (id INT AUTO_INCREMENT PRIMARY KEY, n INT)",
+    "CREATE VIEW shop.names AS SELECT name FROM shop.customers",
+    "CREATE TRIGGER shop.more BEFORE INSERT ON shop.notes FOR EACH ROW SET NEW.n = NEW.n + 1",
+    "CREATE PROCEDURE shop.tidy() DELETE FROM shop.notes WHERE n = 0",
+    "INSERT INTO shop.notes (n) VALUES (1)",
+];
+
+/// Gives the account `migrator` the printed privileges on `shop`.
+pub(crate) async fn grant_switchover(node: &OmsNode, server: &Server, role: &str, kind: &str) {
+    let printed = Shell::at(node).ok(&format!(
+        "grants {role} --kind {kind} --user migrator@% --database shop --steps switchover"
+    ));
+    let mut statements: Vec<&str> = printed.lines().filter(|line| !line.starts_with("--")).collect();
+    // As its comment says, this release refuses the last one.
+    if server.kind() == ServerKind::SeekDb {
+        assert!(
+            statements.pop().unwrap().starts_with("GRANT EVENT ON"),
+            "{printed}"
+        );
+    }
+    sql(server, &statements).await;
+}
+
+/// Creates the account, and a data source that is named after its role.
+async fn register(node: &OmsNode, server: &Server, role: &str, kind: &str) {
+    sql(server, &["CREATE USER 'migrator'@'%' IDENTIFIED BY 'secret'"]).await;
+    grant_switchover(node, server, role, kind).await;
+    Shell::at(node).with("OMSNODE_PASSWORD", "secret").ok(&format!(
+        "datasource create {role} {kind}://migrator@127.0.0.1:{}",
+        server.port()
+    ));
+}
+
+async fn switch_over(node: &OmsNode, name: &str) {
+    let mut said = String::new();
+    for (command, option) in [
+        ("start", "--dry-run"),
+        ("start", "--watch"),
+        ("confirm", "writes-stopped"),
+        ("show", "--watch"),
+    ] {
+        said += &node
+            .client(&["project", "switchover", command, name, option])
+            .unwrap();
+    }
+    let project = ProjectClient {
+        name: name.to_owned(),
+    };
+    assert_eq!(
+        project.get(node).await.unwrap().state(),
+        ProjectState::Finished,
+        "{said}"
+    );
+}
+
+async fn there_and_back(source: (ServerKind, &str), destination: ServerKind) {
+    let scenario = Scenario::start(source.0, destination).await.unwrap();
+    let node = &scenario.node;
+    sql(&scenario.source, &SHOP).await;
+    register(node, &scenario.source, "source", source.1).await;
+    register(node, &scenario.destination, "destination", "oceanbase").await;
+    let mut spec = scenario.spec(&["shop"]);
+    (spec.source, spec.destination) = ("source".to_owned(), "destination".to_owned());
+    scenario.launch(spec).await.unwrap();
+    let verified = scenario
+        .project
+        .wait_step(node, StepKind::FullVerifier, &[StepState::Finished]);
+    verified.await.unwrap();
+
+    for (name, next, written, values) in [
+        ("test", "test (reverse)", &scenario.destination, "2,11"),
+        ("test (reverse)", "test (forward)", &scenario.source, "2,11,11"),
+    ] {
+        switch_over(node, name).await;
+        sql(written, &["INSERT INTO shop.notes (n) VALUES (10)"]).await;
+        let next = ProjectClient {
+            name: next.to_owned(),
+        };
+        next.wait_caught_up(node).await.unwrap();
+        // The trigger has fired once.
+        for server in [&scenario.source, &scenario.destination] {
+            let found = value(server, "SELECT GROUP_CONCAT(n ORDER BY id) FROM shop.notes").await;
+            assert_eq!(found, values, "after {name}, at {:?}", server.kind());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mysql80_to_seekdb_14_and_back_long() {
+    Box::pin(there_and_back((ServerKind::Mysql80, "mysql"), ServerKind::SeekDb)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mariadb_to_seekdb_12_and_back_long() {
+    Box::pin(there_and_back(
+        (ServerKind::MariaDb, "mariadb"),
+        ServerKind::SeekDb12,
+    ))
+    .await;
+}

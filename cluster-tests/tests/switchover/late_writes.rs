@@ -1,0 +1,200 @@
+//! Tests a switchover with transactions that are open when writes stop, and with later writes at the old database.
+
+use oms_proto::v1::{ProjectState, StartSwitchoverRequest, Switchover};
+use oms_testbed::{Client, ProjectClient, Scenario, ServerKind};
+
+use crate::{
+    ddl::table_states::{until, value},
+    usage::stop_advice::{ends, launch, sql},
+};
+
+const BACK: &str = "p (reverse)";
+const ALERT: &str = "oms_old_database_written";
+
+fn project(name: &str) -> ProjectClient {
+    ProjectClient {
+        name: name.to_owned(),
+    }
+}
+
+fn switch(s: &Scenario, verb: &str, name: &str, options: &[&str]) -> String {
+    s.node
+        .client(&[&["project", "switchover", verb, name], options].concat())
+        .unwrap()
+}
+
+async fn last(s: &Scenario, name: &str) -> Switchover {
+    project(name)
+        .get(&s.node)
+        .await
+        .unwrap()
+        .switchovers
+        .pop()
+        .unwrap()
+}
+
+/// Confirms the stop of writes beside an open transaction, which commits once the switchover has named its session.
+async fn confirm_beside(s: &Scenario, name: &str, mut job: Client, update: &str) {
+    job.run_all(&["BEGIN", update]).await.unwrap();
+    let session = job.query_one("SELECT CONNECTION_ID()").await.unwrap().unwrap();
+    switch(s, "confirm", name, &["writes-stopped"]);
+    until("the session's name", async || {
+        let switchover = last(s, name).await;
+        assert_eq!(switchover.stop_position, "", "{switchover:#?}");
+        switchover
+            .steps
+            .iter()
+            .any(|step| step.summary.split(' ').any(|word| word == session))
+    })
+    .await;
+    job.query_drop("COMMIT").await.unwrap();
+    let said = switch(s, "show", name, &["--watch", "--timeout", "2m"]);
+    let state = project(name).get(&s.node).await.unwrap().state();
+    assert_eq!(state, ProjectState::Finished, "{said}");
+    s.assert_equal("d", &["t", "u"]).await.unwrap();
+    let stop = last(s, name).await.positions.unwrap().stop;
+    let shown = switch(s, "show", name, &[]);
+    assert!(!stop.is_empty() && shown.contains(&stop), "{stop}: {shown}");
+    assert!(!said.contains("{\"") && !shown.contains("{\""), "{said}{shown}");
+}
+
+/// Waits until the watch has found a write, and gives the written tables.
+async fn written(s: &Scenario, name: &str, count: usize) -> Vec<String> {
+    let mut tables = Vec::new();
+    until("the written tables", async || {
+        let watch = last(s, name).await.source_watch.unwrap();
+        assert!(watch.gap.is_none(), "{watch:#?}");
+        tables = watch.written.into_iter().map(|written| written.table).collect();
+        tables.len() >= count
+    })
+    .await;
+    tables
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_write_at_mariadb_or_oceanbase_is_left_behind_in_silence_long() {
+    let mut s = Scenario::start(ServerKind::MariaDb, ServerKind::SeekDb)
+        .await
+        .unwrap();
+    let grant = "GRANT ALL PRIVILEGES ON *.* TO 'oms'@'%'";
+    let setup = [
+        grant,
+        "REVOKE PROCESS ON *.* FROM 'oms'@'%'",
+        "CREATE DATABASE d",
+        "CREATE TABLE d.t (id INT PRIMARY KEY, v INT)",
+        "CREATE TABLE d.u (id INT PRIMARY KEY, v INT)",
+        "INSERT INTO d.t VALUES (1, 0), (2, 0)",
+        "CREATE DATABASE other",
+        "CREATE TABLE other.t (id INT PRIMARY KEY)",
+    ];
+    sql(&s.source, &setup).await;
+    sql(&s.destination, &[grant]).await;
+    launch(&s, "databases: [d]");
+    let said = switch(&s, "start", "p", &["--watch"]);
+    assert!(said.contains("GRANT PROCESS"), "{said}");
+    sql(&s.source, &[grant]).await;
+
+    // This one never ends.
+    let mut other = s.source.client().await.unwrap();
+    other
+        .run_all(&["USE other", "BEGIN", "INSERT INTO t VALUES (1)"])
+        .await
+        .unwrap();
+    let job = s.source.client().await.unwrap();
+    confirm_beside(&s, "p", job, "UPDATE d.t SET v = 1").await;
+
+    // The reverse project's own writes and DDL raise nothing.
+    let own = [
+        "INSERT INTO d.u VALUES (1, 0)",
+        "ALTER TABLE d.u ADD w INT",
+        "UPDATE d.u SET w = 1",
+    ];
+    sql(&s.destination, &own).await;
+    project(BACK).wait_caught_up(&s.node).await.unwrap();
+    sql(&s.source, &["UPDATE d.t SET v = 9"]).await;
+    assert_eq!(written(&s, "p", 1).await, ["`d`.`t`"]);
+    until("the alert", async || {
+        let alerts = ends(0, &s, "alert list --output json");
+        alerts.contains(ALERT) && alerts.contains("`d`.`t`")
+    })
+    .await;
+    let shown = s.node.client(&["project", "show", BACK]).unwrap();
+    assert!(shown.contains("`d`.`t`") && shown.contains("RUNNING"), "{shown}");
+    let refused = s.node.client(&["project", "wait", BACK]).unwrap_err().to_string();
+    assert!(refused.contains("OMS-SWITCH-0002"), "{refused}");
+
+    // What is written while the node is down is found, too.
+    s.node.kill().unwrap();
+    sql(
+        &s.source,
+        &[
+            "UPDATE d.t SET v = 1",
+            "BEGIN",
+            "UPDATE d.u SET v = 9",
+            "UPDATE d.u SET v = 0",
+            "COMMIT",
+        ],
+    )
+    .await;
+    s.node.restart().await.unwrap();
+    assert_eq!(written(&s, "p", 2).await, ["`d`.`t`", "`d`.`u`"]);
+    switch(&s, "clear", BACK, &[]);
+    project(BACK).wait_caught_up(&s.node).await.unwrap();
+    until("the end of the alert", async || {
+        !ends(0, &s, "alert list").contains(ALERT)
+    })
+    .await;
+
+    // DDL of others raises the alert, and does not fail `project wait`.
+    sql(&s.source, &["ALTER TABLE d.u COMMENT 'changed'"]).await;
+    assert_eq!(written(&s, "p", 1).await, ["`d`.`u`"]);
+    project(BACK).wait_caught_up(&s.node).await.unwrap();
+    switch(&s, "clear", BACK, &[]);
+
+    // Switching back ends that watch, and begins one of OceanBase, which has no log.
+    let dry_run = StartSwitchoverRequest {
+        project: BACK.to_owned(),
+        dry_run: true,
+        ..Default::default()
+    };
+    let mut projects = s.node.projects().await.unwrap();
+    let plan = projects.start_switchover(dry_run).await.unwrap().into_inner();
+    let mut items = plan.switchover.iter().flat_map(|planned| &planned.items);
+    assert!(items.any(|item| item.name == "old-database"), "{plan:#?}");
+    switch(&s, "start", BACK, &["--watch"]);
+    let job = s.destination.client().await.unwrap();
+    confirm_beside(&s, BACK, job, "UPDATE d.t SET v = 2").await;
+    assert_ne!(last(&s, "p").await.source_watch.unwrap().ended, "");
+    sql(
+        &s.source,
+        &["INSERT INTO d.u VALUES (2, 0, 0)", "DELETE FROM d.u WHERE id = 1"],
+    )
+    .await;
+    until("the changes", async || {
+        value(&s.destination, "SELECT SUM(id) FROM d.u").await == "2"
+    })
+    .await;
+    // A delete is found although the reverse project makes the table grow, and deletes from it, too.
+    let own = [
+        "INSERT INTO d.t VALUES (3, 0), (4, 0), (5, 0)",
+        "DELETE FROM d.t WHERE id = 2",
+    ];
+    sql(&s.source, &own).await;
+    until("the changes", async || {
+        value(&s.destination, "SELECT SUM(id) FROM d.t").await == "13"
+    })
+    .await;
+    for late in [
+        "DELETE FROM d.t WHERE id = 1",
+        "UPDATE d.t SET v = 9 WHERE id = 3",
+        "DELETE FROM d.t WHERE id = 4",
+        "TRUNCATE TABLE d.t",
+        "DROP TABLE d.t",
+    ] {
+        sql(&s.destination, &[late]).await;
+        assert_eq!(written(&s, BACK, 1).await, ["`d`.`t`"], "{late}");
+        switch(&s, "clear", BACK, &[]);
+    }
+    switch(&s, "clear", BACK, &["--stop-watching"]);
+    assert_ne!(last(&s, BACK).await.source_watch.unwrap().ended, "");
+}

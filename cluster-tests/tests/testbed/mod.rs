@@ -1,0 +1,5 @@
+//! The test servers and their tools.
+
+mod content;
+mod server_kinds;
+mod testbed_binary;

@@ -1,0 +1,13 @@
+//! What a user sees: assessment, stops, advice, guides, console and packages.
+
+mod actions;
+pub(crate) mod assess;
+mod bad_decisions;
+mod bad_input;
+pub(crate) mod console;
+mod effective_spec;
+mod guide;
+mod packaging;
+pub(crate) mod stop_advice;
+pub(crate) mod stops;
+mod task_guides;

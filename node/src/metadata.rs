@@ -4,7 +4,9 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use oms_actors::{Clock, SystemClock};
 use oms_core::{ErrorCode, Failure, codes};
-use oms_meta::{FollowerProgress, MetaCommand, MetaState, RaftMembers, command_of, level_of};
+use oms_meta::{
+    FollowerProgress, MIN_RUNNING_LEVEL, MetaCommand, MetaState, RaftMembers, command_of, level_of,
+};
 use oms_proto::{meta::Reply, v1::NodeState};
 use oms_raft::{
     HandoverGuard, NodeInfo, RaftError, RaftHandle, RaftMetrics, RaftStatus, RestoreError, StateMachine,
@@ -70,7 +72,7 @@ impl Metadata {
     /// A refusal of the state machine with its own code; `OMS-API-0009` when no leader can be reached,
     /// `OMS-CLUSTER-0020` for what a node of the cluster would not understand: that never reaches the log.
     pub(crate) async fn propose(&self, body: MetaCommand) -> Result<u64, Failure> {
-        self.check_level(level_of(&body)).await?;
+        self.check_level(level_to_propose(&body)).await?;
         let applied = self
             .raft
             .propose(command_of(Principal::current_name(), self.now_ms(), body))
@@ -93,21 +95,7 @@ impl Metadata {
             return Ok(());
         }
         // This replica may be late.
-        let state = self.latest().await?;
-        let level = state.feature_level();
-        if needed <= level {
-            return Ok(());
-        }
-        let old: Vec<String> = state
-            .nodes()
-            .filter(|n| n.state() != NodeState::Removed && n.feature_level < needed)
-            .map(|n| format!("node {} (omsnode {}, level {})", n.id, n.version, n.feature_level))
-            .collect();
-        let message = format!(
-            "this needs feature level {needed}, which these lack: {}",
-            old.join(", ")
-        );
-        Err(Failure::new(codes::cluster::FEATURE_LEVEL, message))
+        require_level(&*self.latest().await?, needed)
     }
 
     /// The local state. May lag the leader's by the entries in flight.
@@ -233,4 +221,31 @@ pub(crate) fn failure_of(error: &RaftError) -> Failure {
         _ => codes::api::UNAVAILABLE,
     };
     Failure::new(code, error.to_string())
+}
+
+/// Older nodes would misread combinations of a spec's keys that [`level_of`] cannot tell.
+fn level_to_propose(body: &MetaCommand) -> u32 {
+    match body {
+        MetaCommand::CreateProject(_) | MetaCommand::AddObjects(_) | MetaCommand::SetProject(_) => {
+            level_of(body).max(MIN_RUNNING_LEVEL)
+        }
+        _ => level_of(body),
+    }
+}
+
+/// Fails with `OMS-CLUSTER-0020`, and names the nodes, if the cluster is below this level.
+pub(crate) fn require_level(state: &MetaState, needed: u32) -> Result<(), Failure> {
+    if needed <= state.feature_level() {
+        return Ok(());
+    }
+    let old: Vec<String> = state
+        .nodes()
+        .filter(|n| n.state() != NodeState::Removed && n.feature_level < needed)
+        .map(|n| format!("node {} (omsnode {}, level {})", n.id, n.version, n.feature_level))
+        .collect();
+    let message = format!(
+        "this needs feature level {needed}, which these lack: {}",
+        old.join(", ")
+    );
+    Err(Failure::new(codes::cluster::FEATURE_LEVEL, message))
 }

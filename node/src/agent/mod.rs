@@ -14,7 +14,7 @@ use oms_actors::{
     RunState, SystemClock,
 };
 use oms_core::{ComponentId, ComponentKind, Epoch, Failure};
-use oms_meta::MetaState;
+use oms_meta::{MIN_RUNNING_LEVEL, MetaState};
 use oms_proto::{
     meta::{ComponentRecord, DataSourceRecord, Desired, ProjectRecord},
     v1::{ComponentState, Connection},
@@ -27,7 +27,7 @@ use self::{
     removal::{ComponentRemoval, RemovalRunner},
     reporter::MetaReporter,
 };
-use crate::metadata::Metadata;
+use crate::metadata::{Metadata, require_level};
 
 /// How long a component may take to stop before it is aborted.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,6 +65,17 @@ fn login(record: &DataSourceRecord) -> Login {
     )
 }
 
+/// Whether the cluster's feature level lets components run here.
+fn is_supported(state: &MetaState, has_warned: &mut bool) -> bool {
+    let checked = require_level(state, MIN_RUNNING_LEVEL);
+    if let Err(failure) = &checked
+        && !std::mem::replace(has_warned, true)
+    {
+        tracing::warn!("no component runs here until all nodes are upgraded: {failure}");
+    }
+    checked.is_ok()
+}
+
 impl Agent {
     /// Follows the state until cancelled. Level triggered: works from what is, not from what changed.
     ///
@@ -74,10 +85,12 @@ impl Agent {
         let mut permission = self.permission.clone();
         let mut sources = BTreeMap::new();
         let mut ends = PendingEnds::default();
+        let mut has_warned = false;
         loop {
             status.borrow_and_update();
             if permission.is_given() {
                 match self.metadata.state() {
+                    Ok(state) if !is_supported(&state, &mut has_warned) => {}
                     // What was interrupted may have completed meanwhile, which only a later state shows.
                     Ok(state) if self.interrupt_moved(&state, &mut sources).await => continue,
                     Ok(state) => {
@@ -262,5 +275,31 @@ impl Agent {
             behavior: self.factory.build(id, &w.project, &w.component),
         });
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use oms_proto::meta::{NodeRecord, State};
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn components_wait_for_a_node_below_level_8() {
+        for (feature_level, runs) in [(6, false), (7, false), (8, true), (9, true)] {
+            let node = |id, feature_level| NodeRecord {
+                id,
+                feature_level,
+                ..Default::default()
+            };
+            let state = State {
+                version: oms_meta::VERSION,
+                nodes: vec![node(1, 9), node(2, feature_level)],
+                ..Default::default()
+            };
+            let state = MetaState::restore(&state.encode_to_vec()).unwrap();
+            assert_eq!(is_supported(&state, &mut false), runs, "{feature_level}");
+        }
     }
 }

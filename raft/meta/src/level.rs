@@ -18,6 +18,9 @@ use crate::{MetaCommand, capabilities_of, switchover::clears_alert};
 /// Every node puts it into what it registers. `node/docs/design/upgrades.md` lists what each level brings.
 pub const FEATURE_LEVEL: u32 = 9;
 
+/// The lowest level of a cluster in which this binary runs components or changes specs. Their code has no paths for lower ones.
+pub const MIN_RUNNING_LEVEL: u32 = FEATURE_LEVEL - 1;
+
 const BASE: u32 = Feature::Base.level();
 
 /// Whether a project chooses rows, columns or changes of its tables, and does not move all of them as they are.

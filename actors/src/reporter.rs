@@ -39,7 +39,7 @@ pub enum ReportedFact {
     /// Incremental synchronization has caught up once, or a switchover's verification has opened the logs.
     CaughtUp,
     /// Rows that were found equal may differ, for this reason, which holds no row values. Voids the last verification and
-    /// restarts one under way. Ignored below feature level 8.
+    /// restarts one under way.
     VerificationExpired(String),
     /// A verification run has ended.
     Verified {

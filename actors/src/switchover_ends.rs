@@ -12,7 +12,7 @@ use oms_plan::{
     SwitchoverScope, captured_tables, mappings, options::incremental::applies_partial_rows, server_id,
     spec_of, transformed,
 };
-use oms_proto::{Feature, meta::ProjectRecord, v1::ObjectName};
+use oms_proto::{meta::ProjectRecord, v1::ObjectName};
 
 use crate::{MetadataStore, ProjectEnds, definitions::new_tables::new_tables};
 
@@ -22,8 +22,6 @@ pub struct SwitchoverDatabases {
     pub(super) source: DataSource,
     pub(super) destination: DataSource,
     pub(super) scope: SwitchoverScope,
-    /// All nodes can read a checkpoint with parents and running sums.
-    pub(super) tracks_indirectly: bool,
 }
 
 impl SwitchoverDatabases {
@@ -43,7 +41,6 @@ impl SwitchoverDatabases {
             source,
             destination,
             scope: SwitchoverScope::of(state, record),
-            tracks_indirectly: state.supports(Feature::IndirectTracking),
         })
     }
 

@@ -10,11 +10,7 @@ use std::{collections::BTreeSet, time::Duration};
 use oms_connector::{DataSource, RehearsedObjects, Route, Workload};
 use oms_core::{Failure, TableName, TableNameMapping, TableSchema, codes};
 use oms_meta::{MetaState, has_step};
-use oms_plan::{
-    Findings, all_mappings,
-    options::schema::{convert_options, restrict_to_level},
-    spec_of,
-};
+use oms_plan::{Findings, all_mappings, options::schema::convert_options, spec_of};
 use oms_proto::{
     meta::{ProjectRecord, SelectedObject},
     v1::{
@@ -46,12 +42,11 @@ pub async fn assess(
     request: &AssessProjectRequest,
     lag: Duration,
 ) -> Result<Assessment, Failure> {
-    let mut spec = spec_of(record);
+    let spec = spec_of(record);
     let source = metadata.data_source(state, &record.source_id)?.for_project(&spec);
     let destination = metadata
         .data_source(state, &record.destination_id)?
         .for_project(&spec);
-    restrict_to_level(&mut spec, state.feature_level());
     if spec.publishes() {
         let detail = "a queue has no application to move; use `omsnode project validate` and `omsnode project preview`";
         return Err(Failure::new(codes::api::NOT_ASSESSABLE, detail));

@@ -26,7 +26,7 @@ use super::{
     manual_ddl::ManualDdl,
     settings::DdlReplicationSettings,
 };
-use crate::{Context, LiveOption, plural::counted};
+use crate::{Context, plural::counted};
 
 /// The inputs of a project's schema history.
 pub(crate) struct HistorySettings {
@@ -39,8 +39,6 @@ pub(crate) struct HistorySettings {
     pub(crate) joined: BTreeMap<TableName, Position>,
     /// The tables that the last import read, and the position at which it ended.
     pub(crate) imported: Option<(BTreeSet<TableName>, Position)>,
-    /// Whether every node keeps the history up to date. Until then each run begins one in memory.
-    pub(crate) is_stored: LiveOption<bool>,
     /// The tables whose TRUNCATE is sent to a queue instead of stopping the project, each with the position of the consistent
     /// snapshot that it was copied in, if any.
     pub(crate) sent_truncates: BTreeMap<TableName, Option<Position>>,
@@ -60,7 +58,6 @@ pub(crate) struct ManualHistoryDeps {
 /// executing them.
 pub(crate) struct ManualHistory {
     parts: ManualHistoryDeps,
-    is_stored: bool,
     claim: Mutex<Arc<dyn Claim>>,
     state: Mutex<HistoryState>,
     /// The tables of the present run.
@@ -79,7 +76,6 @@ impl ManualHistory {
     ) -> Result<Option<Self>, Failure> {
         let archive = HistoryArchive::new(parts.records.clone(), claim.record_writer()?);
         let stored = archive.load().await?;
-        let is_stored = stored.is_some() || parts.settings.is_stored.now();
         let state = match stored {
             Some(state) if follows && !state.snapshot.manual => return Ok(None),
             Some(state) if state.snapshot.manual && !state.is_ahead_of(checkpoint) => state,
@@ -99,7 +95,6 @@ impl ManualHistory {
         };
         let history = Self {
             parts,
-            is_stored,
             claim: Mutex::new(claim),
             state: Mutex::new(state),
             tables: Mutex::default(),
@@ -122,9 +117,7 @@ impl ManualHistory {
     }
 
     async fn save(&self, state: HistoryState) -> Result<(), Failure> {
-        if self.is_stored {
-            self.archive()?.save(&state.snapshot).await?;
-        }
+        self.archive()?.save(&state.snapshot).await?;
         *self.state.lock() = state;
         Ok(())
     }

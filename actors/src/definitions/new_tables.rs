@@ -7,7 +7,6 @@ use oms_core::{Failure, ObjectType, TableName};
 use oms_meta::{LISTED_TABLE_STATES, MetaCommand};
 use oms_plan::{NewTables, spec_of, table_name};
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, ReportNewTables},
     v1::ObjectName,
 };
@@ -47,7 +46,7 @@ impl NewTableWatch {
     async fn report(&self, context: &Context) -> Result<(), Failure> {
         let present = present_tables(&self.source, &self.selection).await?;
         let (state, id) = (self.metadata.state()?, context.id.project().as_str());
-        let Some(project) = state.project(id).filter(|_| state.supports(Feature::TableStates)) else {
+        let Some(project) = state.project(id) else {
             return Ok(());
         };
         let tables = unreplicated(&present, &self.selection, project);

@@ -6,7 +6,6 @@ use async_trait::async_trait;
 use oms_core::{ApplyCheckpoint, Claim, ComponentKind, Failure, Position, codes};
 use oms_meta::{MetaCommand, MetaState, direction_ended, switched_over};
 use oms_proto::{
-    Feature,
     meta::{DestinationState, ProjectRecord, ReportComponent},
     v1::{ObjectChangeState, ProjectState},
 };
@@ -172,9 +171,6 @@ impl DestinationGuard {
     }
 
     async fn report(&self, context: &Context, destination: DestinationState) -> Result<(), Failure> {
-        if !self.metadata.state()?.supports(Feature::DestinationTracking) {
-            return Ok(());
-        }
         let report = ReportComponent {
             project: context.id.project().to_string(),
             kind: context.id.kind().as_str().to_owned(),

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, time::Duration};
 use oms_core::{ComponentKind, Failure};
 use oms_meta::{MetaCommand, MetaState, direction_ended, switched_over};
 use oms_proto::{
-    Feature,
     meta::{Desired, DestinationState, ProjectRecord, ReportComponent},
     v1::ProjectState,
 };
@@ -90,11 +89,7 @@ async fn attempt(metadata: &Metadata, project: &str) -> Result<(), Failure> {
         kinds.extend(direction_ended(record).then_some(ComponentKind::Switchover));
         destination.record_end(&kinds).await?;
     }
-    let Some(component) = record
-        .components
-        .first()
-        .filter(|_| state.supports(Feature::DestinationTracking))
-    else {
+    let Some(component) = record.components.first() else {
         return Ok(());
     };
     let report = ReportComponent {

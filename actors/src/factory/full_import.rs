@@ -14,7 +14,6 @@ use oms_plan::{
     transformed, transforms,
 };
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, QualifiedName},
     v1::StepKind,
 };
@@ -57,18 +56,17 @@ impl AssignedComponent<'_> {
         self.source.capabilities().product == self.destination.capabilities().product
     }
 
-    /// `None` without capture, or while an older node could take the import over.
-    fn import_log(&self, start: Option<Position>) -> Result<Option<ImportLogSettings>, Failure> {
-        let is_supported = self.factory.metadata.state()?.supports(Feature::TableStates);
+    /// `None` without capture.
+    fn import_log(&self, start: Option<Position>) -> Option<ImportLogSettings> {
         let connection = self.source.record.connection.as_ref();
-        Ok(start.filter(|_| is_supported).map(|start| ImportLogSettings {
+        start.map(|start| ImportLogSettings {
             metadata: self.metadata(),
             log_registry: self.factory.log_registry.clone(),
             log_project: shared_log::read_by(self.project).unwrap_or_else(|| self.id.project().clone()),
             is_same_product: self.is_same_product(),
             may_lag: connection.is_none_or(|c| !c.standby_host.is_empty()),
             start,
-        }))
+        })
     }
 
     /// `None` unless incremental synchronization may empty and copy the import's tables.
@@ -77,8 +75,7 @@ impl AssignedComponent<'_> {
         let is_possible = self.obstacle(Operation::CopyTable).is_none()
             && project.public.as_ref().is_some_and(|p| p.parent.is_empty())
             && !project.existing_rows_accepted
-            && ImportConfig::from_spec(spec).existing != ExistingPolicy::Ignore
-            && self.factory.metadata.state()?.supports(Feature::TableStates);
+            && ImportConfig::from_spec(spec).existing != ExistingPolicy::Ignore;
         if !is_possible {
             return Ok(None);
         }
@@ -177,7 +174,6 @@ impl AssignedComponent<'_> {
             config: ImportConfig {
                 check_empty: !project.existing_rows_accepted,
                 direct_load: DirectLoadPolicy::from_spec(spec),
-                resumes_snapshots: self.factory.metadata.state()?.supports(Feature::TableStates),
                 ..ImportConfig::from_spec(spec)
             },
             tuning: self.import_tuning(),
@@ -193,7 +189,7 @@ impl AssignedComponent<'_> {
             .with_resume(self.snapshot_resume()?)
             .with_shards(self.import_shard_access()?)
             .cascading(cascade_scope(spec, &project.selection))
-            .with_change_log(self.import_log(position(Some(&store.store_start))?)?)
+            .with_change_log(self.import_log(position(Some(&store.store_start))?))
             .guarded(guard.clone())
             .handing_over(self.import_handover()?)
             .leaving_out(left_out);

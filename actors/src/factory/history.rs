@@ -4,16 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{ComponentKind, Failure, Position, Source, TableName};
 use oms_plan::{all_mappings, facts, merged, position, steps_include, table_name};
-use oms_proto::{Feature, meta::ProjectRecord, v1::StepKind};
+use oms_proto::{meta::ProjectRecord, v1::StepKind};
 
 use super::{
     AssignedComponent,
     incr_sync::{shared_tables, snapshots},
 };
-use crate::{
-    LiveOption,
-    definitions::{BaselineReader, HistorySettings, HistorySource},
-};
+use crate::definitions::{BaselineReader, HistorySettings, HistorySource};
 
 impl AssignedComponent<'_> {
     /// `server` is the source without filters and merged tables.
@@ -27,7 +24,6 @@ impl AssignedComponent<'_> {
             tables: all_mappings(project),
             joined: joined_tables(project)?,
             imported: position(Some(&import.safe_until))?.map(|end| (imported, end)),
-            is_stored: self.stores_history(),
             sent_truncates: self.sent_truncates()?,
         })
     }
@@ -57,9 +53,7 @@ impl AssignedComponent<'_> {
         &self,
         server: &Arc<dyn Source>,
     ) -> Result<Option<(BaselineReader, Vec<TableName>)>, Failure> {
-        let is_used = steps_include(self.project, StepKind::IncrTransfer)
-            && !self.spec.replicates_ddl()
-            && self.stores_history().now();
+        let is_used = steps_include(self.project, StepKind::IncrTransfer) && !self.spec.replicates_ddl();
         Ok(self
             .baseline_reader(server)?
             .filter(|_| is_used)
@@ -76,15 +70,6 @@ impl AssignedComponent<'_> {
             server: server.clone(),
             schema,
         }))
-    }
-
-    fn stores_history(&self) -> LiveOption<bool> {
-        let metadata = self.metadata();
-        LiveOption::new(move || {
-            metadata
-                .state()
-                .is_ok_and(|state| state.supports(Feature::SchemaHistory))
-        })
     }
 }
 

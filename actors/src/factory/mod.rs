@@ -20,12 +20,10 @@ use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
 use oms_meta::{direction_ended, emergency_switchover, prepares_constraints};
 use oms_plan::{
-    Operation, mappings, message_options,
-    options::{incremental::applies_partial_rows, schema::restrict_to_level},
-    route_obstacle, server_id, spec_of, table_name,
+    Operation, mappings, message_options, options::incremental::applies_partial_rows, route_obstacle,
+    server_id, spec_of, table_name,
 };
 use oms_proto::{
-    Feature,
     meta::{ComponentRecord, ProjectRecord},
     v1::{LostChanges, ProjectSpec, StepKind},
 };
@@ -107,8 +105,7 @@ impl ComponentFactory {
         component: &'a ComponentRecord,
     ) -> Result<AssignedComponent<'a>, Failure> {
         let state = self.metadata.state()?;
-        let mut spec = spec_of(project);
-        restrict_to_level(&mut spec, state.feature_level());
+        let spec = spec_of(project);
         let ProjectEnds { source, destination } = match id.kind() {
             // The precheck reports one server at both ends as an item.
             ComponentKind::Precheck => ProjectEnds::unchecked(&*self.metadata, &state, project)?,
@@ -182,11 +179,7 @@ impl AssignedComponent<'_> {
             project: Some(self.id.project().clone()),
             partial_rows: applies_partial_rows(&self.spec),
             replicates_ddl: self.spec.replicates_ddl(),
-            // An older node would not know positions that name a change.
-            selection_changes: match self.factory.metadata.state() {
-                Ok(state) if state.supports(Feature::TableStates) => selection_changes(self.project),
-                _ => Vec::new(),
-            },
+            selection_changes: selection_changes(self.project),
             for_messages: self.spec.publishes(),
             coordinates: oms_plan::names_log_events(&self.spec),
             spill_dir: Some(self.factory.logs_dir.clone()),

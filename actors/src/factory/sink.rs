@@ -10,7 +10,6 @@ use oms_plan::{
     steps_include, transforms,
 };
 use oms_proto::{
-    Feature,
     meta::ProjectRecord,
     v1::{DdlSynchronization, ObjectChangeState, StepKind},
 };
@@ -29,9 +28,7 @@ impl AssignedComponent<'_> {
                 bidirectional: spec.is_bidirectional(),
                 protects_other_rows: spec.is_bidirectional() && self.source.capabilities().net_changes,
                 net_changes: self.source.capabilities().net_changes,
-                // An older node would leave the index behind.
-                lookup_indexes: !spec.incremental.is_some_and(|i| i.scan_keyless_tables)
-                    && self.factory.metadata.state()?.supports(Feature::LookupIndexes),
+                lookup_indexes: !spec.incremental.is_some_and(|i| i.scan_keyless_tables),
                 collator: self.source.as_source()?.collator(),
             };
             return Ok(self.destination.as_destination()?.sink(settings));

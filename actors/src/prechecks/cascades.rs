@@ -7,11 +7,7 @@ use oms_core::{
     Failure, PrecheckItem, PrecheckSide, PrecheckStatus, Source, TableName, TableSchema, codes, listed,
 };
 use oms_plan::{table_name, transforms};
-use oms_proto::{
-    Feature,
-    meta::SelectedObject,
-    v1::{self, ProjectSpec},
-};
+use oms_proto::{meta::SelectedObject, v1::ProjectSpec};
 use oms_transform::MergedTables;
 
 pub(crate) const KEY: &str = "DB_NO_FOREIGN_KEY";
@@ -119,66 +115,4 @@ fn unsent(scope: &CascadeScope, tables: &[TableSchema]) -> Vec<String> {
         }
     }
     [unnoticed, reported].concat()
-}
-
-/// Fails the item while the project's components may run on a node that would leave the actions out.
-pub(crate) fn require_level(items: &mut [v1::PrecheckItem], level: u32, scope: &CascadeScope) {
-    let (needed, prefix, verb) = match scope.obstacle {
-        Some(_) => (Feature::TableStates.level(), REPORTED_MESSAGE, "reported"),
-        None => (
-            Feature::ForeignKeyActions.level(),
-            REPRODUCED_MESSAGE,
-            "reproduced",
-        ),
-    };
-    let relies = |item: &&mut v1::PrecheckItem| item.key == KEY && item.message.starts_with(prefix);
-    if let Some(item) = items
-        .iter_mut()
-        .find(relies)
-        .filter(|_| level < needed && !scope.accepted)
-    {
-        let code = codes::cluster::FEATURE_LEVEL;
-        let failed = PrecheckItem {
-            key: KEY,
-            side: PrecheckSide::Source,
-            status: PrecheckStatus::Failed,
-            skippable: true,
-            code: Some(code),
-            message: format!(
-                "the actions of foreign keys are {verb} from feature level {needed} on, and the cluster has {level}"
-            ),
-            action: code.action().to_owned(),
-        };
-        *item = super::items::api_item(&failed, &[]);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn actions_are_not_promised_while_an_older_node_may_apply_them() {
-        let passes = |message: &str, level, accepted| {
-            let mut items = [v1::PrecheckItem {
-                key: KEY.to_owned(),
-                status: v1::PrecheckStatus::Passed as i32,
-                message: message.to_owned(),
-                ..Default::default()
-            }];
-            require_level(
-                &mut items,
-                level,
-                &CascadeScope {
-                    accepted,
-                    ..Default::default()
-                },
-            );
-            items[0].status() == v1::PrecheckStatus::Passed
-        };
-        assert!(!passes(REPRODUCED_MESSAGE, 6, false));
-        assert!(passes(REPRODUCED_MESSAGE, 7, false));
-        assert!(passes(REPRODUCED_MESSAGE, 6, true));
-        assert!(passes("no foreign key changes rows by itself", 6, false));
-    }
 }

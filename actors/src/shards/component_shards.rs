@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use oms_core::{ComponentId, Epoch, Failure, ShardSession, Shards};
 use oms_meta::{MetaCommand, MetaState, shards_of};
-use oms_proto::{Feature, meta::RequestShards, v1::NodeState};
+use oms_proto::{meta::RequestShards, v1::NodeState};
 
 use super::ShardRegistry;
 use crate::Metadata;
@@ -39,7 +39,7 @@ fn is_cluster(state: &MetaState) -> bool {
     let workers = state
         .nodes()
         .filter(|n| !n.witness && n.state() != NodeState::Removed);
-    workers.count() > 1 && state.supports(Feature::Shards)
+    workers.count() > 1
 }
 
 #[async_trait]

@@ -11,7 +11,6 @@ use oms_core::{
     Cascade, CascadeAction, Failure, LogEvent, Position, RowChange, Source, TableMap, TableName, TablePair,
     TableSchema,
 };
-use oms_proto::Feature;
 
 use super::{
     TableStates,
@@ -38,9 +37,6 @@ impl TableStates {
     /// Records the keys of the streaming tables. Those of other tables stay, because an action can also change a table
     /// that is being copied.
     pub(super) async fn record_keys(&self, pairs: &[TablePair], are_unlogged: bool) -> Result<(), Failure> {
-        if !self.settings.metadata.state()?.supports(Feature::TableStates) {
-            return Ok(());
-        }
         self.update(|record| {
             let tables = &record.tables;
             record.unlogged_keys.retain(|child, _| tables.contains_key(child));

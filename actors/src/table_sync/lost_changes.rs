@@ -1,7 +1,6 @@
 //! Has all tables repaired after the source has lost changes (`incremental.lost_changes: reconcile`).
 
-use oms_core::{Failure, codes};
-use oms_proto::Feature;
+use oms_core::Failure;
 
 use super::{
     TableStates,
@@ -11,10 +10,6 @@ use super::{
 impl TableStates {
     /// Lets all tables wait for a repair, unless they are parked or need more. The checkpoint may pass the gap afterwards.
     pub(crate) async fn repair_all(&self, reason: &str) -> Result<(), Failure> {
-        if !self.settings.metadata.state()?.supports(Feature::TableStates) {
-            let message = format!("{reason}; rows are compared once all nodes are upgraded");
-            return Err(Failure::new(codes::src::TRANSIENT, message));
-        }
         let (listed, now_ms) = (self.settings.selection()?.listed, self.settings.metadata.now_ms());
         self.update(|record| {
             for (name, destination) in listed {

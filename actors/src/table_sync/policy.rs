@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use oms_connector::{SchemaChange, SchemaEffect};
 use oms_core::{ErrorCode, Failure, TableName, TablePair, codes};
 use oms_proto::{
-    Feature,
     meta::ProjectRecord,
     v1::{ObjectKind, ObjectState, SchemaObject},
 };
@@ -126,12 +125,6 @@ impl TableStates {
             Ok(limit) => *limit,
             Err(obstacle) => return Ok(Some(obstacle.clone())),
         };
-        if !self.settings.metadata.state()?.supports(Feature::TableStates) {
-            return Ok(Some(format!(
-                "that needs feature level {}",
-                Feature::TableStates.level()
-            )));
-        }
         let mut group = self
             .settings
             .selection()?

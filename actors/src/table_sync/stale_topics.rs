@@ -12,7 +12,6 @@ use oms_core::{Failure, LoggedDdl, TableName, TableNameMapping, Watermark};
 use oms_meta::{MetaCommand, stale_topic_command};
 use oms_plan::{RemovalMessages, spec_of, table_name};
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, ReportStaleTopics},
     v1::{ObjectName, StaleTopic},
 };
@@ -67,9 +66,7 @@ impl TableStates {
         mut corrected: Vec<TableName>,
     ) -> Result<(), Failure> {
         let settings = &self.settings;
-        if stale.is_empty() && corrected.is_empty()
-            || !settings.metadata.state()?.supports(Feature::TableStates)
-        {
+        if stale.is_empty() && corrected.is_empty() {
             return Ok(());
         }
         let known = settings.with_project(listed)?;

@@ -394,7 +394,6 @@ impl TableWorker {
         let config = ImportConfig {
             tuning: settings.tuning.now(),
             optional_snapshots: settings.cascades.accepted,
-            resumes_snapshots: true,
             ..settings.import.clone()
         };
         let log = ImportLogSettings {

@@ -35,23 +35,6 @@ impl MetaReporter {
             ..Default::default()
         };
         change(&mut report);
-        if report
-            .facts
-            .as_ref()
-            .is_some_and(|f| !f.verification_expired.is_empty())
-        {
-            match self
-                .metadata
-                .propose(MetaCommand::ReportComponent(report.clone()))
-                .await
-            {
-                // A cluster with older nodes still gets the rest of the report.
-                Err(failure) if failure.code() == codes::cluster::FEATURE_LEVEL => {
-                    report.facts.get_or_insert_default().verification_expired.clear();
-                }
-                reported => return reported.map(drop),
-            }
-        }
         self.metadata
             .propose(MetaCommand::ReportComponent(report))
             .await
@@ -112,12 +95,11 @@ impl MetaReporter {
         Ok(())
     }
 
-    /// Records what stops the project. A cluster with older nodes cannot, and offers no decision about it either.
+    /// Records what stops the project.
     async fn report_blocker(&self, blocker: SyncBlocker) -> Result<(), Failure> {
         let state = self.metadata.state()?;
-        let has_details = state.supports(oms_proto::Feature::TableStates);
         let names = |tables: &[TableName]| -> Vec<QualifiedName> {
-            let kept = tables.iter().filter(|_| has_details).take(TABLES_PER_COMMAND);
+            let kept = tables.iter().take(TABLES_PER_COMMAND);
             kept.map(oms_plan::qualified_name).collect()
         };
         let blocker = match blocker {
@@ -129,7 +111,7 @@ impl MetaReporter {
             } => meta::Blocker {
                 description,
                 transaction: number,
-                keyless: keyless && has_details,
+                keyless,
                 table: Some(QualifiedName {
                     database: table.database,
                     table: table.table,
@@ -152,7 +134,7 @@ impl MetaReporter {
                 let record = state.project(self.id.project().as_str());
                 let known = record.and_then(|record| record.stops.as_ref()?.blocker.as_ref());
                 // A statement that stopped the project before DDL was replicated can still be confirmed as applied.
-                if !has_details || known.is_some_and(|known| known.position == at.position.encode()) {
+                if known.is_some_and(|known| known.position == at.position.encode()) {
                     return Ok(());
                 }
                 meta::Blocker {
@@ -167,10 +149,10 @@ impl MetaReporter {
             epoch: self.epoch.0,
             blocker: Some(blocker),
         };
-        match self.metadata.propose(MetaCommand::ReportBlocker(report)).await {
-            Err(failure) if failure.code() == codes::cluster::FEATURE_LEVEL => Ok(()),
-            reported => reported.map(drop),
-        }
+        self.metadata
+            .propose(MetaCommand::ReportBlocker(report))
+            .await
+            .map(drop)
     }
 
     /// Facts that only one kind of component has.

@@ -50,9 +50,6 @@ pub struct ImportConfig {
     pub listed_conflicts: usize,
     /// Whether empty tables are loaded whole, by the destination's direct load.
     pub direct_load: super::DirectLoadPolicy,
-    /// Whether a table that is read from a snapshot can be resumed, and is read in ranges where the source can. Needs feature
-    /// level 8: an older node that begins to empty such a table leaves checkpoints of ranges that are gone.
-    pub resumes_snapshots: bool,
     /// The tables that are rebuilt after the import if DDL has changed them. A cascade set of these that meets such DDL ends as
     /// [waiting](super::TableState::Waiting), without a failure, and the caller must have it copied.
     pub rebuildable: BTreeSet<TableName>,
@@ -73,7 +70,6 @@ impl Default for ImportConfig {
             max_conflicts: 10_000,
             listed_conflicts: 100,
             direct_load: super::DirectLoadPolicy::Off,
-            resumes_snapshots: false,
             rebuildable: BTreeSet::new(),
             retry: RetryPolicy {
                 backoff: Backoff::new(Duration::from_millis(100), Duration::from_secs(10)),

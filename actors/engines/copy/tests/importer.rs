@@ -157,10 +157,7 @@ fn ranges_of_a_table_without_a_key_are_copied_exactly_once() {
             let world = ImportFixture::keyless(seed);
             world.source.renew_shared_snapshots();
             world.set_fault(seed, seed / 2);
-            let config = ImportConfig {
-                resumes_snapshots: true,
-                ..small()
-            };
+            let config = small();
             let (mut copied, cancel) = (0, CancellationToken::new());
             let expires = seed % 4 == 2;
             // Owners are killed while they copy, and while they compare the table after the snapshot has expired.
@@ -198,7 +195,6 @@ fn a_new_snapshot_writes_only_missing_rows_and_deletes_stale_ones() {
             let by_ranges = seed % 5 == 0;
             world.set_fault(seed, seed / 4);
             let config = ImportConfig {
-                resumes_snapshots: true,
                 chunk_bytes: 100,
                 ..small()
             };
@@ -278,10 +274,7 @@ fn a_new_snapshot_writes_only_missing_rows_and_deletes_stale_ones() {
 fn a_table_is_emptied_if_its_copied_rows_cannot_be_compared() {
     runtime().block_on(async {
         let world = ImportFixture::keyless(0);
-        let config = ImportConfig {
-            resumes_snapshots: true,
-            ..small()
-        };
+        let config = small();
         let (first, cancel) = (world.importer(1, config.clone()), CancellationToken::new());
         let killed = tokio::time::timeout(Duration::from_millis(20), Box::pin(first.run(&cancel))).await;
         assert!(killed.is_err() && first.counters().read().rows > 0);
@@ -334,7 +327,6 @@ proptest! {
             append(&world.source, &world.tables, entry);
         }
         let start = world.source.end();
-        let small = || ImportConfig { resumes_snapshots: seed % 2 == 0, ..small() };
         runtime().block_on(async {
             let writing = async {
                 for (entry, pause) in &during {

@@ -67,11 +67,11 @@ pub(crate) async fn change_logs(ends: &SwitchoverDatabases) -> Result<ChangeLogs
     })
 }
 
-fn indirect(ends: &SwitchoverDatabases) -> Option<IndirectTracking> {
-    ends.tracks_indirectly.then(|| IndirectTracking {
+fn indirect(ends: &SwitchoverDatabases) -> IndirectTracking {
+    IndirectTracking {
         same_collations: ends.source.capabilities().product == ends.destination.capabilities().product,
         sums_keyless: !VerifyOptions::from_spec(&spec_of(&ends.scope.record), true).ignore_destination_only,
-    })
+    }
 }
 
 fn traits(record: &ProjectRecord) -> BTreeMap<TableName, TrackedTableTraits> {

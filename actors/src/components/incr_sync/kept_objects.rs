@@ -7,7 +7,6 @@ use oms_core::{ComponentKind, Failure};
 use oms_meta::MetaCommand;
 use oms_plan::{facts, items, position, spec_of, steps_include};
 use oms_proto::{
-    Feature,
     meta::{KeepObjects, ProjectRecord},
     v1::{ObjectKind, ObjectName, SchemaObject, StepKind, SwitchoverItem},
 };
@@ -63,10 +62,7 @@ impl ObjectKeeper {
 
     async fn keep(&self, context: &Context) -> Result<(), Failure> {
         let (state, id) = (self.metadata.state()?, context.id.project().as_str());
-        let Some(record) = state
-            .project(id)
-            .filter(|_| state.supports(Feature::EmergencySwitchover))
-        else {
+        let Some(record) = state.project(id) else {
             return Ok(());
         };
         let (ends, spec) = (

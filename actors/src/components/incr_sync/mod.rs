@@ -22,7 +22,6 @@ use oms_connector::ColumnChanges;
 use oms_core::{Failure, Sink, Source, SqlDialect, TableMap, TableName, TablePair};
 use oms_transform::{FilterCounters, MergedSource};
 
-use self::progress::PROGRESS_INTERVAL;
 pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
 pub use self::topology::HISTORY_SPILL_DIR;
 pub(crate) use self::topology::ProjectTopology;
@@ -243,26 +242,6 @@ impl IncrSync {
             ..self
         }
     }
-
-    async fn synchronize_across_upgrade(&self, context: &Context) -> Result<RunCompletion, Failure> {
-        // A history that began in memory is stored as soon as the cluster is upgraded.
-        if let Some(history) = self
-            .history
-            .as_ref()
-            .filter(|h| h.reader.is_some() && self.follow.is_none() && !h.is_stored.now())
-        {
-            let upgraded = async {
-                while !history.is_stored.now() {
-                    tokio::time::sleep(PROGRESS_INTERVAL).await;
-                }
-            };
-            tokio::select! {
-                end = Box::pin(self.synchronize(context)) => return end,
-                () = upgraded => {}
-            }
-        }
-        self.synchronize(context).await
-    }
 }
 
 #[async_trait]
@@ -281,7 +260,7 @@ impl Behavior for IncrSync {
             }
         };
         let end = tokio::select! {
-            end = Box::pin(self.synchronize_across_upgrade(context)) => end,
+            end = Box::pin(self.synchronize(context)) => end,
             never = watching => match never {},
             never = keeping => match never {},
         };

@@ -16,7 +16,6 @@ use crate::{
     Behavior, Context, Metadata, RunCompletion,
     prechecks::{
         auto_increment::two_way_auto_increment,
-        cascades::cascade_scope,
         cycles::refuse_cycles,
         items::{api_item, precheck_items},
         retry::PrecheckRetries,
@@ -152,12 +151,6 @@ impl Behavior for Precheck {
         if items.iter().all(|i| i.status() != v1::PrecheckStatus::Failed) {
             items.extend(Box::pin(self.values_item(context)).await?);
         }
-        let level = self.metadata.state()?.feature_level();
-        crate::prechecks::cascades::require_level(
-            &mut items,
-            level,
-            &cascade_scope(&self.spec, &self.selection),
-        );
         if !self.spec.reverse_of.is_empty() || self.is_link_without_copy(context)? {
             let loops = self.loops(context).await?;
             read_only_for_others(&mut items, &loops);

@@ -88,18 +88,6 @@ pub(super) fn stop_at_losses(
     }
 }
 
-/// Omits the details that nodes of an older version would drop, while the cluster has such nodes.
-pub(super) fn plain(objects: Vec<SchemaObject>) -> Vec<SchemaObject> {
-    let known = |o: &SchemaObject| !matches!(o.kind(), v1::ObjectKind::Check | v1::ObjectKind::Trigger);
-    let forget = |o: SchemaObject| SchemaObject {
-        conversions: Vec::new(),
-        started_at_ms: 0,
-        ended_at_ms: 0,
-        ..o
-    };
-    objects.into_iter().filter(known).map(forget).collect()
-}
-
 /// The record written before an edited table is created that was not there. Found with the table there, it says who
 /// created it.
 pub(super) fn begun(object: &SchemaObject, now_ms: i64) -> SchemaObject {
@@ -220,64 +208,5 @@ pub(super) fn overlay(
             }
         }
         _ => {}
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use oms_meta::MetaCommand;
-    use oms_proto::{Feature, meta::UpsertObjects};
-
-    use super::*;
-
-    fn object(kind: v1::ObjectKind) -> SchemaObject {
-        SchemaObject {
-            kind: kind as i32,
-            database: "d".into(),
-            table: "t".into(),
-            statements: vec!["CREATE TABLE t (id INT)".into()],
-            notes: vec!["something else".into()],
-            conversions: vec![v1::Conversion::default()],
-            started_at_ms: 1,
-            ended_at_ms: 2,
-            ..Default::default()
-        }
-    }
-
-    fn level(objects: Vec<SchemaObject>) -> u32 {
-        oms_meta::level_of(&MetaCommand::UpsertObjects(UpsertObjects {
-            objects,
-            ..Default::default()
-        }))
-    }
-
-    /// Beside an older node a project goes through its schema: what that node keeps is recorded, and nothing else.
-    #[test]
-    fn what_is_recorded_beside_an_older_node_is_kept_by_it() {
-        let kinds: Vec<v1::ObjectKind> = (1..).map_while(|n| v1::ObjectKind::try_from(n).ok()).collect();
-        let all: Vec<SchemaObject> = kinds.iter().map(|kind| object(*kind)).collect();
-        assert_eq!(level(all.clone()), Feature::ObjectConversions.level());
-        let recorded = plain(all);
-        let left_out = [v1::ObjectKind::Check, v1::ObjectKind::Trigger];
-        let expected: Vec<_> = kinds.iter().filter(|k| !left_out.contains(k)).collect();
-        assert_eq!(recorded.len(), expected.len());
-        for (recorded, kind) in recorded.iter().zip(expected) {
-            let all = object(*kind);
-            assert_eq!(
-                (recorded.kind(), &recorded.statements, &recorded.notes),
-                (*kind, &all.statements, &all.notes)
-            );
-        }
-        assert_eq!(level(recorded), 1);
-    }
-
-    /// What would be passed over and does something is not made plain: it is refused.
-    #[test]
-    fn what_waits_for_the_switchover_is_never_taken_for_what_is_due() {
-        let waits = SchemaObject {
-            at_switchover: true,
-            ..object(v1::ObjectKind::ForeignKey)
-        };
-        assert_eq!(level(plain(vec![waits])), Feature::ObjectConversions.level());
     }
 }

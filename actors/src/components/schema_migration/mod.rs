@@ -13,7 +13,7 @@ use std::{
 use async_trait::async_trait;
 use decisions::{
     SchemaObjectKey, begun, exists_at_destination, is, is_announced_loss, is_due, keep_definition, key_of,
-    overlay, plain, stop_at_losses, unplanned_indexes,
+    overlay, stop_at_losses, unplanned_indexes,
 };
 use futures::{StreamExt as _, stream};
 pub(crate) use missed_tables::MissedTables;
@@ -22,7 +22,6 @@ use oms_core::{Failure, TableName, codes};
 use oms_meta::MetaCommand;
 use oms_plan::{label, options::schema::stops_at_losses, table_name};
 use oms_proto::{
-    Feature,
     meta::{SelectedObject, UpsertObjects},
     v1::{self, ErrorInfo, ObjectState, ProjectSpec, SchemaObject},
 };
@@ -153,11 +152,6 @@ impl SchemaMigration {
         if objects.is_empty() && !replace {
             return Ok(());
         }
-        let objects = if self.metadata.state()?.supports(Feature::ObjectConversions) {
-            objects
-        } else {
-            plain(objects)
-        };
         let mut replace = replace;
         let mut batch = Vec::new();
         let mut bytes = 0;

@@ -7,7 +7,6 @@ use oms_changelog::ChangeLog;
 use oms_core::{ComponentKind, Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{
-    Feature,
     meta::{
         ComponentFacts, ComponentRecord, ReportComponent, ReportSwitchover,
         report_switchover::Outcome as ReportOutcome,
@@ -46,7 +45,7 @@ fn nodes(state: &MetaState, context: &Context) -> Option<(u64, u64)> {
 pub(crate) async fn note_capture(metadata: &Metadata, context: &Context) -> Result<(), Failure> {
     let state = metadata.state()?;
     let moved = nodes(&state, context).filter(|(node, captured_on)| node != captured_on);
-    let Some((node, _)) = moved.filter(|_| state.supports(Feature::EmergencySwitchover)) else {
+    let Some((node, _)) = moved else {
         return Ok(());
     };
     let report = ReportComponent {

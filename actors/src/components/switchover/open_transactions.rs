@@ -5,7 +5,7 @@ use std::time::Duration;
 use oms_connector::{OpenTransaction, OpenTransactions};
 use oms_core::{Failure, codes};
 use oms_meta::{SwitchoverOrder, SwitchoverWork, opens_logs, switchover_order, verification_order};
-use oms_proto::{Feature, meta::report_switchover::Outcome as ReportOutcome, v1::SwitchStepKind};
+use oms_proto::{meta::report_switchover::Outcome as ReportOutcome, v1::SwitchStepKind};
 use tokio::time::Instant;
 
 use super::Switchover;
@@ -156,11 +156,9 @@ impl Switchover {
         message: String,
     ) -> Result<(), Failure> {
         context.log.warn(message.clone());
-        if self.metadata.state()?.supports(Feature::LateWrites) {
-            self.report(context, order, ReportOutcome::Note(message).into())
-                .await?;
-        }
-        Ok(())
+        self.report(context, order, ReportOutcome::Note(message).into())
+            .await
+            .map(drop)
     }
 }
 

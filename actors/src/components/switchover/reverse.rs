@@ -10,7 +10,6 @@ use oms_plan::{
     route_obstacle, server_id, spec_of, steps_include, transforms,
 };
 use oms_proto::{
-    Feature,
     meta::{
         ChangeProject, CreateProject, ProjectChange, ProjectRecord,
         report_switchover::Outcome as ReportOutcome,
@@ -145,7 +144,6 @@ async fn build_record(
     let own = format!("{:08x}", server_id(&format!("{}.way-back.{number}", project.id)));
     let catalog = ends.destination.as_source()?.catalog();
     let lower_case = catalog.folds_names().await?;
-    let inherits = state.supports(Feature::WholeDatabaseSelection);
     let selection = NewTables::of(&spec)?;
     let databases = match selection.has_database_patterns() {
         true => ends.destination.user_databases().await?,
@@ -155,7 +153,7 @@ async fn build_record(
     let whole: Vec<String> = whole
         .map(|name| if lower_case { name.to_lowercase() } else { name })
         .collect();
-    let present_tables = match inherits && !whole.is_empty() {
+    let present_tables = match !whole.is_empty() {
         true => {
             let objects = catalog.objects(&whole).await?.into_values().flatten();
             Some(
@@ -167,10 +165,9 @@ async fn build_record(
         }
         false => None,
     };
-    let follows = inherits
-        && spec
-            .incremental
-            .is_none_or(|i| i.ddl() != DdlSynchronization::Stop);
+    let follows = spec
+        .incremental
+        .is_none_or(|i| i.ddl() != DdlSynchronization::Stop);
     // Otherwise a repair would delete rows that never left the old database.
     let has_all_rows = transforms(&spec, &ends.scope.record.selection)
         .values()
@@ -192,8 +189,7 @@ async fn build_record(
         present_tables,
     };
     let plain = spec_of(&checked_record(ends, wanted.clone())?);
-    wanted.outlasts_errors = state.supports(Feature::TableStates)
-        && has_all_rows
+    wanted.outlasts_errors = has_all_rows
         && route_obstacle(
             Operation::CopyTable,
             &plain,

@@ -45,9 +45,7 @@ impl ManualHistory {
     }
 
     async fn keep(&self, entry: DdlEntry) -> Result<(), Failure> {
-        if self.is_stored {
-            self.archive()?.write(&entry).await?;
-        }
+        self.archive()?.write(&entry).await?;
         self.state.lock().advance(entry)
     }
 

@@ -69,7 +69,6 @@ impl ImportPass {
         pair.is_some_and(|pair| {
             pair.key.is_none()
                 && pair.source.cascades.is_empty()
-                && self.config.resumes_snapshots
                 && !self.sink.announces()
                 && StorageEngineClass::of(&pair.destination.engine) != StorageEngineClass::TableLocks
         })

@@ -91,8 +91,7 @@ impl ImportPass {
         connections: &mut WorkerConnections,
     ) -> Result<Option<ResumedTable>, CopyFailure> {
         let written = TableTotals::written(receipts);
-        let resume = self.resume.as_ref().filter(|_| self.config.resumes_snapshots);
-        let Some(resume) = resume.filter(|_| written.rows > 0) else {
+        let Some(resume) = self.resume.as_ref().filter(|_| written.rows > 0) else {
             return Ok(None);
         };
         let loading = async {

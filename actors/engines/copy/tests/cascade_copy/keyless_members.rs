@@ -214,7 +214,6 @@ async fn a_copy_that_began_in_one_snapshot_or_meets_ddl_stays_exact() {
 #[tokio::test(start_paused = true)]
 async fn snapshots_of_a_group_resume_and_end_at_one_position() {
     let config = ImportConfig {
-        resumes_snapshots: true,
         chunk_bytes: 40,
         ..ImportConfig::default()
     };

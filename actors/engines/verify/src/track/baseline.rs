@@ -170,7 +170,7 @@ impl ChangeTracker {
     /// The scans that are due. Call it when a verification of all rows has ended and the logs were read after that: its result stays
     /// true only once each of them is finished.
     pub fn baseline_tasks(&self) -> Vec<BaselineTask> {
-        let sums = self.change_logs.indirect.is_some_and(|i| i.sums_keyless);
+        let sums = self.change_logs.indirect.sums_keyless;
         let keyless = self.keys.iter().filter(|(place, table)| {
             let is_due = match &table.untracked {
                 None => !self.sums.is_complete(*place),

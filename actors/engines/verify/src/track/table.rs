@@ -89,7 +89,7 @@ pub fn untracked_beforehand(
     tables: &[oms_core::TablePair],
     traits: &BTreeMap<TableName, TrackedTableTraits>,
     logs_cascades: bool,
-    indirect: Option<IndirectTracking>,
+    indirect: IndirectTracking,
     charsets: &Arc<dyn crate::Charsets>,
 ) -> Vec<(TableName, u64, String)> {
     let sources: Vec<_> = tables
@@ -105,16 +105,14 @@ pub fn untracked_beforehand(
         true => ForeignKeyCascades::default(),
         false => ForeignKeyCascades::among(&sources, traits),
     };
-    if let Some(indirect) = indirect {
-        cascades.track_children(&rules, indirect);
-    }
+    cascades.track_children(&rules, indirect);
     let by_actions = cascades.untracked_by_actions();
     let why = |place: usize, pair: &oms_core::TablePair| {
         let rule = rules.get(place)?.as_ref()?;
         let has_snapshots = [&pair.source, &pair.destination]
             .iter()
             .all(|table| StorageEngineClass::of(&table.engine) != StorageEngineClass::TableLocks);
-        let is_summed = has_snapshots && indirect.is_some_and(|i| i.sums_keyless);
+        let is_summed = has_snapshots && indirect.sums_keyless;
         if traits
             .get(&pair.source.name)
             .is_some_and(|t| t.leaves_out_changes)

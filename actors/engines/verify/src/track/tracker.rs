@@ -47,8 +47,8 @@ pub struct ChangeLogs {
     pub polled: [bool; 2],
     /// Called only for a side that is polled.
     pub as_of: SourceAsOf,
-    /// `None`: tables are untracked once they have a change whose key no log names. Earlier releases can then read the checkpoint.
-    pub indirect: Option<IndirectTracking>,
+    /// How changes whose keys no log names are tracked.
+    pub indirect: IndirectTracking,
     /// The destination's log has names in lower case.
     pub folds_names: bool,
     /// Of the tables that do not move as they are, by their names at the source.
@@ -296,9 +296,7 @@ impl ChangeTracker {
                 at_destination
             ),
         )?;
-        if let Some(indirect) = logs.indirect {
-            source.cascades.track_children(&self.rules, indirect);
-        }
+        source.cascades.track_children(&self.rules, logs.indirect);
         self.cascades = source.cascades.clone();
         self.logs = vec![source, destination];
         for log in &mut self.logs {

@@ -214,10 +214,10 @@ impl ReplicationModel {
             as_of: Arc::new(|_: Side, _: &Position| {
                 Err(Failure::new(codes::api::INTERNAL, "no side is polled"))
             }),
-            indirect: Some(IndirectTracking {
+            indirect: IndirectTracking {
                 same_collations: true,
                 sums_keyless: true,
-            }),
+            },
             folds_names: false,
             traits: BTreeMap::new(),
         }

@@ -38,30 +38,17 @@ pub fn stops_at_losses(spec: &ProjectSpec) -> bool {
     resolved(spec).lossy() == LossyConversions::Stop
 }
 
-/// Turns off conversions that a node of the cluster lacks: it would report their result as a schema difference.
-///
-/// The changed spec is for planning only and must not be stored.
-pub fn restrict_to_level(spec: &mut ProjectSpec, feature_level: u32) {
-    if feature_level < Feature::CopiedGeneratedColumns.level() {
-        spec.schema.get_or_insert_default().keep_generated_columns = true;
-    }
-}
-
 /// Records the conversions that a new project begins with, because they differ between releases.
 pub fn choose_conversions(spec: &mut ProjectSpec, feature_level: u32) {
-    let level = Feature::KeptBehaviour.level();
-    if feature_level >= level && !spec.publishes() {
+    if !spec.publishes() {
         let schema = spec.schema.get_or_insert_default();
         if schema.conversion_level == 0 {
             schema.conversion_level = Feature::NativeDefaults.level();
         }
     }
     if let Some(schema) = &mut spec.schema {
-        // A level that the cluster lacks would take effect with an upgrade. Older nodes do not know the key.
-        schema.conversion_level = match feature_level >= level {
-            true => schema.conversion_level.min(feature_level),
-            false => 0,
-        };
+        // A level that the cluster lacks would take effect with an upgrade.
+        schema.conversion_level = schema.conversion_level.min(feature_level);
     }
 }
 
@@ -221,7 +208,6 @@ mod tests {
     fn only_new_projects_get_the_new_conversions() {
         let keeps = |spec: &ProjectSpec| convert_options(spec, &[]).keeps_behaviour;
         let mut spec = ProjectSpec::default();
-        choose_conversions(&mut spec, 7);
         assert!(!keeps(&spec));
         choose_conversions(&mut spec, 8);
         assert!(keeps(&spec));
@@ -230,9 +216,9 @@ mod tests {
     }
 
     #[test]
-    fn generated_columns_are_kept_beside_older_nodes_and_without_a_switchover() {
-        for (level, incremental, is_kept) in [(8, true, false), (7, true, true), (8, false, true)] {
-            let mut spec = ProjectSpec {
+    fn generated_columns_are_kept_without_a_switchover() {
+        for (incremental, is_kept) in [(true, false), (false, true)] {
+            let spec = ProjectSpec {
                 steps: Some(v1::Steps {
                     schema: true,
                     incremental,
@@ -240,11 +226,10 @@ mod tests {
                 }),
                 ..Default::default()
             };
-            restrict_to_level(&mut spec, level);
             assert_eq!(
                 convert_options(&spec, &[]).keep_generated,
                 is_kept,
-                "{level} {incremental}"
+                "{incremental}"
             );
         }
     }

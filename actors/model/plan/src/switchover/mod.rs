@@ -6,7 +6,6 @@ pub mod kept;
 use oms_core::TableName;
 use oms_meta::{MetaState, switched_over};
 use oms_proto::{
-    Feature,
     meta::ProjectRecord,
     v1::{SwitchStep, SwitchStepKind, SwitchStepState, Switchover, SwitchoverAccount, SwitchoverItem},
 };
@@ -22,8 +21,6 @@ pub struct SwitchoverScope {
     pub earlier: Vec<SwitchoverItem>,
     /// Whether a project reads the destination's log already.
     pub is_read_back: bool,
-    /// Whether objects may be created before writes stop: all nodes keep [`SwitchoverItem::creation_mark`].
-    pub creates_early: bool,
 }
 
 impl SwitchoverScope {
@@ -38,7 +35,6 @@ impl SwitchoverScope {
                 .map(|s| s.items.clone())
                 .unwrap_or_default(),
             is_read_back: public.is_some_and(|p| state.opposite_project(p).is_some()),
-            creates_early: state.supports(Feature::EarlyObjects),
         }
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, stream};
 use oms_connector::DataSource;
 use oms_core::{CatalogObject, Failure, SqlDialect, TableName};
-use oms_plan::{check_spec, options::schema::restrict_to_level, summary, transforms};
+use oms_plan::{check_spec, summary, transforms};
 use oms_proto::v1::{ChosenRows, ObjectKind, PreviewItem, ProjectSpec, UnselectedObject};
 use oms_transform::{CompiledTransform, TableTransform};
 
@@ -32,7 +32,6 @@ impl ProjectApi {
         selecting.choose_index_step(&mut spec, state.feature_level());
         let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
         oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());
-        restrict_to_level(&mut spec, state.feature_level());
         let ResolvedSelection { resolved, existing } = selecting;
         let shapes = check_transforms(&spec, &source, &resolved.selected).await?;
         let listed = transforms(&spec, &resolved.selected);

@@ -107,9 +107,7 @@ pub(super) async fn move_objects(
         items.extend(Box::pin(mover.grant(destination)).await?);
     }
     for item in &mut items {
-        if !ends.creates_early {
-            item.creation_mark.clear();
-        } else if item.creation_mark.is_empty() {
+        if item.creation_mark.is_empty() {
             item.creation_mark = ends.creation_mark(&item.name).to_owned();
         }
     }

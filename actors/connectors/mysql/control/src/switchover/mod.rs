@@ -75,10 +75,7 @@ impl ServerObjects for SwitchoverServers {
     }
 
     async fn prepare(&self) -> Result<ObjectsReport, Failure> {
-        match self.creates_early {
-            true => listing::list(self, creation::CreationStage::Early).await,
-            false => self.list().await,
-        }
+        listing::list(self, creation::CreationStage::Early).await
     }
 
     async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {

@@ -2,24 +2,13 @@
 
 use oms_connector::Credentials;
 use oms_core::Failure;
-use oms_meta::MetaState;
-use oms_proto::{
-    Feature,
-    v1::{CaptureMethod, Connection, DataSource},
-};
+use oms_proto::v1::{CaptureMethod, Connection, DataSource};
 
 use crate::CONNECTORS;
 
 /// Gives a connection that names no way to capture the best one, and refuses one that the server lacks.
-pub(super) async fn choose(
-    state: &MetaState,
-    connection: &mut Connection,
-    credentials: &Credentials,
-) -> Result<(), Failure> {
+pub(super) async fn choose(connection: &mut Connection, credentials: &Credentials) -> Result<(), Failure> {
     let is_named = connection.capture() != CaptureMethod::Unspecified;
-    if !is_named && !state.supports(Feature::CaptureMethod) {
-        return Ok(());
-    }
     let record = DataSource {
         connection: Some(connection.clone()),
         ..Default::default()

@@ -6,7 +6,7 @@ use oms_connector::Credentials;
 use oms_core::{Failure, Secret, codes};
 use oms_meta::{MetaCommand, MetaState};
 use oms_proto::{
-    CONNECTION_SETTINGS, ConnectionSetting, Feature, did_you_mean,
+    CONNECTION_SETTINGS, ConnectionSetting, did_you_mean,
     meta::{CreateDataSource, DataSourceRecord, DeleteDataSource, UpdateDataSource},
     v1::{
         Connection, CopyDataSourceRequest, CreateDataSourceRequest, DataSource, DataSourceKind,
@@ -37,19 +37,11 @@ impl DataSourceApi {
     }
 
     /// Builds the stored record of a data source.
-    fn record(
-        &self,
-        state: &MetaState,
-        public: DataSource,
-        credentials: &Credentials,
-    ) -> Result<DataSourceRecord, Failure> {
+    fn record(&self, public: DataSource, credentials: &Credentials) -> Result<DataSourceRecord, Failure> {
         let descriptor = CONNECTORS.descriptor_of(&public.connection.clone().unwrap_or_default())?;
-        // Older nodes know the kinds of their time without being told, and must refuse the others.
-        let recorded =
-            state.feature_level().max(descriptor.feature_level) >= Feature::StoredCapabilities.level();
         let sealed = self.0.vault.seal_credentials(&public.id, credentials)?;
         Ok(DataSourceRecord {
-            capabilities: recorded.then(|| stored_capabilities(descriptor)),
+            capabilities: Some(stored_capabilities(descriptor)),
             public: Some(public),
             ..sealed
         })
@@ -98,7 +90,7 @@ impl DataSourceApi {
             ));
         }
         let facts = self.try_connection(&connection, credentials.clone()).await?;
-        capture_method::choose(&state, &mut connection, &credentials).await?;
+        capture_method::choose(&mut connection, &credentials).await?;
         let id = new_id()?;
         let (owner, department) = Principal::current()?.ownership();
         let public = DataSource {
@@ -116,7 +108,7 @@ impl DataSourceApi {
             facts: Some(facts),
             ..Default::default()
         };
-        let record = self.record(&state, public, &credentials)?;
+        let record = self.record(public, &credentials)?;
         let body = MetaCommand::CreateDataSource(CreateDataSource { record: Some(record) });
         self.0.metadata.propose(body).await?;
         self.stored(id.as_str()).await
@@ -166,12 +158,12 @@ impl DataSourceApi {
         }
         data_source.facts = Some(self.try_connection(&connection, credentials.clone()).await?);
         if request.capture.is_some() {
-            capture_method::choose(&state, &mut connection, &credentials).await?;
+            capture_method::choose(&mut connection, &credentials).await?;
         }
         let reconnects = data_source.connection.as_ref() != Some(&connection);
         data_source.connection = Some(connection);
         let id = data_source.id.clone();
-        let record = self.record(&state, data_source, &credentials)?;
+        let record = self.record(data_source, &credentials)?;
         let body = MetaCommand::UpdateDataSource(UpdateDataSource {
             record: Some(record),
             expected_version: request.version,

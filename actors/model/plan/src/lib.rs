@@ -52,8 +52,7 @@ pub use own_rows::tables_with_own_rows;
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, disallowed_reverse_keys, reverse_record};
 pub use selection::{
-    NewTables, ResolvedObjects, check_against, check_expression_level, databases, resolve, table_transforms,
-    transforms,
+    NewTables, ResolvedObjects, check_against, databases, resolve, table_transforms, transforms,
 };
 pub use support::{Operation, can_copy_added_tables, must_copy_added_tables, route_obstacle};
 pub use switchover::{SwitchoverScope, items, kept};

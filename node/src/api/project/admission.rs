@@ -4,7 +4,6 @@ use oms_core::TableName;
 use oms_meta::{MetaCommand, MetaState, not_streaming, takes_table_requests};
 use oms_plan::{Operation, check_ends, check_spec, qualified_name, spec_of, steps_include};
 use oms_proto::{
-    Feature,
     meta::{
         AddObjects, ChangeProject, DecideDdl, DecideObject, DecideObjectChange, DecideSwitchover,
         ProjectChange, ProjectRecord, Recopy, RemoveObjects, SelectedObject, SetProject,
@@ -15,11 +14,7 @@ use oms_proto::{
     },
 };
 
-use super::{
-    create::{capabilities, check_combination_level},
-    obstacle,
-    recopy::refuse_partial_copy,
-};
+use super::{create::capabilities, obstacle, recopy::refuse_partial_copy};
 use crate::observability::actions::{Call, ResumeChoice};
 
 /// Whether the project would accept these calls now, one after the other.
@@ -82,7 +77,7 @@ fn command(state: &MetaState, record: &ProjectRecord, project: &Project, call: &
         }),
         Call::FollowDdl => {
             let mut spec = spec_of(record);
-            if spec.replicates_ddl() || !state.supports(Feature::LateDdlReplication) {
+            if spec.replicates_ddl() {
                 return None;
             }
             spec.incremental
@@ -133,7 +128,6 @@ fn set(
     let [source, destination] = [&record.source_id, &record.destination_id].map(|id| capabilities(state, id));
     check_spec(&spec, &source).ok()?;
     check_ends(&spec, (&source, &destination)).ok()?;
-    check_combination_level(state, &spec, &source).ok()?;
     Some(MetaCommand::SetProject(SetProject {
         id: project.id.clone(),
         expected_version: project.version,
@@ -182,11 +176,7 @@ fn admits_copy(state: &MetaState, record: &ProjectRecord, mode: RecopyMode) -> b
         resend,
         ..Default::default()
     };
-    let feature = match capture_only || resend {
-        true => Feature::CaptureRestart,
-        false => Feature::Recopy,
-    };
-    let by_steps = state.supports(feature) && state.recopy_obstacle(record, &kind).is_none();
+    let by_steps = state.recopy_obstacle(record, &kind).is_none();
     if kind.all {
         return by_steps;
     }
@@ -198,10 +188,7 @@ fn admits_copy(state: &MetaState, record: &ProjectRecord, mode: RecopyMode) -> b
         true => Operation::RebuildTable,
         false => Operation::CopyTable,
     };
-    if state.supports(Feature::TableStates)
-        && takes_table_requests(record)
-        && obstacle(state, record, operation).is_none()
-    {
+    if takes_table_requests(record) && obstacle(state, record, operation).is_none() {
         return state.table_copy_obstacle(record).is_none()
             && refuse_partial_copy(record, &source, rebuilds || spec_of(record).publishes()).is_ok();
     }

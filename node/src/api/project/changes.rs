@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 
 use oms_core::{Failure, codes};
 use oms_meta::MetaCommand;
-use oms_plan::{
-    Operation, can_copy_added_tables, check_expression_level, check_spec, must_copy_added_tables,
-};
+use oms_plan::{Operation, can_copy_added_tables, check_spec, must_copy_added_tables};
 use oms_proto::{
-    Feature,
     meta::{AddObjects, DecideObjectChange, ProjectRecord, QualifiedName, RemoveObjects},
     v1::{
         AddObjectsRequest, DatabaseSelection, DecideObjectChangeRequest, Project, ProjectSpec,
@@ -44,7 +41,6 @@ impl ProjectApi {
         }
         spec.databases = with_destination_names(&spec, request.databases)?;
         check_spec(&spec, &capabilities(&state, &record.source_id))?;
-        check_expression_level(&spec.databases, state.feature_level())?;
         let (mut names, ids) = (spec.clone(), record);
         // By their ids: data sources may have got other names since.
         spec.source.clone_from(&ids.source_id);
@@ -64,7 +60,7 @@ impl ProjectApi {
         let moved: BTreeSet<(&str, &str)> = record.selection.iter().filter_map(|o| key(&o.source)).collect();
         selection
             .retain(|o| key(&o.source).is_some_and(|(d, t)| !(whole.contains(d) && moved.contains(&(d, t)))));
-        Box::pin(name_large_objects(&mut names, &source, &selection, &state)).await?;
+        Box::pin(name_large_objects(&mut names, &source, &selection)).await?;
         let source = source.for_project(&names);
         check_transforms(&spec, &source, &selection).await?;
         // The schema history of a running project has the definitions of its own databases only.
@@ -74,8 +70,7 @@ impl ProjectApi {
             && added.any(|(database, _)| !known.contains(database))
             && obstacle(&state, record, Operation::CopyTable).is_none();
         let is_wanted = extends_history || can_copy_added_tables(&spec, source.capabilities());
-        let copied_by_parent = must_copy_added_tables(&spec, source.capabilities())
-            || is_wanted && state.supports(Feature::TableStates);
+        let copied_by_parent = must_copy_added_tables(&spec, source.capabilities()) || is_wanted;
         // The tables stream as soon as they are copied, and replicated DDL must find their indexes.
         if let Some(schema) = names.schema.as_mut().filter(|_| copied_by_parent) {
             schema.postpone_indexes = false;

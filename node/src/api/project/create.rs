@@ -8,12 +8,11 @@ use oms_core::{Capabilities, CatalogObject, ComponentKind, Failure, LoopPreventi
 use oms_meta::{MetaCommand, MetaState, has_step, switched_over};
 use oms_plan::{
     ResolvedObjects, ReverseProjectRequest, ReverseStart, add_message_section, check_against, check_ends,
-    check_expression_level, check_link_ends, check_spec, databases, disallowed_reverse_keys, effective_spec,
+    check_link_ends, check_spec, databases, disallowed_reverse_keys, effective_spec,
     options::{schema::choose_conversions, values::keeps_references},
     published, published_to_rocketmq, resolve, reverse_record, table_name, transforms,
 };
 use oms_proto::{
-    Feature,
     meta::{CreateProject, ProjectRecord, SelectedObject},
     v1::{Project, ProjectSpec, StepKind, ValidateProjectResponse},
 };
@@ -36,7 +35,6 @@ impl ProjectApi {
         let CompletedSpec { spec, reverse } = self.completed(&state, spec.clone(), offline).await?;
         let spec = &spec;
         check_spec(spec, &capabilities(&state, &spec.source))?;
-        check_expression_level(&spec.databases, state.feature_level())?;
         let (source, destination) = self.ends(&state, spec)?;
         if offline {
             return Ok(ValidateProjectResponse {
@@ -45,8 +43,8 @@ impl ProjectApi {
             });
         }
         let (selecting, mut spec) = (ResolvedSelection::resolve(spec, &source).await?, spec.clone());
-        selecting.choose_index_step(&mut spec, state.feature_level());
-        let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
+        selecting.choose_index_step(&mut spec);
+        let source = selecting.choose_large_objects(&mut spec, source).await?;
         choose_conversions(&mut spec, state.feature_level());
         let (spec, selection) = (&spec, selecting.resolved.selected);
         check_transforms(spec, &source, &selection).await?;
@@ -90,7 +88,6 @@ impl ProjectApi {
         let state = self.0.visible().await?;
         let CompletedSpec { mut spec, reverse } = self.completed(&state, spec, false).await?;
         check_spec(&spec, &capabilities(&state, &spec.source))?;
-        check_expression_level(&spec.databases, state.feature_level())?;
         if state.project(&spec.name).is_some() {
             return Err(Failure::new(
                 codes::api::ALREADY_EXISTS,
@@ -99,8 +96,8 @@ impl ProjectApi {
         }
         let (source, destination) = self.ends(&state, &spec)?;
         let selecting = ResolvedSelection::resolve(&spec, &source).await?;
-        selecting.choose_index_step(&mut spec, state.feature_level());
-        let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
+        selecting.choose_index_step(&mut spec);
+        let source = selecting.choose_large_objects(&mut spec, source).await?;
         choose_conversions(&mut spec, state.feature_level());
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;
@@ -194,7 +191,6 @@ impl ProjectApi {
             true => check_link_ends(spec, ends)?,
             false => check_ends(spec, ends)?,
         }
-        check_combination_level(state, spec, source.capabilities())?;
         if !spec.publishes() {
             source.route_to(&destination)?;
         }
@@ -370,10 +366,9 @@ pub(super) async fn name_large_objects(
     spec: &mut ProjectSpec,
     source: &DataSource,
     selection: &[SelectedObject],
-    state: &MetaState,
 ) -> Result<(), Failure> {
     let defines_columns = spec.publishes() || has_step(spec, StepKind::StructTransfer);
-    if keeps_references(spec) || !defines_columns || !state.supports(Feature::TableStates) {
+    if keeps_references(spec) || !defines_columns {
         return Ok(());
     }
     let tables: Vec<TableName> = selection
@@ -422,19 +417,20 @@ impl ResolvedSelection {
         &self,
         spec: &mut ProjectSpec,
         source: DataSource,
-        state: &MetaState,
     ) -> Result<DataSource, Failure> {
         if spec.values.as_ref().is_none_or(|v| v.large_objects.is_empty()) {
-            Box::pin(name_large_objects(spec, &source, &self.resolved.selected, state)).await?;
+            Box::pin(name_large_objects(spec, &source, &self.resolved.selected)).await?;
         }
         Ok(source.for_project(spec))
     }
 
     /// Postpones indexes where the spec leaves that open and tables are large. For small ones a statement more costs more than it saves.
-    pub(super) fn choose_index_step(&self, spec: &mut ProjectSpec, feature_level: u32) {
-        if let Some(schema) = spec.schema.as_mut().filter(|s| s.indexes_with_tables) {
-            // Older nodes do not know it, and do so in any case.
-            schema.indexes_with_tables = feature_level >= Feature::IndexesWithTables.level();
+    pub(super) fn choose_index_step(&self, spec: &mut ProjectSpec) {
+        if spec
+            .schema
+            .as_ref()
+            .is_some_and(|schema| schema.indexes_with_tables)
+        {
             return;
         }
         let copies = has_step(spec, StepKind::StructTransfer) && has_step(spec, StepKind::FullTransfer);
@@ -452,43 +448,4 @@ impl ResolvedSelection {
             spec.schema.get_or_insert_default().postpone_indexes = true;
         }
     }
-}
-
-/// Refuses combinations of known keys that a node below level 8 would misread. The state machine neither parses rules nor knows
-/// what a source is capable of.
-pub(super) fn check_combination_level(
-    state: &MetaState,
-    spec: &ProjectSpec,
-    source: &Capabilities,
-) -> Result<(), Failure> {
-    let follows = spec.replicates_ddl();
-    let combinations = [
-        (
-            follows && (source.column_changes || source.upserts),
-            format!("incremental.ddl: `follow` from {}", source.product),
-        ),
-        (
-            follows && oms_plan::options::incremental::has_dml_filter(spec),
-            "incremental.ddl: `follow` with a DML filter".to_owned(),
-        ),
-        (
-            oms_plan::options::incremental::replays_onto_backup(spec),
-            "incremental.start_at: a database as destination".to_owned(),
-        ),
-        (
-            oms_plan::NewTables::of(spec)?.has_database_patterns(),
-            "rules: a pattern for the database".to_owned(),
-        ),
-        (
-            spec.kafka.is_some()
-                && (spec.verify.is_some() || spec.steps.is_some_and(|steps| steps.verification)),
-            "the verification of topics".to_owned(),
-        ),
-    ];
-    let used = combinations.into_iter().find(|(is_used, _)| *is_used);
-    if let Some((_, what)) = used.filter(|_| !state.supports(Feature::TableStates)) {
-        let message = format!("{what} needs feature level {}", Feature::TableStates.level());
-        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, message));
-    }
-    Ok(())
 }

@@ -10,7 +10,6 @@ use oms_plan::{
     table_name, tables_with_own_rows, transformed,
 };
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, QualifiedName, Recopy, RequestTableCopy, StartRecopy, TableRequest},
     v1::{ObjectName, RecopyMode, RecopyTablesRequest, RecopyTablesResponse, StepKind},
 };
@@ -117,12 +116,7 @@ impl ProjectApi {
             spec_of(record),
             public(record)?,
         );
-        let obstacle = if !state.supports(Feature::TableStates) {
-            Some(format!(
-                "rebuilding needs feature level {}",
-                Feature::TableStates.level()
-            ))
-        } else if !takes_table_requests(record) {
+        let obstacle = if !takes_table_requests(record) {
             Some("incremental synchronization has not begun".to_owned())
         } else {
             super::obstacle(state, record, operation)

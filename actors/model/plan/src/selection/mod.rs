@@ -10,4 +10,4 @@ pub use new_tables::NewTables;
 pub use resolve::{ResolvedObjects, databases, resolve};
 pub(crate) use rule::MatchRule;
 pub(crate) use transforms::check_transforms;
-pub use transforms::{check_against, check_expression_level, table_transforms, transforms};
+pub use transforms::{check_against, table_transforms, transforms};

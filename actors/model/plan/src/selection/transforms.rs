@@ -5,13 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use oms_core::{Failure, TableName, TableSchema, codes};
 use oms_meta::has_step;
 use oms_proto::{
-    Feature,
     meta::SelectedObject,
-    v1::{DatabaseSelection, DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
+    v1::{DmlSelection, PartialRows, ProjectSpec, StepKind, TableSelection},
 };
 use oms_transform::{
     AddedColumn, ChangeKinds, CompiledTransform, TableTransform, TableTransforms, added_column_type,
-    check_syntax, uses_like,
+    check_syntax,
 };
 
 use crate::server_charsets;
@@ -246,22 +245,6 @@ pub fn check_against(
     } else {
         Err(Failure::new(codes::api::INVALID_ARGUMENT, problems.join("; ")))
     }
-}
-
-/// Refuses expressions that a node of the cluster could not evaluate. The state machine gates fields, but reads no expressions.
-///
-/// # Errors
-/// When the cluster's feature level is too low.
-pub fn check_expression_level(databases: &[DatabaseSelection], level: u32) -> Result<(), Failure> {
-    let needed = Feature::LikeOperator.level();
-    let mut tables = databases.iter().flat_map(|database| &database.tables);
-    let has_like =
-        |t: &TableSelection| uses_like(&t.filter) || t.add_columns.iter().any(|c| uses_like(&c.value));
-    if level < needed && tables.any(has_like) {
-        let detail = format!("LIKE needs feature level {needed}, and the cluster has {level}");
-        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, detail));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -2,13 +2,7 @@
 
 use regex::{Regex, RegexBuilder};
 
-use super::{ExpressionError, token::tokenize};
-
-/// Whether a condition or expression has the operator, which nodes know from feature level 7.
-pub fn uses_like(text: &str) -> bool {
-    let mut tokens = tokenize(text).into_iter().flatten();
-    tokens.any(|token| token.is_like())
-}
+use super::ExpressionError;
 
 /// A regular expression that matches what the pattern does, in linear time.
 pub(super) fn compile(at: usize, text: &str) -> Result<Regex, ExpressionError> {

@@ -25,7 +25,6 @@ use oms_core::{CivilDateTime, ColumnType, Duration, Row, RowBuilder, RowConditio
 use value::{ScalarValue, ValueType};
 
 pub(crate) use expression::EvaluationError;
-pub use like::uses_like;
 pub use mistake::ExpressionError;
 
 /// Reads a condition or expression and says where its syntax is wrong, without knowing any table.

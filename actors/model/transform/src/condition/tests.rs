@@ -145,9 +145,8 @@ fn like_matches_characters_as_they_are() {
         ("NULL NOT LIKE '%'", true),
     ] {
         assert_eq!(holds(text), expected, "{text}");
-        assert!(uses_like(text) && condition(text).unwrap().push_down().is_none());
+        assert!(condition(text).unwrap().push_down().is_none());
     }
-    assert!(!uses_like("s = 'like' AND `like` = 1"));
     assert_eq!(condition("s LIKE 'a%'").unwrap().columns(), [2]);
 }
 

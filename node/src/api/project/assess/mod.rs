@@ -9,7 +9,7 @@ use oms_actors::assess;
 use oms_connector::{AccountRole, DataSource, GrantRequest};
 use oms_core::{Failure, codes};
 use oms_meta::{MetaState, has_step};
-use oms_plan::{check_expression_level, check_spec, spec_of};
+use oms_plan::{check_spec, spec_of};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{AssessProjectRequest, Assessment, Project, ProjectSpec, StepKind, Steps},
@@ -55,14 +55,13 @@ impl ProjectApi {
     async fn unstored_record(&self, state: &MetaState, spec: ProjectSpec) -> Result<ProjectRecord, Failure> {
         let CompletedSpec { mut spec, reverse } = self.completed(state, spec, false).await?;
         check_spec(&spec, &capabilities(state, &spec.source))?;
-        check_expression_level(&spec.databases, state.feature_level())?;
         let (source, destination) = self.ends(state, &spec)?;
         if let Some(record) = reverse {
             return Ok(record);
         }
         let selecting = ResolvedSelection::resolve(&spec, &source).await?;
-        selecting.choose_index_step(&mut spec, state.feature_level());
-        let source = selecting.choose_large_objects(&mut spec, source, state).await?;
+        selecting.choose_index_step(&mut spec);
+        let source = selecting.choose_large_objects(&mut spec, source).await?;
         oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());
         let selection = selecting.resolved.selected;
         check_transforms(&spec, &source, &selection).await?;

@@ -29,8 +29,8 @@ impl ProjectApi {
         }
         let (source, destination) = self.ends(&state, &spec)?;
         let selecting = ResolvedSelection::resolve(&spec, &source).await?;
-        selecting.choose_index_step(&mut spec, state.feature_level());
-        let source = selecting.choose_large_objects(&mut spec, source, &state).await?;
+        selecting.choose_index_step(&mut spec);
+        let source = selecting.choose_large_objects(&mut spec, source).await?;
         oms_plan::options::schema::choose_conversions(&mut spec, state.feature_level());
         let ResolvedSelection { resolved, existing } = selecting;
         let shapes = check_transforms(&spec, &source, &resolved.selected).await?;

@@ -7,7 +7,6 @@ use oms_plan::{
     spec_of,
 };
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, SetProject},
     v1::{ConflictWinner, ProjectSpec},
 };
@@ -27,11 +26,6 @@ pub(crate) fn check(
     (source, destination): (&Capabilities, &Capabilities),
 ) -> Result<(), Failure> {
     let project = public(record)?;
-    if !state.supports(Feature::ProvisionalDecisions) {
-        let level = Feature::ProvisionalDecisions.level();
-        let message = format!("conflicts: changing them needs feature level {level}");
-        return Err(Failure::new(codes::cluster::FEATURE_LEVEL, message));
-    }
     let needs_logs = new.conflicts.as_ref().is_some_and(|rules| {
         has_winner(rules, ConflictWinner::LastWriter) || rules.tables.iter().any(|t| !t.counters.is_empty())
     });

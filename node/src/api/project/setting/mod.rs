@@ -9,18 +9,13 @@ use oms_core::{Failure, TableNameMapping, codes};
 use oms_meta::{MetaCommand, SETTINGS, SettingEffect};
 use oms_plan::{check_ends, check_link_ends, check_spec, mappings, message_options};
 use oms_proto::{
-    Feature,
     meta::SetProject,
     v1::{ProjectSpec, ProjectState, SetProjectRequest, SetProjectResponse, Setting, SettingChange},
 };
 use oms_types::ComponentKind;
 use serde_json::{Map, Value};
 
-use super::{
-    MAX_CONFLICT_ATTEMPTS, ProjectApi,
-    create::{capabilities, check_combination_level},
-    find, public,
-};
+use super::{MAX_CONFLICT_ATTEMPTS, ProjectApi, create::capabilities, find, public};
 
 /// The parts of a project on which the check of the brokers depends.
 #[derive(PartialEq)]
@@ -68,13 +63,6 @@ impl ProjectApi {
             &capabilities(&state, &record.source_id),
             &capabilities(&state, &record.destination_id),
         );
-        if old.replicates_ddl() != new.replicates_ddl() && !state.supports(Feature::LateDdlReplication) {
-            let message = format!(
-                "incremental.ddl: changing it needs feature level {}",
-                Feature::LateDdlReplication.level()
-            );
-            return Err(Failure::new(codes::cluster::FEATURE_LEVEL, message));
-        }
         if old.replicates_ddl() != new.replicates_ddl() && ends.0.column_changes {
             // The Store watches the catalog.
             restart.push(ComponentKind::Store);
@@ -96,7 +84,6 @@ impl ProjectApi {
             true => check_ends(&new, ends)?,
             false => check_link_ends(&new, ends)?,
         }
-        check_combination_level(&state, &new, ends.0)?;
         if message_options(&old) != message_options(&new) || old.rocketmq != new.rocketmq {
             let input = QueueCheckInput {
                 spec: old.clone(),

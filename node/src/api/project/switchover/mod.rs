@@ -8,7 +8,6 @@ use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState, planned_switchover, switchover_missing};
 use oms_plan::{Operation, can_be_prepared, deferred, spec_of};
 use oms_proto::{
-    Feature,
     meta::{DecideSwitchover, ProjectRecord, StartSwitchover, WantedWayBack},
     v1::{DecideSwitchoverRequest, Project, StartSwitchoverRequest, SwitchoverDecision, SwitchoverPlan},
 };
@@ -43,7 +42,7 @@ impl ProjectApi {
             && !spec_of(record).follows_columns()
             && state.opposite_project(&project).is_none();
         let wanted = StartSwitchover {
-            prepares: state.supports(Feature::SwitchoverPreparation) && !request.verify_at_rest,
+            prepares: !request.verify_at_rest,
             prepares_constraints: takes_ddl && record.objects.iter().any(can_be_prepared),
             ask_before_stop: request.ask_before_stop,
             project: id.clone(),
@@ -52,11 +51,10 @@ impl ProjectApi {
             way_back: Some(WantedWayBack {
                 left_out: request.without_way_back.trim().to_owned(),
             }),
-            // While older nodes are in the cluster, routines are items for the user.
-            moves_programs: state.supports(Feature::SwitchoverRoutines) || request.move_accounts,
+            moves_programs: true,
             move_accounts: request.move_accounts,
-            compares_schemas: state.supports(Feature::SwitchoverSchemas),
-            watches_source: state.supports(Feature::LateWrites),
+            compares_schemas: true,
+            watches_source: true,
             emergency: false,
         };
         if request.dry_run {
@@ -102,7 +100,7 @@ impl ProjectApi {
                     Ok(None) | Err(_) => {}
                 }
             }
-            if can_begin && wanted.moves_programs {
+            if can_begin {
                 let ends = SwitchoverDatabases::of(&*self.0.wiring, &state, record)?;
                 match ends.server_objects()?.preview(reverse).await {
                     Ok(preview) => {

@@ -13,10 +13,12 @@ use oms_core::{
 use oms_verify::ReplicationBarrier;
 use tokio::{sync::Mutex, time::sleep};
 
-use super::plan::AntiEntropyPlan;
+use super::plan::{AntiEntropyPlan, PlannedLink};
 use crate::{Context, Metadata};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A barrier's write costs a login, and is needless while applications write.
+const POLLS_BEFORE_WRITE: u64 = 3;
 /// Corrections may cause further ones. Under continuous conflicts those of later writes are not waited for.
 const MAX_CORRECTION_ROUNDS: usize = 3;
 
@@ -128,22 +130,31 @@ impl Sites {
                 sleep(POLL_INTERVAL).await;
                 states = self.states().await?;
             }
+            if self.has_corrections(&target, &states) {
+                break;
+            }
         }
         Ok(states)
     }
 
     fn has_reached(&self, states: &[SiteState], target: &[SiteState]) -> bool {
+        let is_checked = |link: &PlannedLink| {
+            states[link.destination].is_checked(self.all[link.source].id, target[link.destination].serial)
+        };
+        self.plan.links.iter().all(is_checked) && self.has_corrections(states, target)
+    }
+
+    /// Whether every site in `states` has the corrections that the others have made in `made`.
+    fn has_corrections(&self, states: &[SiteState], made: &[SiteState]) -> bool {
         self.plan.links.iter().all(|link| {
-            let (source, state) = (self.all[link.source].id, &states[link.destination]);
-            state.is_checked(source, target[link.destination].serial)
-                && state.vector.covers(&target[link.source].corrections(source))
+            let corrections = made[link.source].corrections(self.all[link.source].id);
+            states[link.destination].vector.covers(&corrections)
         })
     }
 
     async fn await_links_from(&self, site: usize) -> Result<(), Failure> {
         let end = self.all[site].source.current_position().await?;
-        // Links that have read only checkpoints would not write their own.
-        self.all[site].clear_suspects(&[]).await?;
+        let mut polls = 0u64;
         for link in self.plan.links_from(site) {
             while !self.all[link.destination]
                 .sink
@@ -151,6 +162,11 @@ impl Sites {
                 .await?
                 .is_some_and(|applied| applied.watermark.position >= end)
             {
+                polls += 1;
+                // Links that have read only checkpoints would not write their own.
+                if polls == POLLS_BEFORE_WRITE {
+                    self.all[site].clear_suspects(&[]).await?;
+                }
                 self.context.progress.advance();
                 sleep(POLL_INTERVAL).await;
             }

@@ -17,8 +17,7 @@ const TRANSACTION: u64 = 4;
 const BATCH: u64 = 4_000;
 
 /// Every row of a table is updated once during a pause: all at the source of a one-way project, or one half at each site of
-/// a group. Measured is the time from `resume` until `wait` returns, which in a group includes anti-entropy's comparison of
-/// every changed row. Both servers have a binlog in either case.
+/// a group. Measured is the time from `resume` until `wait` returns. Both servers have a binlog in either case.
 pub async fn group(
     options: &BenchOptions,
     progress: &mut dyn FnMut(String),

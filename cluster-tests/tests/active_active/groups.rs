@@ -387,3 +387,43 @@ async fn two_oceanbase_sites_converge_long() {
     Box::pin(finish(&bed, &mut CommittedWrites::default(), vec![a, b])).await;
     assert!(!bed.shop.conflicts().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_gives_way_to_ddl_on_a_parent_table() {
+    let bed = Box::pin(GroupBed::start(ServerKind::MariaDb, 2)).await;
+    let (east, west) = (&bed.servers[0], &bed.servers[1]);
+    let shop = [
+        "CREATE DATABASE shop",
+        "CREATE TABLE shop.parent (id INT PRIMARY KEY, n INT) SELECT 1 AS id, 0 AS n",
+        "CREATE TABLE shop.child (id INT PRIMARY KEY, n INT, FOREIGN KEY (id) REFERENCES parent (id))",
+        "INSERT INTO shop.child VALUES (1, 0)",
+    ];
+    execute(east, &shop).await;
+    bed.shop.apply("east, west", "");
+    let is_blocked = async |statement: &str| {
+        let query = format!(
+            "SELECT 1 FROM information_schema.processlist WHERE time_ms > 500 AND info LIKE '{statement}'"
+        );
+        !rows(east, &query).await.is_empty()
+    };
+    let mut application = east.client().await.unwrap();
+    application
+        .run_all(&["BEGIN", "SELECT * FROM shop.child FOR UPDATE"])
+        .await
+        .unwrap();
+    execute(west, &["UPDATE shop.parent p, shop.child c SET p.n = 1, c.n = 1"]).await;
+    until("the link waits at the child", async || {
+        is_blocked("%child%FOR UPDATE").await
+    })
+    .await;
+    let alter = [
+        "SET innodb_lock_wait_timeout = 20",
+        "ALTER TABLE shop.parent ADD c INT",
+    ];
+    tokio::join!(execute(east, &alter), async {
+        until("the DDL waits", async || is_blocked("ALTER%").await).await;
+        application.query_drop("COMMIT").await.unwrap();
+    });
+    bed.shop.wait();
+    assert_eq!(rows(east, "SELECT n FROM shop.parent").await, ["1"]);
+}

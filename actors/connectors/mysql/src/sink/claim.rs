@@ -31,7 +31,7 @@ use super::{
     session::{Session, SinkContext, SqlError, impossible},
     site_writer::MysqlSiteWriter,
 };
-use crate::connection::ServerInfo;
+use crate::connection::{Flavor, ServerInfo};
 
 /// Seconds that a claim waits for a transaction of an earlier one before it ends that session: the least that servers
 /// know. Transactions that are about to end do so within it; waiting for the others helps nobody.
@@ -381,6 +381,11 @@ impl Claim for MysqlClaim {
         redefined::allow_absent(&mut plans, &tables);
         let mut session = self.session().await?;
         let fence = Fence::open(&mut session, &self.holder, 0).await?;
+        if self.server.flavor == Flavor::MariaDb {
+            // ALTER TABLE waits for the row locks in a table's children while it holds the metadata lock. The server does not
+            // detect that deadlock, so the link must give way.
+            session.run(b"SET SESSION lock_wait_timeout = 2").await?;
+        }
         let (own, site) = (
             &self.holder.component,
             site_component(self.holder.component.project()),

@@ -220,6 +220,7 @@ async fn handshake(
         let stream = stream.encrypt(endpoint).await.map_err(|e| {
             let code = match io_meaning(&e) {
                 ErrorClass::CertificateRefused => codes::src::CERTIFICATE_REFUSED,
+                ErrorClass::Unreachable => codes::src::UNREACHABLE,
                 _ => codes::src::TLS_REQUIRED,
             };
             Failure::new(code, format!("TLS could not be established: {e}"))
@@ -332,6 +333,41 @@ mod tests {
         assert_eq!(nobody.code(), codes::src::UNREACHABLE);
         assert!(ServerGreeting::parse(&[9, 0]).is_none());
         assert!(ServerGreeting::parse(b"\x0a5.6\0\x01\0\0\0abc").is_none());
+    }
+
+    #[tokio::test]
+    async fn a_server_that_dies_in_the_tls_handshake_is_unreachable() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = Endpoint {
+            host: "127.0.0.1".into(),
+            port: listener.local_addr().unwrap().port(),
+            user: "u".into(),
+            password: Secret::default(),
+            tls: TlsMode::Prefer,
+            tls_ca_pem: String::new(),
+            identity_check: None,
+        };
+        let server = async {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let greeting = [&b"\x0a8.4\0"[..], &[0; 13], &[0xff; 7], &[0; 24]].concat();
+            client
+                .write_all(&[&[greeting.len() as u8, 0, 0, 0], &greeting[..]].concat())
+                .await
+                .unwrap();
+            // The request for TLS, and the first byte of the handshake.
+            client.read_exact(&mut [0; 37]).await.unwrap();
+        };
+        let login = Box::pin(open(
+            &endpoint,
+            1_000,
+            Duration::from_secs(20),
+            ClientCapabilities::default(),
+        ));
+        let failure = tokio::join!(login, server).0.unwrap_err();
+        assert!(failure.detail().contains("TLS"), "{failure}");
+        assert_eq!(failure.code(), codes::src::UNREACHABLE);
     }
 
     #[cfg(feature = "system-tests")]

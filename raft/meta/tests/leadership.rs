@@ -9,11 +9,10 @@ use oms_meta::{
     FollowerProgress, HandoverTarget, LeaderTenure, LeadershipPolicy, MetaState, RaftMembers, successor,
 };
 use oms_proto::{
-    meta::{ChangeNode, NodeRecord, RegisterNode, SetPreferredRegions, State, command::Body},
+    meta::{ChangeNode, NodeRecord, RegisterNode, SetPreferredRegions, command::Body},
     v1::NodeState,
 };
 use proptest::prelude::*;
-use prost::Message as _;
 
 const POLICY: LeadershipPolicy = LeadershipPolicy {
     residence_ms: 20_000,
@@ -99,7 +98,7 @@ fn the_best_region_leads() {
 }
 
 #[test]
-fn only_who_has_the_log_and_a_vote_and_the_version() {
+fn only_who_has_the_log_and_a_vote() {
     let (mut c, mut m) = cluster(&["a", "b", "c"]);
     prefer(&mut c, &["b"]);
     let ask = |c: &Cluster, m: &RaftMembers, f: &FollowerProgress| {
@@ -118,24 +117,6 @@ fn only_who_has_the_log_and_a_vote_and_the_version() {
     m.voters.remove(&2);
     m.learners.insert(2);
     assert_eq!(to(&c, &m, LONG), None, "no voter");
-
-    // Of an older version: it would not know what is asked of it.
-    let (mut c, m) = cluster(&["a", "b"]);
-    prefer(&mut c, &["b"]);
-    let mut state = State::decode(c.state.snapshot().as_slice()).unwrap();
-    state.nodes[1].feature_level = 2;
-    c.state = MetaState::restore(&state.encode_to_vec()).unwrap();
-    assert_eq!(to(&c, &m, LONG), None);
-    assert_eq!(successor(&c.state, &c.view, &m, &followers(&m)), None);
-    // Nor would it know the setting.
-    let set = SetPreferredRegions {
-        regions: vec!["a".into()],
-    };
-    let refused = c.propose(Body::SetPreferredRegions(set)).unwrap_err();
-    assert!(refused.contains("OMS-CLUSTER-0020"), "{refused}");
-    state.nodes[1].feature_level = 3;
-    c.state = MetaState::restore(&state.encode_to_vec()).unwrap();
-    assert_eq!(to(&c, &m, LONG), Some(2));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use oms_proto::{Feature, meta::NodeRecord, v1::NodeState};
+use oms_proto::{meta::NodeRecord, v1::NodeState};
 use oms_types::codes;
 
 use super::{
@@ -213,11 +213,7 @@ fn best<'a>(
     others
         .filter(|id| view.is_alive(**id))
         .filter_map(|id| state.node(*id))
-        .filter(|n| {
-            n.feature_level >= Feature::LeadershipTransfer.level()
-                && state_of(n) != NodeState::Removed
-                && fits(n)
-        })
+        .filter(|n| state_of(n) != NodeState::Removed && fits(n))
         .filter_map(|n| {
             let matched = followers.matched.get(&n.id).copied()?;
             (matched.saturating_add(MAX_VOTER_LAG) >= followers.last_log).then_some((n, matched))

@@ -118,8 +118,6 @@ impl MetaState {
 
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {
         let level = self.feature_level();
-        // Nodes below this level would keep counting as before.
-        let fences_runs = level >= Feature::VerificationFencing.level();
         let verifies_failed = level >= Feature::VerifyFailedProject.level();
         let verifies_late = level >= Feature::LateVerification.level();
         self.not_a_log(&c.id)?;
@@ -191,7 +189,7 @@ impl MetaState {
                 release(record, c.force);
             }
             ProjectChange::Verify => {
-                verification::begin(record, c.verify_scope, (fences_runs, verifies_late), now)?;
+                verification::begin(record, c.verify_scope, verifies_late, now)?;
             }
             ProjectChange::SkipVerification => {
                 let Some(step) = project

@@ -1,7 +1,6 @@
 //! Detects write conflicts: no database table may be written by two projects or be replicated onto itself.
 
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, QualifiedName},
     v1::{Connection, ProjectSpec, ProjectState},
 };
@@ -39,14 +38,13 @@ impl MetaState {
                 ));
             }
         }
-        // Messages overwrite nothing: the precheck looks whether their readers could take them for each other's. Older
-        // nodes would refuse.
+        // Messages overwrite nothing: the precheck looks whether their readers could take them for each other's.
         let publishes = wanted
             .public
             .as_ref()
             .and_then(|p| p.spec.as_ref())
             .is_some_and(ProjectSpec::publishes);
-        if publishes && self.supports(Feature::QueueOverlap) {
+        if publishes {
             return None;
         }
         let released = |r: &ProjectRecord| {
@@ -55,10 +53,7 @@ impl MetaState {
                 .is_some_and(|p| p.state() == ProjectState::Released)
         };
         // What has switched over writes nothing any more.
-        let ended = |r: &ProjectRecord| {
-            let stopped = r.public.as_ref().is_some_and(forward_stopped);
-            stopped && self.supports(Feature::OverlapAfterSwitchover)
-        };
+        let ended = |r: &ProjectRecord| r.public.as_ref().is_some_and(forward_stopped);
         let id = |r: &ProjectRecord| r.public.as_ref().map(|p| p.id.clone());
         let own = id(wanted);
         let others = self.projects().filter(|r| !released(r) && !ended(r));

@@ -133,10 +133,7 @@ impl MetaState {
                 project_name(forward)
             ));
         }
-        // Older nodes would refuse one beside another that has switched over.
-        let counts = |r: &&ProjectRecord| {
-            !self.supports(Feature::OverlapAfterSwitchover) || !r.public.as_ref().is_some_and(forward_stopped)
-        };
+        let counts = |r: &&ProjectRecord| !r.public.as_ref().is_some_and(forward_stopped);
         if let Some(other) = self.reverse_projects(&of.id).find(counts) {
             return Some((
                 codes::api::ALREADY_EXISTS,

@@ -16,18 +16,13 @@ pub fn verifies_failed(record: &ProjectRecord) -> bool {
 
 /// Begins a verification on request. With `is_late` also of a project that has skipped it or was made without one, such as a
 /// reverse project.
-pub(crate) fn begin(
-    record: &mut ProjectRecord,
-    scope: i32,
-    (fences, is_late): (bool, bool),
-    now: i64,
-) -> CommandResult {
+pub(crate) fn begin(record: &mut ProjectRecord, scope: i32, is_late: bool, now: i64) -> CommandResult {
     let spec = record.public.as_ref().and_then(|project| project.spec.as_ref());
     if spec.is_some_and(|spec| spec.rocketmq.is_some()) {
         return refuse(codes::verify::QUEUE_NOT_VERIFIED, "the project sends to RocketMQ");
     }
     if !(is_late && record.public.as_ref().is_some_and(may_add_step)) {
-        return repeat(record, scope, (fences, is_late), now);
+        return repeat(record, scope, is_late, now);
     }
     // A refusal must change nothing.
     let mut with_step = record.clone();
@@ -40,7 +35,7 @@ pub(crate) fn begin(
         .public
         .iter_mut()
         .for_each(|project| project.steps.push(ended.clone()));
-    repeat(&mut with_step, VerifyScope::All as i32, (fences, is_late), now)?;
+    repeat(&mut with_step, VerifyScope::All as i32, is_late, now)?;
     *record = with_step;
     Ok(0)
 }
@@ -55,14 +50,9 @@ fn may_add_step(project: &Project) -> bool {
         && project.spec.as_ref().is_some_and(|spec| spec.rocketmq.is_none())
 }
 
-/// Begins another verification. A FAILED project stays so. `fences`: the cluster raises the epoch for that.
+/// Begins another verification. A FAILED project stays so.
 /// `runs_skipped`: the cluster also runs a verification that was skipped.
-fn repeat(
-    record: &mut ProjectRecord,
-    scope: i32,
-    (fences, runs_skipped): (bool, bool),
-    now: i64,
-) -> CommandResult {
+fn repeat(record: &mut ProjectRecord, scope: i32, runs_skipped: bool, now: i64) -> CommandResult {
     let Some(project) = record.public.as_mut() else {
         return refuse(codes::api::INTERNAL, "the project's record is empty");
     };
@@ -134,7 +124,7 @@ fn repeat(
     } else {
         project.set_state(ProjectState::Running);
     }
-    next_run(record, scope, fences);
+    next_run(record, scope);
     Ok(0)
 }
 
@@ -155,7 +145,7 @@ pub(crate) fn queue(record: &mut ProjectRecord, wanted: fn(&Step) -> bool) {
         return;
     };
     reopen_step(project, wanted);
-    next_run(record, VerifyScope::All as i32, true);
+    next_run(record, VerifyScope::All as i32);
 }
 
 /// Puts the verification step back to INIT if it is `wanted`, and leaves its component alone.
@@ -173,7 +163,7 @@ pub(crate) fn reopen_step(project: &mut Project, wanted: fn(&Step) -> bool) {
     }
 }
 
-fn next_run(record: &mut ProjectRecord, scope: i32, fences: bool) {
+fn next_run(record: &mut ProjectRecord, scope: i32) {
     record.verify_run = record.verify_run.saturating_add(1);
     record.verify_scope = scope;
     for component in &mut record.components {
@@ -183,9 +173,8 @@ fn next_run(record: &mut ProjectRecord, scope: i32, fences: bool) {
             component.error = None;
             component.facts = None;
             // A late report of the former run would end the new one before it began.
-            if fences {
-                component.epoch = component.epoch.saturating_add(1);
-            }
+
+            component.epoch = component.epoch.saturating_add(1);
         }
     }
 }
@@ -218,18 +207,17 @@ mod tests {
     fn a_skipped_verification_runs_again_over_all_rows() {
         let narrow = VerifyScope::Differences as i32;
         let mut record = skipped_after(StepState::Finished);
-        let (_, message) = begin(&mut record, narrow, (true, false), 1).unwrap_err();
+        let (_, message) = begin(&mut record, narrow, false, 1).unwrap_err();
         assert!(message.contains("upgrade all nodes"), "{message}");
         assert_eq!(record, skipped_after(StepState::Finished));
 
-        begin(&mut record, narrow, (true, true), 1).unwrap();
+        begin(&mut record, narrow, true, 1).unwrap();
         assert_eq!((record.verify_run, record.verify_scope()), (3, VerifyScope::All));
         let project = record.public.unwrap();
         assert_eq!(project.state(), ProjectState::Running);
         assert_eq!(project.steps.last().map(Step::state), Some(StepState::Running));
 
-        let (_, message) =
-            begin(&mut skipped_after(StepState::Running), narrow, (true, true), 1).unwrap_err();
+        let (_, message) = begin(&mut skipped_after(StepState::Running), narrow, true, 1).unwrap_err();
         assert!(message.ends_with(StepKind::FullTransfer.name()), "{message}");
     }
 }

@@ -1,7 +1,6 @@
 //! Reconciliation: computes the next command that brings a project closer to its desired state.
 
 use oms_proto::{
-    Feature,
     meta::{
         ChangeProject, ComponentRecord, DeleteProject, Desired, ProjectChange, ProjectRecord,
         ReportComponent, StepTransition, command::Body,
@@ -318,7 +317,7 @@ fn run_cancellation(
     record: &ProjectRecord,
     project: &Project,
 ) -> Option<MetaCommand> {
-    if !is_cancelling(project) || !plan.state.supports(Feature::CancelInAnyState) {
+    if !is_cancelling(project) || plan.state.feature_level() < crate::MIN_RUNNING_LEVEL {
         return None;
     }
     let (step, kind) = (StepKind::TransferAppSwitch, ComponentKind::Switchover);

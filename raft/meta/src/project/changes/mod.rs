@@ -82,13 +82,7 @@ fn follows_ddl(project: &Project) -> bool {
 }
 
 /// Refuses to change the objects of a project that has none of its own or, unless `also_by_rules`, does not select by name.
-/// `level`: that of the cluster.
-fn takes_changes(
-    project: &Project,
-    allowed: &[ProjectState],
-    level: u32,
-    also_by_rules: bool,
-) -> CommandResult {
+fn takes_changes(project: &Project, allowed: &[ProjectState], also_by_rules: bool) -> CommandResult {
     if !project.parent.is_empty() {
         return refuse(
             codes::api::WRONG_STATE,
@@ -99,17 +93,6 @@ fn takes_changes(
         return refuse(
             codes::api::WRONG_STATE,
             "the project selects by rules; only objects of projects that select by name can be added and removed",
-        );
-    }
-    // An older node would take the statements up to where a table joins for its own.
-    if level < Feature::DdlWithObjectChanges.level()
-        && follows_ddl(project)
-        && project.state() != ProjectState::Init
-    {
-        return refuse(
-            codes::api::WRONG_STATE,
-            "the project replicates DDL (`incremental.ddl: follow`); its objects can be added and \
-             removed when all nodes are of this release",
         );
     }
     if let Some(open) = project.changes.last().filter(|c| is_open(c)) {
@@ -231,12 +214,7 @@ impl MetaState {
         let project = public(&parent)?;
         self.has_fixed_objects(project)?;
         use ProjectState as S;
-        takes_changes(
-            project,
-            &[S::Init, S::Running, S::Suspend],
-            self.feature_level(),
-            false,
-        )?;
+        takes_changes(project, &[S::Init, S::Running, S::Suspend], false)?;
         let Some((mut sub, id, spec)) = c.sub_project.clone().and_then(|r| {
             let p = r.public.as_ref()?;
             let (id, spec) = (p.id.clone(), p.spec.clone()?);
@@ -361,7 +339,6 @@ impl MetaState {
         takes_changes(
             public(record)?,
             &[S::Init, S::Running, S::Suspend, S::Failed],
-            level,
             level >= Feature::RuleObjectRemoval.level(),
         )?;
         let wanted = |database: &str, table: &str| {

@@ -15,6 +15,7 @@ mod group;
 mod level;
 mod operations;
 mod project;
+mod replay;
 mod schedule;
 mod state;
 mod switchover;

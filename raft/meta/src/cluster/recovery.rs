@@ -3,13 +3,12 @@
 use std::sync::Arc;
 
 use oms_proto::{
-    Feature,
     meta::{NodeRecord, RaiseEpochs},
     v1::NodeState,
 };
 
 use super::node::is_removed;
-use crate::{project::destination, state::MetaState};
+use crate::{project::destination, replay::OldRule, state::MetaState};
 
 /// More than any cluster assigns its components while it lives: what the lost part of a cluster assigned
 /// without this part's knowledge stays below.
@@ -24,7 +23,7 @@ impl MetaState {
     /// destination once the new one has claimed it. Join tokens and freezes end, because both were
     /// decided about nodes that are no more.
     pub fn recover(&mut self, now_ms: i64, survivor: NodeRecord) -> u64 {
-        let records_ends = self.supports(Feature::DestinationTracking);
+        let records_ends = !self.replays(OldRule::UntrackedDestination);
         for project in self.projects.values_mut() {
             destination::note_restore(Arc::make_mut(project), records_ends);
         }

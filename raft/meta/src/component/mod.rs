@@ -5,7 +5,6 @@ pub(crate) mod shards;
 use std::sync::Arc;
 
 use oms_proto::{
-    Feature,
     meta::{
         AssignComponent, ComponentFacts, ComponentRecord, Desired, FreezeComponent, ProjectRecord,
         RaiseEpochs, ReportComponent,
@@ -17,6 +16,7 @@ use oms_types::{ComponentKind, codes};
 use crate::{
     cluster::{node::is_removed, recovery::RECOVERY_EPOCH_JUMP},
     project::{bump, changes::note_removal, destination, recopy, touch, verification::verifies_failed},
+    replay::OldRule,
     state::{CommandResult, MetaState, refuse},
     switchover::{forward_stopped, is_cancelling},
 };
@@ -34,8 +34,8 @@ impl MetaState {
         if c.raise_epoch {
             self.takes_components(c.node)?;
         }
-        let raises_first = self.supports(Feature::DestinationTracking);
-        let may_undo = self.supports(Feature::CancelInAnyState)
+        let raises_first = !self.replays(OldRule::UntrackedDestination);
+        let may_undo = !self.replays(OldRule::CancelOnlyWhileRunning)
             && c.kind == ComponentKind::Switchover.as_str()
             && c.desired() == Desired::Run;
         if c.kind == ComponentKind::AntiEntropy.as_str() {

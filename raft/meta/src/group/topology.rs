@@ -1,7 +1,6 @@
 //! Topologies: the sites and links of a replication group, or of a project and its running reverse project.
 
 use oms_proto::{
-    Feature,
     meta::{AntiEntropyState, AssignComponent, Desired, GroupRecord, ProjectRecord, SetSiteRepair},
     v1::{ConflictWinner, PartialRows, Project, ProjectState, SiteState, StepKind, StepState},
 };
@@ -10,6 +9,7 @@ use oms_types::{ComponentKind, codes};
 use crate::{
     data_source::capabilities::takes_corrections,
     project::{bump, recopy::filters_dml},
+    replay::OldRule,
     state::{CommandResult, MetaState, project_id, refuse},
     switchover::{forward_stopped, under_way},
 };
@@ -169,7 +169,8 @@ impl MetaState {
         } else if links().any(applies_partial_rows) {
             Some(AntiEntropyObstacle::PartialRows)
         } else {
-            (!self.supports(Feature::AntiEntropy)).then_some(AntiEntropyObstacle::FeatureLevel)
+            self.replays(OldRule::NoAntiEntropy)
+                .then_some(AntiEntropyObstacle::FeatureLevel)
         }
     }
 

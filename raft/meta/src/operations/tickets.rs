@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use oms_proto::{
-    Feature,
     meta::{ComponentRecord, Desired, ProjectChange, ProjectRecord, command::Body},
     v1::{ComponentState, NodeState, ProjectState, Ticket, TicketKind, TicketState, TicketStep},
 };
@@ -13,6 +12,7 @@ use oms_types::codes;
 use super::{Parameter, shortened};
 use crate::{
     component::is_live,
+    replay::OldRule,
     state::{CommandResult, MetaState, project_id, project_name, refuse},
 };
 
@@ -51,10 +51,7 @@ impl MetaState {
 
     /// After a command that was carried out: advances the open tickets, and opens that of the command.
     pub(crate) fn follow_tickets(&mut self, now: i64, user: &str, body: &Body) {
-        if let Some(ticket) = self
-            .ticket_of(body)
-            .filter(|_| self.supports(Feature::Operations))
-        {
+        if let Some(ticket) = self.ticket_of(body).filter(|_| !self.replays(OldRule::NoTickets)) {
             self.open_ticket(Ticket {
                 user: user.to_owned(),
                 created_at_ms: now,

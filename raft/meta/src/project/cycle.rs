@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, QualifiedName},
     v1::{ProjectState, StepKind},
 };
@@ -15,6 +14,7 @@ use super::{
 };
 use crate::{
     capabilities_of, has_step,
+    replay::OldRule,
     state::{MetaState, project_name},
     switchover::forward_stopped,
 };
@@ -117,7 +117,7 @@ impl MetaState {
     /// Why a project must not get these tables: another writes them, or their changes would come back.
     pub(crate) fn overlap_or_cycle(&self, wanted: &ProjectRecord) -> Option<(ErrorCode, String)> {
         match self.overlap(wanted) {
-            None if self.supports(Feature::CycleCheck) => self.cycle(wanted, &BTreeMap::new()),
+            None if !self.replays(OldRule::CyclesAllowed) => self.cycle(wanted, &BTreeMap::new()),
             overlap => overlap,
         }
     }

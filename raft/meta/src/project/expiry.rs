@@ -1,7 +1,6 @@
 //! Expiry of verifications: after a refused, skipped or lost change, an earlier "equal" proves nothing.
 
 use oms_proto::{
-    Feature,
     meta::ProjectRecord,
     v1::{Project, ProjectState, Step, StepKind, StepState, VerificationExpiry, VerifiedTable},
 };
@@ -9,6 +8,7 @@ use oms_proto::{
 use super::verification;
 use crate::{
     project::bump,
+    replay::OldRule,
     state::{MetaState, project_id},
     switchover::{expire_proof, forward_stopped, under_way},
 };
@@ -19,7 +19,7 @@ const MAX_REASON: usize = 500;
 impl MetaState {
     /// Expires the verification of a project, of the projects that read its change log, and of the opposite direction.
     pub(crate) fn expire_verification(&mut self, now: i64, id: &str, reason: &str) {
-        if !self.supports(Feature::VerificationExpiry) {
+        if self.replays(OldRule::NoVerificationExpiry) {
             return;
         }
         let Some(project) = self.projects.get(id).and_then(|r| r.public.as_ref()) else {
@@ -40,7 +40,7 @@ impl MetaState {
     /// verification continues. With `keeps_tables` the results per table are those that show the differences.
     pub(crate) fn expire_by_differences(&mut self, now: i64, id: &str, keeps_tables: bool) {
         const REASON: &str = "a switchover has found differences";
-        if !self.supports(Feature::VerificationExpiry) {
+        if self.replays(OldRule::NoVerificationExpiry) {
             return;
         }
         let says_equal = |p: &Project| p.verification.is_some_and(|result| result.consistent);

@@ -23,7 +23,6 @@ pub(crate) mod verification;
 use std::sync::Arc;
 
 use oms_proto::{
-    Feature,
     meta::{ChangeProject, CreateProject, Desired, ProjectChange, ProjectRecord, StepTransition},
     v1::{ComponentState, JoinPhase, Project, ProjectState, StepKind, StepState},
 };
@@ -32,6 +31,7 @@ use oms_types::{ComponentKind, codes};
 use self::changes::is_under_way;
 use crate::{
     Parameter,
+    replay::OldRule,
     state::{CommandResult, MetaState, project_id, refuse},
     steps_of,
     switchover::{abandon, forward_stopped, under_way},
@@ -84,7 +84,7 @@ impl MetaState {
         }
         let mut record = record.clone();
         record.components.clear();
-        record.began_with_anti_entropy = forward.is_some() && self.supports(Feature::AntiEntropy);
+        record.began_with_anti_entropy = forward.is_some() && !self.replays(OldRule::NoAntiEntropy);
         if let Some(p) = record.public.as_mut() {
             // It stays theirs when the forward project is deleted.
             if let Some(forward) = forward {
@@ -118,8 +118,8 @@ impl MetaState {
 
     pub(crate) fn change_project(&mut self, now: i64, c: &ChangeProject) -> CommandResult {
         let level = self.feature_level();
-        let verifies_failed = level >= Feature::VerifyFailedProject.level();
-        let verifies_late = level >= Feature::LateVerification.level();
+        let verifies_failed = !OldRule::NoVerificationWhileFailed.holds_at(level);
+        let verifies_late = !OldRule::NoLateVerification.holds_at(level);
         self.not_a_log(&c.id)?;
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));

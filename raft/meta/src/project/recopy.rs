@@ -1,7 +1,6 @@
 //! Commands that recopy or repair tables within their project. The design is in `node/docs/design/recopy.md`.
 
 use oms_proto::{
-    Feature,
     meta::{
         ComponentRecord, Desired, ProjectRecord, QualifiedName, Recopy, ReportRecopy, SnapshotPosition,
         StartRecopy,
@@ -18,6 +17,7 @@ use super::{
 use crate::{
     capabilities_of, component_of, not_streaming,
     project::{bump, resume},
+    replay::OldRule,
     state::{CommandResult, MetaState, project_name, refuse},
     switchover::{forward_stopped, under_way},
 };
@@ -90,7 +90,7 @@ impl MetaState {
     /// Whether a project without full import may get that step, to replace logged rows that cannot be decoded.
     fn may_add_import(&self, project: &Project, wanted: &Recopy) -> bool {
         let undecodable = codes::schema::DEFINITION_UNKNOWN.as_str();
-        self.supports(Feature::LateFullImport)
+        !self.replays(OldRule::NoLateImport)
             && project.error.as_ref().is_some_and(|e| e.code == undecodable)
             && (wanted.resend || self.reverses_full_copy(project))
     }
@@ -117,7 +117,7 @@ impl MetaState {
 
     /// Keeps [`Self::reverses_full_copy`] true for the reverse projects of one that is deleted.
     pub(crate) fn note_full_copy(&mut self, forward: &str) {
-        if !self.supports(Feature::TableStates) {
+        if self.replays(OldRule::NoTableStates) {
             return;
         }
         let all = self.projects.values().filter_map(|record| record.public.as_ref());

@@ -2,7 +2,6 @@
 //! `node/docs/design/reverse-and-loops.md`.
 
 use oms_proto::{
-    Feature,
     meta::{ProjectRecord, QualifiedName, SelectedObject},
     v1::{Project, ProjectState, StepKind},
 };
@@ -10,6 +9,7 @@ use oms_types::{ErrorCode, ProjectId, codes};
 
 use super::changes::is_under_way;
 use crate::{
+    replay::OldRule,
     state::{CommandResult, MetaState, project_name, refuse},
     steps_of,
     switchover::{creates_reverse_project, forward_stopped, under_way},
@@ -75,8 +75,7 @@ impl MetaState {
                 "a reverse project has its project's source and destination exchanged".to_owned(),
             );
         }
-        // Older nodes would refuse it.
-        let may_fold = self.supports(Feature::FoldedReverseNames);
+        let may_fold = !self.replays(OldRule::ExactReverseNames);
         if !record
             .selection
             .iter()

@@ -1,7 +1,6 @@
 //! Changes the options of an existing project: which options may change in which state, and with what effect.
 
 use oms_proto::{
-    Feature,
     meta::SetProject,
     v1::{Project, ProjectSpec, ProjectState},
 };
@@ -12,6 +11,7 @@ use crate::{
     capabilities_of, check_full, check_incremental,
     component::is_live,
     project::bump,
+    replay::OldRule,
     state::{CommandResult, MetaState, refuse},
 };
 
@@ -205,7 +205,7 @@ impl MetaState {
         self.not_a_log(&c.id)?;
         self.not_a_group_name(&spec.name)?;
         let obstacle = self.obstacle_to_ddl_setting(&c.id, spec);
-        let follows_late = self.supports(Feature::LateDdlReplication);
+        let follows_late = !self.replays(OldRule::UncheckedDdlSetting);
         let Some(record) = self.project_mut(&c.id) else {
             return refuse(codes::api::NOT_FOUND, format!("project {} does not exist", c.id));
         };

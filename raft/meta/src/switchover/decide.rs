@@ -1,7 +1,6 @@
 //! User decisions on a switchover: complete items, confirm, retry, skip and cancel.
 
 use oms_proto::{
-    Feature,
     meta::{DecideSwitchover, ProjectRecord},
     v1::{
         ComponentState, DecideSwitchoverRequest, ProjectState, StepKind, StepState, SwitchStep,
@@ -18,6 +17,7 @@ use super::{
 };
 use crate::{
     project::{bump, changes::restart, expiry::requeue},
+    replay::OldRule,
     state::{CommandResult, MetaState, refuse},
 };
 
@@ -49,7 +49,7 @@ impl MetaState {
             state,
             ProjectState::Running | ProjectState::Suspend | ProjectState::Failed
         );
-        let restarts = level >= Feature::CancelInAnyState.level()
+        let restarts = !OldRule::CancelOnlyWhileRunning.holds_at(level)
             && worker(record, ComponentKind::Switchover).is_some_and(|c| c.state() == ComponentState::Failed);
         let Some(switchover) = under_way_mut(record).filter(|_| works) else {
             return refuse_wrong_state("no switchover is under way");
@@ -82,7 +82,7 @@ impl MetaState {
                 0
             }
             SwitchoverDecision::Confirm
-                if level >= Feature::EarlyConfirmation.level() && is_early(switchover, request.step()) =>
+                if !OldRule::NoEarlyConfirmation.holds_at(level) && is_early(switchover, request.step()) =>
             {
                 if switchover.confirmed_at_ms == 0 {
                     switchover.confirmed_at_ms = now.max(1);
@@ -254,7 +254,7 @@ fn skip(
         .error
         .as_ref()
         .is_some_and(|e| e.code == codes::switchover::SOURCE_WRITTEN.as_str());
-    let has_waited = level >= Feature::LateWrites.level()
+    let has_waited = !OldRule::NoWaitForTransactions.holds_at(level)
         && step
             .error
             .as_ref()
@@ -351,7 +351,8 @@ pub(crate) fn abandon(record: &mut ProjectRecord, now: i64, level: u32) {
         super::remove_store_again(record);
     }
     if let Some(switchover) = under_way_mut(record) {
-        let has_frozen = level >= Feature::CancelInAnyState.level() && switchover.source_writes.is_some();
+        let has_frozen =
+            !OldRule::CancelOnlyWhileRunning.holds_at(level) && switchover.source_writes.is_some();
         // Without a cancellation the applications may be at the destination, as when this record is from a backup.
         switchover.undone_by_release = has_frozen && switchover.state() == SwitchoverState::Cancelling;
         let stays_frozen = has_frozen && !switchover.undone_by_release;

@@ -1,7 +1,6 @@
 //! Merges a sub-project's objects into its parent project in three phases: hold, drain, join.
 
 use oms_proto::{
-    Feature,
     meta::{ComponentRecord, JoinObjects, ProjectRecord, SnapshotPosition, command::Body},
     v1::{JoinPhase, ObjectChangeState, Project, ProjectState, StepKind},
 };
@@ -11,6 +10,7 @@ use super::{copy, end, is_under_way, public, restart_component, spec};
 use crate::{
     MetaCommand,
     project::{bump, release, running_state, steps::is_passed},
+    replay::OldRule,
     state::{CommandResult, MetaState, refuse},
 };
 
@@ -183,7 +183,7 @@ impl MetaState {
             return refuse(codes::api::CONFLICT, "the project has changed");
         };
         let sub_id = change.sub_project.clone();
-        let keeps_whole = self.supports(Feature::WholeDatabaseSelection);
+        let keeps_whole = !self.replays(OldRule::SelectionByName);
         if let Some(record) = self.project_mut(&sub_id) {
             match &next {
                 JoinTransition::Hold => {}

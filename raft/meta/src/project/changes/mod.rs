@@ -7,7 +7,6 @@ mod spec;
 use std::{collections::BTreeSet, sync::Arc};
 
 use oms_proto::{
-    Feature,
     meta::{AddObjects, ComponentRecord, DecideObjectChange, ProjectChange, ProjectRecord, RemoveObjects},
     v1::{
         ChangedObject, ComponentState, DdlSynchronization, JoinPhase, ObjectChange, ObjectChangeDecision,
@@ -20,6 +19,7 @@ use crate::{
     capabilities_of,
     component::is_live,
     project::{bump, release, resume, running_state, suspend, touch},
+    replay::OldRule,
     state::{CommandResult, MetaState, refuse},
     steps_of,
     switchover::{forward_stopped, under_way},
@@ -243,7 +243,7 @@ impl MetaState {
                 let mut known = parent.selection.iter().filter_map(|o| o.source.as_ref());
                 let mut databases = project.spec.iter().flat_map(|spec| &spec.databases);
                 known.any(|source| source.database == *name)
-                    || (self.supports(Feature::WholeDatabaseSelection)
+                    || (!self.replays(OldRule::SelectionByName)
                         && databases.any(|d| d.name == *name && d.is_whole()))
             };
             let sources = sub.selection.iter().filter_map(|o| o.source.as_ref());
@@ -279,7 +279,7 @@ impl MetaState {
             ..Default::default()
         };
         if state == S::Init {
-            let keeps_whole = self.supports(Feature::WholeDatabaseSelection);
+            let keeps_whole = !self.replays(OldRule::SelectionByName);
             end(&mut change, ObjectChangeState::Succeeded, now);
             let Some(record) = self.project_mut(&c.project) else {
                 return refuse(codes::api::INTERNAL, "the project is gone");
@@ -328,7 +328,7 @@ impl MetaState {
 
     pub(crate) fn remove_objects(&mut self, now: i64, c: &RemoveObjects) -> CommandResult {
         let level = self.feature_level();
-        let restarts_store = self.supports(Feature::TableStates) && self.is_polled(&c.project);
+        let restarts_store = !self.replays(OldRule::NoTableStates) && self.is_polled(&c.project);
         let Some(record) = self.project_mut(&c.project) else {
             return refuse(
                 codes::api::NOT_FOUND,
@@ -339,7 +339,7 @@ impl MetaState {
         takes_changes(
             public(record)?,
             &[S::Init, S::Running, S::Suspend, S::Failed],
-            level >= Feature::RuleObjectRemoval.level(),
+            !OldRule::RemovalOnlyByName.holds_at(level),
         )?;
         let wanted = |database: &str, table: &str| {
             c.objects
@@ -417,7 +417,7 @@ impl MetaState {
                     spec,
                     &change.objects,
                     &left,
-                    level >= Feature::WholeDatabaseSelection.level(),
+                    !OldRule::SelectionByName.holds_at(level),
                 );
             }
             remember(project, change);

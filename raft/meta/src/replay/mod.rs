@@ -1,0 +1,5 @@
+//! All that the state machine knows of earlier releases. Their Raft entries must replay to the state that they gave then.
+
+mod rules;
+
+pub(crate) use rules::OldRule;

@@ -142,6 +142,8 @@ pub enum Feature {
     HiddenTablesDropped,
     /// Links decide conflicts by version vectors and relay writes; sites are repaired on request.
     VersionVectors,
+    /// Table states copy all added tables, take requests during the import, use shards, and leave a child's parents streaming.
+    TablePipeline,
 }
 
 impl Feature {
@@ -208,7 +210,9 @@ impl Feature {
             | Self::Shards
             | Self::ReplicationGroups
             | Self::CycleCheck => 8,
-            Self::NativeDefaults | Self::HiddenTablesDropped | Self::VersionVectors => 9,
+            Self::NativeDefaults | Self::HiddenTablesDropped | Self::VersionVectors | Self::TablePipeline => {
+                9
+            }
         }
     }
 }

@@ -82,9 +82,9 @@ impl MetaState {
                 format!("command version {} is not known to this node", command.version),
             );
         }
-        let now = command.now_ms;
+        let (now, level) = (command.now_ms, self.feature_level());
         if let Some(body) = &command.body {
-            let (needed, level) = (level_of(body), self.feature_level());
+            let needed = level_of(body);
             if needed > level {
                 return refused(
                     codes::cluster::FEATURE_LEVEL,
@@ -152,6 +152,7 @@ impl MetaState {
         };
         if let (Ok(_), Some(body)) = (&outcome, &command.body) {
             self.follow_tickets(now, &command.user, body);
+            self.migrate(level);
         }
         match outcome {
             Ok(object_version) => Reply {

@@ -114,12 +114,6 @@ pub trait ServerObjects: Send + Sync {
         self.list().await
     }
 
-    /// Lists the objects as manual work for the user, for a switchover that began below feature level 7 and moves
-    /// nothing itself.
-    async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {
-        Ok(self.list().await?.items)
-    }
-
     /// Disables the source's events, which could write after writes have stopped.
     async fn pause_events(&self) -> Result<(), Failure>;
 

@@ -56,25 +56,18 @@ pub(super) async fn look(ends: &SwitchoverDatabases) -> Result<SubStepReport, Fa
     if !hidden.is_empty() {
         return Err(Failure::new(codes::switchover::PROGRAMS_HIDDEN, hidden.join(" ")));
     }
-    if ends.scope.switchover().is_some_and(|s| s.moves_programs) {
-        if ends.scope.has_reverse()
-            && let Some(refusal) = objects.preview(true).await?.source_refusal
-        {
-            return Err(Failure::new(codes::switchover::TRIGGER_NOT_REPLACEABLE, refusal));
-        }
-        let mut listed = objects.prepare().await?;
-        listed.items.extend(other_databases);
-        items::close_unlisted(ends.scope.items(), &mut listed.items);
-        let summary = format!("{said}; {}", listed.summary);
-        return Ok(SubStepReport::with_objects(
-            ReportOutcome::Done,
-            ObjectsReport { summary, ..listed },
-        ));
+
+    if ends.scope.has_reverse()
+        && let Some(refusal) = objects.preview(true).await?.source_refusal
+    {
+        return Err(Failure::new(codes::switchover::TRIGGER_NOT_REPLACEABLE, refusal));
     }
-    let items = objects.items_for_user().await?;
-    let said = format!("{said}; items left to the user: {}", items.len());
-    Ok(SubStepReport {
-        items,
-        ..ReportOutcome::Done(said).into()
-    })
+    let mut listed = objects.prepare().await?;
+    listed.items.extend(other_databases);
+    items::close_unlisted(ends.scope.items(), &mut listed.items);
+    let summary = format!("{said}; {}", listed.summary);
+    Ok(SubStepReport::with_objects(
+        ReportOutcome::Done,
+        ObjectsReport { summary, ..listed },
+    ))
 }

@@ -93,7 +93,7 @@ async fn rehearse_again(report: &mut SubStepReport, ends: &SwitchoverDatabases) 
 pub(super) async fn apply(ends: &SwitchoverDatabases) -> Result<SubStepReport, Failure> {
     let is_retried = ends.scope.switchover().is_some_and(|switchover| {
         let mut steps = switchover.steps.iter();
-        switchover.moves_programs && steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.attempt > 1)
+        steps.any(|s| s.kind() == SwitchStepKind::Prepared && s.attempt > 1)
     });
     let report = match is_retried {
         true => {

@@ -62,7 +62,7 @@ pub(crate) fn under_way(project: &Project) -> Option<&Switchover> {
         .filter(|s| matches!(s.state(), SwitchoverState::Running | SwitchoverState::Cancelling))
 }
 
-fn under_way_mut(record: &mut ProjectRecord) -> Option<&mut Switchover> {
+pub(crate) fn under_way_mut(record: &mut ProjectRecord) -> Option<&mut Switchover> {
     record
         .public
         .as_mut()?
@@ -102,7 +102,7 @@ fn is_over(step: &SwitchStep) -> bool {
 }
 
 /// The first sub-step that is neither done nor skipped.
-fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
+pub(crate) fn current_step(switchover: &Switchover) -> Option<&SwitchStep> {
     switchover.steps.iter().find(|s| !is_over(s))
 }
 

@@ -89,10 +89,6 @@ impl ServerObjects for TidbObjects {
         self.with_sequences(self.family.prepare().await?).await
     }
 
-    async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {
-        Ok(self.with_sequences(ObjectsReport::default()).await?.items)
-    }
-
     async fn pause_events(&self) -> Result<(), Failure> {
         self.family.pause_events().await
     }

@@ -1,8 +1,6 @@
 //! Lists the objects that a switchover migrates besides rows, and reports those that the project's accounts may lack
 //! the privileges to see.
 
-use std::collections::BTreeSet;
-
 use oms_connector::{ObjectsPreview, ObjectsReport};
 use oms_core::{Failure, StorageEngineClass, TableName, TableSchema, codes, listed};
 use oms_mysql::{
@@ -209,43 +207,4 @@ pub(super) async fn hidden_item(ends: &SwitchoverServers) -> Result<Option<Switc
             hidden.join(" "),
         )
     }))
-}
-
-/// The routines that belong to what moves, for a switchover that began below feature level 7 and moves none itself.
-pub(super) async fn items_for_user(ends: &SwitchoverServers) -> Result<Vec<SwitchoverItem>, Failure> {
-    let tables = ends.tables();
-    let databases: BTreeSet<&str> = tables.iter().map(|t| t.database.as_str()).collect();
-    let mut source = ServerSession::open(&ends.source, Side::Source).await?;
-    let mut catalog = source.catalog();
-    let mut items = Vec::new();
-    let comes_back = ends.has_reverse();
-    let mut add = |kind: &str, database: &str, name: &str| {
-        let mut what =
-            format!("create the {kind} `{name}` at the destination, if applications need it there");
-        match kind {
-            "trigger" if comes_back => what.push_str(
-                ", and drop it at the source when writes have stopped: it would run again for every row that comes back",
-            ),
-            "event" if comes_back => what.push_str(", and disable it at the source when writes have stopped"),
-            _ => {}
-        }
-        items.push(SwitchoverItem {
-            name: format!("{kind}/{database}.{name}"),
-            what,
-            ..Default::default()
-        });
-    };
-    for database in databases {
-        for trigger in catalog.triggers(database).await? {
-            if tables.contains(&trigger.table) {
-                add("trigger", database, &trigger.name);
-            }
-        }
-        for program in catalog.programs(database).await? {
-            if program.kind != "trigger" {
-                add(&program.kind, database, &program.name);
-            }
-        }
-    }
-    Ok(items)
 }

@@ -26,7 +26,7 @@ use oms_connector::{ObjectsPreview, ObjectsReport, ServerObjects};
 use oms_core::Failure;
 use oms_mysql::connection::{Endpoint, Side};
 use oms_plan::SwitchoverScope;
-use oms_proto::{meta::KeptObjects, v1::SwitchoverItem};
+use oms_proto::meta::KeptObjects;
 
 use crate::server::ServerSession;
 
@@ -76,10 +76,6 @@ impl ServerObjects for SwitchoverServers {
 
     async fn prepare(&self) -> Result<ObjectsReport, Failure> {
         listing::list(self, creation::CreationStage::Early).await
-    }
-
-    async fn items_for_user(&self) -> Result<Vec<SwitchoverItem>, Failure> {
-        listing::items_for_user(self).await
     }
 
     async fn pause_events(&self) -> Result<(), Failure> {

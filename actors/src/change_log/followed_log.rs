@@ -1,14 +1,12 @@
 //! Reads a project's change log from whichever node runs its Store.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use oms_changelog::{EncodedPosition, LogId, LogRecord, LogSeq, RecordFlags};
 use oms_core::{Backoff, Failure, Position, codes};
 use oms_types::ProjectId;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::{
@@ -41,11 +39,11 @@ struct ConnectedLog {
 
 impl CurrentLogHandle {
     fn set(&self, linked: Option<ConnectedLog>) {
-        *self.now.lock().unwrap_or_else(PoisonError::into_inner) = linked;
+        *self.now.lock() = linked;
     }
 
     fn get(&self) -> Option<ConnectedLog> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.now.lock().clone()
     }
 
     /// Notifies the log that no record before this one is needed. Does nothing when that log is not the one

@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -16,6 +16,7 @@ use oms_core::{
     TableMap,
 };
 use oms_types::ProjectId;
+use parking_lot::Mutex;
 
 use super::{
     failure_of,
@@ -54,18 +55,18 @@ impl PositionIndex {
     }
 
     fn push(&self, log_id: LogId, next: LogSeq, position: Position) {
-        let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marks = self.marks.lock();
         marks.push_back((log_id, next, position));
     }
 
     fn clear(&self) {
-        self.marks.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.marks.lock().clear();
     }
 
     /// The log and the number of the first record that is still needed when everything up to `applied`
     /// is at the destination; `None` when no further mark was passed.
     pub(crate) fn passed(&self, applied: &Position) -> Option<(LogId, LogSeq)> {
-        let mut marks = self.marks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut marks = self.marks.lock();
         let mut passed = None;
         while marks.front().is_some_and(|(_, _, position)| position <= applied) {
             passed = marks.pop_front().map(|(log_id, seq, _)| (log_id, seq));

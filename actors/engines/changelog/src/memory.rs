@@ -4,10 +4,11 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, atomic};
+use std::sync::{Arc, atomic};
 
 use async_trait::async_trait;
 use oms_core::Position;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::chain::SequenceState;
@@ -66,7 +67,7 @@ impl MemoryLog {
 
 impl SharedLog {
     fn state(&self) -> MutexGuard<'_, LogState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn check_open(&self) -> Result<()> {

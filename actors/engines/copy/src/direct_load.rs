@@ -2,13 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use oms_core::{
     CascadeGraph, ChunkEnds, ChunkRange, ChunkReceipt, Claim, DirectLoader, Failure, KeyOrder,
     ProgressCounters, Sink, SnapshotReader, Source, StagingTable, TableName, TablePair,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, watch};
 
 use super::{
@@ -46,7 +47,7 @@ struct LoadDecisions {
 
 impl DirectLoadLog {
     fn decisions(&self) -> MutexGuard<'_, LoadDecisions> {
-        self.decisions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.decisions.lock()
     }
 }
 

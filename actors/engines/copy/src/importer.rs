@@ -1,8 +1,9 @@
 //! The engine of full import.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use oms_core::{Claim, ClaimToken, Failure, ProgressCounters, Sink, SinkOptions, Source, TablePair, codes};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -103,10 +104,7 @@ impl Importer {
 
     /// Takes the claim under which the import finished. A commit under it proves that the destination still has every chunk.
     pub fn take_claim(&self) -> Option<Arc<dyn Claim>> {
-        self.final_claim
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
+        self.final_claim.lock().take()
     }
 
     /// The progress of each table.
@@ -294,7 +292,7 @@ impl Importer {
             }
         }
         if !cancel.is_cancelled() {
-            *self.final_claim.lock().unwrap_or_else(PoisonError::into_inner) = Some(claim);
+            *self.final_claim.lock() = Some(claim);
         }
         Ok(())
     }

@@ -1,11 +1,9 @@
 //! Progress reporting of a full import.
 
-use std::sync::{
-    Mutex, PoisonError,
-    atomic::{AtomicU8, AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use oms_core::{ErrorCode, ErrorFields, Failure, TableName, TablePair};
+use parking_lot::Mutex;
 
 /// Lines for the project's log that may wait to be taken.
 const MAX_LOG_LINES: usize = 10_000;
@@ -125,27 +123,23 @@ impl ImportProgress {
 
     /// The code, text and fields of the error after which the import tries again, until rows arrive.
     pub fn retrying(&self) -> Option<(ErrorCode, String, ErrorFields)> {
-        self.retrying
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.retrying.lock().clone()
     }
 
     /// Takes the new lines for the project's log. They say how tables are copied, and why.
     pub fn take_log_lines(&self) -> Vec<String> {
-        std::mem::take(&mut self.log_lines.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.log_lines.lock())
     }
 
     pub(super) fn log(&self, line: String) {
-        let mut lines = self.log_lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.log_lines.lock();
         if lines.len() < MAX_LOG_LINES {
             lines.push(line);
         }
     }
 
     pub(super) fn retry(&self, failure: Option<&Failure>) {
-        *self.retrying.lock().unwrap_or_else(PoisonError::into_inner) =
-            failure.map(|f| (f.code(), f.text(), f.fields()));
+        *self.retrying.lock() = failure.map(|f| (f.code(), f.text(), f.fields()));
     }
 
     pub(super) fn set(&self, table: usize, rows: u64, bytes: u64) {

@@ -1,8 +1,7 @@
 //! Tracks the remaining work of an import and assigns tables to workers.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use oms_core::{ChunkEnds, ChunkRange, Failure, Position, TablePair};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{ChunkPlan, ConflictedChunk, ImportReport, TableReport};
 
@@ -70,7 +69,7 @@ impl TableScheduler {
     }
 
     fn tables(&self) -> MutexGuard<'_, Vec<ScheduledTable>> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tables.lock()
     }
 
     /// Before a new pass: nobody works, and all receipts are read again, since the destination may have lost some.
@@ -239,7 +238,7 @@ impl TableScheduler {
     }
 
     pub(super) fn into_report(self) -> ImportReport {
-        let tables = self.tables.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let tables = self.tables.into_inner();
         ImportReport {
             tables: tables.into_iter().map(|t| t.report).collect(),
         }

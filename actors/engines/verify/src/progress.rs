@@ -1,11 +1,12 @@
 //! Progress reporting for a running verification.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{AtomicU8, AtomicU64, Ordering},
 };
 
 use oms_core::{ProgressCounters, TableName};
+use parking_lot::Mutex;
 
 use crate::TableResult;
 
@@ -73,7 +74,7 @@ impl TableProgressCell {
 
     pub(crate) fn end(&self, result: TableResult) {
         self.rows.store(result.rows, Ordering::Relaxed);
-        *self.result.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+        *self.result.lock() = Some(result);
         self.set_stage(TableStage::Ended);
     }
 }
@@ -102,16 +103,13 @@ impl VerifyProgress {
             candidates: AtomicU64::new(0),
             result: Mutex::new(None),
         });
-        self.tables
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(cell.clone());
+        self.tables.lock().push(cell.clone());
         cell
     }
 
     /// All tables of the run.
     pub fn tables(&self) -> Vec<TableProgress> {
-        let cells = self.tables.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let cells = self.tables.lock().clone();
         let read = |cell: &Arc<TableProgressCell>| TableProgress {
             source: cell.source.clone(),
             destination: cell.destination.clone(),
@@ -124,7 +122,7 @@ impl VerifyProgress {
             rows: cell.rows(),
             estimated_rows: cell.estimated_rows,
             candidates: cell.candidates.load(Ordering::Relaxed),
-            result: cell.result.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            result: cell.result.lock().clone(),
         };
         cells.iter().map(read).collect()
     }

@@ -1,11 +1,8 @@
 //! Spreads a component's workers evenly over its own node and its shards.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::{Backoff, Shards};
@@ -59,7 +56,7 @@ impl ShardBalancer {
     }
 
     fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, NodeUse>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.nodes.lock()
     }
 }
 
@@ -140,7 +137,7 @@ mod tests {
         async fn request(&self) {}
 
         fn nodes(&self) -> Vec<u64> {
-            self.0.lock().unwrap().clone()
+            self.0.lock().clone()
         }
 
         async fn open(&self, _: u64) -> Result<ShardSession, Failure> {
@@ -161,14 +158,14 @@ mod tests {
         let balancer = ShardBalancer::new(shards.clone());
         let mut workers: Vec<_> = (0..4).map(|_| balancer.add_worker()).collect();
         assert_eq!(round(&mut workers), [0, 0, 0, 0]);
-        *shards.0.lock().unwrap() = vec![2, 3];
+        *shards.0.lock() = vec![2, 3];
         assert_eq!(round(&mut workers), [2, 3, 0, 0]);
         assert_eq!(round(&mut workers), [2, 3, 0, 0]);
         workers[0].note_failure();
         assert_eq!(round(&mut workers), [3, 3, 0, 0]);
         tokio::time::advance(Duration::from_secs(3)).await;
         assert_eq!(round(&mut workers), [2, 3, 0, 0]);
-        shards.0.lock().unwrap().clear();
+        shards.0.lock().clear();
         assert_eq!(round(&mut workers), [0, 0, 0, 0]);
     }
 }

@@ -1,10 +1,6 @@
 //! Reads the change log of a Store that runs on another node.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
@@ -19,6 +15,7 @@ use oms_proto::{
     },
 };
 use oms_types::ProjectId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming, codec::CompressionEncoding, transport::Channel};
@@ -224,7 +221,7 @@ impl RequestQueue {
     }
 
     fn waiting(&self) -> MutexGuard<'_, PendingRequest> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn grant(&self, bytes: u64) {

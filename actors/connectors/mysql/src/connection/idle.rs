@@ -1,12 +1,10 @@
 //! Keeps one connection between short reads.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use mysql_async::{Conn, prelude::Queryable as _};
+use parking_lot::Mutex;
 use tokio::{
     runtime::Handle,
     task::JoinSet,
@@ -88,7 +86,7 @@ impl<T: ReusableConnection> IdleSlot<T> {
         let Ok(runtime) = Handle::try_current() else {
             return;
         };
-        let mut idle = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.0.lock();
         if idle
             .as_ref()
             .is_some_and(|other| other.lease.expires > lease.expires)
@@ -109,7 +107,7 @@ impl<T: ReusableConnection> IdleSlot<T> {
 }
 
 fn replace<T>(slot: &Mutex<T>, value: T) -> T {
-    let mut held = slot.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut held = slot.lock();
     std::mem::replace(&mut *held, value)
 }
 

@@ -1,12 +1,6 @@
 //! Distinguishes a server that is running a long statement from one that is unreachable.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    pin::pin,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, pin::pin, time::Duration};
 
 use futures::{
     FutureExt as _,
@@ -14,6 +8,7 @@ use futures::{
 };
 use mysql_async::{Error, IoError};
 use oms_core::Failure;
+use parking_lot::Mutex;
 use tokio::{
     net::TcpStream,
     time::{Instant, sleep, timeout},
@@ -51,7 +46,7 @@ pub(crate) async fn lost(endpoint: &Endpoint, side: Side) -> Failure {
 }
 
 fn shared_probe(endpoint: &Endpoint) -> Shared<LivenessProbe> {
-    let mut probes = PROBES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut probes = PROBES.lock();
     probes.retain(|_, probe| probe.upgrade().is_some_and(|probe| probe.peek().is_none()));
     if let Some(running) = probes.get(&endpoint.place()).and_then(WeakShared::upgrade) {
         return running;

@@ -1,9 +1,6 @@
 //! Claims the right to write for a component, fencing former owners, and provides the writers that use the claim.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
@@ -11,6 +8,7 @@ use oms_core::{
     Failure, LaneId, LaneState, RecordWriter, Row, RowOp, SinkOptions, SiteWriter, TableName, TablePair,
     WriterDelegation, WriterSlot, codes, site_component,
 };
+use parking_lot::Mutex;
 
 use super::{
     applier::{self, MysqlApplier, lookup_index::LookupIndexer, non_transactional::NonTransactionalWriter},
@@ -507,7 +505,7 @@ struct WriterRows(Mutex<BTreeSet<u32>>);
 
 impl WriterRows {
     fn take(rows: &Arc<Self>) -> WriterRow {
-        let mut used = rows.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used = rows.0.lock();
         let number = (0..=u32::MAX).find(|n| !used.contains(n)).unwrap_or(u32::MAX);
         used.insert(number);
         WriterRow {
@@ -533,10 +531,6 @@ impl WriterRow {
 
 impl Drop for WriterRow {
     fn drop(&mut self) {
-        self.rows
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&self.number);
+        self.rows.0.lock().remove(&self.number);
     }
 }

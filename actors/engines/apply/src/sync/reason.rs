@@ -1,8 +1,7 @@
 //! Records the failure that halts a run.
 
-use std::sync::{Mutex, PoisonError};
-
 use oms_core::Failure;
+use parking_lot::Mutex;
 
 /// The first failure of any lane.
 ///
@@ -14,14 +13,11 @@ pub(super) struct FirstFailure(Mutex<Option<Failure>>);
 impl FirstFailure {
     /// Keeps the failure, unless there is one already.
     pub(super) fn keep(&self, failure: Failure) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_or_insert(failure);
+        self.0.lock().get_or_insert(failure);
     }
 
     /// Takes the failure out.
     pub(super) fn take(&self) -> Option<Failure> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }

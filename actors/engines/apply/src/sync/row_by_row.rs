@@ -1,13 +1,14 @@
 //! Identifies the change that a destination rejects by applying changes one at a time. A normal statement holds the
 //! rows of many transactions, so its error does not identify the change.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{
     Applier, ApplyCheckpoint, ChunkReceipt, ChunkWriter, Claim, ClaimNumber, Failure, LaneId, LaneState,
     RowOp, TableName,
 };
+use parking_lot::Mutex;
 
 use super::{CommitOrder, SyncConfig};
 
@@ -45,7 +46,7 @@ impl RowByRowClaim {
     /// The change at which the run failed, if it failed at one. Where a commit failed for a table's constraint, it has no rows and
     /// names only the transaction.
     pub fn refused(&self) -> Option<RowOp> {
-        self.refused.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.refused.lock().take()
     }
 }
 
@@ -106,7 +107,7 @@ impl Applier for RowByRowApplier {
     async fn write(&mut self, ops: &[RowOp]) -> Result<(), Failure> {
         for op in ops {
             if let Err(failure) = self.applier.write(std::slice::from_ref(op)).await {
-                *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = Some(op.clone());
+                *self.refused.lock() = Some(op.clone());
                 return Err(failure);
             }
         }
@@ -123,7 +124,7 @@ impl Applier for RowByRowApplier {
     async fn commit(&mut self, state: &LaneState) -> Result<(), Failure> {
         let (last, committed) = (self.last.take(), self.applier.commit(state).await);
         if committed.as_ref().is_err_and(|failure| failure.table().is_some()) {
-            *self.refused.lock().unwrap_or_else(PoisonError::into_inner) = last;
+            *self.refused.lock() = last;
         }
         committed
     }

@@ -1,11 +1,9 @@
 //! Per-table counts of committed changes.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{RowOp, TableName, TablePair};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::config::SyncConfig;
 
@@ -44,7 +42,7 @@ impl ApplyStatistics {
     }
 
     fn counted(&self) -> MutexGuard<'_, CommittedCounts> {
-        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counted.lock()
     }
 
     /// Transactions with rows that were committed at the destination.

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use async_trait::async_trait;
@@ -10,6 +10,7 @@ use oms_core::{
     ChunkDigester, ChunkRange, Failure, KeyEstimator, KeyOrder, Position, RangeReader, Row, RowBatch,
     SnapshotReader, TableName, TableRead, TableSchema, Value, codes,
 };
+use parking_lot::Mutex;
 
 use super::{MemoryTable, collate};
 
@@ -223,7 +224,7 @@ impl MemoryReader {
     fn shared_rows(&self, handle: &Row) -> Result<Vec<Row>, Failure> {
         (self.gate)()?;
         let rows = self.shared.as_ref().and_then(|shared| {
-            let all = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            let all = shared.lock();
             all.get(number_in(handle)).cloned().flatten()
         });
         rows.ok_or_else(|| Failure::new(codes::src::LOG_PURGED, "the snapshot has expired"))
@@ -241,7 +242,7 @@ impl RangeReader for MemoryReader {
         let Some(shared) = self.shared.as_ref().filter(|_| all.len() as u64 > rows) else {
             return Ok(None);
         };
-        let mut snapshots = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut snapshots = shared.lock();
         snapshots.push(Some(all));
         Ok(number_row(snapshots.len() - 1))
     }

@@ -1,10 +1,6 @@
 //! An in-memory source with tables, a log and injected faults.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -13,6 +9,7 @@ use oms_core::{
     LoggedDdl, Position, RecordFlags, RowChange, SnapshotReader, Source, SourceExtensions, TableMap,
     TableName, TableSchema, codes,
 };
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::{
@@ -102,7 +99,7 @@ impl MemorySource {
     }
 
     fn state(&self) -> MutexGuard<'_, SourceState> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.state.lock()
     }
 
     /// Adds an empty table after the others, or empties the table of this name and gives it this definition. Returns
@@ -131,7 +128,7 @@ impl MemorySource {
     /// Lets readers read tables without a key in ranges. Snapshots that were shared before expire.
     pub fn renew_shared_snapshots(&self) {
         let shared = self.state().snapshots.get_or_insert_default().clone();
-        shared.lock().unwrap_or_else(PoisonError::into_inner).fill(None);
+        shared.lock().fill(None);
     }
 
     /// Makes everything that the log holds now unreadable for captures.

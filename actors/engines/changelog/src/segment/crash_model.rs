@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use proptest::prelude::RngExt;
 use proptest::test_runner::{RngAlgorithm, TestRng};
 
@@ -37,11 +38,11 @@ pub(crate) struct OperationJournal(Mutex<Vec<FileOperation>>);
 
 impl OperationJournal {
     pub(crate) fn push(&self, op: FileOperation) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(op);
+        self.0.lock().push(op);
     }
 
     fn ops(&self) -> Vec<FileOperation> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 

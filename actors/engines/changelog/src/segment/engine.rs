@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::chain::SequenceState;
@@ -104,31 +105,31 @@ impl SegmentEngine {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, DurableState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Begins a change of consumers or segments; refused when the log is closed. Blocking.
     pub(crate) fn lock_housekeeping(&self) -> Result<MutexGuard<'_, ()>> {
-        let guard = self.housekeeping.lock().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.housekeeping.lock();
         self.check_open()?;
         Ok(guard)
     }
 
     /// The appending end; held during writes and syncs, so only from blocking threads.
     pub(crate) fn tail(&self) -> MutexGuard<'_, LogTail> {
-        self.tail.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tail.lock()
     }
 
     /// Waits for everything under way, then gives the directory back. Blocking.
     pub(crate) fn close(&self) -> Result<()> {
         self.published.send_modify(|published| published.closed = true);
         self.tail().shut(self);
-        let _idle = self.housekeeping.lock().unwrap_or_else(PoisonError::into_inner);
+        let _idle = self.housekeeping.lock();
         let synced = self
             .mark
             .sync()
             .map_err(|error| ChangeLogError::io(self.disk.dir(), error));
-        self.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.lock.lock().take();
         synced
     }
 

@@ -1,11 +1,8 @@
 //! Rate limits in rows and bytes per second.
 
-use std::{
-    convert::Infallible,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{convert::Infallible, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
     time::{Instant, sleep},
@@ -93,7 +90,7 @@ impl Throttle {
 
     /// Changes the limits, and releases the workers that wait under the old ones.
     pub(crate) fn set(&self, rows: Option<u64>, bytes: Option<u64>) {
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.buckets.lock();
         if buckets.limits == (rows, bytes) {
             return;
         }
@@ -130,7 +127,7 @@ impl Throttle {
         let changed = self.changed.notified();
         let now = self.begun.elapsed();
         let wait = {
-            let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut buckets = self.buckets.lock();
             let by_rows = buckets.rows.as_mut().map(|b| b.take(rows, now));
             let by_bytes = buckets.bytes.as_mut().map(|b| b.take(bytes, now));
             by_rows.max(by_bytes).unwrap_or_default()

@@ -1,18 +1,13 @@
 //! Delegates the copy of a chunk to a shard, and fences a shard that fails (`node/docs/design/shards.md`).
 
-use std::{
-    collections::BTreeSet,
-    convert::Infallible,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, convert::Infallible, fmt, sync::Arc, time::Duration};
 
 use oms_core::{
     ChunkRange, Claim, Failure, Row, ShardBalancer, ShardSession, Shards, TablePair, WorkerPlacement,
     WriterDelegation, WriterSlot, codes,
 };
 use oms_transform::{FilterCounters, FilterCounts};
+use parking_lot::Mutex;
 
 use super::protocol::{BatchPermit, ChunkOrder, CopyDefinition, ShardReport};
 use crate::{
@@ -64,10 +59,6 @@ pub(crate) struct PassShards {
     working: Mutex<BTreeSet<u64>>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl PassShards {
     /// `None` unless there are shards and the claim can fence them.
     pub(crate) fn new(settings: Option<&ImportShards>, claim: &dyn Claim) -> Option<Arc<Self>> {
@@ -81,7 +72,7 @@ impl PassShards {
     }
 
     fn reserve_slot(self: &Arc<Self>) -> SlotReservation {
-        let mut slots = locked(&self.slots);
+        let mut slots = self.slots.lock();
         let number = (0..u32::MAX).find(|n| !slots.contains(n)).unwrap_or(u32::MAX);
         slots.insert(number);
         SlotReservation {
@@ -93,13 +84,13 @@ impl PassShards {
 
     fn note_failure(&self, node: u64, placement: &mut WorkerPlacement, failure: &Failure) {
         placement.note_failure();
-        locked(&self.working).remove(&node);
+        self.working.lock().remove(&node);
         (self.settings.listener)(ShardEvent::Failed(node, failure));
     }
 
     fn note_success(&self, node: u64, placement: &WorkerPlacement) {
         placement.note_success();
-        let is_new = locked(&self.working).insert(node);
+        let is_new = self.working.lock().insert(node);
         if is_new {
             (self.settings.listener)(ShardEvent::Working(node));
         }
@@ -116,7 +107,7 @@ struct SlotReservation {
 impl Drop for SlotReservation {
     fn drop(&mut self) {
         if self.is_idle {
-            locked(&self.shards.slots).remove(&self.slot.0);
+            self.shards.slots.lock().remove(&self.slot.0);
         }
     }
 }

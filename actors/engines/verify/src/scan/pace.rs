@@ -1,11 +1,9 @@
 //! Throttles reads to a rate limit shared by all workers.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use oms_core::ProgressCounters;
+use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until},
@@ -92,7 +90,7 @@ impl ReadThrottle {
             return;
         }
         let until = {
-            let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut free_at = self.free_at.lock();
             let now = Instant::now();
             let until = free_at.map_or(now, |at| at.max(now)) + cost;
             *free_at = Some(until);

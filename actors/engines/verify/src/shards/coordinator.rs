@@ -3,13 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use oms_core::{
     Failure, ShardBalancer, ShardSession, Shards, TableName, TableSchema, WorkerPlacement, codes,
 };
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::protocol::{ChunkOrder, ReadFingerprint, ReadPermit, ShardReport};
@@ -71,10 +72,6 @@ pub(crate) struct RunShards {
     refusals: Mutex<BTreeMap<(u64, TableName), Instant>>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl RunShards {
     pub(crate) fn new(
         settings: VerifyShards,
@@ -106,7 +103,7 @@ impl RunShards {
     }
 
     fn has_refused(&self, node: u64, table: &TableName) -> bool {
-        let at = locked(&self.refusals).get(&(node, table.clone())).copied();
+        let at = self.refusals.lock().get(&(node, table.clone())).copied();
         at.is_some_and(|at| at.elapsed() < REFUSAL_PAUSE)
     }
 }
@@ -202,7 +199,7 @@ impl WorkerShard {
         let run = &self.run;
         let Some(failure) = failure else {
             self.placement.note_success();
-            let is_new = locked(&run.working).insert(node);
+            let is_new = run.working.lock().insert(node);
             if is_new {
                 (run.settings.listener)(VerifyShardEvent::Working(node));
             }
@@ -210,10 +207,10 @@ impl WorkerShard {
         };
         if failure.code() == codes::verify::SHARD_DIFFERS {
             // The shard can still compare other tables.
-            locked(&run.refusals).insert((node, table.clone()), Instant::now());
+            run.refusals.lock().insert((node, table.clone()), Instant::now());
         } else {
             self.placement.note_failure();
-            locked(&run.working).remove(&node);
+            run.working.lock().remove(&node);
         }
         (run.settings.listener)(VerifyShardEvent::Failed(node, failure));
     }

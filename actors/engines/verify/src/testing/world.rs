@@ -2,12 +2,13 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use async_trait::async_trait;
 use oms_core::{Failure, Position, Row, SnapshotReader, TableName, codes};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{database::MemoryTable, reader::MemoryReader};
 use crate::{ReaderFactory, ReplicationBarrier, RoundPause, Side};
@@ -66,7 +67,7 @@ impl MemoryDatabases {
     }
 
     fn lock(&self) -> MutexGuard<'_, DatabaseState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Writes while reading, with a lag in accesses. Rows reach the destination as they are.

@@ -1,12 +1,9 @@
 //! Runs the worker pool of a verification and distributes the workers over its tables.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use oms_core::{TableName, TablePair};
+use parking_lot::Mutex;
 use tokio::{
     sync::{OnceCell, Semaphore, mpsc},
     task::JoinSet,
@@ -74,7 +71,7 @@ struct TakenTable {
 impl TableQueue {
     /// The table with the fewest workers.
     fn take(&self) -> Option<TakenTable> {
-        let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tables = self.tables.lock();
         let (at, slot) = tables
             .iter_mut()
             .enumerate()
@@ -91,7 +88,7 @@ impl TableQueue {
     /// Gives a table back. The last worker to leave an exhausted one passes it on.
     async fn give_back(&self, at: usize, exhausted: bool) {
         let passed = {
-            let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tables = self.tables.lock();
             tables.get_mut(at).and_then(|slot| {
                 slot.workers -= 1;
                 slot.exhausted |= exhausted;
@@ -116,7 +113,7 @@ impl TableQueue {
     /// Has journals written that wait, so that who takes the run up repeats nothing that was finished.
     async fn note(&self) {
         let open: Vec<_> = {
-            let tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+            let tables = self.tables.lock();
             tables.iter().filter_map(|slot| slot.run.get().cloned()).collect()
         };
         let all = async {
@@ -137,7 +134,7 @@ impl TableQueue {
     /// passes it on.
     async fn give_up(&self, taken: &TakenTable, error: VerifyError) {
         let first = {
-            let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tables = self.tables.lock();
             tables.get_mut(taken.at).is_some_and(|slot| {
                 slot.workers -= 1;
                 slot.exhausted = true;

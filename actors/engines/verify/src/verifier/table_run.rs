@@ -1,11 +1,9 @@
 //! Verifies one table: plans and compares its chunks, re-checks candidates and records the result.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use oms_core::{ChunkEnds, Failure, TablePair};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{VerifyPlan, failed};
 use crate::{
@@ -190,7 +188,7 @@ impl TableRun {
     }
 
     fn lock(&self) -> MutexGuard<'_, TableRunState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     fn identity(&self, key: &DifferenceKey) -> Vec<u8> {

@@ -1,12 +1,10 @@
 //! An in-memory store of component state records, with injected failures.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{ComponentId, Failure, Record, RecordReader, RecordWriter, codes};
 
@@ -26,7 +24,7 @@ struct StoreState {
 
 impl MemoryRecords {
     fn lock(&self) -> MutexGuard<'_, StoreState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// A reader of a component's records.

@@ -1,16 +1,13 @@
 //! A source wrapper that presents each group of merged tables as one table.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
     BackfillValues, Capture, Column, Failure, LogDecoder, Position, Row, RowBuilder, SnapshotReader, Source,
     SourceExtensions, TableMap, TableName, TableSchema, Value, codes,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     MergedTables, common_backfill,
@@ -163,7 +160,7 @@ impl MergedSource {
 
     /// Merges these tables from now on. They must be loaded again.
     pub fn regroup(&self, tables: MergedTables) {
-        *self.known.tables.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(tables);
+        *self.known.tables.lock() = Arc::new(tables);
     }
 
     /// Has later decoders take tables of these definitions as one, whatever the source has now. Gives that table: the first, with
@@ -234,15 +231,15 @@ impl MergedSource {
 
 impl MergeSetRegistry {
     fn tables(&self) -> Arc<MergedTables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.tables.lock().clone()
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeSet>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     fn followed(&self) -> MutexGuard<'_, BTreeMap<TableName, MergeSet>> {
-        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.followed.lock()
     }
 
     /// The merge group that the table represents; `None` if it is not merged.

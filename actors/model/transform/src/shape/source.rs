@@ -1,16 +1,13 @@
 //! A source wrapper that applies table transforms.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{
     BackfillValues, Capture, Failure, Key, KeyPart, LogDecoder, Position, SnapshotReader, Source,
     SourceExtensions, TableMap, TableName, TableSchema, codes,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     CompiledTransform, FilterCounters, TableTransforms, decoder::TransformedDecoder,
@@ -68,7 +65,7 @@ impl TransformedSource {
 
 impl TransformRegistry {
     fn known(&self) -> MutexGuard<'_, BTreeMap<TableName, Vec<Arc<CompiledTransform>>>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 
     fn make(&self, plain: TableSchema) -> Result<TableSchema, Failure> {

@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -14,6 +14,7 @@ use std::{
 
 use mysql_async::Row as ServerRow;
 use oms_core::{ColumnType, Failure, RowOp, TableName};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
@@ -71,7 +72,7 @@ impl LookupIndex {
 
     /// Counts changes; whether the table is to be looked at before them.
     fn is_due(&self, changes: &TableChanges) -> bool {
-        let mut looked = self.looked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut looked = self.looked.lock();
         looked.1 += changes.all;
         let is_old = looked.0.is_none_or(|at| at.elapsed() > RECHECK_INTERVAL);
         let due = changes.finds_rows && (is_old || !self.exists() && looked.1 >= RECHECK_AFTER_CHANGES);
@@ -162,20 +163,12 @@ impl LookupIndexer {
 
     fn is_refused(&self, table: &TableName) -> bool {
         let refusals = self.shared.lookup_indexes.as_ref();
-        refusals.is_some_and(|all| {
-            all.lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .get(table)
-                .is_some_and(|until| *until > Instant::now())
-        })
+        refusals.is_some_and(|all| all.lock().get(table).is_some_and(|until| *until > Instant::now()))
     }
 
     fn remember(&self, plan: &TablePlan, time: Duration) {
         if let Some(refusals) = &self.shared.lookup_indexes {
-            refusals
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .insert(plan.name.clone(), Instant::now() + time);
+            refusals.lock().insert(plan.name.clone(), Instant::now() + time);
         }
     }
 

@@ -5,12 +5,10 @@
 //! action, and later among the rows written since. The source is then asked which parent it belongs to. An action holds
 //! its tables exclusively, so no other apply worker writes them meanwhile.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{CascadeEdge, Failure, RowOp, codes};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     action::{KeyLiterals, ReferentialAction, SqlLiteral, condition},
@@ -76,7 +74,7 @@ impl KeyVariants {
     }
 
     fn cache(&self) -> MutexGuard<'_, VariantCache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// Notes the key that a change of the child table writes.

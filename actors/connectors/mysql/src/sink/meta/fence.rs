@@ -5,13 +5,14 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use oms_core::{
     ApplyCheckpoint, ClaimNumber, ComponentId, Epoch, Failure, FenceEpochs, LaneState, ProjectId, codes,
 };
+use parking_lot::{Mutex, MutexGuard};
 
 use super::locker::LockAnnouncement;
 use crate::sink::{
@@ -62,7 +63,7 @@ impl ClaimHolder {
     }
 
     fn turns(&self) -> MutexGuard<'_, BTreeMap<i64, u64>> {
-        self.turns.lock().unwrap_or_else(PoisonError::into_inner)
+        self.turns.lock()
     }
 
     /// The last turn that a lane is known to have committed.

@@ -1,11 +1,8 @@
 //! Remembers how a run has failed, so that the next run starts with fewer lanes.
 
-use std::{
-    ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{ops::Range, sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// For how long a failure counts.
@@ -31,7 +28,7 @@ struct PastFailures {
 
 impl FailureMemory {
     fn past(&self) -> MutexGuard<'_, PastFailures> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn note(&self, lanes: usize) {

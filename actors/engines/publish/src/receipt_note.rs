@@ -27,7 +27,7 @@ pub(crate) fn name(table: &TableName, number: u64) -> String {
 
 /// The note of a receipt.
 pub(crate) fn note(receipt: &ChunkReceipt) -> Result<Bytes, Failure> {
-    let bound = |row: &Option<Row>| row.as_ref().map(|row| hexadecimal(row.as_bytes()));
+    let bound = |row: &Option<Row>| row.as_ref().map(|row| hex::encode(row.as_bytes()));
     let note = ReceiptNote {
         database: receipt.table.database.clone(),
         table: receipt.table.table.clone(),
@@ -57,7 +57,7 @@ pub(crate) fn read(name: &str, note: &Bytes) -> Result<Option<ChunkReceipt>, Fai
     let note: ReceiptNote = serde_json::from_slice(note).map_err(|e| damaged().with_source(e))?;
     let bound = |text: Option<String>| -> Result<Option<Row>, Failure> {
         let Some(text) = text else { return Ok(None) };
-        let bytes = from_hexadecimal(&text).ok_or_else(damaged)?;
+        let bytes = hex::decode(&text).ok().ok_or_else(damaged)?;
         let row = Row::from_bytes(Bytes::from(bytes)).map_err(|e| damaged().with_source(e))?;
         Ok(Some(row))
     };
@@ -72,21 +72,6 @@ pub(crate) fn read(name: &str, note: &Bytes) -> Result<Option<ChunkReceipt>, Fai
         bytes: note.bytes,
         snapshot: note.snapshot,
     }))
-}
-
-fn hexadecimal(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
-}
-
-fn from_hexadecimal(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    if !digits.len().is_multiple_of(2) {
-        return None;
-    }
-    digits
-        .chunks(2)
-        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok())
-        .collect()
 }
 
 #[cfg(test)]
@@ -114,7 +99,7 @@ mod tests {
         assert_eq!(read(&name, &note).unwrap(), Some(receipt));
         assert_eq!(read("partitions/t", &note).unwrap(), None);
         assert!(read(&name, &Bytes::from_static(b"{}")).is_err());
-        assert_eq!(from_hexadecimal("0g"), None);
-        assert_eq!(from_hexadecimal("012"), None);
+        assert_eq!(hex::decode("0g").ok(), None);
+        assert_eq!(hex::decode("012").ok(), None);
     }
 }

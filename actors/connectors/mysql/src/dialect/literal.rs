@@ -1,7 +1,5 @@
 //! Values as SQL literals, exact for every type.
 
-use std::fmt::Write as _;
-
 use oms_charset::{Charsets, is_utf8_family};
 use oms_core::{CivilDate, CivilDateTime, ColumnType, Value, enum_label, json, set_labels};
 
@@ -114,14 +112,7 @@ pub(super) fn quoted(text: &str) -> String {
 
 /// `X'…'`.
 pub(super) fn hexadecimal(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len() * 2 + 3);
-    out.push_str("X'");
-    for byte in bytes {
-        // Writing to a String cannot fail.
-        let _ = write!(out, "{byte:02X}");
-    }
-    out.push('\'');
-    out
+    format!("X'{}'", hex::encode_upper(bytes))
 }
 
 /// The characters of a column's bytes, if they are known.

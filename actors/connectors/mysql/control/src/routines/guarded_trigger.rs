@@ -17,13 +17,6 @@ const BEFORE_NAME: &str = " AND trigger_name = _utf8mb4 X'";
 const AFTER_NAME: &str = "') THEN ";
 const STAND_IN_END: &str = "; END IF; END IF";
 
-fn hex(text: &str) -> String {
-    text.bytes()
-        .map(|byte| format!("{byte:02x}"))
-        .collect::<Vec<_>>()
-        .concat()
-}
-
 fn from_hex(digits: &str) -> Option<String> {
     let byte = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
     let bytes: Option<Vec<u8>> = (0..digits.len()).step_by(2).map(byte).collect();
@@ -32,7 +25,7 @@ fn from_hex(digits: &str) -> Option<String> {
 
 /// A literal that means the same under every `sql_mode` and character set.
 pub(crate) fn hex_literal(text: &str) -> String {
-    format!("_utf8mb4 X'{}'", hex(text))
+    format!("_utf8mb4 X'{}'", hex::encode(text))
 }
 
 /// The place of a trigger among those of its table, timing and event.
@@ -113,7 +106,7 @@ impl GuardedTrigger {
              AND event_object_table = {}{BEFORE_NAME}{}{AFTER_NAME}{}{STAND_IN_END}",
             hex_literal(&self.table.database),
             hex_literal(&self.table.table),
-            hex(&self.name),
+            hex::encode(&self.name),
             self.body
         );
         Self {

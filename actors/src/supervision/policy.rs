@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use oms_core::{Backoff, ErrorCode, Failure, codes};
+use oms_core::{Backoff, ErrorCode, Failure, Retry, RetryPolicy, codes};
 use tokio::time::Instant;
 
 /// A crashed component never stands still for a second.
@@ -36,6 +36,15 @@ impl Default for RestartPolicy {
     }
 }
 
+impl RestartPolicy {
+    pub(crate) fn retry(&self) -> Retry {
+        Retry::new(RetryPolicy {
+            backoff: self.backoff,
+            window: self.window,
+        })
+    }
+}
+
 /// The action to take after a failed run.
 #[derive(Debug)]
 pub(super) enum RestartDecision {
@@ -48,9 +57,8 @@ pub(super) enum RestartDecision {
 /// Counts the consecutive failed runs of one component.
 #[derive(Debug, Default)]
 pub(super) struct RestartCounter {
-    errors: u32,
+    retry: Option<Retry>,
     crashes: u32,
-    since: Option<Instant>,
 }
 
 impl RestartCounter {
@@ -65,32 +73,29 @@ impl RestartCounter {
             *self = Self::default();
         }
         let code = failure.code();
-        let pause = if code == codes::apply::CRASHED {
-            self.crashes += 1;
-            if self.crashes >= policy.crashes {
-                return RestartDecision::GiveUp(
-                    code,
-                    format!("{}; {} times in a row", failure.text(), self.crashes),
-                );
-            }
-            policy.backoff.pause(self.crashes - 1).min(MAX_PAUSE_AFTER_CRASH)
-        } else if failure.is_transient() || failure.is_fenced() {
-            self.errors = self.errors.saturating_add(1);
-            policy.backoff.pause(self.errors - 1)
-        } else {
-            return RestartDecision::GiveUp(code, failure.text());
-        };
-        // A statement may run for hours at another site.
-        if code == codes::apply::DDL_AWAITED {
-            self.since = None;
-        }
-        // From the first error, not from the start of its run, which may have worked for days.
-        if self.since.get_or_insert_with(Instant::now).elapsed() >= policy.window {
+        let has_crashed = code == codes::apply::CRASHED;
+        self.crashes += u32::from(has_crashed);
+        if has_crashed && self.crashes >= policy.crashes {
             return RestartDecision::GiveUp(
                 code,
-                format!("{}; gave up after {:?}", failure.text(), policy.window),
+                format!("{}; {} times in a row", failure.text(), self.crashes),
             );
         }
-        RestartDecision::Restart(pause)
+        if !(has_crashed || failure.is_transient() || failure.is_fenced()) {
+            return RestartDecision::GiveUp(code, failure.text());
+        }
+        let retry = self.retry.get_or_insert_with(|| policy.retry());
+        // A statement may run for hours at another site.
+        if code == codes::apply::DDL_AWAITED {
+            retry.extend();
+        }
+        match retry.next_pause() {
+            Some(pause) if has_crashed => RestartDecision::Restart(pause.min(MAX_PAUSE_AFTER_CRASH)),
+            Some(pause) => RestartDecision::Restart(pause),
+            None => RestartDecision::GiveUp(
+                code,
+                format!("{}; gave up after {:?}", failure.text(), policy.window),
+            ),
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use oms_core::{Failure, TRACES};
+use oms_core::{Failure, Retry, TRACES};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tracing::{Instrument as _, field::Empty};
 
@@ -80,8 +80,7 @@ impl Worker {
 
     /// Reports a state until the metadata has taken it; false when a newer owner exists.
     async fn report(&self, state: &RunState, summary: &str) -> bool {
-        let (context, backoff) = (&self.0, RestartPolicy::default().backoff);
-        let mut errors = 0u32;
+        let (context, mut retry) = (&self.0, Retry::forever(RestartPolicy::default().backoff));
         loop {
             match context.reporter.state(state, summary).await {
                 Ok(()) => return true,
@@ -89,14 +88,12 @@ impl Worker {
                     tracing::info!(component = %context.id, epoch = %context.epoch, "stopped; fenced by a newer epoch");
                     return false;
                 }
-                Err(failure) if !failure.is_transient() => {
-                    tracing::warn!(component = %context.id, epoch = %context.epoch, "not reported: {failure}");
-                    return false;
-                }
                 Err(failure) => {
-                    tracing::warn!(component = %context.id, "not reported yet: {failure}");
-                    tokio::time::sleep(backoff.pause(errors)).await;
-                    errors = errors.saturating_add(1);
+                    let log = |f: &Failure| tracing::warn!(component = %context.id, "not reported yet: {f}");
+                    if let Err(failure) = retry.pause(failure, log).await {
+                        tracing::warn!(component = %context.id, epoch = %context.epoch, "not reported: {failure}");
+                        return false;
+                    }
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use oms_core::{Backoff, TableName};
+use oms_core::{Backoff, RetryPolicy, TableName};
 
 use super::ImportTuning;
 
@@ -14,15 +14,6 @@ pub enum ExistingPolicy {
     /// Rows that are there stay; rows of the source with one of their keys are counted and not
     /// written. Tables without a key cannot do this and behave as with `Stop`.
     Ignore,
-}
-
-/// The retry policy for transient failures.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RetryPolicy {
-    /// The pauses between attempts.
-    pub backoff: Backoff,
-    /// After this time without success the failure stands.
-    pub window: Duration,
 }
 
 /// The sizes, limits and policies of an import.

@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use oms_core::{
-    ChunkEnds, ChunkRange, ChunkReceipt, ExistingRows, Failure, KeyOrder, TRACES, TablePair, WriteOutcome,
-    codes,
+    ChunkEnds, ChunkRange, ChunkReceipt, ExistingRows, Failure, KeyOrder, Retry, TRACES, TablePair,
+    WriteOutcome, codes,
 };
 
 use tokio::time::Instant;
@@ -15,7 +15,6 @@ use super::{
     cascade::key_collations::{is_plain_ascii, non_ascii_reason},
     merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
-    retries::RetryState,
 };
 
 /// Fewest rows of a chunk, however large they are.
@@ -37,7 +36,7 @@ impl ImportPass {
         pair: &TablePair,
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
-        let mut retries = RetryState::new(&self.config.retry);
+        let mut retries = Retry::new(self.config.retry);
         let taken = loop {
             match self.take(table, pair, connections).await {
                 Ok(taken) => break taken,
@@ -83,7 +82,7 @@ impl ImportPass {
     /// Waits before a retry. Fails if the failure is permanent, has lasted too long, or ends the pass.
     pub(super) async fn wait_for_retry(
         &self,
-        retries: &mut RetryState,
+        retries: &mut Retry,
         failure: Failure,
     ) -> Result<(), CopyFailure> {
         if failure.is_transient() {
@@ -91,7 +90,7 @@ impl ImportPass {
         }
         match CopyFailure::from(failure) {
             CopyFailure::Table(failure) => retries
-                .pause(failure, &self.progress)
+                .pause(failure, |f| self.progress.retry(Some(f)))
                 .await
                 .map_err(CopyFailure::Table),
             pass => Err(pass),

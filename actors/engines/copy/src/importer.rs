@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use oms_core::{Claim, ClaimToken, Failure, ProgressCounters, Sink, SinkOptions, Source, TablePair, codes};
+use oms_core::{
+    Claim, ClaimToken, Failure, ProgressCounters, Retry, Sink, SinkOptions, Source, TablePair, codes,
+};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -16,7 +18,6 @@ use super::{
     direct_load::{DirectLoadLog, DirectLoadPhase},
     pacing::{back_pressure::BackPressure, load::WorkerLoad, throttle::Throttle},
     pass::{ImportPass, LARGE_ROW_BUDGET_KIB},
-    retries::RetryState,
     shard::delegate::PassShards,
     work::TableScheduler,
     worker_pool::WorkerPool,
@@ -134,7 +135,7 @@ impl Importer {
 
     /// Copies until every table is complete or has failed, or until cancelled.
     ///
-    /// Transient failures are repeated with growing pauses, for [`super::RetryPolicy::window`] at
+    /// Transient failures are repeated with growing pauses, for [`oms_core::RetryPolicy::window`] at
     /// most. A table that fails does not stop the others. When this returns `Finished`, no
     /// transaction of the import can commit any more: the caller may note
     /// [`Source::current_position`] as the end of the safe-mode window. Dropping the future, like
@@ -155,7 +156,7 @@ impl Importer {
             (bytes / mean).clamp(1, most)
         }));
         let throttle = Arc::new(Throttle::new());
-        let mut retries = RetryState::new(&self.config.retry);
+        let mut retries = Retry::new(self.config.retry);
         let mut seen = self.counters.read();
         loop {
             let failure = match self.pass(&work, &throttle, cancel).await {
@@ -171,7 +172,7 @@ impl Importer {
             tokio::select! {
                 biased;
                 () = cancel.cancelled() => return Ok(ImportEnd::Cancelled),
-                paused = retries.pause(failure, &self.progress) => paused?,
+                paused = retries.pause(failure, |f| self.progress.retry(Some(f))) => paused?,
             }
             work.reset().await;
         }

@@ -139,6 +139,9 @@ impl ImportProgress {
     }
 
     pub(super) fn retry(&self, failure: Option<&Failure>) {
+        if let Some(failure) = failure {
+            tracing::warn!(code = %failure.code(), "import waits and tries again: {failure}");
+        }
         *self.retrying.lock() = failure.map(|f| (f.code(), f.text(), f.fields()));
     }
 

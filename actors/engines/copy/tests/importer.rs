@@ -10,9 +10,9 @@ use oms_apply::{
 };
 use oms_copy::{
     ExistingPolicy, ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer,
-    RetryPolicy, SnapshotResume, TableState,
+    SnapshotResume, TableState,
 };
-use oms_core::{Backoff, Position, RowChange, Sink, TableSchema, codes};
+use oms_core::{Backoff, Position, RetryPolicy, RowChange, Sink, TableSchema, codes};
 use oms_verify::{DatabaseCopyReader, Utf8Charsets};
 use proptest::prelude::*;
 use tokio_util::sync::CancellationToken;

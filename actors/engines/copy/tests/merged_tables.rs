@@ -9,10 +9,11 @@ use oms_apply::{
     EventFeed, EventSource, SyncConfig, SyncEnd, SyncPlan, Synchronizer, resume_or_initialize,
     testing::{MemorySink, MemorySource},
 };
-use oms_copy::{ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer, RetryPolicy};
+use oms_copy::{ImportConfig, ImportEnd, ImportReport, ImportTuning, ImportWorkers, Importer};
 use oms_core::{
-    Backoff, Capture, ChunkRange, Failure, KeyOrder, LogDecoder, LogEvent, Position, RecordFlags, Row,
-    RowChange, Sink as _, Source, TableMap, TableName, TablePair, TableSchema, Value, codes,
+    Backoff, Capture, ChunkRange, Failure, KeyOrder, LogDecoder, LogEvent, Position, RecordFlags,
+    RetryPolicy, Row, RowChange, Sink as _, Source, TableMap, TableName, TablePair, TableSchema, Value,
+    codes,
 };
 use oms_transform::{MergedSource, MergedTables};
 use proptest::prelude::*;

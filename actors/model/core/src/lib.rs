@@ -8,7 +8,6 @@
 //! * a [`Source`] reads (schema, snapshot chunks, log), a [`Sink`] writes. Rows can only be written through a
 //!   [`Claim`], which first fences every earlier owner.
 
-mod backoff;
 mod capabilities;
 mod cascade;
 mod chunk_ends;
@@ -20,6 +19,7 @@ mod positions;
 mod precheck;
 mod progress;
 mod queue;
+mod retry;
 mod rows;
 mod secret;
 mod shard;
@@ -31,7 +31,6 @@ mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use backoff::Backoff;
 pub use capabilities::{Capabilities, LoopPrevention, MessageSection};
 pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, Collator, ParentChange};
 pub use chunk_ends::ChunkEnds;
@@ -57,6 +56,7 @@ pub use queue::message_sink::{
     Message, MessageClaim, MessageProducer, MessageSink, PARTITION_NOTES, TopicPlan,
 };
 pub use queue::schema_registry::SchemaRegistry;
+pub use retry::{Backoff, Retry, RetryPolicy};
 pub use rows::change::{DdlContext, LogEvent, LoggedDdl, RowChange, TableMap};
 pub use rows::condition::{ConditionValue, RowCondition, RowOperator};
 pub use rows::digest::{ChunkDigest, DigestColumn, DigestForm, RowDigest};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use oms_core::{Claim, Failure, Position, Sink, SnapshotReader, TableName, TablePair, codes, listed};
+use oms_core::{Claim, Failure, Position, Retry, Sink, SnapshotReader, TableName, TablePair, codes, listed};
 use tokio::time::Instant;
 
 use super::{
@@ -21,7 +21,6 @@ use super::{
 use crate::{
     ExistingPolicy, ImportConfig, ImportLog, TableState, merged_receipts,
     pass::{CopyFailure, ImportPass},
-    retries::RetryState,
     snapshot::copy::SnapshotOutcome,
 };
 
@@ -341,7 +340,7 @@ impl ChunkedCascadeSet {
     async fn complete(&mut self, pass: &Arc<ImportPass>) -> Result<Position, RefreshError> {
         let keyless = self.plan.keyless.clone();
         // The retries of the pass would never end, because each refresh counts as progress.
-        let mut retries = RetryState::new(&pass.config.retry);
+        let mut retries = Retry::new(pass.config.retry);
         let mut not_resumable = BTreeSet::new();
         loop {
             // Reading copied rows back can take long, so no snapshot is open yet.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, convert::Infallible, fmt, sync::Arc, time::Duration};
 
 use oms_core::{
-    ChunkRange, Claim, Failure, Row, ShardBalancer, ShardSession, Shards, TablePair, WorkerPlacement,
+    ChunkRange, Claim, Failure, Retry, Row, ShardBalancer, ShardSession, Shards, TablePair, WorkerPlacement,
     WriterDelegation, WriterSlot, codes,
 };
 use oms_transform::{FilterCounters, FilterCounts};
@@ -13,7 +13,6 @@ use super::protocol::{BatchPermit, ChunkOrder, CopyDefinition, ShardReport};
 use crate::{
     copy_keyed::ChunkTotals,
     pass::{CopyFailure, ImportPass, WorkerConnections},
-    retries::RetryState,
 };
 
 /// A smaller import ends before other nodes could help.
@@ -274,7 +273,7 @@ impl ImportPass {
         pair: &TablePair,
         number: u64,
     ) -> Result<Option<ChunkTotals>, CopyFailure> {
-        let mut retries = RetryState::new(&self.config.retry);
+        let mut retries = Retry::new(self.config.retry);
         loop {
             let revoked = delegation.revoke(slot).await;
             let receipts = match revoked {
@@ -292,7 +291,7 @@ impl ImportPass {
                 }
                 // The import must not finish while the writer may still commit, so this ends more than the table.
                 Err(failure) => retries
-                    .pause(failure, &self.progress)
+                    .pause(failure, |f| self.progress.retry(Some(f)))
                     .await
                     .map_err(CopyFailure::Pass)?,
             }

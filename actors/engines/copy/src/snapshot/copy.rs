@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use oms_core::{ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, RowBatch, TablePair};
+use oms_core::{
+    ChunkRange, ChunkReceipt, ChunkWriter, ExistingRows, Failure, Position, Retry, RowBatch, TablePair,
+};
 
 use tokio::time::Instant;
 use tracing::Instrument as _;
@@ -13,7 +15,6 @@ use crate::{
     cascade::sets::SnapshotSet,
     merged_receipts,
     pass::{CopyFailure, ImportPass, WorkerConnections},
-    retries::RetryState,
 };
 
 /// The result of an attempt to copy tables from one snapshot.
@@ -92,7 +93,7 @@ impl ImportPass {
     ) -> Result<(), CopyFailure> {
         connections.shard.make_local(self);
         self.work.exhaust(first);
-        let mut retries = RetryState::new(&self.config.retry);
+        let mut retries = Retry::new(self.config.retry);
         let mut by_ranges = self.may_copy_ranges(group);
         let mut not_resumable = BTreeSet::new();
         loop {
@@ -296,7 +297,7 @@ impl ImportPass {
         receipt: &ChunkReceipt,
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
-        let mut retries = RetryState::new(&self.config.retry);
+        let mut retries = Retry::new(self.config.retry);
         loop {
             self.back_pressure.released().await;
             let attempt = async {

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use oms_core::{
-    ChunkRange, ChunkReceipt, ErrorCode, ExistingRows, Failure, Position, RangeReader, Row,
+    ChunkRange, ChunkReceipt, ErrorCode, ExistingRows, Failure, Position, RangeReader, Retry, Row,
     StorageEngineClass, TablePair, codes,
 };
 use tracing::Instrument as _;
@@ -19,7 +19,6 @@ use crate::{
     cascade::{markers::RANGES, sets::SnapshotSet},
     copy_keyed::ChunkTotals,
     pass::{CopyFailure, ImportPass, WorkerConnections},
-    retries::RetryState,
 };
 
 /// The failures with which a source refuses a range. One query of the whole table either works or reports the cause.
@@ -207,7 +206,7 @@ impl ImportPass {
         range: &ChunkRange,
         connections: &mut WorkerConnections,
     ) -> Result<(), CopyFailure> {
-        let mut retries = RetryState::new(&self.config.retry);
+        let mut retries = Retry::new(self.config.retry);
         loop {
             self.back_pressure.released().await;
             let attempt = Box::pin(self.write_range(copy, number, range, connections));

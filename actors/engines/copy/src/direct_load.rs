@@ -7,14 +7,13 @@ use std::{
 
 use oms_core::{
     CascadeGraph, ChunkEnds, ChunkRange, ChunkReceipt, Claim, DirectLoader, Failure, KeyOrder,
-    ProgressCounters, Sink, SnapshotReader, Source, StagingTable, TableName, TablePair,
+    ProgressCounters, Sink, SnapshotReader, Source, StagingTable, TableName, TablePair, Throttle,
 };
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Semaphore, watch};
 
 use super::{
-    ImportConfig, ImportProgress, ImportTuning, ImportWorkers, TableState, pacing::throttle::Throttle,
-    pass::LARGE_ROW_BUDGET_KIB,
+    ImportConfig, ImportProgress, ImportTuning, ImportWorkers, TableState, pass::LARGE_ROW_BUDGET_KIB,
 };
 
 /// Threads of the server for a load where the number of workers is not fixed.

@@ -1,9 +1,10 @@
 //! The engine of full import.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 
 use oms_core::{
-    Claim, ClaimToken, Failure, ProgressCounters, Retry, Sink, SinkOptions, Source, TablePair, codes,
+    Claim, ClaimToken, Failure, ProgressCounters, Retry, Sink, SinkOptions, Source, TablePair, Throttle,
+    codes,
 };
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -16,7 +17,7 @@ use super::{
         sets::{SnapshotSet, snapshot_sets},
     },
     direct_load::{DirectLoadLog, DirectLoadPhase},
-    pacing::{back_pressure::BackPressure, load::WorkerLoad, throttle::Throttle},
+    pacing::{back_pressure::BackPressure, load::WorkerLoad},
     pass::{ImportPass, LARGE_ROW_BUDGET_KIB},
     shard::delegate::PassShards,
     work::TableScheduler,
@@ -155,7 +156,7 @@ impl Importer {
                 .max(1);
             (bytes / mean).clamp(1, most)
         }));
-        let throttle = Arc::new(Throttle::new());
+        let throttle = Arc::new(Throttle::unlimited());
         let mut retries = Retry::new(self.config.retry);
         let mut seen = self.counters.read();
         loop {
@@ -180,6 +181,17 @@ impl Importer {
             .map(TableScheduler::into_report)
             .ok_or_else(|| Failure::new(codes::apply::INTERNAL, "a worker of the import outlived it"))?;
         Ok(ImportEnd::Finished(report))
+    }
+
+    /// Keeps the throttle at the limits of the tuning.
+    async fn follow_limits(&self, throttle: &Throttle) -> Infallible {
+        let mut tuning = self.tuning.subscribe();
+        loop {
+            let now = *tuning.borrow_and_update();
+            throttle.set(now.rows_per_second, now.bytes_per_second);
+            // Never an error: the importer holds the sender.
+            let _ = tuning.changed().await;
+        }
     }
 
     /// The cascade sets that are copied in one snapshot, and those that are copied by chunks.
@@ -288,7 +300,7 @@ impl Importer {
                 biased;
                 () = cancel.cancelled() => return Ok(()),
                 never = self.back_pressure.operate(self.sink.pressure_gauge(), self.tuning.subscribe()) => match never {},
-                never = throttle.follow(self.tuning.subscribe()) => match never {},
+                never = self.follow_limits(throttle) => match never {},
                 finished = Box::pin(group.finish(&pass)) => finished?,
             }
         }

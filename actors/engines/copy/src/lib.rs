@@ -24,7 +24,7 @@ pub use cascade::refresh_plan::snapshot_reason;
 pub use config::{ExistingPolicy, ImportConfig};
 pub use direct_load::DirectLoadPolicy;
 pub use importer::{ImportEnd, Importer};
-pub use pacing::throttle::TokenBucket;
+
 pub use pacing::tuning::{ImportTuning, ImportWorkers};
 pub use plan::ChunkPlan;
 pub use progress::{ImportProgress, InFlightCalls, TableProgress, TableState};

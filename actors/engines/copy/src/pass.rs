@@ -4,14 +4,14 @@ use std::sync::{Arc, atomic::Ordering};
 
 use oms_core::{
     ChunkWriter, Claim, ComponentId, Failure, ProgressCounters, Sink, SnapshotReader, Source, TablePair,
-    codes,
+    Throttle, codes,
 };
 use tokio::sync::{Semaphore, watch};
 
 use super::{
     ImportConfig, ImportProgress, ImportTuning, TableState,
     cascade::sets::SnapshotSet,
-    pacing::{back_pressure::BackPressure, load::WorkerLoad, throttle::Throttle},
+    pacing::{back_pressure::BackPressure, load::WorkerLoad},
     work::TableScheduler,
 };
 

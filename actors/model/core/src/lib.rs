@@ -30,6 +30,7 @@ pub mod table_rules;
 mod tables;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod throttle;
 
 pub use capabilities::{Capabilities, LoopPrevention, MessageSection};
 pub use cascade::{Cascade, CascadeAction, CascadeEdge, CascadeGraph, Collator, ParentChange};
@@ -104,3 +105,4 @@ pub use oms_types::{
     ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ErrorFields, ProjectId, TRACES,
     codes,
 };
+pub use throttle::{Throttle, ThrottleAmount, ThrottleRelay};

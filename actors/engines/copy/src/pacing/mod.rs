@@ -2,5 +2,4 @@
 
 pub(super) mod back_pressure;
 pub(super) mod load;
-pub(super) mod throttle;
 pub(super) mod tuning;

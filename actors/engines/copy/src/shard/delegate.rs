@@ -9,7 +9,7 @@ use oms_core::{
 use oms_transform::{FilterCounters, FilterCounts};
 use parking_lot::Mutex;
 
-use super::protocol::{BatchPermit, ChunkOrder, CopyDefinition, ShardReport};
+use super::protocol::{ChunkOrder, CopyDefinition, ShardReport};
 use crate::{
     copy_keyed::ChunkTotals,
     pass::{CopyFailure, ImportPass, WorkerConnections},
@@ -242,7 +242,7 @@ impl ImportPass {
                     self.throttle.pass(rows, bytes).await;
                     self.load
                         .record_write(rows, bytes, Duration::from_micros(slowest_us));
-                    session.send(&BatchPermit).await?;
+                    session.send(&()).await?;
                 }
                 ShardReport::Committed {
                     copied,

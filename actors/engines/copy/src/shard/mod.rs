@@ -5,18 +5,18 @@ mod protocol;
 
 use std::sync::{Arc, atomic::Ordering};
 
-use oms_core::{Claim, ClaimToken, Failure, ShardSession, Sink, SinkOptions, Source, TablePair, codes};
+use oms_core::{
+    Claim, ClaimToken, Failure, ShardSession, Sink, SinkOptions, Source, TablePair, Throttle, ThrottleAmount,
+    codes,
+};
 use oms_transform::FilterCounters;
-use tokio::sync::{Mutex, Semaphore, mpsc, watch};
+use tokio::sync::{Mutex, Semaphore, watch};
 use tracing::Instrument as _;
 
-use self::protocol::{BatchPermit, ChunkOrder, CopyDefinition, ShardReport};
+use self::protocol::{ChunkOrder, CopyDefinition, ShardReport};
 use super::{
     ImportConfig, ImportProgress,
-    pacing::{
-        load::WorkerLoad,
-        throttle::{Throttle, ThrottleRequest},
-    },
+    pacing::load::WorkerLoad,
     pass::{ImportPass, LARGE_ROW_BUDGET_KIB, WorkerConnections},
     work::TableScheduler,
 };
@@ -81,30 +81,20 @@ impl ImportShard {
             .delegation()
             .ok_or_else(|| refusal("the destination takes no shards"))?;
         let slot = order.slot;
-        let (relay, mut requests) = mpsc::channel::<ThrottleRequest>(1);
-        let pass = self.pass(delegation.in_slot(slot), Throttle::relayed(relay));
+        let (throttle, mut relay) = Throttle::relayed();
+        let pass = self.pass(delegation.in_slot(slot), throttle);
         let mut connections = WorkerConnections::default();
         loop {
             let (table, pair) = self.table(&order.definition)?;
             let range = order.range()?;
             let copying = pass.copy_range(table, pair, order.number, &range, &mut connections);
-            let mut copying = Box::pin(copying.instrument(pass.span(pair, order.number)));
-            let copied = loop {
-                tokio::select! {
-                    copied = &mut copying => break copied?,
-                    Some(request) = requests.recv() => {
-                        let batch = ShardReport::Batch {
-                            rows: request.rows,
-                            bytes: request.bytes,
-                            slowest_us: pass.load.slowest_us.swap(0, Ordering::Relaxed),
-                        };
-                        session.send(&batch).await?;
-                        session.receive::<BatchPermit>().await?;
-                        let _ = request.permit.send(());
-                    }
-                }
+            let copying = Box::pin(copying.instrument(pass.span(pair, order.number)));
+            let report = |amount: ThrottleAmount| ShardReport::Batch {
+                rows: amount.rows,
+                bytes: amount.bytes,
+                slowest_us: pass.load.slowest_us.swap(0, Ordering::Relaxed),
             };
-            drop(copying);
+            let copied = relay.run(session, copying, report).await??;
             let committed = ShardReport::Committed {
                 copied,
                 turn: delegation.turn(slot),

@@ -1,6 +1,6 @@
 //! The messages between a worker of an import and a shard (`node/docs/design/shards.md`).
 //!
-//! The worker sends a [`ChunkOrder`]. The shard sends [`ShardReport::Batch`] and waits for a [`BatchPermit`] before each write, and
+//! The worker sends a [`ChunkOrder`]. The shard sends [`ShardReport::Batch`] and waits for a permit before each write, and
 //! ends with another report.
 
 use bytes::Bytes;
@@ -76,7 +76,3 @@ pub(super) enum ShardReport {
     /// The text of the error. The chunk may have been committed.
     Failed(String),
 }
-
-/// The throttle has passed the batch.
-#[derive(Serialize, Deserialize)]
-pub(super) struct BatchPermit;

@@ -9,7 +9,6 @@ mod multiset;
 mod pace;
 mod readers;
 mod recheck;
-mod relay;
 
 pub(crate) use chunk_scan::{ChunkOutcome, ChunkScan, ChunkScanMethod, ChunkScanResult};
 pub(crate) use cursor::{ChunkCursor, ChunkPlan, NextChunk};
@@ -19,4 +18,3 @@ pub(crate) use multiset::{RowSum, compare_multisets};
 pub use pace::ReadThrottle;
 pub(crate) use readers::{ReaderPair, RowStream};
 pub(crate) use recheck::{CandidateRechecker, RecheckRounds};
-pub(crate) use relay::{ReadAmount, ThrottleRequest};

@@ -13,7 +13,7 @@ use oms_core::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::protocol::{ChunkOrder, ReadFingerprint, ReadPermit, ShardReport};
+use super::protocol::{ChunkOrder, ReadFingerprint, ShardReport};
 use crate::{
     ReaderFactory, VerifyError, VerifyOptions, VerifyProgress,
     scan::{ChunkOutcome, ChunkScan, ChunkScanMethod, ChunkScanResult, NextChunk, ReadThrottle, ReaderPair},
@@ -228,8 +228,8 @@ async fn follow_order(
         let report = session.receive::<ShardReport>().await?;
         match report {
             ShardReport::Read(amount) => {
-                throttle.pass_relayed(amount).await;
-                session.send(&ReadPermit).await?;
+                throttle.pass(amount).await;
+                session.send(&()).await?;
             }
             ShardReport::Candidates(part) => received.extend(part),
             ShardReport::Compared {

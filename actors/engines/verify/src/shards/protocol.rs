@@ -1,11 +1,11 @@
 //! The messages between a worker of a verification and a shard (`node/docs/design/shards.md`).
 //!
-//! The worker sends a [`ChunkOrder`]. The shard sends [`ShardReport::Read`] and waits for a [`ReadPermit`] after each read, then
+//! The worker sends a [`ChunkOrder`]. The shard sends [`ShardReport::Read`] and waits for a permit after each read, then
 //! sends its candidates, and ends with one of the other reports.
 
 use std::sync::Arc;
 
-use oms_core::{ChunkRange, Row, TableName};
+use oms_core::{ChunkRange, Row, TableName, ThrottleAmount};
 use ring::digest;
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ use crate::{
     DifferenceKey, Side, VerifyOptions,
     compare::TableRule,
     results::key_text,
-    scan::{ChunkScan, ChunkScanMethod, NextChunk, ReadAmount},
+    scan::{ChunkScan, ChunkScanMethod, NextChunk},
 };
 
 /// Bytes of keys in one message, before they are encoded.
@@ -112,7 +112,7 @@ pub(super) fn table_fingerprint(
 #[derive(Serialize, Deserialize)]
 pub(super) enum ShardReport {
     /// This read waits for the throttle.
-    Read(ReadAmount),
+    Read(ThrottleAmount),
     /// Some of the chunk's candidates.
     Candidates(Vec<DifferenceKey>),
     /// The whole chunk is compared, and so many candidates were sent.
@@ -129,10 +129,6 @@ pub(super) enum ShardReport {
     /// The text of the error.
     Failed(String),
 }
-
-/// The throttle has passed the read.
-#[derive(Serialize, Deserialize)]
-pub(super) struct ReadPermit;
 
 /// Splits candidates into parts that fit into a message each.
 pub(super) fn candidate_parts(candidates: Vec<DifferenceKey>) -> Vec<Vec<DifferenceKey>> {

@@ -3,16 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use async_trait::async_trait;
-use oms_core::{Failure, ShardSession, TableName, TableNameMapping, TablePair};
-use tokio::sync::{Mutex, mpsc};
+use oms_core::{Failure, ShardSession, TableName, TableNameMapping, TablePair, Throttle};
+use tokio::sync::Mutex;
 
-use super::protocol::{
-    ChunkOrder, ReadFingerprint, ReadPermit, ShardReport, candidate_parts, table_fingerprint,
-};
+use super::protocol::{ChunkOrder, ReadFingerprint, ShardReport, candidate_parts, table_fingerprint};
 use crate::{
     Charsets, ReaderFactory, VerifyError,
     compare::TableRule,
-    scan::{ChecksumHeuristic, ChunkScan, ChunkScanResult, ReadThrottle, ReaderPair, ThrottleRequest},
+    scan::{ChecksumHeuristic, ChunkScan, ChunkScanResult, ReadThrottle, ReaderPair},
 };
 
 /// Loads table definitions for a shard.
@@ -94,8 +92,8 @@ impl VerifyShard {
             Some(open) => open,
             None => readers.insert(ReaderPair::open(self.sides.as_ref()).await?),
         };
-        let (relay, mut requests) = mpsc::channel::<ThrottleRequest>(1);
-        let (pace, options, chunk) = (ReadThrottle::relayed(relay), order.options(), order.chunk());
+        let (throttle, mut relay) = Throttle::relayed();
+        let (pace, options, chunk) = (ReadThrottle::from(throttle), order.options(), order.chunk());
         let scan = ChunkScan {
             rule: &table.rule,
             key,
@@ -103,17 +101,8 @@ impl VerifyShard {
             pace: &pace,
             digesting: &table.digesting,
         };
-        let mut scanning = Box::pin(scan.run(open, &chunk, order.method));
-        let scanned = loop {
-            tokio::select! {
-                scanned = &mut scanning => break scanned?,
-                Some(request) = requests.recv() => {
-                    session.send(&ShardReport::Read(request.amount)).await?;
-                    session.receive::<ReadPermit>().await?;
-                    let _ = request.permit.send(());
-                }
-            }
-        };
+        let scanning = Box::pin(scan.run(open, &chunk, order.method));
+        let scanned = relay.run(session, scanning, ShardReport::Read).await??;
         let ChunkScanResult::Done(outcome) = scanned else {
             return Ok(ShardReport::Disordered);
         };

@@ -3,12 +3,12 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use oms_core::{ComponentId, Epoch, Failure, ShardSession, Shards};
+use oms_core::{ComponentId, Epoch, Failure, ShardAccess, ShardEvent, ShardSession, Shards};
 use oms_meta::{MetaCommand, MetaState, shards_of};
 use oms_proto::{meta::RequestShards, v1::NodeState};
 
 use super::ShardRegistry;
-use crate::Metadata;
+use crate::{ComponentLog, Metadata};
 
 /// The pause before the request is considered again.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -78,4 +78,19 @@ impl Shards for ComponentShards {
     async fn open(&self, node: u64) -> Result<ShardSession, Failure> {
         self.registry.transport.open(node, &self.id, self.epoch).await
     }
+}
+
+/// The shards with their events in a component's log. `verb` says what they do with chunks.
+pub(crate) fn logged_shards(
+    shards: Arc<dyn Shards>,
+    log: Arc<ComponentLog>,
+    verb: &'static str,
+) -> ShardAccess {
+    let listener = Arc::new(move |event: ShardEvent<'_>| match event {
+        ShardEvent::Working(node) => log.info(format!("node {node} {verb} chunks too")),
+        ShardEvent::Failed(node, failure) => {
+            log.warn(format!("a chunk is taken back from node {node}: {failure}"))
+        }
+    });
+    ShardAccess { shards, listener }
 }

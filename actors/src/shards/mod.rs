@@ -5,5 +5,5 @@ mod component_shards;
 mod registry;
 
 pub(crate) use behavior::{ShardBehavior, ShardService};
-pub(crate) use component_shards::ComponentShards;
+pub(crate) use component_shards::{ComponentShards, logged_shards};
 pub use registry::{ShardRegistry, ShardTransport};

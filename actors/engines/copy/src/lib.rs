@@ -29,6 +29,6 @@ pub use pacing::tuning::{ImportTuning, ImportWorkers};
 pub use plan::ChunkPlan;
 pub use progress::{ImportProgress, InFlightCalls, TableProgress, TableState};
 pub use report::{ConflictedChunk, ImportReport, TableReport};
-pub use shard::delegate::{ImportShards, ShardEvent};
+pub use shard::delegate::ImportShards;
 pub use shard::{ImportShard, ImportShardSettings};
 pub use snapshot::resume::SnapshotResume;

@@ -46,7 +46,7 @@ pub use results::{
     TableVerdict, VerifyResults,
 };
 pub use scan::ReadThrottle;
-pub use shards::{PairLoader, ReadFingerprint, VerifyShard, VerifyShardEvent, VerifyShards};
+pub use shards::{PairLoader, ReadFingerprint, VerifyShard, VerifyShards};
 pub use sides::{ReaderFactory, ReplicationBarrier, RoundPause, Side, SourceAndSink, TokioPause};
 pub use track::{
     Baseline, BaselineTask, ChangeLogs, ChangeTracker, IndirectTracking, SourceAsOf, TrackedTableTraits,

@@ -11,12 +11,11 @@ use std::{
 
 use async_trait::async_trait;
 use oms_core::{
-    ErrorCode, Failure, ShardSession, Shards, TableName, TableNameMapping, TablePair, codes,
-    testing::MemoryRecords,
+    ErrorCode, Failure, ShardAccess, ShardEvent, ShardSession, Shards, TableName, TableNameMapping,
+    TablePair, codes, testing::MemoryRecords,
 };
 use oms_verify::{
-    PairLoader, ReadFingerprint, Verifier, VerifyOutcome, VerifyShard, VerifyShardEvent, VerifyShards,
-    testing::MemoryDatabases,
+    PairLoader, ReadFingerprint, Verifier, VerifyOutcome, VerifyShard, VerifyShards, testing::MemoryDatabases,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -156,14 +155,16 @@ async fn verify_with(planted: &[PlantedTable], shards: Arc<LocalShards>, setup: 
     let mut plan = verification(&records, &world, pairs, setup);
     let observed = seen.clone();
     plan.shards = Some(VerifyShards {
-        shards,
         fingerprint: fingerprint(SERVERS),
-        listener: Arc::new(move |event: VerifyShardEvent<'_>| match event {
-            VerifyShardEvent::Working(node) => {
-                observed.lock().unwrap().working.insert(node);
-            }
-            VerifyShardEvent::Failed(_, failure) => observed.lock().unwrap().failures.push(failure.code()),
-        }),
+        access: ShardAccess {
+            shards,
+            listener: Arc::new(move |event: ShardEvent<'_>| match event {
+                ShardEvent::Working(node) => {
+                    observed.lock().unwrap().working.insert(node);
+                }
+                ShardEvent::Failed(_, failure) => observed.lock().unwrap().failures.push(failure.code()),
+            }),
+        },
     });
     let (verifier, cancel) = (Verifier::new(plan), CancellationToken::new());
     let ended = Box::pin(verifier.run(&cancel)).await.unwrap();

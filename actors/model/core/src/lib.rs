@@ -23,7 +23,7 @@ mod retry;
 mod rows;
 mod secret;
 mod shard;
-mod shard_balancer;
+mod shard_pool;
 mod sink;
 mod source;
 pub mod table_rules;
@@ -68,7 +68,7 @@ pub use rows::temporal::{CivilDate, CivilDateTime, Duration, format_fraction};
 pub use rows::value::{Value, ValueKind};
 pub use secret::Secret;
 pub use shard::{ShardSession, Shards};
-pub use shard_balancer::{ShardBalancer, WorkerPlacement};
+pub use shard_pool::{PoolWorker, ShardAccess, ShardEvent, ShardPool};
 pub use sink::conflict_rule::{
     CONFLICTS, ChangeKind, ConflictCause, ConflictRule, ConflictRules, RowConflict, TableResolution,
 };

@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use oms_copy::{ImportShard, ImportShardSettings, ImportShards, ShardEvent};
+use oms_copy::{ImportShard, ImportShardSettings, ImportShards};
 use oms_core::{Failure, ShardSession, Shards, TableNameMapping};
 use oms_transform::FilterCounters;
 use tokio::sync::Mutex;
 
-use crate::{ComponentLog, pairs::load_pairs_each, shards::ShardService};
+use crate::{
+    ComponentLog,
+    pairs::load_pairs_each,
+    shards::{ShardService, logged_shards},
+};
 
 /// Copies chunks for the import on another node. Connects to nothing before the first session.
 pub(crate) struct ImportShardService {
@@ -74,15 +78,9 @@ impl ShardAccess {
         left_out: Option<Arc<FilterCounters>>,
     ) -> ImportShards {
         ImportShards {
-            shards: self.shards.clone(),
+            access: logged_shards(self.shards.clone(), log, "copies"),
             fingerprint: self.fingerprint.clone(),
             left_out,
-            listener: Arc::new(move |event: ShardEvent<'_>| match event {
-                ShardEvent::Working(node) => log.info(format!("node {node} copies chunks too")),
-                ShardEvent::Failed(node, failure) => {
-                    log.warn(format!("a chunk is taken back from node {node}: {failure}"))
-                }
-            }),
         }
     }
 }

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use oms_core::{Failure, ShardSession, Shards, TableNameMapping, TablePair, codes};
-use oms_verify::{
-    Charsets, PairLoader, ReadFingerprint, SourceAndSink, VerifyShard, VerifyShardEvent, VerifyShards,
-};
+use oms_verify::{Charsets, PairLoader, ReadFingerprint, SourceAndSink, VerifyShard, VerifyShards};
 
-use crate::{ComponentLog, pairs::load_pairs, shards::ShardService};
+use crate::{
+    ComponentLog,
+    pairs::load_pairs,
+    shards::{ShardService, logged_shards},
+};
 
 /// Compares chunks for the verification on another node. Connects to nothing before the first order.
 pub(crate) struct VerificationShardService(VerifyShard);
@@ -52,14 +54,8 @@ pub(crate) struct VerificationShardAccess {
 impl VerificationShardAccess {
     pub(crate) fn logging_to(&self, log: Arc<ComponentLog>) -> VerifyShards {
         VerifyShards {
-            shards: self.shards.clone(),
+            access: logged_shards(self.shards.clone(), log, "compares"),
             fingerprint: self.fingerprint.clone(),
-            listener: Arc::new(move |event: VerifyShardEvent<'_>| match event {
-                VerifyShardEvent::Working(node) => log.info(format!("node {node} compares chunks too")),
-                VerifyShardEvent::Failed(node, failure) => {
-                    log.warn(format!("a chunk is taken back from node {node}: {failure}"))
-                }
-            }),
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Delegates the copy of a chunk to a shard, and fences a shard that fails (`node/docs/design/shards.md`).
 
-use std::{collections::BTreeSet, convert::Infallible, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
 use oms_core::{
-    ChunkRange, Claim, Failure, Retry, Row, ShardBalancer, ShardSession, Shards, TablePair, WorkerPlacement,
+    ChunkRange, Claim, Failure, PoolWorker, Retry, Row, ShardAccess, ShardPool, ShardSession, TablePair,
     WriterDelegation, WriterSlot, codes,
 };
 use oms_transform::{FilterCounters, FilterCounts};
@@ -17,45 +17,24 @@ use crate::{
 
 /// A smaller import ends before other nodes could help.
 const MIN_SHARDED_BYTES: u64 = 32 << 20;
-/// The interval at which the copied bytes are compared with [`MIN_SHARDED_BYTES`].
-const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A change in a shard's state, for the component's log.
-#[derive(Debug)]
-pub enum ShardEvent<'a> {
-    /// The shard on this node has committed its first chunk, or its first since it failed.
-    Working(u64),
-    /// A chunk of the shard on this node is taken back.
-    Failed(u64, &'a Failure),
-}
 
 /// The shards that an import may use.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct ImportShards {
     /// Access to them.
-    pub shards: Arc<dyn Shards>,
+    pub access: ShardAccess,
     /// Names the servers and the state of the source that is read. A shard works only if its own is equal.
     pub fingerprint: String,
     /// Also counts the rows that the shards' filters leave out.
     pub left_out: Option<Arc<FilterCounters>>,
-    /// Receives shard events. Must not block.
-    pub listener: Arc<dyn Fn(ShardEvent<'_>) + Send + Sync>,
-}
-
-impl fmt::Debug for ImportShards {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ImportShards").field(&self.shards).finish()
-    }
 }
 
 /// The use of shards under one claim.
 pub(crate) struct PassShards {
     settings: ImportShards,
-    balancer: Arc<ShardBalancer>,
+    pool: Arc<ShardPool>,
     /// Slots that are in use or revoked.
     slots: Mutex<BTreeSet<u32>>,
-    /// Nodes whose last chunk was committed.
-    working: Mutex<BTreeSet<u64>>,
 }
 
 impl PassShards {
@@ -63,10 +42,9 @@ impl PassShards {
     pub(crate) fn new(settings: Option<&ImportShards>, claim: &dyn Claim) -> Option<Arc<Self>> {
         let settings = settings.filter(|_| claim.delegation().is_some())?;
         Some(Arc::new(Self {
-            balancer: ShardBalancer::new(settings.shards.clone()),
+            pool: ShardPool::new(settings.access.clone()),
             settings: settings.clone(),
             slots: Mutex::default(),
-            working: Mutex::default(),
         }))
     }
 
@@ -78,20 +56,6 @@ impl PassShards {
             shards: self.clone(),
             slot: WriterSlot(number),
             is_idle: true,
-        }
-    }
-
-    fn note_failure(&self, node: u64, placement: &mut WorkerPlacement, failure: &Failure) {
-        placement.note_failure();
-        self.working.lock().remove(&node);
-        (self.settings.listener)(ShardEvent::Failed(node, failure));
-    }
-
-    fn note_success(&self, node: u64, placement: &WorkerPlacement) {
-        placement.note_success();
-        let is_new = self.working.lock().insert(node);
-        if is_new {
-            (self.settings.listener)(ShardEvent::Working(node));
         }
     }
 }
@@ -120,7 +84,7 @@ struct RemoteWriter {
 /// The node on which a worker copies, and its session there.
 #[derive(Default)]
 pub(crate) struct WorkerShard {
-    placement: Option<WorkerPlacement>,
+    placement: Option<PoolWorker>,
     writer: Option<RemoteWriter>,
 }
 
@@ -130,7 +94,7 @@ impl WorkerShard {
         if let Some(shards) = &pass.shards {
             self.writer = None;
             self.placement
-                .get_or_insert_with(|| shards.balancer.add_worker())
+                .get_or_insert_with(|| shards.pool.add_worker())
                 .make_local();
         }
     }
@@ -144,10 +108,10 @@ impl ImportPass {
             let estimated = keyed
                 .map(|pair| pair.source.estimated_bytes)
                 .fold(0, u64::saturating_add);
-            while estimated.max(self.counters.read().bytes) < MIN_SHARDED_BYTES {
-                tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
-            }
-            shards.settings.shards.request().await;
+            shards
+                .pool
+                .request_when(|| estimated.max(self.counters.read().bytes) >= MIN_SHARDED_BYTES)
+                .await;
         }
         std::future::pending().await
     }
@@ -165,7 +129,7 @@ impl ImportPass {
         };
         self.back_pressure.released().await;
         let WorkerShard { placement, writer } = &mut connections.shard;
-        let placement = placement.get_or_insert_with(|| shards.balancer.add_worker());
+        let placement = placement.get_or_insert_with(|| shards.pool.add_worker());
         let Some(node) = placement.choose() else {
             return Ok(None);
         };
@@ -173,10 +137,10 @@ impl ImportPass {
         let mut remote = match reusable {
             Some(remote) => remote,
             None => {
-                let session = match shards.settings.shards.open(node).await {
+                let session = match shards.pool.shards().open(node).await {
                     Ok(session) => session,
                     Err(failure) => {
-                        shards.note_failure(node, placement, &failure);
+                        placement.note_failure(&failure);
                         return Ok(None);
                     }
                 };
@@ -208,7 +172,7 @@ impl ImportPass {
             .await;
         match outcome {
             Ok(copied) => {
-                shards.note_success(node, placement);
+                placement.note_success();
                 remote.reservation.is_idle = true;
                 *writer = Some(remote);
                 connections.drop_writer();
@@ -216,7 +180,7 @@ impl ImportPass {
             }
             Err(failure) => {
                 drop(remote);
-                shards.note_failure(node, placement, &failure);
+                placement.note_failure(&failure);
                 self.take_back(delegation, slot, pair, number).await
             }
         }

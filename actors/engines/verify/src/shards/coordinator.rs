@@ -1,15 +1,8 @@
 //! Delegates chunks to shards, and takes back those that they do not finish (`node/docs/design/shards.md`).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
-use oms_core::{
-    Failure, ShardBalancer, ShardSession, Shards, TableName, TableSchema, WorkerPlacement, codes,
-};
+use oms_core::{Failure, PoolWorker, ShardAccess, ShardPool, ShardSession, TableName, TableSchema, codes};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -32,42 +25,28 @@ const CHUNKS_PER_WORKER: u64 = 32;
 /// Chunks are not made smaller than this for shards.
 const MIN_CHUNK_BYTES: u64 = 512 << 10;
 const MIN_CHUNK_ROWS: u64 = 100;
-/// The interval between checks of the run's size.
-const SIZE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// How long a shard gets no chunk of a table that it has refused.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(300);
 /// A worker's own connections are replaced after so long, as a server or proxy may close idle ones.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(30);
 
-/// A change in a shard's state, for the component's log.
-#[derive(Debug)]
-pub enum VerifyShardEvent<'a> {
-    /// The shard on this node has compared its first chunk, or its first since it failed.
-    Working(u64),
-    /// A chunk of the shard on this node is taken back.
-    Failed(u64, &'a Failure),
-}
-
 /// The shards that a verification may use.
 #[derive(Clone)]
 pub struct VerifyShards {
     /// Access to them.
-    pub shards: Arc<dyn Shards>,
+    pub access: ShardAccess,
     /// A shard compares a table only if its own fingerprint of it is equal.
     pub fingerprint: ReadFingerprint,
-    /// Receives events. Must not block.
-    pub listener: Arc<dyn Fn(VerifyShardEvent<'_>) + Send + Sync>,
 }
 
 /// The use of shards by one run.
 pub(crate) struct RunShards {
     settings: VerifyShards,
-    balancer: Arc<ShardBalancer>,
+    pool: Arc<ShardPool>,
     /// Of the tables that are compared by chunks.
     estimated_bytes: u64,
     progress: Arc<VerifyProgress>,
-    /// Nodes whose last chunk was compared.
-    working: Mutex<BTreeSet<u64>>,
     /// When a node last refused a table.
     refusals: Mutex<BTreeMap<(u64, TableName), Instant>>,
 }
@@ -79,11 +58,10 @@ impl RunShards {
         progress: Arc<VerifyProgress>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            balancer: ShardBalancer::new(settings.shards.clone()),
+            pool: ShardPool::new(settings.access.clone()),
             settings,
             estimated_bytes,
             progress,
-            working: Mutex::default(),
             refusals: Mutex::default(),
         })
     }
@@ -91,7 +69,7 @@ impl RunShards {
     pub(crate) fn add_worker(self: &Arc<Self>) -> WorkerShard {
         WorkerShard {
             run: self.clone(),
-            placement: self.balancer.add_worker(),
+            placement: self.pool.add_worker(),
             session: None,
             idle_since: None,
         }
@@ -111,10 +89,7 @@ impl RunShards {
 /// Asks for shards once the run is known to be large.
 pub(crate) async fn request_shards(run: Option<&RunShards>) -> Infallible {
     if let Some(run) = run {
-        while !run.is_large() {
-            tokio::time::sleep(SIZE_CHECK_INTERVAL).await;
-        }
-        run.settings.shards.request().await;
+        run.pool.request_when(|| run.is_large()).await;
     }
     std::future::pending().await
 }
@@ -130,7 +105,7 @@ pub(crate) fn shared_chunk_rows(table: &TableSchema, compared: u64, options: &Ve
 /// The node on which a worker compares, and its session there.
 pub(crate) struct WorkerShard {
     run: Arc<RunShards>,
-    placement: WorkerPlacement,
+    placement: PoolWorker,
     /// Kept only between two orders, so that no report can be taken for that of another chunk.
     session: Option<(u64, ShardSession)>,
     /// Since when the worker's own readers have compared nothing.
@@ -142,7 +117,7 @@ impl WorkerShard {
     pub(crate) fn shares(&self, table: &TableSchema, compared: u64) -> bool {
         (table.estimated_bytes >= MIN_TABLE_BYTES || compared >= MIN_TABLE_ROWS)
             && self.run.is_large()
-            && self.run.settings.shards.are_possible()
+            && self.run.pool.shards().are_possible()
     }
 
     /// Has the worker's shard compare a chunk. `None`: nothing is known of the chunk, and the caller compares all of it.
@@ -167,7 +142,17 @@ impl WorkerShard {
         let idle_since = *self.idle_since.get_or_insert_with(Instant::now);
         let order = ChunkOrder::new(scan, chunk, method, &self.run.settings.fingerprint);
         let result = self.delegate(node, &order, scan.pace).await;
-        self.note(node, table, result.as_ref().err());
+        match &result {
+            Ok(_) => self.placement.note_success(),
+            Err(failure) if failure.code() == codes::verify::SHARD_DIFFERS => {
+                self.run
+                    .refusals
+                    .lock()
+                    .insert((node, table.clone()), Instant::now());
+                self.placement.note_refusal(failure);
+            }
+            Err(failure) => self.placement.note_failure(failure),
+        }
         if idle_since.elapsed() >= MAX_IDLE_TIME {
             *readers = ReaderPair::open(sides).await?;
             self.idle_since = None;
@@ -184,7 +169,7 @@ impl WorkerShard {
         let reusable = self.session.take().filter(|(at, _)| *at == node);
         let mut session = match reusable {
             Some((_, session)) => session,
-            None => self.run.settings.shards.open(node).await?,
+            None => self.run.pool.shards().open(node).await?,
         };
         let result = follow_order(&mut session, order, throttle).await?;
         // A scan that found disorder has left its readers in the middle of a result.
@@ -192,27 +177,6 @@ impl WorkerShard {
             self.session = Some((node, session));
         }
         Ok(result)
-    }
-
-    /// Notes how an order ended.
-    fn note(&mut self, node: u64, table: &TableName, failure: Option<&Failure>) {
-        let run = &self.run;
-        let Some(failure) = failure else {
-            self.placement.note_success();
-            let is_new = run.working.lock().insert(node);
-            if is_new {
-                (run.settings.listener)(VerifyShardEvent::Working(node));
-            }
-            return;
-        };
-        if failure.code() == codes::verify::SHARD_DIFFERS {
-            // The shard can still compare other tables.
-            run.refusals.lock().insert((node, table.clone()), Instant::now());
-        } else {
-            self.placement.note_failure();
-            run.working.lock().remove(&node);
-        }
-        (run.settings.listener)(VerifyShardEvent::Failed(node, failure));
     }
 }
 

@@ -4,7 +4,7 @@ mod coordinator;
 mod protocol;
 mod service;
 
+pub use coordinator::VerifyShards;
 pub(crate) use coordinator::{RunShards, WorkerShard, request_shards, shared_chunk_rows};
-pub use coordinator::{VerifyShardEvent, VerifyShards};
 pub use protocol::ReadFingerprint;
 pub use service::{PairLoader, VerifyShard};

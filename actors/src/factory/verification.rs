@@ -127,7 +127,10 @@ impl VerificationInputs {
             tables: mappings(project),
             run,
             scope,
-            options: VerifyOptions::from_spec(&spec_of(project), synchronized || has_reverse),
+            options: VerifyOptions {
+                spill_dir: self.options.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
+                ..VerifyOptions::from_spec(&spec_of(project), synchronized || has_reverse)
+            },
             charsets: server_charsets(),
             synchronized,
             awaits_backlog: project
@@ -155,7 +158,6 @@ impl VerificationInputs {
                 sink,
                 source: source.clone(),
                 has_snapshot: steps_include(project, StepKind::FullTransfer),
-                spill_dir: self.options.spill_dir.clone().unwrap_or_else(std::env::temp_dir),
             }) as Arc<dyn TableComparer>
         });
         Ok(FullVerification::new(source, sink, settings)

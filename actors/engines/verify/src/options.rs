@@ -1,6 +1,6 @@
 //! Options of a verification run: scope, concurrency, memory and rate limits.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use oms_plan::options::verify::{MAX_DIFFERENCES, RECHECK_ROUNDS, resolved};
 use oms_proto::v1::{Concurrency, OnExistingRows, ProjectSpec};
@@ -88,6 +88,8 @@ pub struct VerifyOptions {
     pub is_two_way: bool,
     /// Upper bound on reading.
     pub pacing: ReadRateLimit,
+    /// The directory of temporary files.
+    pub spill_dir: PathBuf,
 }
 
 impl Default for VerifyOptions {
@@ -107,6 +109,7 @@ impl Default for VerifyOptions {
             ignore_destination_only: false,
             is_two_way: false,
             pacing: ReadRateLimit::default(),
+            spill_dir: std::env::temp_dir(),
         }
     }
 }

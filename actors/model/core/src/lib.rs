@@ -26,6 +26,7 @@ mod shard;
 mod shard_pool;
 mod sink;
 mod source;
+mod spill;
 pub mod table_rules;
 mod tables;
 #[cfg(feature = "testing")]
@@ -105,4 +106,5 @@ pub use oms_types::{
     ClaimNumber, ComponentId, ComponentKind, Disposition, Epoch, ErrorCode, ErrorFields, ProjectId, TRACES,
     codes,
 };
+pub use spill::Spill;
 pub use throttle::{Throttle, ThrottleAmount, ThrottleRelay};

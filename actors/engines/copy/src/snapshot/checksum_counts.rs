@@ -29,7 +29,7 @@ pub(super) struct ChecksumCounts {
 }
 
 /// Creates a file without a name.
-pub(super) fn temporary_file(directory: &Path) -> io::Result<File> {
+fn temporary_file(directory: &Path) -> io::Result<File> {
     std::fs::create_dir_all(directory)?;
     tempfile::tempfile_in(directory)
 }

@@ -1,15 +1,17 @@
 //! The rows that an interrupted copy has left at the destination, from which the rows of a new snapshot are subtracted.
 
 use std::{
-    fs::File,
-    io::{self, BufReader, BufWriter, Read as _, Seek as _, Write as _},
+    io,
     path::{Path, PathBuf},
 };
 
-use bytes::Bytes;
-use oms_core::{CopiedRow, CopiedRows, Failure, Row, RowBatch, codes};
+use bytes::{Buf, BufMut, Bytes};
+use oms_core::{CopiedRow, CopiedRows, Failure, Row, RowBatch, Spill, codes};
 
-use super::checksum_counts::{ChecksumCounts, temporary_file};
+use super::checksum_counts::ChecksumCounts;
+
+/// The most bytes of rows that are deleted together.
+const DELETE_BYTES: usize = 8 << 20;
 
 /// A value whose calls block. It is lost if one fails or is dropped.
 struct Blocking<T>(Option<T>);
@@ -51,7 +53,7 @@ pub(super) struct KeptRows {
     /// The others, if the snapshot is read twice.
     matched: Option<Blocking<ChecksumCounts>>,
     /// The handles of unmatched rows, each after its length.
-    stale: Option<Blocking<BufWriter<File>>>,
+    stale: Option<Spill>,
 }
 
 async fn new_counts(directory: &Path, expected: u64) -> Result<Blocking<ChecksumCounts>, Failure> {
@@ -151,66 +153,57 @@ impl KeptRows {
                 .collect::<io::Result<Vec<(u64, Option<Row>)>>>()
         };
         let taken = self.unmatched.call(take).await?;
-        let directory = self.directory.clone();
-        let file = match self.stale.take() {
-            Some(file) => file,
-            None => Blocking::create(move || temporary_file(&directory).map(BufWriter::new)).await?,
-        };
-        let write = move |file: &mut BufWriter<File>| {
-            for (count, handle) in taken
-                .iter()
-                .filter_map(|(count, handle)| Some((*count, handle.as_ref()?)))
-            {
-                for _ in 0..count {
-                    file.write_all(&(handle.as_bytes().len() as u64).to_le_bytes())?;
-                    file.write_all(handle.as_bytes())?;
-                }
+        let create = || Spill::new(self.directory.clone(), DELETE_BYTES, codes::apply::INTERNAL);
+        let stale = self.stale.get_or_insert_with(create);
+        for (count, handle) in taken {
+            for handle in std::iter::repeat_n(handle, count as usize).flatten() {
+                let encode = |out: &mut Vec<u8>| {
+                    out.put_u64(handle.as_bytes().len() as u64);
+                    out.put_slice(handle.as_bytes());
+                };
+                stale.push(0, encode).await?;
             }
-            file.flush()
-        };
-        self.stale.insert(file).call(write).await
+        }
+        Ok(())
     }
 
     /// Ends the read, and returns the collected handles.
-    pub(super) async fn take_stale(&mut self) -> Result<Option<StaleHandles>, Failure> {
+    pub(super) fn take_stale(&mut self) -> Option<StaleHandles> {
         self.copy.rewind();
-        let Some(mut file) = self.stale.take() else {
-            return Ok(None);
-        };
-        let reopen = |file: &mut BufWriter<File>| {
-            file.rewind()?;
-            file.get_ref().try_clone().map(BufReader::new)
-        };
-        Ok(Some(StaleHandles {
-            file: Blocking(Some(file.call(reopen).await?)),
+        Some(StaleHandles {
+            spill: self.stale.take()?,
+            cursor: 0,
+            block: Bytes::new(),
             max_rows: self.copy.max_deletes(),
-        }))
+        })
     }
 }
 
 /// The handles of the copied rows that the snapshot lacks.
 pub(super) struct StaleHandles {
-    file: Blocking<BufReader<File>>,
+    spill: Spill,
+    cursor: usize,
+    block: Bytes,
     max_rows: usize,
 }
 
 impl StaleHandles {
-    /// The handles of one call that deletes, of at most about so many bytes; none at the end.
-    pub(crate) async fn next_batch(&mut self, max_bytes: usize) -> Result<Vec<Row>, Failure> {
-        let max_rows = self.max_rows;
-        let read = move |file: &mut BufReader<File>| {
-            let (mut handles, mut bytes) = (Vec::new(), 0);
-            while handles.len() < max_rows && bytes < max_bytes && !io::BufRead::fill_buf(file)?.is_empty() {
-                let mut length = [0; 8];
-                file.read_exact(&mut length)?;
-                let mut handle =
-                    vec![0; usize::try_from(u64::from_le_bytes(length)).map_err(io::Error::other)?];
-                file.read_exact(&mut handle)?;
-                bytes += handle.len();
-                handles.push(Row::from_bytes(Bytes::from(handle)).map_err(io::Error::other)?);
-            }
-            Ok(handles)
-        };
-        self.file.call(read).await
+    /// The handles of one call that deletes; none at the end.
+    pub(super) async fn next_batch(&mut self) -> Result<Vec<Row>, Failure> {
+        if self.block.is_empty() {
+            self.block = self
+                .spill
+                .next_block(0, &mut self.cursor)
+                .await?
+                .unwrap_or_default();
+        }
+        let mut handles = Vec::new();
+        while handles.len() < self.max_rows
+            && let Ok(length) = self.block.try_get_u64()
+        {
+            let handle = self.block.split_to(self.block.len().min(length as usize));
+            handles.push(Row::from_bytes(handle).map_err(|_| self.spill.damaged())?);
+        }
+        Ok(handles)
     }
 }

@@ -16,9 +16,6 @@ use crate::{
     pass::{CopyFailure, ImportPass, WorkerConnections},
 };
 
-/// The most bytes of rows that are deleted together.
-const DELETE_BYTES: usize = 8 << 20;
-
 /// The destination reader and spill directory for resuming a table in a new snapshot.
 #[derive(Clone, Debug)]
 pub struct SnapshotResume {
@@ -232,9 +229,9 @@ impl ImportPass {
                 self.note_step();
             }
             let mut deleted = 0;
-            if let Some(mut stale) = kept.take_stale().await? {
+            if let Some(mut stale) = kept.take_stale() {
                 loop {
-                    let handles = stale.next_batch(DELETE_BYTES).await?;
+                    let handles = stale.next_batch().await?;
                     if handles.is_empty() {
                         break;
                     }

@@ -1,6 +1,6 @@
 //! Compares each table with its topic on behalf of a verification run.
 
-use std::{collections::HashSet, hash::RandomState, path::PathBuf, sync::Arc};
+use std::{collections::HashSet, hash::RandomState, sync::Arc};
 
 use async_trait::async_trait;
 use oms_core::{Failure, RowBuilder, Source, TablePair, Value, codes};
@@ -21,8 +21,6 @@ pub struct TopicComparer {
     pub source: Arc<dyn Source>,
     /// Whether the project has sent the rows that existed at its start.
     pub has_snapshot: bool,
-    /// The directory of temporary files.
-    pub spill_dir: PathBuf,
 }
 
 /// The differences of a table in one comparison.
@@ -218,7 +216,7 @@ impl TableComparer for TopicComparer {
             barrier: plan.barrier.as_deref(),
             throttle,
             hasher: &hasher,
-            spill_dir: &self.spill_dir,
+            spill_dir: &plan.options.spill_dir,
             memory_bytes: plan.options.memory_bytes,
         };
         let limit = plan.options.max_differences.max(1);

@@ -1,11 +1,12 @@
 //! Compares tables without a key as multisets of rows.
 //!
 //! Both tables are first summed into buckets: each holds a row count and the sums of two independent 128-bit checksums.
-//! Only buckets that differ are examined, in as many passes as the memory limit requires. Rows that differ there are
+//! Only buckets that differ are examined, on disk if they outgrow memory. Rows that differ there are
 //! recounted in rounds, like the candidates of keyed tables.
 
 use std::collections::HashMap;
 
+use oms_core::{Spill, codes};
 use serde::{Deserialize, Serialize};
 
 use super::{ReadThrottle, ReaderPair, RecheckRounds, readers::RowStream};
@@ -15,8 +16,9 @@ use crate::{
 };
 
 const BUCKETS: usize = 1 << 14;
-/// A pass reads the whole table; more would take longer than importing it again.
-const MAX_PASSES: usize = 64;
+/// The parts in which the digests of differing buckets are spilled and counted.
+const SPILL_PARTS: usize = 256;
+
 /// Bytes that one counted digest takes in a map.
 const BYTES_PER_ENTRY: usize = 96;
 /// Rounds of adding up: each leaves only buckets that have differed in all of them.
@@ -65,7 +67,7 @@ fn bucket(digest: &RowDigest) -> usize {
     (usize::from(*a) << 8 | usize::from(*b)) % BUCKETS
 }
 
-/// A part of a bucket that is too large for one pass.
+/// Divides a part that is too large for memory.
 fn slice_of(digest: &RowDigest) -> u16 {
     let [_, _, a, b, ..] = digest;
     u16::from_le_bytes([*a, *b])
@@ -116,11 +118,25 @@ struct SideCounts {
     destination: u64,
 }
 
-/// A set of buckets, or a slice of one, that one pass looks into.
-struct BucketPass {
-    buckets: Vec<bool>,
-    /// Of how many slices which one.
-    slice: (u16, u16),
+/// A spilled record: whether the row is the source's, and its digest.
+const RECORD_BYTES: usize = 1 + size_of::<RowDigest>();
+
+async fn count_spilled(
+    spill: &mut Spill,
+    part: usize,
+    is_wanted: impl Fn(&RowDigest) -> bool,
+) -> Result<HashMap<RowDigest, SideCounts>, VerifyError> {
+    let (mut counts, mut cursor) = (HashMap::<RowDigest, SideCounts>::new(), 0);
+    while let Some(block) = spill.next_block(part, &mut cursor).await? {
+        for [is_source, digest @ ..] in block.as_chunks::<RECORD_BYTES>().0 {
+            if is_wanted(digest) {
+                let count = counts.entry(*digest).or_default();
+                count.source += u64::from(*is_source == 1);
+                count.destination += u64::from(*is_source == 0);
+            }
+        }
+    }
+    Ok(counts)
 }
 
 struct MultisetComparison<'c> {
@@ -132,21 +148,33 @@ struct MultisetComparison<'c> {
 }
 
 impl MultisetComparison<'_> {
-    async fn for_each_digest(
-        &self,
-        readers: &mut ReaderPair,
+    async fn rows<'r>(
+        &'r self,
+        readers: &'r mut ReaderPair,
         side: Side,
-        take: &mut (dyn FnMut(RowDigest) -> Result<(), VerifyError> + Send),
-    ) -> Result<(), VerifyError> {
+    ) -> Result<RowStream<'r>, VerifyError> {
         let table = match side {
             Side::Source => self.rule.pair.source.clone(),
             Side::Destination => self.rule.pair.destination.clone(),
         };
         let reader = readers.get(side);
         reader.read_all(table).await?;
-        let bytes = self.rounds.options.batch_bytes();
-        let mut rows = RowStream::new(reader, self.rule, side, self.pace, bytes);
-        let mut scratch = Vec::new();
+        Ok(RowStream::new(
+            reader,
+            self.rule,
+            side,
+            self.pace,
+            self.rounds.options.batch_bytes(),
+        ))
+    }
+
+    async fn for_each_digest(
+        &self,
+        readers: &mut ReaderPair,
+        side: Side,
+        take: &mut (dyn FnMut(RowDigest) -> Result<(), VerifyError> + Send),
+    ) -> Result<(), VerifyError> {
+        let (mut rows, mut scratch) = (self.rows(readers, side).await?, Vec::new());
         while let Some(row) = rows.next().await? {
             take(self.rule.digest(side, &row, &mut scratch))?;
         }
@@ -180,9 +208,9 @@ impl MultisetComparison<'_> {
         source > destination || (source < destination && !self.rounds.options.ignore_destination_only)
     }
 
-    /// Rows of the source, and per bucket the rows of the side that has more; 0 where both agree.
-    async fn differing_buckets(&self, readers: &mut ReaderPair) -> Result<(u64, Vec<u64>), VerifyError> {
-        let mut differing = vec![u64::MAX; BUCKETS];
+    /// Rows of the source, and whether each bucket differs.
+    async fn differing_buckets(&self, readers: &mut ReaderPair) -> Result<(u64, Vec<bool>), VerifyError> {
+        let mut differing = vec![true; BUCKETS];
         let mut rows = 0;
         let last = self.rounds.options.recheck_rounds.clamp(1, SUM_ROUNDS);
         for round in 1..=last {
@@ -196,68 +224,13 @@ impl MultisetComparison<'_> {
                 rows = source.iter().map(|s| s.rows).sum();
             }
             for ((slot, a), b) in differing.iter_mut().zip(&source).zip(&destination) {
-                *slot = if *slot == 0 || a == b {
-                    0
-                } else {
-                    a.rows.max(b.rows).max(1)
-                };
+                *slot &= a != b;
             }
-            if differing.iter().all(|rows| *rows == 0) {
+            if !differing.contains(&true) {
                 break;
             }
         }
         Ok((rows, differing))
-    }
-
-    fn passes(&self, differing: &[u64]) -> Result<Vec<BucketPass>, VerifyError> {
-        let options = self.rounds.options;
-        let room = (options.memory_bytes / options.workers.max(1) / 2 / BYTES_PER_ENTRY).max(1_024) as u64;
-        let mut passes = Vec::new();
-        let mut open: Option<(u64, Vec<bool>)> = None;
-        for (number, rows) in differing.iter().enumerate().filter(|(_, rows)| **rows > 0) {
-            let only = |buckets: &mut Vec<bool>| {
-                if let Some(slot) = buckets.get_mut(number) {
-                    *slot = true;
-                }
-            };
-            if *rows > room {
-                let slices = u16::try_from(rows.div_ceil(room)).unwrap_or(u16::MAX);
-                for slice in 0..slices {
-                    let mut buckets = vec![false; BUCKETS];
-                    only(&mut buckets);
-                    passes.push(BucketPass {
-                        buckets,
-                        slice: (slices, slice),
-                    });
-                    if passes.len() > MAX_PASSES {
-                        break;
-                    }
-                }
-                continue;
-            }
-            let (filled, mut buckets) = open.take().unwrap_or_else(|| (0, vec![false; BUCKETS]));
-            if filled + rows > room {
-                passes.push(BucketPass {
-                    buckets,
-                    slice: (1, 0),
-                });
-                buckets = vec![false; BUCKETS];
-                only(&mut buckets);
-                open = Some((*rows, buckets));
-            } else {
-                only(&mut buckets);
-                open = Some((filled + rows, buckets));
-            }
-        }
-        passes.extend(open.map(|(_, buckets)| BucketPass {
-            buckets,
-            slice: (1, 0),
-        }));
-        if passes.len() > MAX_PASSES {
-            let found = differing.iter().filter(|rows| **rows > 0).count() as u64;
-            return Err(self.too_many(found.max(self.limit)));
-        }
-        Ok(passes)
     }
 
     fn too_many(&self, found: u64) -> VerifyError {
@@ -272,37 +245,49 @@ impl MultisetComparison<'_> {
     async fn suspects(
         &self,
         readers: &mut ReaderPair,
-        differing: Vec<u64>,
+        differing: Vec<bool>,
     ) -> Result<Vec<RowDigest>, VerifyError> {
-        let most = self.rounds.options.max_candidates.max(1);
-        let mut suspects = Vec::new();
-        for pass in self.passes(&differing)? {
-            let mut counts: HashMap<RowDigest, SideCounts> = HashMap::new();
-            for side in [Side::Source, Side::Destination] {
-                if side == Side::Destination {
-                    self.rounds.settle().await?;
+        let (options, mut suspects) = (self.rounds.options, Vec::new());
+        if !differing.contains(&true) {
+            return Ok(suspects);
+        }
+        let memory = options.memory_bytes / options.workers.max(1) / 4;
+        let mut spill = Spill::new(
+            options.spill_dir.clone(),
+            memory,
+            codes::verify::TABLE_NOT_COMPARABLE,
+        );
+        for side in [Side::Source, Side::Destination] {
+            if side == Side::Destination {
+                self.rounds.settle().await?;
+            }
+            let (mut rows, mut scratch) = (self.rows(readers, side).await?, Vec::new());
+            while let Some(row) = rows.next().await? {
+                let digest = self.rule.digest(side, &row, &mut scratch);
+                if differing.get(bucket(&digest)) == Some(&true) {
+                    let record = [u8::from(side == Side::Source)].into_iter().chain(digest);
+                    spill
+                        .push(bucket(&digest) % SPILL_PARTS, |out| out.extend(record))
+                        .await?;
                 }
-                self.for_each_digest(readers, side, &mut |digest| {
-                    let (of, which) = pass.slice;
-                    if pass.buckets.get(bucket(&digest)) == Some(&true) && slice_of(&digest) % of == which {
-                        let entry = counts.entry(digest).or_default();
-                        match side {
-                            Side::Source => entry.source += 1,
-                            Side::Destination => entry.destination += 1,
-                        }
-                    }
-                    Ok(())
+            }
+        }
+        for part in 0..SPILL_PARTS {
+            let slices = (spill.size(part) / RECORD_BYTES).div_ceil((memory / BYTES_PER_ENTRY).max(1_024));
+            for slice in 0..slices {
+                let counts = count_spilled(&mut spill, part, |digest| {
+                    usize::from(slice_of(digest)) % slices == slice
                 })
                 .await?;
-            }
-            suspects.extend(
-                counts
-                    .iter()
-                    .filter(|(_, c)| self.differs(c.source, c.destination))
-                    .map(|(d, _)| *d),
-            );
-            if suspects.len() > most {
-                return Err(self.too_many(suspects.len() as u64));
+                suspects.extend(
+                    counts
+                        .iter()
+                        .filter(|(_, c)| self.differs(c.source, c.destination))
+                        .map(|(d, _)| *d),
+                );
+                if suspects.len() > options.max_candidates.max(1) {
+                    return Err(self.too_many(suspects.len() as u64));
+                }
             }
         }
         Ok(suspects)

@@ -32,7 +32,7 @@ impl Assessor<'_> {
         self.changes_by_project(findings)?;
         let ends = (self.source.capabilities(), self.destination.capabilities());
         if let Some(obstacle) = route_obstacle(Operation::Switchover, &self.spec, ends) {
-            findings.entry(Note, KEY, &obstacle);
+            findings.entry(Note, KEY, &obstacle.to_string());
             return Ok(());
         }
         if !has_step(&self.spec, StepKind::IncrTransfer) {

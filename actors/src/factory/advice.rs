@@ -11,7 +11,7 @@ use crate::{Behavior, Context, RunCompletion};
 
 /// The commands as advice names them.
 const COMMANDS: [(&str, Operation); 3] = [
-    ("project rebuild", Operation::RebuildTable),
+    ("project rebuild", Operation::CopyTable),
     ("objects add", Operation::AddObjects),
     ("--skip-transaction", Operation::SkipTransaction),
 ];
@@ -19,7 +19,7 @@ const COMMANDS: [(&str, Operation); 3] = [
 impl AssignedComponent<'_> {
     /// The commands that the project refuses, each with the reason.
     pub(super) fn refused_commands(&self) -> Vec<(&'static str, String)> {
-        let refused = |(command, operation)| Some((command, self.obstacle(operation)?));
+        let refused = |(command, operation)| Some((command, self.obstacle(operation)?.to_string()));
         COMMANDS.into_iter().filter_map(refused).collect()
     }
 }

@@ -20,8 +20,8 @@ use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
 use oms_meta::{direction_ended, emergency_switchover, prepares_constraints};
 use oms_plan::{
-    Operation, mappings, message_options, options::incremental::applies_partial_rows, route_obstacle,
-    server_id, spec_of, table_name,
+    Operation, RouteRefusal, mappings, message_options, options::incremental::applies_partial_rows,
+    route_obstacle, server_id, spec_of, table_name,
 };
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
@@ -145,7 +145,7 @@ impl AssignedComponent<'_> {
     }
 
     /// Why the project's route does not support this.
-    fn obstacle(&self, operation: Operation) -> Option<String> {
+    fn obstacle(&self, operation: Operation) -> Option<RouteRefusal> {
         route_obstacle(
             operation,
             &self.spec,

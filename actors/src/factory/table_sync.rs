@@ -7,8 +7,8 @@ use oms_connector::{ColumnChanges, SourceOptions};
 use oms_copy::ImportConfig;
 use oms_core::{Failure, LoopFilter, LoopPrevention, Sink, TableName};
 use oms_plan::{
-    MessageOrigin, NewTables, Operation, RemovalMessages, captured_tables, filtered, message_options,
-    message_settings,
+    MessageOrigin, NewTables, Operation, RemovalMessages, RouteRefusal, captured_tables, filtered,
+    message_options, message_settings,
     options::{full, incremental},
     transforms,
 };
@@ -48,10 +48,8 @@ impl AssignedComponent<'_> {
         let is_sub_project = project.public.as_ref().is_some_and(|p| !p.parent.is_empty());
         let automatic_rebuild = match self.obstacle(Operation::AutomaticRebuild) {
             Some(obstacle) => Err(obstacle),
-            None if rebuilder.is_none() && !spec.publishes() => {
-                Err("tables of this destination cannot be replaced".to_owned())
-            }
-            None if is_sub_project => Err("it is being added to its project".to_owned()),
+            None if rebuilder.is_none() && !spec.publishes() => Err(RouteRefusal::NoShadowTables),
+            None if is_sub_project => Err(RouteRefusal::BeingAdded),
             None => Ok(incremental::max_rebuild_bytes(spec)),
         };
         let messages = message_options(spec).map(|o| message_settings(&o, &MessageOrigin::default()));

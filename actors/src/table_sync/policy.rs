@@ -123,7 +123,7 @@ impl TableStates {
     ) -> Result<Option<String>, Failure> {
         let limit = match &self.settings.automatic_rebuild {
             Ok(limit) => *limit,
-            Err(obstacle) => return Ok(Some(obstacle.clone())),
+            Err(obstacle) => return Ok(Some(obstacle.to_string())),
         };
         let mut group = self
             .settings

@@ -9,7 +9,7 @@ use oms_core::{
     ComponentId, ComponentKind, Failure, Position, ProjectId, Sink, Source, SqlDialect, TableMap, TableName,
     codes,
 };
-use oms_plan::{NewTables, RemovalMessages, server_id};
+use oms_plan::{NewTables, RemovalMessages, RouteRefusal, server_id};
 use oms_proto::meta::ProjectRecord;
 
 use super::selection::TableSelection;
@@ -57,7 +57,7 @@ pub(crate) struct TableSyncSettings {
     /// A change with a value that the destination cannot hold is skipped, and its key is written in this SQL.
     pub(crate) skips_bad_values: Option<Arc<dyn SqlDialect>>,
     /// The most bytes that are rebuilt without asking, or why none are.
-    pub(crate) automatic_rebuild: Result<u64, String>,
+    pub(crate) automatic_rebuild: Result<u64, RouteRefusal>,
     /// Tables with a filter or a choice of columns. These name columns, so after a change they may no longer hide what they should.
     pub(crate) filtered: BTreeSet<TableName>,
     /// The tables that are sent to a queue again unasked, unless a statement may have renamed something.

@@ -76,7 +76,7 @@ const OPTIONS: [(&str, &[&str], Option<Operation>); 17] = [
         &[],
         Some(Operation::CopyTable),
     ),
-    ("`rebuild` under `stop`", &[], Some(Operation::RebuildTable)),
+    ("`rebuild` under `stop`", &[], Some(Operation::CopyTable)),
     (
         "automatic rebuild under `follow`",
         &[FOLLOW],
@@ -109,7 +109,7 @@ fn obstacle(source: usize, destination: DataSourceKind, option: usize) -> Option
     add_message_section(&mut spec, ends.1);
     match check_spec(&spec, ends.0).and_then(|()| check_ends(&spec, ends)) {
         Err(failure) => Some(failure.detail().to_owned()),
-        Ok(()) => route_obstacle(operation?, &spec, ends),
+        Ok(()) => route_obstacle(operation?, &spec, ends).map(|refusal| refusal.to_string()),
     }
 }
 

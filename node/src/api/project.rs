@@ -26,7 +26,7 @@ use std::pin::Pin;
 use futures::Stream;
 use oms_core::{Failure, codes};
 use oms_meta::{MetaCommand, MetaState};
-use oms_plan::{Operation, effective_spec, route_obstacle, spec_of, summary};
+use oms_plan::{Operation, RouteRefusal, effective_spec, route_obstacle, spec_of, summary};
 use oms_proto::v1::{AssessProjectRequest, Assessment};
 use oms_proto::{
     meta::{ChangeProject, DecideObject, DeleteProject, ProjectChange, ProjectRecord, TuneProject},
@@ -82,7 +82,7 @@ fn public(record: &ProjectRecord) -> Result<Project, Failure> {
 }
 
 /// Why the project's route does not support this.
-fn obstacle(state: &MetaState, record: &ProjectRecord, operation: Operation) -> Option<String> {
+fn obstacle(state: &MetaState, record: &ProjectRecord, operation: Operation) -> Option<RouteRefusal> {
     let [source, destination] =
         [&record.source_id, &record.destination_id].map(|id| create::capabilities(state, id));
     route_obstacle(operation, &spec_of(record), (&source, &destination))
@@ -100,8 +100,8 @@ fn refuse_unsupported(
     record: &ProjectRecord,
     operation: Operation,
 ) -> Result<(), Failure> {
-    obstacle(state, record, operation).map_or(Ok(()), |message| {
-        Err(Failure::new(codes::api::WRONG_STATE, message))
+    obstacle(state, record, operation).map_or(Ok(()), |refusal| {
+        Err(Failure::new(codes::api::WRONG_STATE, refusal.to_string()))
     })
 }
 

@@ -4,10 +4,8 @@ use oms_core::{Capabilities, Failure, LoopPrevention, MessageSection, codes};
 use oms_proto::v1::{LostChanges, ProjectSpec};
 
 use crate::{
-    Operation,
     messages::with_topic_prefix,
     options::{hbase, incremental::replays_onto_backup},
-    route_obstacle,
     support::copy_obstacle,
 };
 
@@ -31,7 +29,7 @@ pub fn add_message_section(spec: &mut ProjectSpec, destination: &Capabilities) {
 /// # Errors
 /// `OMS-API-0001`, naming the option and what to do.
 pub fn check_ends(spec: &ProjectSpec, ends: (&Capabilities, &Capabilities)) -> Result<(), Failure> {
-    match route_obstacle(Operation::Create, spec, ends) {
+    match spec_obstacle(spec, ends.0, ends.1) {
         Some(problem) => Err(Failure::new(codes::api::INVALID_ARGUMENT, problem)),
         None => Ok(()),
     }

@@ -4,19 +4,16 @@ use oms_core::Capabilities;
 use oms_meta::has_step;
 use oms_proto::v1::{OnExistingRows, ProjectSpec, RebuildPolicy, StepKind};
 
-use crate::{ends::spec_obstacle, options::incremental::start_at_us};
+use crate::options::incremental::start_at_us;
 
 /// Something that is asked of a project.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Create it with all options of its spec.
-    Create,
     /// Add tables to it.
     AddObjects,
-    /// Recopy or repair a table while the others flow. Parking needs this, too: it is the way back.
+    /// Recopy, repair or rebuild a table while the others flow. Parking needs this, too: it is the way back.
     CopyTable,
-    /// Replace a table at the destination, on request.
-    RebuildTable,
+
     /// Rebuilding a table automatically after a schema change.
     AutomaticRebuild,
     /// Leave out a transaction that the destination refuses.
@@ -25,20 +22,61 @@ pub enum Operation {
     Switchover,
 }
 
+/// Why a route does not support an [`Operation`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "each message describes its variant")]
+pub enum RouteRefusal {
+    #[error("the project selects by rules; objects can be added only to projects that select by name")]
+    SelectsByRules,
+    #[error("single tables of {0} cannot be copied while its changes are applied")]
+    AwaitsApply(&'static str),
+    #[error(
+        "single tables are copied only in a project with the step `incremental`, and with the step `full`, `start_position`, `incremental.start_at` or `reverse_of`"
+    )]
+    LacksRows,
+    #[error("a copy would lose the rows that were written at the destination")]
+    DestinationIsWritten,
+    #[error("a queue does not tell which transaction it refuses")]
+    QueueHidesTransaction,
+    #[error("changes of {0} do not name their transactions")]
+    NoTransactions(&'static str),
+    #[error("the destination is {0}, which applications cannot be switched to")]
+    SwitchoverToQueue(&'static str),
+    #[error(
+        "projects from {0} have no switchover: stop the writers, wait until the project has caught up, verify, and release it"
+    )]
+    NoSwitchover(&'static str),
+    #[error("DDL is not replicated")]
+    DdlNotReplicated,
+    #[error("`incremental.rebuild` is `ask`")]
+    RebuildOnRequest,
+    #[error("the project sends only changes, and a rebuild would skip some")]
+    SendsOnlyChanges,
+    #[error("the project did not create the destination's tables")]
+    TablesNotCreated,
+    #[error("the destination has rows of its own")]
+    OwnRows,
+    #[error("a DML filter keeps the destination's rows different from the source's")]
+    DmlFilter,
+    #[error("{0}; make another project for the new ones")]
+    NoAddition(Box<Self>),
+    #[error("tables of this destination cannot be replaced")]
+    NoShadowTables,
+    #[error("it is being added to its project")]
+    BeingAdded,
+}
+
 /// Why a project of this spec cannot do that between this source and destination; `None`: it can.
 pub fn route_obstacle(
     operation: Operation,
     spec: &ProjectSpec,
     (source, destination): (&Capabilities, &Capabilities),
-) -> Option<String> {
+) -> Option<RouteRefusal> {
     let of_copy = || copy_obstacle(spec, source);
     match operation {
-        Operation::Create => spec_obstacle(spec, source, destination),
         Operation::AddObjects => add_obstacle(spec, source),
-        Operation::CopyTable | Operation::RebuildTable => of_copy(),
-        Operation::AutomaticRebuild => {
-            of_copy().or_else(|| automatic_obstacle(spec, source).map(str::to_owned))
-        }
+        Operation::CopyTable => of_copy(),
+        Operation::AutomaticRebuild => of_copy().or_else(|| automatic_obstacle(spec, source)),
         Operation::SkipTransaction => skip_obstacle(spec, source),
         Operation::Switchover => switchover_obstacle(source, destination),
     }
@@ -62,78 +100,65 @@ pub(crate) fn ignores_existing_rows(spec: &ProjectSpec) -> bool {
         .is_some_and(|full| full.on_existing_rows() == OnExistingRows::Ignore)
 }
 
-fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+fn add_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<RouteRefusal> {
     if spec.rules.is_some() {
-        return Some(
-            "the project selects by rules; objects can be added only to projects that select by name"
-                .to_owned(),
-        );
+        return Some(RouteRefusal::SelectsByRules);
     }
     let obstacle = copy_obstacle(spec, source).filter(|_| must_copy_added_tables(spec, source))?;
-    Some(format!("{obstacle}; make another project for the new ones"))
+    Some(RouteRefusal::NoAddition(Box::new(obstacle)))
 }
 
-pub(crate) fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+pub(crate) fn copy_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<RouteRefusal> {
     if source.awaits_apply {
-        return Some(format!(
-            "single tables of {} cannot be copied while its changes are applied",
-            source.product
-        ));
+        return Some(RouteRefusal::AwaitsApply(source.product));
     }
     let has_all_rows = has_step(spec, StepKind::FullTransfer)
         || !spec.reverse_of.is_empty()
         || !spec.start_position.is_empty()
         || start_at_us(spec).is_some();
     let obstacle = if !(has_all_rows || spec.publishes()) || !has_step(spec, StepKind::IncrTransfer) {
-        "single tables are copied only in a project with the step `incremental`, and with the step `full`, `start_position`, `incremental.start_at` or `reverse_of`"
+        RouteRefusal::LacksRows
     } else if spec.is_bidirectional() || spec.conflicts.is_some() {
-        "a copy would lose the rows that were written at the destination"
+        RouteRefusal::DestinationIsWritten
     } else {
         return None;
     };
-    Some(obstacle.to_owned())
+    Some(obstacle)
 }
 
-fn skip_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<String> {
+fn skip_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<RouteRefusal> {
     if spec.publishes() {
-        return Some("a queue does not tell which transaction it refuses".to_owned());
+        return Some(RouteRefusal::QueueHidesTransaction);
     }
     // Such a change stands for many transactions, and its number for another one after the next capture.
-    (source.net_changes || source.awaits_apply)
-        .then(|| format!("changes of {} do not name their transactions", source.product))
+    (source.net_changes || source.awaits_apply).then(|| RouteRefusal::NoTransactions(source.product))
 }
 
-fn switchover_obstacle(source: &Capabilities, destination: &Capabilities) -> Option<String> {
+fn switchover_obstacle(source: &Capabilities, destination: &Capabilities) -> Option<RouteRefusal> {
     if destination.messages.is_some() {
-        return Some(format!(
-            "the destination is {}, which applications cannot be switched to",
-            destination.product
-        ));
+        return Some(RouteRefusal::SwitchoverToQueue(destination.product));
     }
-    source.awaits_apply.then(|| {
-        format!(
-            "projects from {} have no switchover: stop the writers, wait until the project has caught up, verify, and release it",
-            source.product
-        )
-    })
+    source
+        .awaits_apply
+        .then(|| RouteRefusal::NoSwitchover(source.product))
 }
 
-fn automatic_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<&'static str> {
+fn automatic_obstacle(spec: &ProjectSpec, source: &Capabilities) -> Option<RouteRefusal> {
     if !spec.replicates_ddl() {
-        Some("DDL is not replicated")
+        Some(RouteRefusal::DdlNotReplicated)
     } else if spec
         .incremental
         .is_some_and(|i| i.rebuild() == RebuildPolicy::Ask)
     {
-        Some("`incremental.rebuild` is `ask`")
+        Some(RouteRefusal::RebuildOnRequest)
     } else if spec.publishes() && !source.column_changes && !has_step(spec, StepKind::FullTransfer) {
-        Some("the project sends only changes, and a rebuild would skip some")
+        Some(RouteRefusal::SendsOnlyChanges)
     } else if !spec.publishes() && !has_step(spec, StepKind::StructTransfer) {
-        Some("the project did not create the destination's tables")
+        Some(RouteRefusal::TablesNotCreated)
     } else if ignores_existing_rows(spec) {
-        Some("the destination has rows of its own")
+        Some(RouteRefusal::OwnRows)
     } else if spec.incremental.is_some_and(|i| i.dml.is_some()) {
-        Some("a DML filter keeps the destination's rows different from the source's")
+        Some(RouteRefusal::DmlFilter)
     } else {
         None
     }
@@ -145,9 +170,9 @@ mod tests {
 
     use super::*;
 
-    fn possible(spec: &ProjectSpec, source: &Capabilities) -> [bool; 3] {
+    fn possible(spec: &ProjectSpec, source: &Capabilities) -> [bool; 2] {
         use Operation as O;
-        [O::CopyTable, O::RebuildTable, O::AutomaticRebuild]
+        [O::CopyTable, O::AutomaticRebuild]
             .map(|o| route_obstacle(o, spec, (source, &Capabilities::NONE)).is_none())
     }
 
@@ -179,20 +204,20 @@ mod tests {
             column_changes: true,
             ..log
         };
-        assert_eq!(possible(&spec, &log), [true, true, false]);
-        assert_eq!(possible(&spec, &catalog), [true, true, false]);
+        assert_eq!(possible(&spec, &log), [true, false]);
+        assert_eq!(possible(&spec, &catalog), [true, false]);
         spec.incremental = Some(IncrementalOptions {
             ddl: DdlSynchronization::Follow as i32,
             ..Default::default()
         });
-        assert_eq!(possible(&spec, &catalog), [true; 3]);
+        assert_eq!(possible(&spec, &catalog), [true; 2]);
         spec.full = Some(FullOptions {
             on_existing_rows: OnExistingRows::Ignore as i32,
             ..Default::default()
         });
-        assert_eq!(possible(&spec, &log), [true, true, false]);
+        assert_eq!(possible(&spec, &log), [true, false]);
         (spec.full, spec.kafka) = (None, Some(KafkaOptions::default()));
-        assert_eq!(possible(&spec, &log), [true; 3]);
-        assert_eq!(possible(&spec, &catalog), [true; 3]);
+        assert_eq!(possible(&spec, &log), [true; 2]);
+        assert_eq!(possible(&spec, &catalog), [true; 2]);
     }
 }

@@ -185,7 +185,7 @@ fn admits_copy(state: &MetaState, record: &ProjectRecord, mode: RecopyMode) -> b
         mode == RecopyMode::Rebuild,
     );
     let operation = match rebuilds {
-        true => Operation::RebuildTable,
+        true => Operation::CopyTable,
         false => Operation::CopyTable,
     };
     if takes_table_requests(record) && obstacle(state, record, operation).is_none() {

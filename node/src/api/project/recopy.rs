@@ -106,7 +106,7 @@ impl ProjectApi {
     ) -> Result<Option<TableRequest>, Failure> {
         let operation = match mode {
             RecopyMode::Tables | RecopyMode::Repair => Operation::CopyTable,
-            RecopyMode::Rebuild => Operation::RebuildTable,
+            RecopyMode::Rebuild => Operation::CopyTable,
             _ => return Ok(None),
         };
         let (source, spec, project) = (
@@ -119,7 +119,7 @@ impl ProjectApi {
         let obstacle = if !takes_table_requests(record) {
             Some("incremental synchronization has not begun".to_owned())
         } else {
-            super::obstacle(state, record, operation)
+            super::obstacle(state, record, operation).map(|refusal| refusal.to_string())
         };
         match obstacle {
             Some(obstacle) if mode == RecopyMode::Rebuild => {

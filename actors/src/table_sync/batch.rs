@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use oms_core::{Failure, Position, Source, TableName, TableSchema, codes};
+use oms_plan::CascadeTie;
 
 use super::{
     TableStates, edited_objects,
-    record::{CascadeTie, CopyBatch, CopyMode, DetachedTable, ParkCause, TablePhase, rebuilt_table},
+    record::{CopyBatch, CopyMode, DetachedTable, ParkCause, TablePhase, rebuilt_table},
 };
 
 /// The present definitions of those of the tables that exist.

@@ -11,10 +11,11 @@ use oms_core::{
     Cascade, CascadeAction, Failure, LogEvent, Position, RowChange, Source, TableMap, TableName, TablePair,
     TableSchema,
 };
+use oms_plan::CascadeTie;
 
 use super::{
     TableStates,
-    record::{CascadeTie, TablePhase, TableStateRecord},
+    record::{TablePhase, TableStateRecord},
     stale_topics::StaleTables,
 };
 use crate::change_log::log_feed::LogEventSource;

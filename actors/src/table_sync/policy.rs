@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use oms_connector::{SchemaChange, SchemaEffect};
 use oms_core::{ErrorCode, Failure, TableName, TablePair, codes};
+use oms_plan::{CascadeTie, tied_tables};
 use oms_proto::{
     meta::ProjectRecord,
     v1::{ObjectKind, ObjectState, SchemaObject},
@@ -12,7 +13,7 @@ use oms_proto::{
 use super::{
     TableStates,
     batch::present_tables,
-    record::{CascadeTie, CopyMode, DetachedTable, ParkCause, TablePhase, add_tied},
+    record::{CopyMode, DetachedTable, ParkCause, TablePhase},
 };
 use crate::definitions::ParsedDdl;
 
@@ -129,7 +130,7 @@ impl TableStates {
             .settings
             .selection()?
             .with_merged_tables(&self.record(), tables);
-        add_tied(&mut group, &self.streaming.lock().ties);
+        group = tied_tables(group, &self.streaming.lock().ties);
         let customized = |project: &ProjectRecord| {
             let edited = edited_objects(project);
             group

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use oms_connector::{KeptForeignKey, RebuiltTable};
 use oms_core::{ErrorFields, Failure, Position, RecordReader, RecordWriter, TableName, TableNameMapping};
+use oms_plan::{CascadeTie, tied_tables};
 use serde::{Deserialize, Serialize};
 
 use crate::definitions::{compressed_parts, joined, pairs};
@@ -115,19 +116,6 @@ impl DetachedTable {
     }
 }
 
-/// A child table and its parent, tied by a foreign key whose actions the source does not log.
-pub(super) type CascadeTie = (TableName, TableName);
-
-/// Adds the tables that are tied to these, in either direction.
-pub(super) fn add_tied(tables: &mut BTreeSet<TableName>, ties: &[CascadeTie]) {
-    while let Some((child, parent)) = ties
-        .iter()
-        .find(|(a, b)| tables.contains(a) != tables.contains(b))
-    {
-        tables.extend([child.clone(), parent.clone()]);
-    }
-}
-
 /// The tables that are copied together and join at one position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct CopyBatch {
@@ -234,7 +222,7 @@ impl TableStateRecord {
     pub(super) fn restart(&mut self, name: &TableName) {
         let Some(batch) = &self.batch else { return };
         let mut group = BTreeSet::from([name.clone()]);
-        add_tied(&mut group, &batch.ties);
+        group = tied_tables(group, &batch.ties);
         if self
             .tables
             .get(name)

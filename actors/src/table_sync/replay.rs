@@ -1,10 +1,11 @@
 //! Catches up from a time onto a backup whose exact position is not known (`incremental.start_at`).
 
 use oms_core::{Failure, Position, TablePair};
+use oms_plan::CascadeTie;
 
 use super::{
     TableStates,
-    record::{CascadeTie, CopyMode, DetachedTable},
+    record::{CopyMode, DetachedTable},
 };
 
 impl TableStates {

@@ -9,10 +9,11 @@ use std::{
 use oms_core::{
     ChunkRange, ChunkReceipt, Claim, ExistingRows, Failure, Position, SnapshotReader, TableName, TablePair,
 };
+use oms_plan::{CascadeTie, tied_tables};
 
 use super::{
     catch_up::CatchUp,
-    record::{CascadeTie, CopyMode, TableStateRecord, add_tied},
+    record::{CopyMode, TableStateRecord},
     repair::move_checkpoint,
     worker::TableWorker,
 };
@@ -41,7 +42,7 @@ impl TiedTables {
         ties.retain(|(child, parent)| modes.contains_key(child) && modes.contains_key(parent));
         let mut all: BTreeSet<TableName> = ties.iter().flat_map(|(a, b)| [a.clone(), b.clone()]).collect();
         all.retain(|name| modes.get(name).is_some_and(|mode| *mode <= CopyMode::Repair));
-        add_tied(&mut all, &ties);
+        all = tied_tables(all, &ties);
         let mut children: BTreeSet<TableName> = ties.into_iter().map(|(child, _)| child).collect();
         children.retain(|name| all.contains(name) && modes.get(name) != Some(&CopyMode::Changes));
         Self { all, children }

@@ -44,6 +44,7 @@ use oms_proto::{
     },
 };
 use operations::OperationsApi;
+pub(crate) use project::copy_check::copyable;
 use project::{GroupApi, ProjectApi};
 pub(crate) use project::{admits, advance_groups};
 use token::TokenApi;

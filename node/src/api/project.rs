@@ -5,6 +5,7 @@ mod assess;
 mod changes;
 mod conflicts;
 pub(super) mod convergence;
+pub(crate) mod copy_check;
 mod create;
 mod ddl;
 mod failed_change;

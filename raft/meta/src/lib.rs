@@ -34,6 +34,7 @@ pub use operations::{
     AlertThresholds, DEFAULT_DEPARTMENT, Parameter, RESULT_UNKNOWN, VisibilityScope, operation,
 };
 pub use project::changes::copied_addition;
+pub use project::copy_refusal::CopyRefusal;
 pub use project::destination::{direction_ended, may_have_ended};
 pub use project::recopy::combined_recopy;
 pub use project::setting::{SETTINGS, SettingEffect};

@@ -26,6 +26,7 @@ mod switchover;
 mod tables;
 #[cfg(test)]
 mod testing;
+mod ties;
 
 pub use check::check_spec;
 pub use effective::effective_spec;
@@ -60,3 +61,4 @@ pub use tables::{
     all_mappings, captured_tables, filtered, mappings, merged, qualified_name, selected_table,
     server_charsets, table_name, transformed,
 };
+pub use ties::{CascadeTie, cascade_ties, tied_tables, with_descendants};

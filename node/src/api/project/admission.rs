@@ -1,20 +1,19 @@
 //! Checks whether the project service would accept a sequence of calls, without making them. It queries no database.
 
 use oms_core::TableName;
-use oms_meta::{MetaCommand, MetaState, not_streaming, takes_table_requests};
-use oms_plan::{Operation, check_ends, check_spec, qualified_name, spec_of, steps_include};
+use oms_meta::{MetaCommand, MetaState};
+use oms_plan::{Operation, check_ends, check_spec, qualified_name, spec_of};
 use oms_proto::{
     meta::{
         AddObjects, ChangeProject, DecideDdl, DecideObject, DecideObjectChange, DecideSwitchover,
-        ProjectChange, ProjectRecord, Recopy, RemoveObjects, SelectedObject, SetProject,
+        ProjectChange, ProjectRecord, RemoveObjects, SelectedObject, SetProject,
     },
     v1::{
-        DdlSynchronization, DecideObjectRequest, DecideSwitchoverRequest, Project, ProjectSpec, RecopyMode,
-        StepKind, VerifyScope,
+        DdlSynchronization, DecideObjectRequest, DecideSwitchoverRequest, Project, ProjectSpec, VerifyScope,
     },
 };
 
-use super::{create::capabilities, obstacle, recopy::refuse_partial_copy};
+use super::{copy_check::check_copy, create::capabilities, obstacle};
 use crate::observability::actions::{Call, ResumeChoice};
 
 /// Whether the project would accept these calls now, one after the other.
@@ -22,8 +21,8 @@ pub(crate) fn admits(state: &MetaState, record: &ProjectRecord, calls: &[Call]) 
     let Some(project) = &record.public else {
         return false;
     };
-    if let [Call::Recopy(mode, _)] = calls {
-        return admits_copy(state, record, *mode);
+    if let [Call::Recopy(mode, tables)] = calls {
+        return check_copy(state, record, *mode, &tables.iter().cloned().collect()).is_ok();
     }
     let commands: Option<Vec<MetaCommand>> = calls
         .iter()
@@ -162,42 +161,4 @@ fn sub_project(record: &ProjectRecord, parent: &str, tables: &[TableName]) -> Pr
         selection,
         ..Default::default()
     }
-}
-
-/// The guards of `RecopyTables`, in its order: all tables, then incremental synchronization, then the project's steps.
-fn admits_copy(state: &MetaState, record: &ProjectRecord, mode: RecopyMode) -> bool {
-    let (capture_only, resend) = (mode == RecopyMode::RestartCapture, mode == RecopyMode::Resend);
-    if !capture_only && state.link_refusal(record).is_some() {
-        return false;
-    }
-    let kind = Recopy {
-        all: mode == RecopyMode::All || capture_only || resend,
-        capture_only,
-        resend,
-        ..Default::default()
-    };
-    let by_steps = state.recopy_obstacle(record, &kind).is_none();
-    if kind.all {
-        return by_steps;
-    }
-    let (source, rebuilds) = (
-        capabilities(state, &record.source_id),
-        mode == RecopyMode::Rebuild,
-    );
-    let operation = match rebuilds {
-        true => Operation::CopyTable,
-        false => Operation::CopyTable,
-    };
-    if takes_table_requests(record) && obstacle(state, record, operation).is_none() {
-        return state.table_copy_obstacle(record).is_none()
-            && refuse_partial_copy(record, &source, rebuilds || spec_of(record).publishes()).is_ok();
-    }
-    let needs_all =
-        source.net_changes || source.as_of_reads || source.awaits_apply && mode != RecopyMode::Repair;
-    if rebuilds || needs_all && steps_include(record, StepKind::IncrTransfer) {
-        return false;
-    }
-    by_steps
-        && record.public.as_ref().and_then(not_streaming).is_none()
-        && refuse_partial_copy(record, &source, false).is_ok()
 }

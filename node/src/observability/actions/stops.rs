@@ -6,13 +6,14 @@ use oms_core::{ErrorCode, TableName, codes};
 use oms_plan::{qualified_name, table_name};
 use oms_proto::{
     meta::{Blocker, ProjectRecord},
-    v1::{ErrorInfo, ObjectState, PrecheckStatus, Project, SchemaObject},
+    v1::{ErrorInfo, ObjectState, PrecheckStatus, Project, RecopyMode, SchemaObject},
 };
 
 use super::{
     action::Action,
     named_tables::{differing, of_error, quoted_names, selected},
 };
+use crate::api::project::copy_check::copyable;
 
 /// After these, changes of any table may be missing.
 const CHANGES_LOST: [ErrorCode; 7] = [
@@ -189,7 +190,11 @@ fn waiting_ddl(record: &ProjectRecord, error: &ErrorInfo, statement: Option<&Blo
     let mut actions = if lacks_privilege || known.is_empty() {
         Vec::new()
     } else if known.len() < tables.len() {
-        vec![Action::Rebuild(tables)]
+        vec![Action::Rebuild(Vec::from_iter(copyable(
+            record,
+            RecopyMode::Rebuild,
+            &tables.into_iter().collect(),
+        )))]
     } else {
         for_tables(tables, &[Action::Rebuild, Action::Recopy])
     };

@@ -1,6 +1,7 @@
 //! Applies the project lifecycle commands: create, start, pause, resume, release and delete.
 
 pub(crate) mod changes;
+pub(crate) mod copy_refusal;
 mod cycle;
 mod definitions;
 pub(crate) mod destination;

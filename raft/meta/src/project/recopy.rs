@@ -11,8 +11,11 @@ use oms_types::{ComponentKind, codes};
 
 use super::{
     changes::{copied_addition, is_open},
+    copy_refusal::CopyRefusal,
     steps::is_passed,
-    stops, verification,
+    stops,
+    table_states::takes_table_requests,
+    verification,
 };
 use crate::{
     capabilities_of, component_of, not_streaming,
@@ -135,17 +138,23 @@ impl MetaState {
     }
 
     /// Why the project cannot begin such a recopy now, with the way out. The tables of `wanted` do not matter.
-    pub fn recopy_obstacle(&self, record: &ProjectRecord, wanted: &Recopy) -> Option<String> {
+    pub fn recopy_obstacle(&self, record: &ProjectRecord, wanted: &Recopy) -> Option<CopyRefusal> {
         self.copy_obstacle(
             record,
             wanted,
             self.may_add_import(record.public.as_ref()?, wanted),
             false,
         )
+        // Import and incremental synchronization would write the same table.
+        .or_else(|| {
+            not_streaming(record.public.as_ref()?)
+                .filter(|_| !wanted.all)
+                .map(CopyRefusal::NotStreaming)
+        })
     }
 
     /// The obstacle to a copy that incremental synchronization does, which needs no step `full`.
-    pub fn table_copy_obstacle(&self, record: &ProjectRecord) -> Option<String> {
+    pub fn table_copy_obstacle(&self, record: &ProjectRecord) -> Option<CopyRefusal> {
         let project = record.public.as_ref()?;
         let is_queue = self.is_to_queue(record);
         let wanted = Recopy {
@@ -158,6 +167,7 @@ impl MetaState {
             is_queue || was_loaded(project) || self.reverses_full_copy(project),
             copied_addition(record).is_some(),
         )
+        .or_else(|| (!takes_table_requests(record)).then_some(CopyRefusal::NotSynchronizing))
     }
 
     fn copy_obstacle(
@@ -166,69 +176,57 @@ impl MetaState {
         wanted: &Recopy,
         needs_no_import: bool,
         is_beside_addition: bool,
-    ) -> Option<String> {
+    ) -> Option<CopyRefusal> {
         use ProjectState as S;
-        const RESTART: &str =
-            "if the source's log is lost, `omsnode project restart-capture PROJECT` goes on without a copy";
-        const NEW_PROJECT: &str = "release it and create it again (`omsnode project export` prints its spec)";
+
         let project = record.public.as_ref()?;
         let is_queue = self.is_to_queue(record);
         let is_done = |kind| state_of(project, kind).is_none_or(is_passed);
         let restarts =
             record.recopy.as_ref().is_some_and(|r| r.capture_only) && !is_done(StepKind::TransferIncrLogPull);
         Some(if !project.parent.is_empty() || record.keeps_log {
-            "it works for another project".to_owned()
+            CopyRefusal::NotStandalone
         } else if let Some(change) = project
             .changes
             .last()
             .filter(|c| is_open(c) && !is_beside_addition)
         {
-            format!(
-                "change {} of its objects is {}; wait for it, cancel it or abort it",
-                change.number,
-                change.state().name()
-            )
+            CopyRefusal::ObjectsChanging(change.number, change.state())
         } else if !is_beside_addition
             && ![S::Running, S::Suspend, S::Failed, S::Finished].contains(&project.state())
         {
-            format!(
-                "the project is {}; this is possible in RUNNING, SUSPEND, FAILED, FINISHED",
-                project.state().name()
-            )
+            CopyRefusal::State(project.state())
         } else if is_queue && !wanted.capture_only && !wanted.resend {
-            "messages cannot be taken back; `omsnode project restart-capture PROJECT --resend` sends all rows again".to_owned()
+            CopyRefusal::Queue
         } else if wanted.resend && !is_queue {
-            "the destination is no queue; `omsnode project recopy PROJECT --all` copies all rows".to_owned()
+            CopyRefusal::NoQueue
         } else if restarts && !wanted.all {
-            "capture is being restarted; wait until it runs".to_owned()
+            CopyRefusal::CaptureRestarting
         } else if state_of(project, StepKind::FullTransfer).is_none()
             && !wanted.capture_only
             && !needs_no_import
         {
-            format!("the project has no full migration; to get one, {NEW_PROJECT}; {RESTART}")
+            CopyRefusal::NoImport
         } else if !state_of(project, StepKind::TransferPrecheck).is_none_or(is_passed) {
-            "the project has not passed its precheck, so it has copied nothing".to_owned()
+            CopyRefusal::NotPrechecked
         } else if forward_stopped(project) {
-            "the project has switched over: the destination has rows that the source lacks".to_owned()
+            CopyRefusal::SwitchedOver
         } else if under_way(project).is_some() {
-            "the project switches over; cancel that first (`omsnode project switchover cancel`)".to_owned()
+            CopyRefusal::SwitchingOver
         } else if wanted.capture_only && super::destination::failed_as_ended(project) {
             // The Store would claim without a look at the fence.
-            "the project may have ended; follow the advice of its error".to_owned()
+            CopyRefusal::MayHaveEnded
         } else if wanted.capture_only {
             if project.state() != S::Failed || state_of(project, StepKind::IncrTransfer).is_none() {
-                "only a project with incremental synchronization that has failed may leave out changes"
-                    .to_owned()
+                CopyRefusal::NotFailed
             } else if !is_done(StepKind::FullTransfer) {
-                "the full migration has not finished; start it again with `omsnode project recopy PROJECT --all`, or to a queue with --resend".to_owned()
+                CopyRefusal::ImportUnfinished
             } else {
                 return None;
             }
         } else {
             let other = project_name(self.opposite_project(project)?);
-            format!(
-                "project {other} replicates in the other direction, and rows that only the destination has would be lost; release it first; {RESTART}"
-            )
+            CopyRefusal::TwoWay(other.to_owned())
         })
     }
 
@@ -240,7 +238,7 @@ impl MetaState {
             );
         };
         if let Some(obstacle) = self.recopy_obstacle(record, &c.recopy.clone().unwrap_or_default()) {
-            return refuse(codes::api::WRONG_STATE, obstacle);
+            return refuse(codes::api::WRONG_STATE, obstacle.to_string());
         }
         let Some(wanted) = c
             .recopy
@@ -249,16 +247,6 @@ impl MetaState {
         else {
             return refuse(codes::api::INVALID_ARGUMENT, "name the tables");
         };
-        // Both would write the same table.
-        if let Some(tables) = record
-            .public
-            .as_ref()
-            .and_then(not_streaming)
-            .filter(|_| !wanted.all)
-        {
-            let message = format!("{tables}; this kind of copy is possible when all tables are streaming");
-            return refuse(codes::api::WRONG_STATE, message);
-        }
         let is_queue = self.is_to_queue(record);
         let recopy = combined_recopy(record, wanted);
         let Some(record) = self.project_mut(&c.project) else {

@@ -59,13 +59,7 @@ impl MetaState {
             return refuse(codes::api::NOT_FOUND, missing());
         };
         if let Some(obstacle) = self.table_copy_obstacle(record) {
-            return refuse(codes::api::WRONG_STATE, obstacle);
-        }
-        if !takes_table_requests(record) {
-            return refuse(
-                codes::api::WRONG_STATE,
-                "incremental synchronization has not begun",
-            );
+            return refuse(codes::api::WRONG_STATE, obstacle.to_string());
         }
         let mut pending = record.table_requests.iter();
         if record.table_requests.len() >= KEPT_REQUESTS

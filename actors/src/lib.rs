@@ -48,7 +48,7 @@ pub use components::{
 pub use components::{
     full_import::{FullImport, FullImportSettings},
     full_verification::{FullVerification, FullVerificationSettings},
-    incr_sync::{IncrSync, IncrSyncSettings, LoopCount, SettleTarget, UserInterventions},
+    incr_sync::{IncrSync, IncrSyncSettings, SettleTarget, UserInterventions},
     store::{LogReaders, Store, StoreSettings, shared_store::SharedStore},
 };
 pub use components::{

@@ -2,28 +2,25 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use oms_core::{ComponentKind, Failure, Position, Source, TableName};
-use oms_plan::{all_mappings, facts, merged, position, steps_include, table_name};
-use oms_proto::{meta::ProjectRecord, v1::StepKind};
+use oms_core::{Failure, Position, Source, TableName};
+use oms_plan::{all_mappings, merged, position, table_name};
+use oms_proto::meta::ProjectRecord;
 
-use super::{
-    AssignedComponent,
-    incr_sync::{shared_tables, snapshots},
-};
+use super::{AssignedComponent, incr_sync::shared_tables};
 use crate::definitions::{BaselineReader, HistorySettings, HistorySource};
 
 impl AssignedComponent<'_> {
     /// `server` is the source without filters and merged tables.
     pub(super) fn history(&self, server: &Arc<dyn Source>) -> Result<HistorySettings, Failure> {
         let project = self.project;
-        let import = facts(project, ComponentKind::FullImport).unwrap_or_default();
+
         let imported = imported_tables(project).into_iter().collect();
         Ok(HistorySettings {
             source: Arc::new(HistorySource::new(server.clone())),
             reader: self.baseline_reader(server)?,
             tables: all_mappings(project),
             joined: joined_tables(project)?,
-            imported: position(Some(&import.safe_until))?.map(|end| (imported, end)),
+            imported: self.plan.positions.imported.clone().map(|end| (imported, end)),
             sent_truncates: self.sent_truncates()?,
         })
     }
@@ -35,8 +32,8 @@ impl AssignedComponent<'_> {
         if !debezium.is_some_and(|options| options.send_truncates) {
             return Ok(BTreeMap::new());
         }
-        let import = facts(project, ComponentKind::FullImport).unwrap_or_default();
-        let mut copied: BTreeMap<_, _> = snapshots(project, &import)?.into_iter().collect();
+
+        let mut copied: BTreeMap<_, _> = self.plan.positions.snapshots.iter().cloned().collect();
         let shared = shared_tables(project, spec);
         let names = all_mappings(project).into_iter().map(|table| table.source);
         Ok(names
@@ -53,7 +50,7 @@ impl AssignedComponent<'_> {
         &self,
         server: &Arc<dyn Source>,
     ) -> Result<Option<(BaselineReader, Vec<TableName>)>, Failure> {
-        let is_used = steps_include(self.project, StepKind::IncrTransfer) && !self.spec.replicates_ddl();
+        let is_used = self.plan.synchronizes && !self.plan.follows_ddl();
         Ok(self
             .baseline_reader(server)?
             .filter(|_| is_used)

@@ -1,30 +1,28 @@
 //! Builds a project's incremental synchronization component.
 
-use std::{sync::Arc, time::Duration};
-
-use oms_apply::SyncConfig;
-use oms_connector::SourceOptions;
-use oms_core::{
-    ComponentKind, Failure, LoopFilter, LoopPrevention, Position, TableName, codes, site_component,
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
 };
+
+use oms_apply::{FailureMemory, SyncConfig};
+use oms_connector::SourceOptions;
+use oms_core::{Failure, LoopFilter, LoopPrevention, TableName, codes, site_component};
 use oms_meta::emergency_switchover;
 use oms_plan::{
-    NewTables, Operation, all_mappings, facts, filtered, mappings, merged,
+    DdlPolicy, NewTables, Operation, ProjectRole, all_mappings, filtered, mappings, merged,
     options::{conflicts::conflict_rules, incremental},
-    position, table_name, transforms,
+    position, transforms,
 };
-use oms_proto::{
-    meta::{ComponentFacts, ProjectRecord},
-    v1::ProjectSpec,
-};
+use oms_proto::{meta::ProjectRecord, v1::ProjectSpec};
 use oms_transform::{MergedSource, MergedTables};
 
 use super::{AssignedComponent, ddl, shared_log};
 use crate::{
     Behavior,
     components::incr_sync::{
-        IncrSync, IncrSyncSettings, ProjectTopology, SettleTarget, UserInterventions,
-        kept_objects::ObjectKeeper,
+        IncrSync, IncrSyncSettings, ProjectTopology, Recovery, SchemaTracking, SettleTarget, SyncCounters,
+        UserInterventions, kept_objects::ObjectKeeper, truncation::Truncation,
     },
     definitions::{manual_ddl::DdlPosition, new_tables::NewTableWatch, settings::DdlReplicationSettings},
     destination::DestinationGuard,
@@ -44,7 +42,7 @@ impl AssignedComponent<'_> {
         })?;
         let history = self.history(&server)?;
         let (log, left_out) = filtered(history.source.clone(), project);
-        let follows_catalog = spec.replicates_ddl() && source.capabilities().column_changes;
+        let follows_catalog = self.plan.ddl == DdlPolicy::FollowCatalog;
         let merged = spec
             .merge_tables
             .then(|| MergedSource::new(log.clone(), merged(project)).with_backfill(follows_catalog));
@@ -60,42 +58,53 @@ impl AssignedComponent<'_> {
         };
         let ([sink, copy_sink], settings) = (self.sync_sinks()?, self.sync_settings()?);
         let table_states = self.table_states([sink.clone(), copy_sink], columns.clone(), &settings)?;
-        let sync = IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
-            .guarded(guard)
-            .watching(self.new_table_watch()?)
-            .with_object_keeper(self.object_keeper())
-            .keeping_conflicts(project.public.as_ref().is_some_and(|p| !p.group.is_empty()))
-            .in_topology(self.topology().filter(|_| !relays))
-            .with_history(history)
-            .leaving_out(left_out)
-            .comparing_columns(columns, spec.follows_columns() || follows_catalog)
-            .with_table_states(table_states, follows_catalog)
-            .regrouping(merged.clone().filter(|_| follows_catalog))
-            .after(interventions(project)?)
-            .diagnosing(dialect)
-            .truncating(
-                source
-                    .capabilities()
-                    .logs_truncate
-                    .then(|| shared_tables(project, spec)),
-            )
-            .cascading(cascade_scope(spec, &project.selection))
-            .reconciling(self.reconciles())
-            .counting_loops(Arc::new(move || filter.transactions()));
-        Ok(Arc::new(match spec.replicates_ddl() && !follows_catalog {
-            true => sync.following(DdlReplicationSettings {
-                merged,
+        let follow = match self.plan.ddl {
+            DdlPolicy::FollowLog => Some(DdlReplicationSettings {
+                merged: merged.clone(),
                 group: self.group_link(),
                 ..ddl::follow_settings(project, spec, source, &self.destination, server)?
             }),
-            false => sync,
+            _ => None,
+        };
+        let schema = SchemaTracking {
+            policy: self.plan.ddl,
+            history: Some(Arc::new(history)),
+            follow,
+            columns,
+            merged: merged.filter(|_| follows_catalog),
+            truncation: source
+                .capabilities()
+                .logs_truncate
+                .then(|| Arc::new(Truncation::new(shared_tables(project, spec), &settings))),
+            new_tables: self.new_table_watch()?,
+        };
+        let recovery = Recovery {
+            interventions: interventions(project)?,
+            dialect,
+            reconciles: self.reconciles(),
+            failure_memory: FailureMemory::default(),
+        };
+        Ok(Arc::new(IncrSync {
+            schema,
+            recovery,
+            table_states,
+            role: self.plan.role,
+            guard: Some(guard),
+            keeper: self.object_keeper(),
+            topology: self.topology().filter(|_| !relays).map(Arc::new),
+            cascades: cascade_scope(spec, &project.selection),
+            counters: SyncCounters {
+                left_out,
+                loops: Some(filter),
+                statistics: OnceLock::new(),
+            },
+            ..IncrSync::new(log, sink, self.factory.log_registry.clone(), settings)
         }))
     }
 
     fn new_table_watch(&self) -> Result<Option<NewTableWatch>, Failure> {
-        let project = self.project.public.as_ref();
         // A sub-project has the spec of the added objects alone.
-        if project.is_some_and(|p| !p.parent.is_empty()) || self.source.capabilities().cells {
+        if self.plan.role == ProjectRole::Addition || self.source.capabilities().cells {
             return Ok(None);
         }
         // Selecting nothing still clears an earlier report.
@@ -110,23 +119,20 @@ impl AssignedComponent<'_> {
         }))
     }
 
-    /// None while it settles, so that a stop of writes is not made longer.
+    /// `None` while the project settles, so that reading the objects does not lengthen a write stop.
     fn object_keeper(&self) -> Option<ObjectKeeper> {
         let project = self.project;
-        let is_whole = project
-            .public
-            .as_ref()
-            .is_some_and(|p| p.parent.is_empty() && p.group.is_empty());
-        let can_switch = is_whole && !self.spec.publishes() && self.obstacle(Operation::Switchover).is_none();
+        let can_switch = self.plan.role == ProjectRole::Standalone
+            && !self.spec.publishes()
+            && self.obstacle(Operation::Switchover).is_none();
         let keeps = can_switch && !project.settle && emergency_switchover(project).is_none();
         keeps.then(|| ObjectKeeper::new(self.metadata()))
     }
 
     fn sync_settings(&self) -> Result<IncrSyncSettings, Failure> {
         let (project, spec, source) = (self.project, &self.spec, self.source.capabilities());
-        let store = facts(project, ComponentKind::Store).unwrap_or_default();
-        let import = facts(project, ComponentKind::FullImport).unwrap_or_default();
-        let start = position(Some(&store.store_start))?.ok_or_else(|| {
+        let positions = self.plan.positions.clone();
+        let start = positions.start.ok_or_else(|| {
             Failure::new(
                 codes::api::INTERNAL,
                 "the Store has not recorded its start position",
@@ -138,8 +144,7 @@ impl AssignedComponent<'_> {
             .as_queue()
             .is_ok_and(|queue| queue.may_forget_checkpoints());
         let accepted = project.destination.as_ref().is_some_and(|d| d.accepted);
-        let noted = facts(project, ComponentKind::IncrSync).filter(|_| forgets || accepted);
-        let start = position(noted.as_ref().map(|f| f.applied.as_str()))?.unwrap_or(start);
+        let start = positions.applied.filter(|_| forgets || accepted).unwrap_or(start);
         let filters_new_tables = spec.replicates_ddl() && spec.incremental.is_some_and(|i| i.dml.is_some());
         let mut config = SyncConfig::from_spec(spec, source);
         // The captured changes must be applied without the source.
@@ -149,10 +154,8 @@ impl AssignedComponent<'_> {
         Ok(IncrSyncSettings {
             tables: mappings(project),
             start,
-            // A resumption comes after the import, so its bound is the later one.
-            safe_until: position(project.public.as_ref().map(|p| p.safe_mode_until.as_str()))?
-                .or(position(Some(&import.safe_until))?),
-            snapshots: snapshots(project, &import)?,
+            safe_until: positions.safe_until,
+            snapshots: positions.snapshots,
             config,
             log_project: shared_log::read_by(project),
             publishes: spec.publishes(),
@@ -191,28 +194,6 @@ impl AssignedComponent<'_> {
             logs_dir: self.factory.logs_dir.clone(),
         })
     }
-}
-
-/// The tables whose rows at the destination hold all changes up to a position, with that position.
-pub(super) fn snapshots(
-    project: &ProjectRecord,
-    import: &ComponentFacts,
-) -> Result<Vec<(TableName, Position)>, Failure> {
-    let mut snapshots = Vec::new();
-    for s in &import.snapshots {
-        if let (Some(table), Some(p)) = (&s.table, position(Some(&s.position))?) {
-            snapshots.push((table_name(table), p));
-        }
-    }
-    // Of a table that joined, a sub-project has applied what is before that position; it counts instead of earlier ones.
-    for j in &project.joined {
-        if let (Some(table), Some(p)) = (&j.table, position(Some(&j.position))?) {
-            let name = table_name(table);
-            snapshots.retain(|(other, _)| *other != name);
-            snapshots.push((name, p));
-        }
-    }
-    Ok(snapshots)
 }
 
 fn interventions(project: &ProjectRecord) -> Result<UserInterventions, Failure> {

@@ -20,8 +20,8 @@ use oms_connector::{DataSource, SourceOptions};
 use oms_core::{ComponentId, ComponentKind, Failure};
 use oms_meta::{direction_ended, emergency_switchover, prepares_constraints};
 use oms_plan::{
-    Operation, RouteRefusal, mappings, message_options, options::incremental::applies_partial_rows,
-    route_obstacle, server_id, spec_of, table_name,
+    Operation, ProjectPlan, ProjectRole, RouteRefusal, mappings, message_options,
+    options::incremental::applies_partial_rows, route_obstacle, server_id, spec_of, table_name,
 };
 use oms_proto::{
     meta::{ComponentRecord, ProjectRecord},
@@ -64,6 +64,7 @@ struct AssignedComponent<'a> {
     project: &'a ProjectRecord,
     component: &'a ComponentRecord,
     spec: ProjectSpec,
+    plan: ProjectPlan,
     source: DataSource,
     destination: DataSource,
 }
@@ -112,6 +113,7 @@ impl ComponentFactory {
             _ => ProjectEnds::open(&*self.metadata, &state, project)?,
         };
         Ok(AssignedComponent {
+            plan: ProjectPlan::new(project, source.capabilities(), destination.capabilities())?,
             factory: self,
             id,
             project,
@@ -190,7 +192,7 @@ impl AssignedComponent<'_> {
 
     /// The incremental synchronization of a group's link looks after its destination's triggers.
     fn with_trigger_watch(&self, sync: Arc<dyn Behavior>) -> Arc<dyn Behavior> {
-        if self.project.public.as_ref().is_none_or(|p| p.group.is_empty()) {
+        if self.plan.role != ProjectRole::Link {
             return sync;
         }
         let (source, destination) = (self.source.clone(), self.destination.clone());

@@ -5,13 +5,10 @@ use std::sync::Arc;
 use oms_connector::SinkSettings;
 use oms_copy::SnapshotResume;
 use oms_core::{ComponentId, ComponentKind, CopyReader, Failure, ProjectId, Sink};
-use oms_plan::{
-    envelope_options, facts, mappings, message_options, position, publication, server_charsets,
-    steps_include, transforms,
-};
+use oms_plan::{envelope_options, mappings, message_options, publication, server_charsets, transforms};
 use oms_proto::{
     meta::ProjectRecord,
-    v1::{DdlSynchronization, ObjectChangeState, StepKind},
+    v1::{DdlSynchronization, ObjectChangeState},
 };
 use oms_publish::{CompactionProbe, TopicCopyReader, TopicSink};
 use oms_verify::DatabaseCopyReader;
@@ -89,9 +86,7 @@ impl AssignedComponent<'_> {
         publication.registry = queue.schema_registry(spec)?;
         let metadata = self.metadata();
         let clock = Arc::new(move || metadata.now_ms());
-        let store = facts(self.project, ComponentKind::Store).unwrap_or_default();
-        let start = position(Some(&store.store_start))?;
-        let snapshot = start.filter(|_| steps_include(self.project, StepKind::FullTransfer));
+        let snapshot = self.plan.positions.start.clone().filter(|_| self.plan.imports);
         let compaction = BrokerCompaction::new(spec, &options, &self.destination)
             .map(|probe| Arc::new(probe) as Arc<dyn CompactionProbe>);
         let sink = TopicSink::new(queue.sink(spec), publication, clock)

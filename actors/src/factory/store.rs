@@ -20,20 +20,22 @@ use crate::{
 impl AssignedComponent<'_> {
     pub(super) fn store(&self) -> Result<Arc<dyn Behavior>, Failure> {
         let (id, project, spec) = (self.id.project(), self.project, &self.spec);
-        let applied = facts(project, ComponentKind::IncrSync).map(|f| f.applied);
+
         let settings = StoreSettings {
             dir: self.factory.logs_dir.join(id.as_str()),
             log_family: log_family(id.as_str()),
             reserve_bytes: self.factory.reserve_bytes,
             retention: incremental::retention(spec),
-            start: match position(self.component.facts.as_ref().map(|f| f.store_start.as_str()))? {
-                Some(start) => Some(start),
-                None => position(Some(&project.log_start))?,
-            },
+            start: self
+                .plan
+                .positions
+                .start
+                .clone()
+                .or(position(Some(&project.log_start))?),
             start_at_us: incremental::start_at_us(spec),
             start_position: Some(spec.start_position.clone()).filter(|text| !text.is_empty()),
             readers: None,
-            applied: position(applied.as_deref())?,
+            applied: self.plan.positions.applied.clone(),
         };
         let capabilities = self.source.capabilities();
         // A journal is read while changes are captured; markers only when they are decoded.

@@ -7,8 +7,8 @@ use oms_connector::{ColumnChanges, SourceOptions};
 use oms_copy::ImportConfig;
 use oms_core::{Failure, LoopFilter, LoopPrevention, Sink, TableName};
 use oms_plan::{
-    MessageOrigin, NewTables, Operation, RemovalMessages, RouteRefusal, captured_tables, filtered,
-    message_options, message_settings,
+    MessageOrigin, NewTables, Operation, ProjectRole, RemovalMessages, RouteRefusal, captured_tables,
+    filtered, message_options, message_settings,
     options::{full, incremental},
     transforms,
 };
@@ -30,7 +30,7 @@ impl AssignedComponent<'_> {
     ) -> Result<Option<Arc<TableStates>>, Failure> {
         let (project, spec) = (self.project, &self.spec);
         // A copy would lose the rows that only the destination has.
-        if project.public.as_ref().is_some_and(|p| !p.group.is_empty()) {
+        if self.plan.role == ProjectRole::Link {
             return Ok(None);
         }
         // Any project of such a source can be set to reconcile, which says that the destination has no rows of its own.
@@ -45,12 +45,10 @@ impl AssignedComponent<'_> {
                 (destination.rebuilder(route), Some(destination.dialect()))
             }
         };
-        let is_sub_project = project.public.as_ref().is_some_and(|p| !p.parent.is_empty());
-        let automatic_rebuild = match self.obstacle(Operation::AutomaticRebuild) {
-            Some(obstacle) => Err(obstacle),
-            None if rebuilder.is_none() && !spec.publishes() => Err(RouteRefusal::NoShadowTables),
-            None if is_sub_project => Err(RouteRefusal::BeingAdded),
-            None => Ok(incremental::max_rebuild_bytes(spec)),
+        let is_sub_project = self.plan.role == ProjectRole::Addition;
+        let automatic_rebuild = match self.plan.automatic_rebuild.clone() {
+            Ok(_) if rebuilder.is_none() && !spec.publishes() => Err(RouteRefusal::NoShadowTables),
+            planned => planned,
         };
         let messages = message_options(spec).map(|o| message_settings(&o, &MessageOrigin::default()));
         let copies = copy_component(self.id.project())?;

@@ -18,6 +18,7 @@ mod objects;
 mod old_rows;
 pub mod options;
 mod own_rows;
+mod project;
 mod record;
 mod reverse;
 mod selection;
@@ -50,6 +51,7 @@ pub use objects::{can_be_prepared, deferred, label, losses, summary};
 pub use old_rows::old_row_needs;
 pub use options::conflicts::table_conflict_rule;
 pub use own_rows::tables_with_own_rows;
+pub use project::{DdlPolicy, DestinationKind, ProjectPlan, ProjectPositions, ProjectRole};
 pub use record::{facts, position, spec_of, steps_include};
 pub use reverse::{ReverseProjectRequest, ReverseStart, disallowed_reverse_keys, reverse_record};
 pub use selection::{

@@ -67,7 +67,7 @@ impl IncrSync {
             // These numbers may name other transactions by now.
             checkpoint.above = AppliedSet::default();
         }
-        for number in &self.interventions.skipped {
+        for number in &self.recovery.interventions.skipped {
             if !checkpoint.contains(*number) {
                 context.log.warn(format!("transaction {number} is skipped"));
                 checkpoint.above.insert(*number);
@@ -171,7 +171,7 @@ impl IncrSync {
             SchemaOrigin::Replicated(_, list) => Some(&**list),
             SchemaOrigin::Catalog | SchemaOrigin::Manual(_) => None,
         };
-        let tables = table_map(&round.pairs, definitions.tracks_ddl() || self.follows_catalog);
+        let tables = table_map(&round.pairs, definitions.tracks_ddl() || self.follows_catalog());
         let marks = Arc::new(PositionIndex::default());
         let link = Arc::new(CurrentLogHandle::default());
         let log = self.feed(context, tables.clone(), Arc::default(), Arc::default());

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use oms_connector::{ColumnChange, ColumnChangeKind, ColumnChanges, ColumnPlan};
 use oms_core::{Claim, DdlExecutor, Failure, Record, TableNameMapping, codes};
+use oms_plan::DdlPolicy;
 
 use super::IncrSync;
 use crate::{Context, definitions::forget_definitions};
@@ -14,8 +15,8 @@ const DROPPED_COLUMNS_LIST: &str = "dropped-columns";
 impl IncrSync {
     /// Detaches the tables that must be rebuilt. Whether a table's state has changed.
     pub(super) async fn follow_catalog(&self) -> Result<bool, Failure> {
-        match (&self.table_states, self.columns.as_deref()) {
-            (Some(states), Some(catalog)) if self.follows_catalog => states.follow_catalog(catalog).await,
+        match (&self.table_states, self.schema.columns.as_deref()) {
+            (Some(states), Some(catalog)) if self.follows_catalog() => states.follow_catalog(catalog).await,
             (Some(states), Some(catalog)) => states.refuse_redefined(catalog).await.map(|()| false),
             _ => Ok(false),
         }
@@ -23,7 +24,12 @@ impl IncrSync {
 
     /// Gives the destination's tables the columns that the source's have now. Whether there was anything to do.
     pub(super) async fn follow_columns(&self, context: &Context) -> Result<bool, Failure> {
-        let Some(columns) = self.columns.as_deref().filter(|_| self.follows_columns) else {
+        let Some(columns) = self
+            .schema
+            .columns
+            .as_deref()
+            .filter(|_| self.schema.policy != DdlPolicy::Stop)
+        else {
             return Ok(false);
         };
         let Some(plan) = self.due_changes(context, columns).await? else {
@@ -57,7 +63,7 @@ impl IncrSync {
                     made.map_err(|failure| failure.of_table(&change.source)),
                     &self.table_states,
                 ) {
-                    (Err(failure), Some(states)) if self.follows_catalog => {
+                    (Err(failure), Some(states)) if self.follows_catalog() => {
                         return Box::pin(states.rebuild(failure)).await.map(|()| true);
                     }
                     (made, _) => made?,
@@ -73,7 +79,7 @@ impl IncrSync {
     /// The cause of definitions that do not fit. To the destination a renamed column looks like a missing one, and the log shows
     /// the renaming only to a run that has begun.
     pub(super) async fn cause_of(&self, failure: Failure, tables: &[TableNameMapping]) -> Failure {
-        let Some(columns) = self.columns.as_deref().filter(|_| !failure.is_transient()) else {
+        let Some(columns) = self.schema.columns.as_deref().filter(|_| !failure.is_transient()) else {
             return failure;
         };
         let names: Vec<_> = tables.iter().map(|table| table.source.clone()).collect();
@@ -109,7 +115,10 @@ impl IncrSync {
             };
             plan.changes.extend(is_due.then_some(change));
         }
-        if let Some(states) = self.table_states.as_ref().filter(|_| self.merged.is_some())
+        if let Some(states) = self
+            .table_states
+            .as_ref()
+            .filter(|_| self.schema.merged.is_some())
             && Box::pin(states.follow_merged_tables(&mut plan.changes)).await?
         {
             return Ok(None);

@@ -29,7 +29,7 @@ async fn next_position(feed: &mut dyn EventFeed) -> Result<Position, Failure> {
 impl IncrSync {
     /// Whether a gap is passed now. What must settle at a position does not go beyond it.
     pub(super) fn reconciles(&self) -> bool {
-        self.settings.settle.is_none() && self.reconciling.as_ref().is_some_and(LiveOption::now)
+        self.settings.settle.is_none() && self.recovery.reconciles.as_ref().is_some_and(LiveOption::now)
     }
 
     /// Makes a failure transient that ends when the Store has begun a new log.
@@ -68,7 +68,7 @@ impl IncrSync {
             )?;
         let has_same_tables =
             matches!((from, &at), (Position::Scn(a), Position::Scn(b)) if a.shape == b.shape);
-        if self.follow.is_some() && !has_same_tables {
+        if self.schema.follow.is_some() && !has_same_tables {
             let message = format!(
                 "tables were created or redefined after {from}, and that DDL is lost with the changes. Apply it at the destination, \
                  then recopy all tables; for a reverse project use `restart-capture`, `verify` and `repair`"

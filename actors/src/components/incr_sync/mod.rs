@@ -19,7 +19,8 @@ use std::sync::{Arc, OnceLock};
 use async_trait::async_trait;
 use oms_apply::{ApplyStatistics, CascadeScope, FailureMemory};
 use oms_connector::ColumnChanges;
-use oms_core::{Failure, Sink, Source, SqlDialect, TableMap, TableName, TablePair};
+use oms_core::{Failure, LoopFilter, Sink, Source, SqlDialect, TableMap, TableName, TablePair};
+use oms_plan::{DdlPolicy, ProjectRole};
 use oms_transform::{FilterCounters, MergedSource};
 
 pub use self::settings::{IncrSyncSettings, SettleTarget, UserInterventions};
@@ -40,42 +41,62 @@ use crate::{
 /// Every run claims the destination before it reads the checkpoint, so that transactions left in flight by an earlier
 /// run can no longer commit.
 pub struct IncrSync {
-    source: Arc<dyn Source>,
-    sink: Arc<dyn Sink>,
-    log_registry: Arc<LogRegistry>,
-    settings: IncrSyncSettings,
-    history: Option<Arc<HistorySettings>>,
-    follow: Option<DdlReplicationSettings>,
-    columns: Option<Arc<dyn ColumnChanges>>,
-    follows_columns: bool,
-    /// `incremental.ddl: follow` from a source that logs no DDL.
-    follows_catalog: bool,
-    /// With `follows_catalog`: the source, if it merges tables.
-    merged: Option<MergedSource>,
-    table_states: Option<Arc<TableStates>>,
-    new_tables: Option<NewTableWatch>,
-    keeper: Option<ObjectKeeper>,
-    keeps_conflicts: bool,
-    topology: Option<Arc<ProjectTopology>>,
-    left_out: Option<Arc<FilterCounters>>,
-    loops: Option<LoopCount>,
-    reconciling: Option<LiveOption<bool>>,
-    cascades: Option<CascadeScope>,
-    guard: Option<Arc<DestinationGuard>>,
-    truncation: Option<Arc<Truncation>>,
-    failure_memory: FailureMemory,
-    /// Accumulated over all runs.
-    statistics: OnceLock<Arc<ApplyStatistics>>,
-    interventions: UserInterventions,
-    dialect: Option<Arc<dyn SqlDialect>>,
+    pub(crate) source: Arc<dyn Source>,
+    pub(crate) sink: Arc<dyn Sink>,
+    pub(crate) log_registry: Arc<LogRegistry>,
+    pub(crate) settings: IncrSyncSettings,
+    pub(crate) role: ProjectRole,
+    pub(crate) schema: SchemaTracking,
+    pub(crate) recovery: Recovery,
+    pub(crate) counters: SyncCounters,
+    pub(crate) cascades: CascadeScope,
+    /// `None` if single tables cannot be copied.
+    pub(crate) table_states: Option<Arc<TableStates>>,
+    /// `None` if nothing can replicate back to the source.
+    pub(crate) topology: Option<Arc<ProjectTopology>>,
+    /// `None` if there can be no emergency cut-over.
+    pub(crate) keeper: Option<ObjectKeeper>,
+    pub(crate) guard: Option<Arc<DestinationGuard>>,
 }
 
-/// Returns how many transactions of the opposite direction loop prevention has filtered out since the component was
-/// created.
-pub type LoopCount = Arc<dyn Fn() -> u64 + Send + Sync>;
+/// The means by which schema changes are noticed and followed.
+#[derive(Default)]
+pub(crate) struct SchemaTracking {
+    pub(crate) policy: DdlPolicy,
+    /// Without a history, definitions must not change.
+    pub(crate) history: Option<Arc<HistorySettings>>,
+    /// Set under [`DdlPolicy::FollowLog`].
+    pub(crate) follow: Option<DdlReplicationSettings>,
+    /// The catalog of a source that logs no DDL.
+    pub(crate) columns: Option<Arc<dyn ColumnChanges>>,
+    /// Under [`DdlPolicy::FollowCatalog`]: the source, if it merges tables.
+    pub(crate) merged: Option<MergedSource>,
+    /// Set if the source logs TRUNCATE as a change of rows.
+    pub(crate) truncation: Option<Arc<Truncation>>,
+    pub(crate) new_tables: Option<NewTableWatch>,
+}
+
+/// The means by which a project gets past errors.
+#[derive(Default)]
+pub(crate) struct Recovery {
+    pub(crate) interventions: UserInterventions,
+    /// Formats the key of a refused change; `None` if the change cannot be identified.
+    pub(crate) dialect: Option<Arc<dyn SqlDialect>>,
+    /// Whether all tables are repaired after a gap in the log.
+    pub(crate) reconciles: Option<LiveOption<bool>>,
+    pub(crate) failure_memory: FailureMemory,
+}
+
+/// The counters that accumulate over all runs.
+#[derive(Default)]
+pub(crate) struct SyncCounters {
+    pub(crate) left_out: Option<Arc<FilterCounters>>,
+    pub(crate) loops: Option<LoopFilter>,
+    pub(crate) statistics: OnceLock<Arc<ApplyStatistics>>,
+}
 
 impl IncrSync {
-    /// Applies the project's log, which is in the registry or found through it on another node.
+    /// Applies the changes of fixed tables from the project's log, which the registry has or finds on another node.
     pub fn new(
         source: Arc<dyn Source>,
         sink: Arc<dyn Sink>,
@@ -87,160 +108,20 @@ impl IncrSync {
             sink,
             log_registry,
             settings,
-            history: None,
-            follow: None,
-            columns: None,
-            follows_columns: false,
-            follows_catalog: false,
-            merged: None,
+            role: ProjectRole::Standalone,
+            schema: SchemaTracking::default(),
+            recovery: Recovery::default(),
+            counters: SyncCounters::default(),
+            cascades: CascadeScope::default(),
             table_states: None,
-            new_tables: None,
-            keeper: None,
-            keeps_conflicts: false,
             topology: None,
-            left_out: None,
-            loops: None,
-            reconciling: None,
-            cascades: None,
+            keeper: None,
             guard: None,
-            truncation: None,
-            failure_memory: FailureMemory::default(),
-            statistics: OnceLock::new(),
-            interventions: UserInterventions::default(),
-            dialect: None,
         }
     }
 
-    /// Repairs all tables when the source has lost changes, while `wanted` is true. Otherwise it stops at the gap.
-    #[must_use]
-    pub(crate) fn reconciling(mut self, wanted: Option<LiveOption<bool>>) -> Self {
-        self.reconciling = wanted;
-        self
-    }
-
-    /// Sets the schema history, on whose source its own must be built. Without one, definitions must not change.
-    #[must_use]
-    pub(crate) fn with_history(mut self, history: HistorySettings) -> Self {
-        self.history = Some(Arc::new(history));
-        self
-    }
-
-    /// Enables DDL replication. Without it, DDL stops the project.
-    #[must_use]
-    pub(crate) fn following(mut self, follow: DdlReplicationSettings) -> Self {
-        self.follow = Some(follow);
-        self
-    }
-
-    /// Detects column changes of a source that logs no DDL. With `follows` it adds and drops columns at the destination; without, an added one
-    /// stops it.
-    #[must_use]
-    pub fn comparing_columns(self, columns: Option<Arc<dyn ColumnChanges>>, follows: bool) -> Self {
-        Self {
-            columns,
-            follows_columns: follows,
-            ..self
-        }
-    }
-
-    /// Parks, copies and rebuilds single tables. With `follows_catalog` it does so after the schema changes that
-    /// [`Self::comparing_columns`] reports.
-    #[must_use]
-    pub(crate) fn with_table_states(
-        self,
-        table_states: Option<Arc<TableStates>>,
-        follows_catalog: bool,
-    ) -> Self {
-        Self {
-            table_states,
-            follows_catalog,
-            ..self
-        }
-    }
-
-    /// Updates the source's merged tables before each run.
-    #[must_use]
-    pub(crate) fn regrouping(self, merged: Option<MergedSource>) -> Self {
-        Self { merged, ..self }
-    }
-
-    /// Reports new tables that are not replicated.
-    #[must_use]
-    pub(crate) fn watching(self, new_tables: Option<NewTableWatch>) -> Self {
-        Self { new_tables, ..self }
-    }
-
-    /// Keeps the source's counters and routines for an emergency cut-over.
-    #[must_use]
-    pub(crate) fn with_object_keeper(self, keeper: Option<ObjectKeeper>) -> Self {
-        Self { keeper, ..self }
-    }
-
-    /// Decides conflicts by versions while the project is a link of a topology.
-    #[must_use]
-    pub(crate) fn in_topology(self, topology: Option<ProjectTopology>) -> Self {
-        Self {
-            topology: topology.map(Arc::new),
-            ..self
-        }
-    }
-
-    /// Keeps the conflict records when the component is removed.
-    #[must_use]
-    pub(crate) fn keeping_conflicts(self, keeps_conflicts: bool) -> Self {
-        Self {
-            keeps_conflicts,
-            ..self
-        }
-    }
-
-    /// Reproduces the foreign key actions that the source does not log, and stops at keys where it cannot.
-    #[must_use]
-    pub fn cascading(mut self, scope: CascadeScope) -> Self {
-        self.cascades = Some(scope);
-        self
-    }
-
-    /// Applies the user's decisions about earlier stops.
-    #[must_use]
-    pub fn after(self, interventions: UserInterventions) -> Self {
-        Self {
-            interventions,
-            ..self
-        }
-    }
-
-    /// Identifies the change that the destination refuses, and records its key in this dialect.
-    #[must_use]
-    pub fn diagnosing(self, dialect: Option<Arc<dyn SqlDialect>>) -> Self {
-        Self { dialect, ..self }
-    }
-
-    /// Stops at TRUNCATE of these tables and applies that of others. `None`: the source does not distinguish TRUNCATE
-    /// from other DDL.
-    #[must_use]
-    pub fn truncating(mut self, tables: Option<Vec<TableName>>) -> Self {
-        self.truncation = tables.map(|tables| Arc::new(Truncation::new(tables, &self.settings)));
-        self
-    }
-
-    /// Has the checkpoint of every claim checked.
-    pub(crate) fn guarded(mut self, guard: Arc<DestinationGuard>) -> Self {
-        self.guard = Some(guard);
-        self
-    }
-
-    /// Reports the source's filter counts in its progress.
-    pub fn leaving_out(self, left_out: Option<Arc<FilterCounters>>) -> Self {
-        Self { left_out, ..self }
-    }
-
-    /// Reports in its progress how many transactions loop prevention has filtered out.
-    pub fn counting_loops(self, loops: LoopCount) -> Self {
-        Self {
-            loops: Some(loops),
-            ..self
-        }
+    fn follows_catalog(&self) -> bool {
+        self.schema.policy == DdlPolicy::FollowCatalog
     }
 }
 
@@ -248,7 +129,7 @@ impl IncrSync {
 impl Behavior for IncrSync {
     async fn run(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let watching = async {
-            match &self.new_tables {
+            match &self.schema.new_tables {
                 Some(new_tables) => new_tables.run(context).await,
                 None => std::future::pending().await,
             }
@@ -287,7 +168,7 @@ impl Behavior for IncrSync {
             Box::pin(states.remove(context)).await?;
         }
         self.sink.drop_lookup_indexes(&tables).await?;
-        match self.keeps_conflicts {
+        match self.role == ProjectRole::Link {
             true => self.sink.forget_except_conflicts(&context.id).await,
             false => self.sink.forget(&context.id).await,
         }

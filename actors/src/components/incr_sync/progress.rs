@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use oms_apply::{ApplyProgress, ApplyStatistics};
-use oms_core::{Failure, Position, ProgressCounters};
+use oms_core::{Failure, LoopFilter, Position, ProgressCounters};
 use oms_proto::v1::TableCounts;
 use tokio::sync::watch;
 
@@ -22,14 +22,15 @@ pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 impl IncrSync {
     /// Summarizes what loop prevention filtered out, with a leading comma; empty if nothing.
     fn loop_summary(&self) -> String {
-        match self.loops.as_ref().map(|count| count()) {
+        match self.counters.loops.as_ref().map(LoopFilter::transactions) {
             None | Some(0) => String::new(),
             Some(n) => format!(", {} of the other direction left out", counted(n, "transaction")),
         }
     }
 
     pub(super) fn statistics(&self, context: &Context) -> &Arc<ApplyStatistics> {
-        self.statistics
+        self.counters
+            .statistics
             .get_or_init(|| Arc::new(ApplyStatistics::of(context.id.to_string())))
     }
 
@@ -113,7 +114,7 @@ impl IncrSync {
                     counted(now.transactions_in_flight, "transaction"),
                     now.lanes,
                     link.place(),
-                    left_out_summary(self.left_out.as_deref()),
+                    left_out_summary(self.counters.left_out.as_deref()),
                     self.loop_summary(),
                     tables.map(TableCoordinator::describe).unwrap_or_default()
                 );

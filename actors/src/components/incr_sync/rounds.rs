@@ -45,7 +45,7 @@ impl IncrSync {
         definitions: &SchemaOrigin,
         manual: &Arc<ManualDdl>,
     ) -> Arc<dyn DdlHandler> {
-        let (history, facts): (Arc<dyn DdlHandler>, _) = match (definitions, &self.truncation) {
+        let (history, facts): (Arc<dyn DdlHandler>, _) = match (definitions, &self.schema.truncation) {
             (SchemaOrigin::Replicated(follower, list), _) => {
                 follower.renew(round.claim.clone());
                 (list.clone(), Some(follower.facts()))
@@ -55,7 +55,12 @@ impl IncrSync {
                 (history.clone(), history.facts())
             }
             (SchemaOrigin::Catalog, Some(truncation)) => {
-                let merged = self.merged.as_ref().map(MergedSource::tables).unwrap_or_default();
+                let merged = self
+                    .schema
+                    .merged
+                    .as_ref()
+                    .map(MergedSource::tables)
+                    .unwrap_or_default();
                 let tables = (round.pairs.clone(), merged);
                 return Arc::new(truncation.under(round.claim.clone(), tables, manual.clone()));
             }
@@ -149,7 +154,12 @@ impl IncrSync {
 
     /// Whether the run failed in a link of a group whose destination has got DDL since it began.
     async fn has_outdated_pairs(&self, failure: &Failure) -> Result<bool, Failure> {
-        match self.follow.as_ref().and_then(|follow| follow.group.as_ref()) {
+        match self
+            .schema
+            .follow
+            .as_ref()
+            .and_then(|follow| follow.group.as_ref())
+        {
             Some(link) => Box::pin(link.is_outdated(&*self.sink, failure)).await,
             None => Ok(false),
         }
@@ -169,10 +179,10 @@ impl IncrSync {
                     .unwrap_or(Ok(()))
             }
             // A restart of the component would interrupt the copies. Without the source it cannot continue anyway.
-            Some(_) if self.follows_catalog && failure.code() == codes::src::COLUMNS_CHANGED => {
+            Some(_) if self.follows_catalog() && failure.code() == codes::src::COLUMNS_CHANGED => {
                 self.source.current_position().await.map(drop)
             }
-            Some(states) if self.follows_catalog && redefined.contains(&failure.code()) => {
+            Some(states) if self.follows_catalog() && redefined.contains(&failure.code()) => {
                 states.rebuild(failure).await
             }
             Some(states) => states.park(failure).await,
@@ -188,7 +198,12 @@ impl IncrSync {
         (manual, definitions): (&Arc<ManualDdl>, &SchemaOrigin),
         resolution: &mut ConflictResolution,
     ) -> Failure {
-        let Some(dialect) = self.dialect.as_deref().filter(|_| is_about_a_row(&failure)) else {
+        let Some(dialect) = self
+            .recovery
+            .dialect
+            .as_deref()
+            .filter(|_| is_about_a_row(&failure))
+        else {
             return failure;
         };
         let reached = failed
@@ -204,7 +219,7 @@ impl IncrSync {
             if plan.stop_at.is_none() {
                 plan.stop_at = Some(self.source.current_position().await?);
             }
-            let tables = table_map(&round.pairs, definitions.tracks_ddl() || self.follows_catalog);
+            let tables = table_map(&round.pairs, definitions.tracks_ddl() || self.follows_catalog());
             let (charsets, parks) = (
                 server_charsets(),
                 self.table_states.as_ref().is_some_and(|s| s.parks()),
@@ -242,7 +257,7 @@ impl IncrSync {
     pub(super) async fn synchronize(&self, context: &Context) -> Result<RunCompletion, Failure> {
         let mut session = ApplySession {
             manual: Arc::new(ManualDdl {
-                applied: self.interventions.applied_ddl.clone(),
+                applied: self.recovery.interventions.applied_ddl.clone(),
                 reporter: context.reporter.clone(),
             }),
             coordinator: None,
@@ -321,7 +336,7 @@ impl IncrSync {
                     continue;
                 }
             }
-            let pairs = with_reproduced_keys(pairs, &*self.source, self.cascades.as_ref()).await?;
+            let pairs = with_reproduced_keys(pairs, &*self.source, Some(&self.cascades)).await?;
             let mut round = self.claim(context, pairs.clone()).await?;
             if round.checkpoint.watermark.applied < start.checkpoint.applied {
                 let message = "the checkpoint went back while the definitions were read";
@@ -386,7 +401,9 @@ impl IncrSync {
                 heartbeat,
                 ..config.clone()
             }));
-            let next = next.following(ddl).remembering(self.failure_memory.clone());
+            let next = next
+                .following(ddl)
+                .remembering(self.recovery.failure_memory.clone());
             let next = &*synchronizer.insert(next.draining(drain.clone()));
             let tables = (coordinator.as_ref(), &drain);
             let claim = round.claim.clone();
@@ -404,7 +421,7 @@ impl IncrSync {
                         Box::pin(history.forget_misfit(&failure)).await?;
                     }
                     // A row with a new enum label can precede the log's signal of that change.
-                    if self.follows_catalog
+                    if self.follows_catalog()
                         && is_about_a_row(&failure)
                         && Box::pin(self.follow_catalog()).await?
                     {

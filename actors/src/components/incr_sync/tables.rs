@@ -85,7 +85,7 @@ impl IncrSync {
 
     /// The project's tables. Without DDL in the log, the metadata records which were added and removed, and lists all that are merged.
     pub(super) fn listed_tables(&self) -> Result<Vec<TableNameMapping>, Failure> {
-        match self.table_states.as_ref().filter(|_| self.follows_catalog) {
+        match self.table_states.as_ref().filter(|_| self.follows_catalog()) {
             Some(states) => states.listed_tables(),
             None => Ok(self.settings.tables.clone()),
         }
@@ -108,6 +108,7 @@ impl IncrSync {
             checkpoint,
         };
         let Some((settings, reader)) = self
+            .schema
             .history
             .as_ref()
             .and_then(|h| Some((h.clone(), h.reader.clone()?)))
@@ -135,12 +136,12 @@ impl IncrSync {
             stops: stops.clone(),
             context: context.clone(),
         };
-        let follows = self.follow.is_some();
-        let manual = match follows && !self.interventions.follows_late {
+        let follows = self.schema.follow.is_some();
+        let manual = match follows && !self.recovery.interventions.follows_late {
             true => None,
             false => ManualHistory::open(parts, round.claim.clone(), &checkpoint, follows).await?,
         };
-        let definitions = match (manual, &self.follow) {
+        let definitions = match (manual, &self.schema.follow) {
             (Some(history), _) => SchemaOrigin::Manual(Arc::new(history)),
             (None, Some(follow)) => self.replicate(context, follow, round.claim, &checkpoint).await?,
             (None, None) => return Err(Failure::new(codes::apply::INTERNAL, "there is no schema history")),
@@ -179,10 +180,11 @@ impl IncrSync {
             ))
             .await?,
         );
-        if let Some(history) = &self.history {
+        if let Some(history) = &self.schema.history {
             history.source.set_logs_cascades(follower.logs_cascades());
         }
         let listed = self
+            .schema
             .history
             .as_ref()
             .map_or(&self.settings.tables, |history| &history.tables);
@@ -206,7 +208,7 @@ impl IncrSync {
             let mut tables = self.settings.tables.clone();
             tables.retain(|table| !waiting.contains_key(&table.source) && !detached.contains(&table.source));
             let pairs = self.pair_recorded(history, &tables).await?;
-            match &self.follow {
+            match &self.schema.follow {
                 Some(follow) if history.hand_over(follow, &log, from).await? => {
                     let claim = self.claim(context, Arc::default()).await?.claim;
                     *definitions = self.replicate(context, follow, claim, &start.checkpoint).await?;
@@ -220,7 +222,7 @@ impl IncrSync {
                 }
             }
         }
-        let (until, pairs) = match (&*definitions, &self.history) {
+        let (until, pairs) = match (&*definitions, &self.schema.history) {
             (SchemaOrigin::Replicated(follower, _), _) => (
                 follower.stand_at(&start.at, &log, from).await?,
                 Box::pin(follower.pairs_at(&log, from)).await?,
@@ -258,6 +260,7 @@ impl IncrSync {
             return Err(failure);
         };
         let members = self
+            .schema
             .history
             .as_ref()
             .map(|history| history.tables.as_slice())
@@ -293,7 +296,7 @@ impl IncrSync {
         };
         let mut tables: Vec<TableNameMapping> =
             self.listed_tables()?.iter().filter(is_present).cloned().collect();
-        let members = if self.follows_catalog {
+        let members = if self.follows_catalog() {
             &tables
         } else {
             &history.tables
@@ -304,7 +307,7 @@ impl IncrSync {
             .map(|table| table.source.clone())
             .collect();
         let until = earliest(waiting.into_values());
-        if let Some(source) = &self.merged {
+        if let Some(source) = &self.schema.merged {
             let merged = MergedTables::of(tables.iter().map(|table| (&table.source, &table.destination)));
             tables.retain(|table| !merged.is_hidden(&table.source));
             source.regroup(merged);
@@ -365,7 +368,7 @@ impl IncrSync {
         };
         match pairing.await {
             // A table may have changed since the catalog was compared.
-            Err(_) if self.follows_catalog && Box::pin(self.follow_catalog()).await? => Ok(None),
+            Err(_) if self.follows_catalog() && Box::pin(self.follow_catalog()).await? => Ok(None),
             Err(failure) => Err(Box::pin(self.cause_of(failure, &tables)).await),
             Ok(paired) => Ok(Some(paired)),
         }
